@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 _PEM = re.compile(r"-----BEGIN ([A-Z0-9 ]+)-----.+?-----END \1-----", re.DOTALL)
 
 
-class Issued(NamedTuple):
+class IssuedCertificate(NamedTuple):
     """A certificate, its private key, and its CA chain, starting with the issuer.
 
     The key is empty if the certificate was requested with a CSR. The validity period is in seconds since the epoch.
@@ -21,41 +21,41 @@ class Issued(NamedTuple):
     cert: str
     key: str
     chain: tuple[str, ...]
-    begins: float
-    ends: float
+    not_before: float
+    not_after: float
 
-    def lasts(self, now: float) -> bool:
+    def is_fresh(self, now: float) -> bool:
         """Return whether more than a tenth of the lifetime is left."""
-        return self.ends - now > (self.ends - self.begins) / 10
+        return self.not_after - now > (self.not_after - self.not_before) / 10
 
 
-def issued(response: Mapping[str, Any]) -> Issued | None:
+def certificate_from_response(response: Mapping[str, Any]) -> IssuedCertificate | None:
     """Extract the certificate from the response data of a PKI engine, or return None if there is none."""
     chain = response.get("ca_chain")
     texts = [*response.values(), *(chain if isinstance(chain, list) else ())]
-    bundle = _Contents(text for text in texts if isinstance(text, str))
-    return next(map(bundle.issued, bundle.certificates), None)
+    bundle = _PemBundle(text for text in texts if isinstance(text, str))
+    return next(map(bundle.assemble, bundle.certificates), None)
 
 
-def kept(file: str, others: Iterable[str], params: Mapping[str, str]) -> Issued | None:
+def find_rendered_certificate(file: str, others: Iterable[str], params: Mapping[str, str]) -> IssuedCertificate | None:
     """Find a certificate that a previous agent run requested with ``params``.
 
     The certificate or its key must be in the text ``file``. The rest may be in ``others``, because many applications
     need separate files for the certificate and the key.
     """
-    in_file, in_all_files = _Contents([file]), _Contents([file, *others])
+    in_file, in_all_files = _PemBundle([file]), _PemBundle([file, *others])
     name, csr = params.get("common_name", "").lower(), params.get("csr", "")
     for cert in in_all_files.certificates:
         if name and name not in _names(cert):
             continue
-        candidate = in_all_files.issued(cert)
-        is_complete = candidate.key or (csr and _requests(csr, cert))
+        candidate = in_all_files.assemble(cert)
+        is_complete = candidate.key or (csr and _csr_matches(csr, cert))
         if is_complete and (cert in in_file.certificates or candidate.key in in_file.keys.values()):
             return candidate
     return None
 
 
-class _Contents:
+class _PemBundle:
     """The contents of PEM texts: leaf certificates in reverse order, CAs, and private keys indexed by public key."""
 
     def __init__(self, texts: Iterable[str]) -> None:
@@ -68,7 +68,7 @@ class _Contents:
         for pem in _PEM.finditer("\n".join(texts)):
             try:
                 if pem[1].endswith("PRIVATE KEY"):
-                    self.keys[_encoded(load_pem_private_key(pem[0].encode(), None).public_key())] = pem[0] + "\n"
+                    self.keys[_public_key_der(load_pem_private_key(pem[0].encode(), None).public_key())] = pem[0] + "\n"
                 elif pem[1] == "CERTIFICATE":
                     cert = x509.load_pem_x509_certificate(pem[0].encode())
                     if _is_ca(cert):
@@ -78,7 +78,7 @@ class _Contents:
             except (ValueError, TypeError):  # corrupt, or encrypted with a passphrase
                 continue
 
-    def issued(self, cert: x509.Certificate) -> Issued:
+    def assemble(self, cert: x509.Certificate) -> IssuedCertificate:
         """Combine a certificate with its private key and CA chain, as far as they are available."""
         chain: list[x509.Certificate] = []
         issuer = self._cas.get(cert.issuer.public_bytes())
@@ -86,8 +86,8 @@ class _Contents:
             chain.append(issuer)
             issuer = self._cas.get(issuer.issuer.public_bytes())
         not_before, not_after = cert.not_valid_before_utc.timestamp(), cert.not_valid_after_utc.timestamp()
-        key = self.keys.get(_encoded(cert.public_key()), "")
-        return Issued(_pem(cert), key, tuple(map(_pem, chain)), not_before, not_after)
+        key = self.keys.get(_public_key_der(cert.public_key()), "")
+        return IssuedCertificate(_to_pem(cert), key, tuple(map(_to_pem, chain)), not_before, not_after)
 
 
 def _is_ca(cert: x509.Certificate) -> bool:
@@ -112,24 +112,24 @@ def _names(cert: x509.Certificate) -> set[str]:
     return set(map(str.lower, names))
 
 
-def _requests(csr: str, cert: x509.Certificate) -> bool:
+def _csr_matches(csr: str, cert: x509.Certificate) -> bool:
     """Return whether a CSR has the same public key as a certificate."""
     from cryptography import x509
 
     try:
-        return _encoded(x509.load_pem_x509_csr(csr.encode()).public_key()) == _encoded(cert.public_key())
+        return _public_key_der(x509.load_pem_x509_csr(csr.encode()).public_key()) == _public_key_der(cert.public_key())
     except ValueError:
         return False
 
 
-def _encoded(key: Any) -> bytes:
+def _public_key_der(key: Any) -> bytes:
     from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
     encoded: bytes = key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
     return encoded
 
 
-def _pem(cert: x509.Certificate) -> str:
+def _to_pem(cert: x509.Certificate) -> str:
     from cryptography.hazmat.primitives.serialization import Encoding
 
     return cert.public_bytes(Encoding.PEM).decode()

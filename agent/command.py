@@ -12,9 +12,9 @@ from ..cli.flags import Flag, Flags
 from ..cli.invocation import Invocation
 from .config import AgentConfig
 
-_VAULT = {"address": "address", "ca-cert": "ca_cert", "ca-path": "ca_path", "client-cert": "client_cert",
+_VAULT_FLAGS = {"address": "address", "ca-cert": "ca_cert", "ca-path": "ca_path", "client-cert": "client_cert",
           "client-key": "client_key", "tls-server-name": "tls_server_name"}  # fmt: skip
-_LOG = ("log-level", "log-format", "log-file", "log-rotate-bytes", "log-rotate-duration", "log-rotate-max-files")
+_LOG_FLAGS = ("log-level", "log-format", "log-file", "log-rotate-bytes", "log-rotate-duration", "log-rotate-max-files")
 
 _FLAGS = (
     Flag("config", "strings", "A configuration file, or a directory of *.hcl and *.json files. May be repeated."),
@@ -40,19 +40,24 @@ def _run(run: Invocation, name: str) -> int:
     from ..server.config import ConfigError
     from .run import run as work
 
-    paths = run.flags.texts("config")
+    paths = run.flags.get_strings("config")
     if not paths and (path := environment.lookup(f"{name.upper()}_CONFIG_PATH")):
         paths = [path]
     if not paths:
         raise CommandError("Must specify at least one config path using -config", 1)
     try:
-        config = configured(paths, run.flags, name)
-        return work(config, run.flags.text("namespace").strip("/"), name, lambda: configured(paths, run.flags, name))
+        config = load_agent_config(paths, run.flags, name)
+        return work(
+            config,
+            run.flags.get_string("namespace").strip("/"),
+            name,
+            lambda: load_agent_config(paths, run.flags, name),
+        )
     except ConfigError as error:
         raise CommandError(str(error), 1) from None
 
 
-def configured(paths: list[str], flags: Flags, name: str) -> AgentConfig:
+def load_agent_config(paths: list[str], flags: Flags, name: str) -> AgentConfig:
     """Load the configuration of ``caveau NAME``. Flags and environment variables take precedence over the files.
 
     Raises ConfigError if the configuration is invalid.
@@ -65,8 +70,10 @@ def configured(paths: list[str], flags: Flags, name: str) -> AgentConfig:
     config = load(paths)
     if name == "proxy":
         config = _without_templates(config)
-    vault_overrides: dict[str, Any] = {name: flags.text(flag) for flag, name in _VAULT.items() if flags.text(flag)}
-    if flags.on("tls-skip-verify"):
+    vault_overrides: dict[str, Any] = {
+        name: flags.get_string(flag) for flag, name in _VAULT_FLAGS.items() if flags.get_string(flag)
+    }
+    if flags.get_bool("tls-skip-verify"):
         vault_overrides["tls_skip_verify"] = True
     vault_overrides["ca_cert_pem"] = environment.lookup("CACERT_BYTES")  # the agent injector for Kubernetes sets it
     agent_overrides: dict[str, Any] = {}
@@ -80,18 +87,18 @@ def configured(paths: list[str], flags: Flags, name: str) -> AgentConfig:
             try:
                 target[directive] = kind.parse(text)
             except ValueError as error:
-                raise ConfigError(f"{environment.variable(variable)}: {error}") from None
+                raise ConfigError(f"{environment.variable_name(variable)}: {error}") from None
     vault = replace(config.vault, **vault_overrides)
     process = config.process
-    for flag in _LOG:
-        if value := flags.text(flag) or flags.number(flag):
+    for flag in _LOG_FLAGS:
+        if value := flags.get_string(flag) or flags.get_int(flag):
             name = flag.replace("-", "_")
             try:
                 process = replace(process, **{name: parse_directive(name, value)})
             except ValueError as error:
                 raise ConfigError(f"-{flag}: {error}") from None
-    if flags.given("exit-after-auth"):
-        agent_overrides["exit_after_auth"] = flags.on("exit-after-auth")
+    if flags.is_set("exit-after-auth"):
+        agent_overrides["exit_after_auth"] = flags.get_bool("exit-after-auth")
     return replace(config, vault=vault, process=process, **agent_overrides)
 
 

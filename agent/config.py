@@ -6,22 +6,22 @@ import re
 import signal
 from typing import TYPE_CHECKING
 
-from ..cli.client import DEFAULT_TIMEOUT
+from ..cli.client import DEFAULT_TIMEOUT_SECONDS
 from ..framework.hcl import Value
 from ..framework.records import dataclass
 from ..server.config import ListenerConfig, ServerConfig, TelemetryConfig
 from ..server.config.directives import directive
-from ..server.config.values import FLAG, INTEGER, NATURAL, SECONDS, STRINGS, TEXT, Kind, choice, plain
+from ..server.config.values import FLAG, INTEGER, NATURAL, SECONDS, STRINGS, TEXT, Kind, choice, to_plain
 from .methods.files import SERVICE_ACCOUNT_TOKEN
 
 if TYPE_CHECKING:
     from .methods import Method
 
-_STATIC_SECONDS = 300.0
+_STATIC_SECRET_INTERVAL_SECONDS = 300.0
 """The default interval at which static secrets are read again, for templates and in the cache."""
 
 
-def _mode(raw: Value) -> int:
+def _parse_mode(raw: Value) -> int:
     """Parse file permissions: a string such as ``"0640"``, or a number, which HCL reads as octal if it starts with 0.
 
     640 also means 0640, because decimal 640 is mode 01200, which would make the file unusable.
@@ -35,7 +35,7 @@ def _mode(raw: Value) -> int:
     raise ValueError('write the permissions as octal digits, such as "0640"')
 
 
-def _share(raw: Value) -> float:
+def _parse_fraction(raw: Value) -> float:
     """Parse a fraction strictly between 0 and 1."""
     fraction = float(raw) if isinstance(raw, int | float | str) else 0.0
     if not 0 < fraction < 1:
@@ -43,11 +43,11 @@ def _share(raw: Value) -> float:
     return fraction
 
 
-def _interval(raw: Value) -> float:
-    return SECONDS.parse(raw) or _STATIC_SECONDS  # as in Vault, 0 means the default
+def _parse_interval(raw: Value) -> float:
+    return SECONDS.parse(raw) or _STATIC_SECRET_INTERVAL_SECONDS  # as in Vault, 0 means the default
 
 
-def _features(raw: Value) -> frozenset[str]:
+def _parse_features(raw: Value) -> frozenset[str]:
     """Parse a list of agent features whose connections are not kept alive."""
     features = frozenset(STRINGS.parse(raw))
     if unknown := features - {"auto-auth", "caching", "proxying", "templating"}:
@@ -55,9 +55,9 @@ def _features(raw: Value) -> frozenset[str]:
     return features
 
 
-FEATURES = Kind(_features)
-MODE = Kind(_mode)
-SHARE = Kind(_share)
+FEATURES = Kind(_parse_features)
+MODE = Kind(_parse_mode)
+FRACTION = Kind(_parse_fraction)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -65,7 +65,7 @@ class VaultConfig:
     """The ``vault`` block: how to reach the server. ``ca_cert_pem`` and ``timeout`` come from the environment."""
 
     ca_cert_pem: str = ""
-    timeout: float = DEFAULT_TIMEOUT
+    timeout: float = DEFAULT_TIMEOUT_SECONDS
     address: str = directive(TEXT, "")
     namespace: str = directive(TEXT, "")
     ca_cert: str = directive(TEXT, "")
@@ -120,7 +120,7 @@ class AutoAuthConfig:
     enable_reauth_on_new_credentials: bool = directive(FLAG, False)
 
 
-def _argv(raw: Value) -> tuple[str, ...]:
+def _parse_argv(raw: Value) -> tuple[str, ...]:
     """Parse a command into an argument list. As in Vault, a single string with spaces is run by the shell."""
     items = [raw] if isinstance(raw, str) else raw
     if not isinstance(items, list) or not all(isinstance(item, str) for item in items):
@@ -129,9 +129,9 @@ def _argv(raw: Value) -> tuple[str, ...]:
     return ("/bin/sh", "-c", words[0]) if len(words) == 1 and len(words[0].split()) > 1 else words
 
 
-def _wait(raw: Value) -> tuple[float, float]:
+def _parse_wait(raw: Value) -> tuple[float, float]:
     """Parse ``"2s"``, ``"2s:10s"`` or a block with ``min`` and ``max`` into minimum and maximum seconds."""
-    value = plain(raw)
+    value = to_plain(raw)
     raw_min, _, raw_max = value.partition(":") if isinstance(value, str) else (None, "", None)
     if isinstance(value, dict) and value.keys() <= {"min", "max"}:
         raw_min, raw_max = value.get("min", 0), value.get("max", "")
@@ -141,8 +141,8 @@ def _wait(raw: Value) -> tuple[float, float]:
     return min_seconds, max(SECONDS.parse(raw_max) if raw_max else 4 * min_seconds, min_seconds)
 
 
-ARGV = Kind(_argv)
-WAIT = Kind(_wait)
+ARGV = Kind(_parse_argv)
+WAIT = Kind(_parse_wait)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -183,7 +183,7 @@ class EnvTemplateConfig(TemplateConfig):
     name: str
 
 
-def signal_of(raw: Value) -> signal.Signals:
+def parse_signal(raw: Value) -> signal.Signals:
     name = str(raw).strip().upper()
     try:
         return signal.Signals["SIG" + name.removeprefix("SIG")]
@@ -197,7 +197,7 @@ class ExecConfig:
 
     command: tuple[str, ...] = directive(ARGV, ())
     restart_on_secret_changes: str = directive(choice("always", "never"), "always")
-    restart_stop_signal: signal.Signals = directive(Kind(signal_of), signal.SIGTERM)
+    restart_stop_signal: signal.Signals = directive(Kind(parse_signal), signal.SIGTERM)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -205,11 +205,11 @@ class TemplatesConfig:
     """The ``template_config`` block."""
 
     exit_on_retry_failure: bool = directive(FLAG, False)
-    static_secret_render_interval: float = directive(Kind(_interval), _STATIC_SECONDS)
-    lease_renewal_threshold: float = directive(SHARE, 0.8)
+    static_secret_render_interval: float = directive(Kind(_parse_interval), _STATIC_SECRET_INTERVAL_SECONDS)
+    lease_renewal_threshold: float = directive(FRACTION, 0.8)
 
 
-def _token_use(raw: Value) -> str:
+def _parse_token_use(raw: Value) -> str:
     """Parse ``use_auto_auth_token`` into ``"force"``, ``"default"``, or ``""`` if it is disabled."""
     return "force" if isinstance(raw, str) and raw.lower() == "force" else "default" if FLAG.parse(raw) else ""
 
@@ -220,7 +220,7 @@ class ProxyConfig:
     requests without one (``default``), for all (``force``), or for none. With ``prepend_configured_namespace``,
     requests stay in the agent's namespace."""
 
-    use_auto_auth_token: str = directive(Kind(_token_use), "")
+    use_auto_auth_token: str = directive(Kind(_parse_token_use), "")
     prepend_configured_namespace: bool = directive(FLAG, False)
 
 
@@ -233,7 +233,7 @@ class CacheConfig(ProxyConfig):
     cache_static_secrets: bool = directive(FLAG, False)
     disable_caching_dynamic_secrets: bool = directive(FLAG, False)
     static_secret_interval: float = directive(
-        Kind(_interval), _STATIC_SECONDS, "static_secret_token_capability_refresh_interval"
+        Kind(_parse_interval), _STATIC_SECRET_INTERVAL_SECONDS, "static_secret_token_capability_refresh_interval"
     )
     static_secret_behavior: str = directive(
         choice("optimistic", "pessimistic"), "optimistic", "static_secret_token_capability_refresh_behavior"
@@ -251,7 +251,7 @@ class PersistConfig:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class OwnApiConfig:
+class AgentApiConfig:
     """The ``agent_api`` or ``proxy_api`` block of a listener."""
 
     enable_quit: bool = directive(FLAG, False)
@@ -260,7 +260,7 @@ class OwnApiConfig:
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AgentListenerConfig:
     listener: ListenerConfig
-    api: OwnApiConfig = OwnApiConfig()
+    api: AgentApiConfig = AgentApiConfig()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -14,7 +14,7 @@ from ..framework.files import write_private
 from ..server.config import ConfigError
 from .config import FileTemplateConfig
 
-_MODE = 0o644
+_DEFAULT_MODE = 0o644
 
 
 class Destination:
@@ -24,8 +24,8 @@ class Destination:
         self._config = config
         self._path = Path(config.destination)
         try:
-            self._user = _number(config.user, lambda name: pwd.getpwnam(name).pw_uid)
-            self._group = _number(config.group, lambda name: grp.getgrnam(name).gr_gid)
+            self._user = _resolve_id(config.user, lambda name: pwd.getpwnam(name).pw_uid)
+            self._group = _resolve_id(config.group, lambda name: grp.getgrnam(name).gr_gid)
         except KeyError as error:
             raise ConfigError(f"{config.origin}: {error.args[0]}") from None
 
@@ -52,7 +52,7 @@ class Destination:
             content_changed, owner_changed = True, False
             if self._config.create_dest_dirs:
                 path.parent.mkdir(parents=True, exist_ok=True, mode=0o755)
-        write_private(path, content, mode or _MODE, user, group)
+        write_private(path, content, mode or _DEFAULT_MODE, user, group)
         return content_changed or owner_changed
 
     def _back_up(self) -> None:
@@ -63,7 +63,7 @@ class Destination:
         os.link(self._path, backup)
 
 
-def cause(error: Exception) -> str:
+def format_error(error: Exception) -> str:
     """Format an error for the log, without the errno prefix that Python adds to an OSError."""
     if isinstance(error, OSError) and error.strerror:
         name = error.filename2 or error.filename  # filename2 is the target of a rename
@@ -71,6 +71,6 @@ def cause(error: Exception) -> str:
     return str(error)
 
 
-def _number(name: str, find: Callable[[str], int]) -> int:
+def _resolve_id(name: str, find: Callable[[str], int]) -> int:
     """Resolve a user or group name to its numeric ID with ``find``. An empty name gives -1, which means unchanged."""
     return -1 if not name else int(name) if name.isdigit() else find(name)

@@ -15,11 +15,11 @@ from ..cli.client import ClientError
 from ..cli.errors import CommandError
 from ..cli.invocation import Invocation
 from .config import TemplatesConfig
-from .sources import Key, Missing, Sources
-from .variables import left_out, objection
+from .sources import Key, SecretNotFound, Sources
+from .variables import format_skipped_fields, rejection_reason
 
-_MOST = 1000
-_HEAD = """vault {{
+_MAX_VARIABLES = 1000
+_HEADER_TEMPLATE = """vault {{
   address = {address}
 }}
 
@@ -36,13 +36,13 @@ template_config {{
   exit_on_retry_failure         = true
 }}
 """
-_VARIABLE = """
+_VARIABLE_TEMPLATE = """
 env_template "{name}" {{
   contents             = {contents}
   error_on_missing_key = true
 }}
 """
-_EXEC = """
+_EXEC_TEMPLATE = """
 exec {{
   command                   = {command}
   restart_on_secret_changes = "always"
@@ -53,54 +53,56 @@ exec {{
 
 def generate(run: Invocation) -> int:
     """Write an agent configuration with an ``env_template`` for each value of the secrets selected by ``-path``."""
-    if run.flags.text("type") != "env-template":
+    if run.flags.get_string("type") != "env-template":
         raise CommandError('Please specify a -type flag; currently only -type="env-template" is supported.', 1)
     file = run.args[0] if run.args else "agent.hcl"
     sources = Sources(run.client, TemplatesConfig())
     variables: dict[str, str] = {}
     try:
-        for pattern in run.flags.texts("path"):
-            for path in _paths(sources, pattern.strip("/")):
+        for pattern in run.flags.get_strings("path"):
+            for path in _expand_paths(sources, pattern.strip("/")):
                 try:
-                    templates = list(_variables(sources, path))
-                except Missing:
+                    templates = list(_variable_templates(sources, path))
+                except SecretNotFound:
                     if pattern.endswith("*"):  # it is listed, but its current version is deleted
                         continue
                     raise
                 rejected: dict[str, str] = {}
                 for name, contents in templates:
-                    name = _free(name, path, variables)
-                    if reason := objection(name):
+                    name = _unique_name(name, path, variables)
+                    if reason := rejection_reason(name):
                         rejected[name] = reason
                     else:
                         variables[name] = contents
-                    if len(variables) > _MOST:
-                        raise CommandError(f"Error: there are more than {_MOST} values")
+                    if len(variables) > _MAX_VARIABLES:
+                        raise CommandError(f"Error: there are more than {_MAX_VARIABLES} values")
                 if rejected:
-                    terminal.warn(left_out(path, rejected, "To set one, write an env_template for it."))
-    except (ClientError, Missing) as error:
+                    terminal.warn(format_skipped_fields(path, rejected, "To set one, write an env_template for it."))
+    except (ClientError, SecretNotFound) as error:
         raise CommandError(f"Error: could not generate templates: {error}") from None
     token = str(Path.home() / ".vault-token")
-    text = _HEAD.format(address=json.dumps(run.client.settings.address.text), token=json.dumps(token))
-    text += "".join(_VARIABLE.format(name=name, contents=json.dumps(template)) for name, template in variables.items())
-    text += _EXEC.format(command=json.dumps((run.flags.text("exec") or "env").split()))
+    text = _HEADER_TEMPLATE.format(address=json.dumps(run.client.settings.address.text), token=json.dumps(token))
+    text += "".join(
+        _VARIABLE_TEMPLATE.format(name=name, contents=json.dumps(template)) for name, template in variables.items()
+    )
+    text += _EXEC_TEMPLATE.format(command=json.dumps((run.flags.get_string("exec") or "env").split()))
     Path(file).write_text(text, encoding="utf-8")
-    return run.say(f'Wrote "{file}". It logs in with your own token. Choose another method for production.')
+    return run.echo(f'Wrote "{file}". It logs in with your own token. Choose another method for production.')
 
 
-def _paths(sources: Sources, pattern: str) -> Iterator[str]:
+def _expand_paths(sources: Sources, pattern: str) -> Iterator[str]:
     """Yield ``pattern`` itself, or the paths of all secrets below it if it ends in ``*``."""
     if not pattern.endswith("*"):
         yield pattern
         return
     folder = pattern.rstrip("*").rstrip("/")
     if not (names := sources.get(Key("secrets", folder))):
-        raise Missing(f"no secrets exist at {folder}")
+        raise SecretNotFound(f"no secrets exist at {folder}")
     for name in names:
-        yield from _paths(sources, f"{folder}/{name}" + ("*" if name.endswith("/") else ""))
+        yield from _expand_paths(sources, f"{folder}/{name}" + ("*" if name.endswith("/") else ""))
 
 
-def _variables(sources: Sources, path: str) -> Iterator[tuple[str, str]]:
+def _variable_templates(sources: Sources, path: str) -> Iterator[tuple[str, str]]:
     """Yield a variable name and a template for each value of a secret."""
     data: Any = sources.get(Key("secret", path)).fields["Data"]
     data_expression = ".Data"
@@ -113,13 +115,16 @@ def _variables(sources: Sources, path: str) -> Iterator[tuple[str, str]]:
             else f"index {data_expression} {json.dumps(key)}"
         )
         secret = json.dumps(sources.data_path(path))
-        yield _name(f"{path.rpartition('/')[2]}/{key}"), f"{{{{ with secret {secret} }}}}{{{{ {value} }}}}{{{{ end }}}}"
+        yield (
+            _to_variable_name(f"{path.rpartition('/')[2]}/{key}"),
+            f"{{{{ with secret {secret} }}}}{{{{ {value} }}}}{{{{ end }}}}",
+        )
 
 
-def _name(text: str) -> str:
+def _to_variable_name(text: str) -> str:
     return re.sub(r"\W+", "_", text, flags=re.ASCII).upper()
 
 
-def _free(name: str, path: str, taken: dict[str, str]) -> str:
+def _unique_name(name: str, path: str, taken: dict[str, str]) -> str:
     """Return ``name``, prefixed with the secret's folder if another secret has already taken it."""
-    return _name(f"{path.rpartition('/')[0]}/{name}") if name in taken else name
+    return _to_variable_name(f"{path.rpartition('/')[0]}/{name}") if name in taken else name

@@ -6,13 +6,13 @@ import secrets
 import time
 from typing import NamedTuple
 
-_SPREAD = 0.1  # in both directions, so that many agents do not send requests at the same time
-LOOK_SECONDS = 60.0
+_JITTER_FRACTION = 0.1  # in both directions, so that many agents do not send requests at the same time
+MAX_SLEEP_SECONDS = 60.0
 """The longest sleep between two clock readings, so that a suspension, which timers do not count, is detected in
 time.
 """
-_JUMP_SECONDS = 10.0  # smaller clock corrections do not matter
-DENIED = "1 error occurred:\n\t* permission denied"
+_MIN_CLOCK_JUMP_SECONDS = 10.0  # smaller clock corrections do not matter
+PERMISSION_DENIED_MESSAGE = "1 error occurred:\n\t* permission denied"
 """The error when a token's policies deny a request. A token that does not exist gets a different error."""
 
 
@@ -21,12 +21,12 @@ def is_temporary(status: int) -> bool:
     return status >= 500 or status in (412, 429)
 
 
-def spread(seconds: float) -> float:
+def add_jitter(seconds: float) -> float:
     """Return ``seconds`` with up to 10% of random jitter in either direction."""
-    return seconds * (1 - _SPREAD + 2 * _SPREAD * secrets.randbelow(1001) / 1000)
+    return seconds * (1 - _JITTER_FRACTION + 2 * _JITTER_FRACTION * secrets.randbelow(1001) / 1000)
 
 
-class Elapsed:
+class SuspendAwareClock:
     """A monotonic clock, in seconds, that also counts suspension and forward jumps of the system time.
 
     The time jumps, for example, after a machine without a clock battery boots. Leases may have expired in either case.
@@ -39,12 +39,12 @@ class Elapsed:
     def __call__(self) -> float:
         now = time.monotonic()
         before, self._offset = self._offset, time.time() - now
-        if self._offset - before > _JUMP_SECONDS:
+        if self._offset - before > _MIN_CLOCK_JUMP_SECONDS:
             self._skipped += self._offset - before
         return now + self._skipped
 
 
-class Plan(NamedTuple):
+class RenewalPlan(NamedTuple):
     """The next action for a token or lease: at the time ``due``, renew it if ``renews`` is set, or else replace it."""
 
     due: float
@@ -52,26 +52,26 @@ class Plan(NamedTuple):
     ends: float
 
 
-def plan(now: float, ttl: float, first_ttl: float, renewable: bool, fraction: float = 0.8) -> Plan:
+def plan_renewal(now: float, ttl: float, first_ttl: float, renewable: bool, fraction: float = 0.8) -> RenewalPlan:
     """Schedule the renewal or replacement of a token or lease.
 
     ``ttl`` is the remaining lifetime in seconds, and ``first_ttl`` the one originally granted. If a renewal grants less
     than half of that, the maximum TTL is near, so the secret is replaced after ``fraction`` of its lifetime instead.
     """
     renews = renewable and ttl >= first_ttl / 2
-    return Plan(now + min(spread(ttl * (0.6 if renews else fraction)), ttl * 0.98), renews, now + ttl)
+    return RenewalPlan(now + min(add_jitter(ttl * (0.6 if renews else fraction)), ttl * 0.98), renews, now + ttl)
 
 
 class Backoff:
     """Exponential backoff with jitter, in seconds."""
 
-    def __init__(self, shortest: float, longest: float) -> None:
-        self._shortest, self._longest = shortest, max(shortest, longest)
-        self._next = shortest
+    def __init__(self, minimum: float, maximum: float) -> None:
+        self._minimum, self._maximum = minimum, max(minimum, maximum)
+        self._next = minimum
 
     def next(self) -> float:
-        pause, self._next = self._next, min(self._next * 2, self._longest)
-        return min(spread(pause), self._longest)
+        pause, self._next = self._next, min(self._next * 2, self._maximum)
+        return min(add_jitter(pause), self._maximum)
 
     def reset(self) -> None:
-        self._next = self._shortest
+        self._next = self._minimum

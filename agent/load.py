@@ -6,12 +6,13 @@ from collections.abc import Iterable, Iterator
 from typing import Any
 
 from ..framework.hcl import Block, HclError, parse
-from ..server.config import ConfigError, ListenerConfig, ServerConfig, TelemetryConfig, known
+from ..server.config import ConfigError, ListenerConfig, ServerConfig, TelemetryConfig, ignored_directives
 from ..server.config.blocks import BlockReader, with_lower_names
-from ..server.config.errors import at
-from ..server.config.known import Known
-from ..server.config.load import completed_listener, decode_each, listener_problems
+from ..server.config.errors import with_location
+from ..server.config.ignored_directives import IgnoredDirectives
+from ..server.config.load import decode_each, listener_problems, with_listener_defaults
 from .config import (
+    AgentApiConfig,
     AgentConfig,
     AgentListenerConfig,
     AutoAuthConfig,
@@ -20,35 +21,41 @@ from .config import (
     ExecConfig,
     FileTemplateConfig,
     MethodConfig,
-    OwnApiConfig,
     PersistConfig,
     ProxyConfig,
     SinkConfig,
     TemplatesConfig,
     VaultConfig,
 )
-from .methods import METHODS, MISSING
+from .methods import METHODS, UNSUPPORTED_METHODS
 
-_PROCESS = ("log_file", "log_format", "log_level", "log_rotate_bytes", "log_rotate_duration", "log_rotate_max_files",
-            "pid_file")  # fmt: skip
+_PROCESS_DIRECTIVES = (
+    "log_file",
+    "log_format",
+    "log_level",
+    "log_rotate_bytes",
+    "log_rotate_duration",
+    "log_rotate_max_files",
+    "pid_file",
+)
 """Directives that an agent shares with a server."""
 _BLOCKS = ("vault", "auto_auth", "template", "template_config", "env_template", "exec", "listener", "cache",
            "api_proxy", "telemetry")  # fmt: skip
-_LISTS = ("templates", "env_templates", "listeners")
+_LIST_FIELDS = ("templates", "env_templates", "listeners")
 """Fields whose values are concatenated across files instead of replaced."""
-_IGNORED_IN_PROXIES: Known = dict.fromkeys(
+_IGNORED_IN_PROXIES: IgnoredDirectives = dict.fromkeys(
     ("enforce_consistency", "when_inconsistent"), ("debug", "the server itself waits for its data")
 )
-_IGNORED_IN_TEMPLATES: Known = {
+_IGNORED_IN_TEMPLATES: IgnoredDirectives = {
     "error_fatal": ("debug", "use exit_on_retry_failure in template_config"),
 }
-_IGNORED: Known = {
+_IGNORED: IgnoredDirectives = {
     "disable_mlock": ("debug", "memory is not locked; use encrypted swap, or none"),
 }
-_IGNORED_IN_TEMPLATE_CONFIG: Known = {
+_IGNORED_IN_TEMPLATE_CONFIG: IgnoredDirectives = {
     "max_connections_per_host": ("debug", "all templates share one connection at a time"),
 }
-_ONLY_OF_SERVERS: Known = dict.fromkeys(
+_SERVER_ONLY_TELEMETRY: IgnoredDirectives = dict.fromkeys(
     ("usage_gauge_period", "maximum_gauge_cardinality", "lease_metrics_epsilon", "num_lease_metrics_buckets",
      "add_lease_metrics_namespace_labels", "add_mount_point_rollback_metrics", "otlp_endpoint"),
     ("debug", "only servers have these metrics or traces"),
@@ -59,29 +66,29 @@ def load(paths: Iterable[str]) -> AgentConfig:
     """Read and merge all files. Raises ConfigError with all problems."""
     paths = tuple(paths)
     merged: dict[str, Any] = {}
-    lists: dict[str, Any] = dict.fromkeys(_LISTS, ())
+    lists: dict[str, Any] = dict.fromkeys(_LIST_FIELDS, ())
     notices: list[tuple[str, str]] = []
     for file_values, file_notices in decode_each(paths, _decode):
-        for name in _LISTS:
+        for name in _LIST_FIELDS:
             lists[name] += file_values.pop(name)
         merged |= file_values
         notices += file_notices
-    shared = {name: merged.pop(name) for name in _PROCESS if name in merged}
+    shared = {name: merged.pop(name) for name in _PROCESS_DIRECTIVES if name in merged}
     config = AgentConfig(
         process=ServerConfig(sources=paths, notices=tuple(notices), **shared),
         **lists,
         **merged,
     )
-    _check(config, ", ".join(paths))
+    _validate(config, ", ".join(paths))
     return config
 
 
 def _decode(text: str, source: str) -> tuple[dict[str, Any], list[tuple[str, str]]]:
     reader = _Reader(source)
     try:
-        values = reader.document(with_lower_names(parse(text)))
+        values = reader.read_document(with_lower_names(parse(text)))
     except HclError as error:
-        raise ConfigError(at(source, error.line, error.message)) from None
+        raise ConfigError(with_location(source, error.line, error.message)) from None
     if reader.problems:
         raise ConfigError(*reader.problems)
     return values, reader.notices
@@ -90,103 +97,111 @@ def _decode(text: str, source: str) -> tuple[dict[str, Any], list[tuple[str, str
 class _Reader(BlockReader):
     """Converts the blocks of one file to configuration objects, and collects problems and notices."""
 
-    def document(self, root: Block) -> dict[str, Any]:
+    def read_document(self, root: Block) -> dict[str, Any]:
         """Return the ``AgentConfig`` fields and process directives that a file sets."""
-        shared = Block(tuple(item for item in root.items if item.key in _PROCESS), root.line)
-        rest = Block(tuple(item for item in root.items if item.key not in _PROCESS), root.line)
-        values = self.fields(ServerConfig, shared, "", {}) | self.fields(AgentConfig, rest, "", _IGNORED, _BLOCKS)
-        if vault := self.single(root, "vault"):
-            values["vault"] = VaultConfig(**self.fields(VaultConfig, vault, "vault", {}))
-        if auto_auth := self.single(root, "auto_auth"):
-            values["auto_auth"] = self.auto_auth(auto_auth)
-        if settings := self.single(root, "template_config"):
+        shared = Block(tuple(item for item in root.items if item.key in _PROCESS_DIRECTIVES), root.line)
+        rest = Block(tuple(item for item in root.items if item.key not in _PROCESS_DIRECTIVES), root.line)
+        values = self.read_fields(ServerConfig, shared, "", {}) | self.read_fields(
+            AgentConfig, rest, "", _IGNORED, _BLOCKS
+        )
+        if vault := self.single_block(root, "vault"):
+            values["vault"] = VaultConfig(**self.read_fields(VaultConfig, vault, "vault", {}))
+        if auto_auth := self.single_block(root, "auto_auth"):
+            values["auto_auth"] = self.read_auto_auth(auto_auth)
+        if settings := self.single_block(root, "template_config"):
             values["template_config"] = TemplatesConfig(
-                **self.fields(TemplatesConfig, settings, "template_config", _IGNORED_IN_TEMPLATE_CONFIG)
+                **self.read_fields(TemplatesConfig, settings, "template_config", _IGNORED_IN_TEMPLATE_CONFIG)
             )
-        if telemetry := self.single(root, "telemetry"):
-            values["telemetry"] = self.telemetry(telemetry)
+        if telemetry := self.single_block(root, "telemetry"):
+            values["telemetry"] = self.read_telemetry(telemetry)
         for name, cls in (("cache", CacheConfig), ("api_proxy", ProxyConfig)):
-            if block := self.single(root, name):
-                values[name] = cls(**self.fields(cls, block, name, _IGNORED_IN_PROXIES, ("persist",)))
-                for persist in self.typed(block, "persist"):
-                    values["persist"] = self.persist(*persist)
-        values["listeners"] = tuple(self.listener(*typed_block) for typed_block in self.typed(root, "listener"))
-        values["templates"] = tuple(self.template(block, line) for _, block, line in root.blocks("template"))
+            if block := self.single_block(root, name):
+                values[name] = cls(**self.read_fields(cls, block, name, _IGNORED_IN_PROXIES, ("persist",)))
+                for persist in self.typed_blocks(block, "persist"):
+                    values["persist"] = self.read_persist(*persist)
+        values["listeners"] = tuple(
+            self.read_listener(*typed_block) for typed_block in self.typed_blocks(root, "listener")
+        )
+        values["templates"] = tuple(self.read_template(block, line) for _, block, line in root.blocks("template"))
         self.unknown_names = "error"  # as in Vault
         variables = root.blocks("env_template", 1)
-        values["env_templates"] = tuple(self.variable(name, block, line) for (name,), block, line in variables)
-        if exec_block := self.single(root, "exec"):
-            values["exec"] = ExecConfig(**self.fields(ExecConfig, exec_block, "exec", {}))
+        values["env_templates"] = tuple(self.read_env_template(name, block, line) for (name,), block, line in variables)
+        if exec_block := self.single_block(root, "exec"):
+            values["exec"] = ExecConfig(**self.read_fields(ExecConfig, exec_block, "exec", {}))
             if not values["exec"].command:
-                self.problem(exec_block.line, "exec needs a command")
+                self.add_problem(exec_block.line, "exec needs a command")
         return values
 
-    def telemetry(self, block: Block) -> TelemetryConfig:
+    def read_telemetry(self, block: Block) -> TelemetryConfig:
         for item in block.items:
-            if item.key in _ONLY_OF_SERVERS:
-                self.unknown(item, "telemetry", _ONLY_OF_SERVERS, [])
-        agent_block = Block(tuple(item for item in block.items if item.key not in _ONLY_OF_SERVERS), block.line)
-        return TelemetryConfig(**self.fields(TelemetryConfig, agent_block, "telemetry", known.TELEMETRY))
+            if item.key in _SERVER_ONLY_TELEMETRY:
+                self.report_unknown(item, "telemetry", _SERVER_ONLY_TELEMETRY, [])
+        agent_block = Block(tuple(item for item in block.items if item.key not in _SERVER_ONLY_TELEMETRY), block.line)
+        return TelemetryConfig(
+            **self.read_fields(TelemetryConfig, agent_block, "telemetry", ignored_directives.TELEMETRY)
+        )
 
-    def persist(self, type_: str, block: Block, line: int) -> PersistConfig:
+    def read_persist(self, type_: str, block: Block, line: int) -> PersistConfig:
         if type_ != "kubernetes":
-            self.problem(line, f'persist "{type_[:32]}": must be "kubernetes"')
-        persist = PersistConfig(**self.fields(PersistConfig, block, "persist", {}, ("type",)))
+            self.add_problem(line, f'persist "{type_[:32]}": must be "kubernetes"')
+        persist = PersistConfig(**self.read_fields(PersistConfig, block, "persist", {}, ("type",)))
         if not persist.path:
-            self.problem(line, "persist needs a path")
+            self.add_problem(line, "persist needs a path")
         return persist
 
-    def variable(self, name: str, block: Block, line: int) -> EnvTemplateConfig:
-        values = self.fields(EnvTemplateConfig, block, "env_template", _IGNORED_IN_TEMPLATES)
-        template = EnvTemplateConfig(name=name, origin=at(self.source, line, f"env_template {name}"), **values)
+    def read_env_template(self, name: str, block: Block, line: int) -> EnvTemplateConfig:
+        values = self.read_fields(EnvTemplateConfig, block, "env_template", _IGNORED_IN_TEMPLATES)
+        template = EnvTemplateConfig(
+            name=name, origin=with_location(self.source, line, f"env_template {name}"), **values
+        )
         if bool(template.source) == bool(template.contents):
-            self.problem(line, "an env_template needs either source or contents")
+            self.add_problem(line, "an env_template needs either source or contents")
         if not name or "=" in name or "\0" in name:
-            self.problem(line, f"{name[:32]!r} is not a valid name of an environment variable")
+            self.add_problem(line, f"{name[:32]!r} is not a valid name of an environment variable")
         return template
 
-    def listener(self, type_: str, block: Block, line: int) -> AgentListenerConfig:
+    def read_listener(self, type_: str, block: Block, line: int) -> AgentListenerConfig:
         if type_ not in ("tcp", "unix"):
-            self.problem(line, f'listener "{type_[:32]}": must be "tcp" or "unix"')
+            self.add_problem(line, f'listener "{type_[:32]}": must be "tcp" or "unix"')
         where, api_block_names = f'listener "{type_}"', ("agent_api", "proxy_api")
-        values = self.fields(ListenerConfig, block, where, known.LISTENER, ("type", *api_block_names))
-        listener = ListenerConfig(type=type_, origin=at(self.source, line, "listener"), **values)
+        values = self.read_fields(ListenerConfig, block, where, ignored_directives.LISTENER, ("type", *api_block_names))
+        listener = ListenerConfig(type=type_, origin=with_location(self.source, line, "listener"), **values)
         for text in listener_problems(listener):
-            self.problem(line, text)
+            self.add_problem(line, text)
         if listener.tls_acme_domains:
-            self.problem(line, "tls_acme_domains: only servers get certificates by themselves; set tls_cert_file")
+            self.add_problem(line, "tls_acme_domains: only servers get certificates by themselves; set tls_cert_file")
         api: dict[str, Any] = {}
         for name in api_block_names:
-            if api_block := self.single(block, name):
-                api |= self.fields(OwnApiConfig, api_block, name, {})
-        return AgentListenerConfig(listener=completed_listener(listener, 0.0), api=OwnApiConfig(**api))
+            if api_block := self.single_block(block, name):
+                api |= self.read_fields(AgentApiConfig, api_block, name, {})
+        return AgentListenerConfig(listener=with_listener_defaults(listener, 0.0), api=AgentApiConfig(**api))
 
-    def template(self, block: Block, line: int) -> FileTemplateConfig:
+    def read_template(self, block: Block, line: int) -> FileTemplateConfig:
         self.unknown_names = "error"  # as in Vault
-        values = self.fields(FileTemplateConfig, block, "template", _IGNORED_IN_TEMPLATES)
+        values = self.read_fields(FileTemplateConfig, block, "template", _IGNORED_IN_TEMPLATES)
         self.unknown_names = "warn"
-        template = FileTemplateConfig(origin=at(self.source, line, "template"), **values)
+        template = FileTemplateConfig(origin=with_location(self.source, line, "template"), **values)
         if bool(template.source) == bool(template.contents):
-            self.problem(line, "a template needs either source or contents")
+            self.add_problem(line, "a template needs either source or contents")
         if not template.destination:
-            self.problem(line, "a template needs a destination")
+            self.add_problem(line, "a template needs a destination")
         return template
 
-    def single(self, parent: Block, key: str) -> Block | None:
+    def single_block(self, parent: Block, key: str) -> Block | None:
         """Return the block named ``key``, or None. Reports a problem if there are several."""
         blocks = list(parent.blocks(key))
         for _, _, line in blocks[1:]:
-            self.problem(line, f"only one {key} block is permitted; another is on line {blocks[0][2]}")
+            self.add_problem(line, f"only one {key} block is permitted; another is on line {blocks[0][2]}")
         return blocks[0][1] if blocks else None
 
-    def typed(self, parent: Block, key: str) -> Iterator[tuple[str, Block, int]]:
+    def typed_blocks(self, parent: Block, key: str) -> Iterator[tuple[str, Block, int]]:
         """Yield the type, body and line of each ``key "TYPE" { ... }`` block. The type may also be a directive in the
         block.
         """
         for item in parent.all(key):
             for value in item.value if isinstance(item.value, list) else [item.value]:
                 if not isinstance(value, Block):
-                    self.problem(item.line, f'{key} must be a block: {key} "TYPE" {{ ... }}')
+                    self.add_problem(item.line, f'{key} must be a block: {key} "TYPE" {{ ... }}')
                     continue
                 labels: tuple[Any, ...] = item.labels or tuple(type_item.value for type_item in value.all("type"))
                 inner = value.items[0].value if len(value.items) == 1 else None
@@ -195,47 +210,47 @@ class _Reader(BlockReader):
                 elif not labels and isinstance(inner, Block):  # {"method": {"approle": { ... }}}
                     yield value.items[0].key.lower(), inner, item.line
                 else:
-                    self.problem(item.line, f'{key} needs a type: {key} "TYPE" {{ ... }}')
+                    self.add_problem(item.line, f'{key} needs a type: {key} "TYPE" {{ ... }}')
 
-    def auto_auth(self, block: Block) -> AutoAuthConfig | None:
-        values = self.fields(AutoAuthConfig, block, "auto_auth", {}, ("method", "sink", "sinks"))
+    def read_auto_auth(self, block: Block) -> AutoAuthConfig | None:
+        values = self.read_fields(AutoAuthConfig, block, "auto_auth", {}, ("method", "sink", "sinks"))
         groups = [block, *(inner for _, inner, _ in block.blocks("sinks"))]
         values["sinks"] = tuple(
-            self.sink(*typed_block) for group in groups for typed_block in self.typed(group, "sink")
+            self.read_sink(*typed_block) for group in groups for typed_block in self.typed_blocks(group, "sink")
         )
-        methods = [self.method(*typed_block) for typed_block in self.typed(block, "method")]
+        methods = [self.read_method(*typed_block) for typed_block in self.typed_blocks(block, "method")]
         if len(methods) != 1:
-            self.problem(block.line, "auto_auth needs exactly one method block")
+            self.add_problem(block.line, "auto_auth needs exactly one method block")
         return AutoAuthConfig(method=methods[0], **values) if methods and methods[0] else None
 
-    def method(self, type_: str, block: Block, line: int) -> MethodConfig | None:
+    def read_method(self, type_: str, block: Block, line: int) -> MethodConfig | None:
         if type_ not in METHODS:
-            reason = MISSING.get(type_, f"must be one of {', '.join(METHODS)}")
-            self.problem(line, f'method "{type_[:32]}": {reason}')
+            reason = UNSUPPORTED_METHODS.get(type_, f"must be one of {', '.join(METHODS)}")
+            self.add_problem(line, f'method "{type_[:32]}": {reason}')
             return None
-        values = self.fields(MethodConfig, block, "method", {}, ("type", "config"))
-        settings = self.single(block, "config") or Block((), line)
+        values = self.read_fields(MethodConfig, block, "method", {}, ("type", "config"))
+        settings = self.single_block(block, "config") or Block((), line)
         cls = METHODS[type_]
-        method = cls(**self.fields(cls, settings, f'method "{type_}"', {}))
+        method = cls(**self.read_fields(cls, settings, f'method "{type_}"', {}))
         for text in method.problems():
-            self.problem(line, f'method "{type_}" {text}')
+            self.add_problem(line, f'method "{type_}" {text}')
         values["mount_path"] = (values.get("mount_path") or f"auth/{type_}").strip("/")
         return MethodConfig(method=method, **values)
 
-    def sink(self, type_: str, block: Block, line: int) -> SinkConfig:
-        sink = SinkConfig(**self.fields(SinkConfig, block, "sink", {}, ("type",)))
+    def read_sink(self, type_: str, block: Block, line: int) -> SinkConfig:
+        sink = SinkConfig(**self.read_fields(SinkConfig, block, "sink", {}, ("type",)))
         if type_ != "file":
-            self.problem(line, f'sink "{type_[:32]}": must be "file"')
+            self.add_problem(line, f'sink "{type_[:32]}": must be "file"')
         if not sink.path:
-            self.problem(line, "a sink needs a path in its config")
+            self.add_problem(line, "a sink needs a path in its config")
         if bool(sink.dh_type) != bool(sink.dh_path):
-            self.problem(line, "dh_type and dh_path must be set together")
+            self.add_problem(line, "dh_type and dh_path must be set together")
         if not sink.dh_type and (sink.aad or sink.aad_env_var or sink.derive_key):
-            self.problem(line, "aad and derive_key need dh_type")
+            self.add_problem(line, "aad and derive_key need dh_type")
         return sink
 
 
-def _check(config: AgentConfig, source: str) -> None:
+def _validate(config: AgentConfig, source: str) -> None:
     """Validate the constraints between blocks. Raises ConfigError if one is violated."""
     auth = config.auto_auth
     if config.cache and config.api_proxy and config.cache.use_auto_auth_token and config.api_proxy.use_auto_auth_token:

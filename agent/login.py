@@ -11,19 +11,26 @@ from typing import NamedTuple
 from ..cli.client import APIError, Client, ClientError
 from ..server.logs.logs import values
 from .config import AutoAuthConfig
-from .files import cause
-from .lifetimes import DENIED, LOOK_SECONDS, Backoff, Elapsed, Plan, plan
+from .files import format_error
+from .lifetimes import (
+    MAX_SLEEP_SECONDS,
+    PERMISSION_DENIED_MESSAGE,
+    Backoff,
+    RenewalPlan,
+    SuspendAwareClock,
+    plan_renewal,
+)
 from .methods import Method, NoCredentials
-from .saved import Saved
-from .sinks import Sink, SinkError, wrapping
+from .persistence import Persistence
+from .sinks import Sink, SinkError, with_wrap_ttl
 
 _log = logging.getLogger("caveau.agent.auth")
 
-_SINK_SECONDS = 2.0
+_SINK_RETRY_SECONDS = 2.0
 _MIN_BACKOFF, _MAX_BACKOFF = 1.0, 300.0
-_LONGEST_WAIT = 1e6
-_SAVED = "token"
-_INVALID = frozenset({400, 403, 404})
+_MAX_WAIT_SECONDS = 1e6
+_SAVED_TOKEN_KEY = "token"
+_INVALID_TOKEN_STATUSES = frozenset({400, 403, 404})
 """The statuses that a server returns for a token that no longer exists."""
 
 
@@ -55,27 +62,27 @@ class Login:
         client: Client,
         on_token: Callable[[str], None],
         on_written: Callable[[], None],
-        saved: Saved,
+        saved: Persistence,
         clock: Callable[[], float] | None = None,
     ) -> None:
-        self._config, self._client, self._clock = config, client, clock or Elapsed()
+        self._config, self._client, self._clock = config, client, clock or SuspendAwareClock()
         self._on_token, self._on_written = on_token, on_written
         self._method: Method = config.method.method
         self._saved = saved
-        self._previous = str(saved.restored.get(_SAVED, {}).get("token") or "")
+        self._restored_token = str(saved.restored.get(_SAVED_TOKEN_KEY, {}).get("token") or "")
         self._backoff = Backoff(config.method.min_backoff or _MIN_BACKOFF, config.method.max_backoff or _MAX_BACKOFF)
         self._sinks = [Sink(sink_config) for sink_config in config.sinks]
         self._woken, self._stopped = Event(), Event()
-        self._doubted = False
+        self._token_check_requested = False
         self.successes = self.failures = 0
 
     def stop(self) -> None:
         self._stopped.set()
         self._woken.set()
 
-    def doubt(self) -> None:
+    def request_token_check(self) -> None:
         """Ask the loop to check whether the token is still valid, because the server has denied a request with it."""
-        self._doubted = True
+        self._token_check_requested = True
         self._woken.set()
 
     def run(self) -> None:
@@ -84,10 +91,10 @@ class Login:
             if (token := self._log_in()) is not None:
                 if not token.wrapped:
                     self._on_token(token.text)
-                self._keep(token)
+                self._maintain_token(token)
 
     def _pause(self, seconds: float) -> None:
-        self._woken.wait(min(seconds, LOOK_SECONDS))
+        self._woken.wait(min(seconds, MAX_SLEEP_SECONDS))
         self._woken.clear()
 
     def _log_in(self) -> Token | None:
@@ -98,37 +105,37 @@ class Login:
         except (ClientError, NoCredentials, OSError) as error:
             self.failures += 1
             if self._config.method.exit_on_err:
-                raise LoginFailed(cause(error)) from None
+                raise LoginFailed(format_error(error)) from None
             pause = self._backoff.next()
-            _log.error("error authenticating", extra=values(error=cause(error), backoff=f"{pause:.2f}s"))
+            _log.error("error authenticating", extra=values(error=format_error(error), backoff=f"{pause:.2f}s"))
             self._stopped.wait(pause)
             return None
         self.successes += 1
         _log.info("authentication successful")
         self._backoff.reset()
-        self._doubted = False
-        self._previous = ""
+        self._token_check_requested = False
+        self._restored_token = ""
         if not token.wrapped:
-            self._saved.put(_SAVED, {"token": token.text})
+            self._saved.put(_SAVED_TOKEN_KEY, {"token": token.text})
         return token
 
     def _new_token(self) -> Token:
         """Return the restored token if it is still valid, or else log in with the configured auth method."""
-        if self._previous:
+        if self._restored_token:
             try:
-                return self._known(self._client, self._previous)
+                return self._look_up_token(self._client, self._restored_token)
             except APIError as error:
-                if error.status not in _INVALID:
+                if error.status not in _INVALID_TOKEN_STATUSES:
                     raise
                 _log.info("the restored token has expired")
-                self._previous = ""
+                self._restored_token = ""
         path, params = self._method.login(self._client)
         client = self._method.client(self._client)
         if not path:
-            return self._known(client, params["token"])
+            return self._look_up_token(client, params["token"])
         mount = f"{self._config.method.mount_path}/{path}"
         if seconds := self._config.method.wrap_ttl:
-            wrapped = (wrapping(client, seconds).write(mount, params) or {}).get("wrap_info")
+            wrapped = (with_wrap_ttl(client, seconds).write(mount, params) or {}).get("wrap_info")
             if not wrapped:
                 raise NoCredentials("the server did not wrap the token")
             return Token(dumps(wrapped) + "\n", 0, renewable=False, wrapped=True)
@@ -137,47 +144,51 @@ class Login:
             raise NoCredentials("the login needs a second factor, or the server returned no token")
         return Token(auth["client_token"], float(auth.get("lease_duration") or 0), bool(auth.get("renewable")))
 
-    def _known(self, client: Client, text: str) -> Token:
+    def _look_up_token(self, client: Client, text: str) -> Token:
         """Look up an existing token to get its TTL and whether it is renewable."""
-        data = (client.with_(token=text).secret("GET", "auth/token/lookup-self") or {}).get("data") or {}
+        data = (client.with_settings(token=text).request_secret("GET", "auth/token/lookup-self") or {}).get(
+            "data"
+        ) or {}
         ttl = float(data.get("ttl") or 0)
         if not ttl and data.get("expire_time"):
             ttl = 1.0  # it is rounded down, and 0 would mean that the token does not expire
         return Token(text, ttl, bool(data.get("renewable")))
 
-    def _keep(self, token: Token) -> None:
+    def _maintain_token(self, token: Token) -> None:
         """Keep renewing a token and write it to the sinks. Returns when a new login is needed or the agent stops."""
-        unwritten = self._write(self._sinks, token.text)
-        client = self._method.client(self._client).with_(token=token.text)
+        unwritten = self._write_sinks(self._sinks, token.text)
+        client = self._method.client(self._client).with_settings(token=token.text)
         check = self._method.check_seconds if self._config.enable_reauth_on_new_credentials else 0.0
         now = self._clock()
         next_plan = (
-            plan(now, token.ttl, token.ttl, token.renewable) if token.ttl else Plan(_LONGEST_WAIT + now, False, 0)
+            plan_renewal(now, token.ttl, token.ttl, token.renewable)
+            if token.ttl
+            else RenewalPlan(_MAX_WAIT_SECONDS + now, False, 0)
         )
         while True:
-            waits = [next_plan.due - now, *([_SINK_SECONDS] if unwritten else []), *([check] if check else [])]
+            waits = [next_plan.due - now, *([_SINK_RETRY_SECONDS] if unwritten else []), *([check] if check else [])]
             self._pause(max(0.0, min(waits)))
             now = self._clock()
             if self._stopped.is_set():
                 return
-            unwritten = self._write(unwritten, token.text) if unwritten else []
-            if check and self._has_news():
+            unwritten = self._write_sinks(unwritten, token.text) if unwritten else []
+            if check and self._has_new_credentials():
                 _log.info("there are new credentials, re-authenticating")
                 return
-            if self._doubted and not token.wrapped:
-                self._doubted = False
+            if self._token_check_requested and not token.wrapped:
+                self._token_check_requested = False
                 if not self._is_valid(client):
                     _log.info("the token is no longer valid, re-authenticating")
                     return
             if now < next_plan.due or not token.ttl:
                 continue
-            renewed = self._renewed(client, token, next_plan) if next_plan.renews else None
+            renewed = self._renew(client, token, next_plan) if next_plan.renews else None
             if renewed is None:
                 _log.info("the token has reached its end, re-authenticating")
                 return
             next_plan = renewed
 
-    def _renewed(self, client: Client, token: Token, current_plan: Plan) -> Plan | None:
+    def _renew(self, client: Client, token: Token, current_plan: RenewalPlan) -> RenewalPlan | None:
         """Renew the token and return the next plan, which is a retry after a transient error.
 
         Returns None if the token has expired or was revoked.
@@ -186,33 +197,35 @@ class Login:
             auth = (client.write("auth/token/renew-self", {}) or {}).get("auth") or {}
         except ClientError as error:
             now = self._clock()
-            if now >= current_plan.ends or (isinstance(error, APIError) and error.status in _INVALID):
+            if now >= current_plan.ends or (isinstance(error, APIError) and error.status in _INVALID_TOKEN_STATUSES):
                 return None
             pause = min(self._backoff.next(), max(current_plan.ends - now, 0.0))
-            _log.warning("cannot renew the token", extra=values(error=cause(error), backoff=f"{pause:.2f}s"))
-            return Plan(now + pause, True, current_plan.ends)
+            _log.warning("cannot renew the token", extra=values(error=format_error(error), backoff=f"{pause:.2f}s"))
+            return RenewalPlan(now + pause, True, current_plan.ends)
         self._backoff.reset()
         _log.info("renewed the token")
-        return plan(self._clock(), float(auth.get("lease_duration") or 0), token.ttl, bool(auth.get("renewable")))
+        return plan_renewal(
+            self._clock(), float(auth.get("lease_duration") or 0), token.ttl, bool(auth.get("renewable"))
+        )
 
     def _is_valid(self, client: Client) -> bool:
         """Return whether the token is still valid. It is assumed to be if the server is unreachable."""
         try:
-            client.secret("GET", "auth/token/lookup-self")
+            client.request_secret("GET", "auth/token/lookup-self")
         except APIError as error:
-            return error.status not in _INVALID or DENIED in str(error)
+            return error.status not in _INVALID_TOKEN_STATUSES or PERMISSION_DENIED_MESSAGE in str(error)
         except ClientError:
             pass
         return True
 
-    def _has_news(self) -> bool:
+    def _has_new_credentials(self) -> bool:
         try:
-            return self._method.has_news()
+            return self._method.has_new_credentials()
         except (OSError, NoCredentials) as error:
-            _log.warning("cannot read the credentials", extra=values(error=cause(error)))
+            _log.warning("cannot read the credentials", extra=values(error=format_error(error)))
             return False
 
-    def _write(self, sinks: Iterable[Sink], text: str) -> list[Sink]:
+    def _write_sinks(self, sinks: Iterable[Sink], text: str) -> list[Sink]:
         """Write the token to ``sinks``, and return those that failed."""
         failed = []
         for sink in sinks:
@@ -221,7 +234,7 @@ class Login:
                 _log.info("token written", extra=values(path=str(sink.path)))
             except (ClientError, SinkError, OSError) as error:
                 failed.append(sink)
-                _log.error("cannot write to a sink", extra=values(path=str(sink.path), error=cause(error)))
+                _log.error("cannot write to a sink", extra=values(path=str(sink.path), error=format_error(error)))
         if not failed:
             self._on_written()
         return failed

@@ -14,9 +14,9 @@ from pathlib import Path
 from typing import Any
 
 from ..cli import terminal, token_store
-from ..cli.client import Client, ClientError, clean
+from ..cli.client import Client, ClientError, normalize_path
 from ..cli.command import Arity, Command
-from ..cli.commands.kv_mount import mount_of
+from ..cli.commands.kv_mount import lookup_mount
 from ..cli.durations import SECOND
 from ..cli.errors import CommandError
 from ..cli.flags import Flag, Flags
@@ -24,7 +24,7 @@ from ..cli.invocation import Invocation
 from ..framework.files import write_private
 from ..framework.records import dataclass
 from ..server.config import ConfigError, ServerConfig, parse_directive
-from ..server.process.surroundings import start_logging
+from ..server.process.os_integration import start_logging
 from .config import (
     AgentConfig,
     AutoAuthConfig,
@@ -33,17 +33,17 @@ from .config import (
     TemplateConfig,
     TemplatesConfig,
     VaultConfig,
-    signal_of,
+    parse_signal,
 )
 from .methods import Method
 from .rendering import Target
 from .run import Agent
 from .supervisor import Supervisor
-from .variables import left_out, objection
+from .variables import format_skipped_fields, rejection_reason
 
-_MEMORY = "/dev/shm"  # noqa: S108 - a file system in memory; the files are in a private folder
-_NAME = re.compile(r"(?!\.)[^=\0/]+")  # must also be a valid file name
-_FILE = "_FILE"  # appended to the name of a variable that holds a file path
+_TMPFS_DIRECTORY = "/dev/shm"  # noqa: S108 - a file system in memory; the files are in a private folder
+_VARIABLE_NAME = re.compile(r"(?!\.)[^=\0/]+")  # must also be a valid file name
+_FILE_SUFFIX = "_FILE"  # appended to the name of a variable that holds a file path
 
 
 class CurrentToken(Method):
@@ -53,11 +53,11 @@ class CurrentToken(Method):
         self._used = ""
 
     def login(self, client: Client) -> tuple[str, dict[str, Any]]:
-        self._used = token_store.current()
+        self._used = token_store.current_token()
         return "", {"token": self._used}
 
-    def has_news(self) -> bool:
-        return token_store.current() not in ("", self._used)
+    def has_new_credentials(self) -> bool:
+        return token_store.current_token() not in ("", self._used)
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,13 +68,13 @@ class Source:
     for its fields. ``names`` maps variables to fields. If it is empty, every field becomes a variable of the same name.
     """
 
-    given: str
+    cli_path: str
     path: str
-    inner: str
+    data_expression: str
     names: Mapping[str, str]
 
 
-class Fields:
+class FieldsTarget:
     """A render target that stores the fields of a secret in ``variables``. ``suffix`` is what will be appended to their
     names in the environment.
     """
@@ -84,15 +84,15 @@ class Fields:
 
     def __init__(self, source: Source, suffix: str) -> None:
         path = json.dumps(source.path)
-        contents = f"{{{{ with secret {path} }}}}{{{{ {source.inner} | toJSON }}}}{{{{ end }}}}"
+        contents = f"{{{{ with secret {path} }}}}{{{{ {source.data_expression} | toJSON }}}}{{{{ end }}}}"
         self.config = TemplateConfig(origin=source.path, contents=contents)
         self.variables: dict[str, str] = {}
         self._source, self._suffix = source, suffix
-        self._left_out: Mapping[str, str] = {}
+        self._skipped: Mapping[str, str] = {}
 
     def put(self, text: str) -> None:
         data: dict[str, Any] = json.loads(text or "{}")
-        names = self._source.names or self._ordinary(data)
+        names = self._source.names or self._safe_names(data)
         if missing := sorted(field for field in names.values() if field not in data):
             raise OSError(0, f"there is no field {missing[0]}")
         self.variables.clear()
@@ -100,13 +100,13 @@ class Fields:
             value = data[field]
             self.variables[name] = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
 
-    def _ordinary(self, fields: Iterable[str]) -> dict[str, str]:
+    def _safe_names(self, fields: Iterable[str]) -> dict[str, str]:
         """Map each field that is safe as a variable name to itself, and warn about the others."""
-        rejected = {name: reason for name in fields if (reason := objection(name, self._suffix))}
-        if rejected and rejected != self._left_out:
-            path = self._source.given
-            terminal.warn(left_out(path, rejected, f"To set one, name it: -env=NAME={path}#FIELD"))
-        self._left_out = rejected
+        rejected = {name: reason for name in fields if (reason := rejection_reason(name, self._suffix))}
+        if rejected and rejected != self._skipped:
+            path = self._source.cli_path
+            terminal.warn(format_skipped_fields(path, rejected, f"To set one, name it: -env=NAME={path}#FIELD"))
+        self._skipped = rejected
         return {name: name for name in fields if name not in rejected}
 
 
@@ -119,15 +119,15 @@ class ProgramAgent(Agent):
         self,
         config: AgentConfig,
         client: Client,
-        fields: Sequence[Fields],
-        present: Callable[[dict[str, str]], dict[str, str]],
+        fields: Sequence[FieldsTarget],
+        to_environment: Callable[[dict[str, str]], dict[str, str]],
         change_signal: int,
     ) -> None:
-        self._fields, self._present, self._change_signal = fields, present, change_signal
+        self._fields, self._to_environment, self._change_signal = fields, to_environment, change_signal
         super().__init__(config, "", "run", client)
 
-    def supervisor_of(self, config: ExecConfig) -> Supervisor:
-        return Supervisor(config, self.ended.put, self._present, self._change_signal)
+    def create_supervisor(self, config: ExecConfig) -> Supervisor:
+        return Supervisor(config, self.exit_codes.put, self._to_environment, self._change_signal)
 
     def targets(self) -> Sequence[Target]:
         assert self.supervisor is not None
@@ -137,7 +137,7 @@ class ProgramAgent(Agent):
     def on_rendered(self) -> None:
         super().on_rendered()
         if self.renderer is not None:
-            self.renderer.keep_trying()
+            self.renderer.disable_exit_on_failure()
 
     def reload(self, reload: Callable[[], AgentConfig]) -> None:
         """Forward SIGHUP to the child process."""
@@ -150,44 +150,44 @@ def run_program(run: Invocation) -> int:
     words = tuple(run.args[1:] if run.args[:1] == ["--"] else run.args)
     if not words:
         raise CommandError("Which program? Write it after --, as in: caveau run -secret=secret/app -- ./server", 1)
-    sources = list(_sources(run.client, flags))
+    sources = list(_parse_sources(run.client, flags))
     if not sources:
         raise CommandError("Which secrets? Use -secret=PATH or -env=NAME=PATH#FIELD", 1)
     try:
-        change_signal = signal_of(flags.text("signal")) if flags.text("signal") else 0
+        change_signal = parse_signal(flags.get_string("signal")) if flags.get_string("signal") else 0
         config = AgentConfig(
-            process=ServerConfig(log_level=parse_directive("log_level", flags.text("log-level"))),
+            process=ServerConfig(log_level=parse_directive("log_level", flags.get_string("log-level"))),
             vault=VaultConfig(num_retries=-1),
             auto_auth=AutoAuthConfig(method=MethodConfig(method=CurrentToken())),
             exec=ExecConfig(command=words, restart_on_secret_changes="never" if change_signal else "always"),
             template_config=TemplatesConfig(
-                exit_on_retry_failure=True, static_secret_render_interval=flags.number("interval") / SECOND
+                exit_on_retry_failure=True, static_secret_render_interval=flags.get_int("interval") / SECOND
             ),
         )
     except (ConfigError, ValueError) as error:
         raise CommandError(str(error), 1) from None
     start_logging(config.process)
     with contextlib.ExitStack() as stack:
-        to_environment = stack.enter_context(_files()) if flags.on("files") else dict
-        fields = [Fields(source, _FILE if flags.on("files") else "") for source in sources]
+        to_environment = stack.enter_context(_secret_files()) if flags.get_bool("files") else dict
+        fields = [FieldsTarget(source, _FILE_SUFFIX if flags.get_bool("files") else "") for source in sources]
         return ProgramAgent(config, run.client, fields, to_environment, change_signal).run(lambda: config)
 
 
-def _sources(client: Client, flags: Flags) -> Iterator[Source]:
+def _parse_sources(client: Client, flags: Flags) -> Iterator[Source]:
     """Yield the secrets that the flags select. Those from ``-env`` come last, because they take precedence.
 
     Raises CommandError if a flag is malformed or a mount cannot be found.
     """
     names_by_path: dict[str, dict[str, str]] = {}
-    for name, source in flags.pairs("env").items():
+    for name, source in flags.get_pairs("env").items():
         path, sign, field = source.rpartition("#")
-        if not sign or not path or not field or not _NAME.fullmatch(name):
+        if not sign or not path or not field or not _VARIABLE_NAME.fullmatch(name):
             raise CommandError(f"-env={name}={source}: write -env=NAME=PATH#FIELD", 1)
         names_by_path.setdefault(path, {})[name] = field
-    for path, names in [*((secret_path, {}) for secret_path in flags.texts("secret")), *names_by_path.items()]:
-        path = clean(path.strip()).strip("/")
+    for path, names in [*((secret_path, {}) for secret_path in flags.get_strings("secret")), *names_by_path.items()]:
+        path = normalize_path(path.strip()).strip("/")
         try:
-            mount, version = mount_of(client, path)
+            mount, version = lookup_mount(client, path)
         except ClientError as error:
             raise CommandError(f"Error finding {path}: {error}", 2) from None
         if version == 2:
@@ -197,13 +197,15 @@ def _sources(client: Client, flags: Flags) -> Iterator[Source]:
 
 
 @contextlib.contextmanager
-def _files() -> Iterator[Callable[[dict[str, str]], dict[str, str]]]:
+def _secret_files() -> Iterator[Callable[[dict[str, str]], dict[str, str]]]:
     """Yield a function that writes values to files in a private, preferably in-memory directory, which is removed on
     exit.
 
     The function returns the variables with their paths, such as ``PASSWORD_FILE`` for ``PASSWORD``.
     """
-    directory = Path(tempfile.mkdtemp(prefix="caveau-", dir=_MEMORY if Path(_MEMORY).is_dir() else None))
+    directory = Path(
+        tempfile.mkdtemp(prefix="caveau-", dir=_TMPFS_DIRECTORY if Path(_TMPFS_DIRECTORY).is_dir() else None)
+    )
 
     def present(variables: dict[str, str]) -> dict[str, str]:
         for name, value in variables.items():
@@ -211,7 +213,7 @@ def _files() -> Iterator[Callable[[dict[str, str]], dict[str, str]]]:
         for old in directory.iterdir():
             if old.name not in variables:
                 old.unlink()
-        return {f"{name}{_FILE}": str(directory / name) for name in variables}
+        return {f"{name}{_FILE_SUFFIX}": str(directory / name) for name in variables}
 
     try:
         yield present
@@ -226,7 +228,7 @@ RUN = Command(
     "    $ caveau run -secret=secret/shop -- ./server\n"
     "    $ caveau run -env=DB_PASSWORD=secret/db#password -- psql",
     summary="Run a program with secrets", usage="[options] -- PROGRAM [ARGUMENT...]", arity=Arity(0, None),
-    passes_on=True,
+    forwards_args=True,
     flags=(
         Flag("secret", "strings", "A secret whose fields become variables. May be repeated."),
         Flag("env", "key=value", "A variable and its source, as NAME=PATH#FIELD. May be repeated."),

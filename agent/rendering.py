@@ -16,10 +16,10 @@ from ..cli.client import APIError, Client, ClientError
 from ..server.config import ConfigError
 from ..server.logs.logs import values
 from .config import FileTemplateConfig, TemplateConfig, TemplatesConfig
-from .files import Destination, cause
-from .lifetimes import LOOK_SECONDS, Backoff, Elapsed
-from .saved import Saved
-from .sources import Key, Missing, Sources
+from .files import Destination, format_error
+from .lifetimes import MAX_SLEEP_SECONDS, Backoff, SuspendAwareClock
+from .persistence import Persistence
+from .sources import Key, SecretNotFound, Sources
 from .template import UNSUPPORTED_FUNCTIONS, Template, TemplateError
 
 _log = logging.getLogger("caveau.agent.template")
@@ -50,11 +50,11 @@ class Target(Protocol):
 class Command(NamedTuple):
     """A command to run after rendering, with its timeout in seconds; 0 means no timeout."""
 
-    words: tuple[str, ...]
-    seconds: float
+    argv: tuple[str, ...]
+    timeout: float
 
 
-class File:
+class FileTarget:
     """A render target that writes to a file."""
 
     def __init__(self, config: FileTemplateConfig) -> None:
@@ -73,40 +73,40 @@ class File:
         return Command(self._config.command, self._config.command_timeout) if self._config.command else None
 
 
-def _run(command: Command, path: str) -> None:
+def _run_command(command: Command, path: str) -> None:
     """Run the command for the rendered file ``path``, and kill it on timeout. Failures are only logged."""
     log_fields = values(path=path)
     try:
         # A separate process group lets us kill its child processes too.
-        process = subprocess.Popen(command.words, stdin=subprocess.DEVNULL, process_group=0)  # noqa: S603
+        process = subprocess.Popen(command.argv, stdin=subprocess.DEVNULL, process_group=0)  # noqa: S603
     except OSError as error:
-        _log.error("the command has failed: %s", cause(error), extra=log_fields)
+        _log.error("the command has failed: %s", format_error(error), extra=log_fields)
         return
     try:
-        if code := process.wait(command.seconds or None):
+        if code := process.wait(command.timeout or None):
             _log.error("the command has failed: exit code %d", code, extra=log_fields)
     except subprocess.TimeoutExpired:
-        _log.error("the command took more than %g seconds", command.seconds, extra=log_fields)
+        _log.error("the command took more than %g seconds", command.timeout, extra=log_fields)
         os.killpg(process.pid, signal.SIGKILL)
         process.wait()
 
 
-class Patience(NamedTuple):
+class RetryPolicy(NamedTuple):
     """The retry policy for templates. With ``exit_on_retry_failure``, the agent exits after ``attempts`` failures.
     Backoff is in seconds.
     """
 
     attempts: int
-    shortest: float
-    longest: float
+    min_backoff: float
+    max_backoff: float
 
 
 class _Failures:
     """The errors since the last success."""
 
-    def __init__(self, patience: Patience) -> None:
+    def __init__(self, retry_policy: RetryPolicy) -> None:
         self.count = 0
-        self.backoff = Backoff(patience.shortest, patience.longest)
+        self.backoff = Backoff(retry_policy.min_backoff, retry_policy.max_backoff)
 
     def reset(self) -> None:
         self.count = 0
@@ -118,8 +118,8 @@ class _Rendering:
     occurred.
     """
 
-    def __init__(self, target: Target, functions: Mapping[str, Callable[..., Any]], patience: Patience) -> None:
-        self.target, self.failures = target, _Failures(patience)
+    def __init__(self, target: Target, functions: Mapping[str, Callable[..., Any]], retry_policy: RetryPolicy) -> None:
+        self.target, self.failures = target, _Failures(retry_policy)
         self.used: set[Key] = set()
         self.due, self.since = 0.0, 0.0
         self._functions = functions
@@ -150,7 +150,7 @@ class _Rendering:
         self.template = template
         return True
 
-    def change(self, now: float) -> None:
+    def schedule(self, now: float) -> None:
         """Schedule rendering after a change. Changes in quick succession are rendered once."""
         min_wait, max_wait = self.target.wait
         if self.due == _NEVER:
@@ -169,40 +169,40 @@ class Renderer:
         targets: Sequence[Target],
         config: TemplatesConfig,
         client: Client,
-        patience: Patience,
+        retry_policy: RetryPolicy,
         on_settled: Callable[[], None],
         on_denied: Callable[[], None],
-        saved: Saved,
+        saved: Persistence,
         clock: Callable[[], float] | None = None,
     ) -> None:
-        self._config, self._clock = config, clock or Elapsed()
-        files = [target.destination for target in targets if isinstance(target, File)]
+        self._config, self._clock = config, clock or SuspendAwareClock()
+        files = [target.destination for target in targets if isinstance(target, FileTarget)]
         self._sources = Sources(client, config, saved, self._clock, files)
         functions = self._sources.functions(set())
-        self._renderings = [_Rendering(target, functions, patience) for target in targets]
-        self._patience = patience
+        self._renderings = [_Rendering(target, functions, retry_policy) for target in targets]
+        self._retry_policy = retry_policy
         self._failures: dict[Key, _Failures] = {}  # for secrets that have already been rendered
-        self._on_settled, self._on_refused = on_settled, on_denied
+        self._on_settled, self._on_denied = on_settled, on_denied
         self._token = ""
         self._woken = Event()
-        self._stopping = self._reloads = False
+        self._stopping = self._reload_requested = False
 
     def stop(self) -> None:
         self._stopping = True
         self._woken.set()
 
-    def use(self, token: str) -> None:
+    def set_token(self, token: str) -> None:
         """Render everything with a new token."""
         self._token = token
         self._woken.set()
 
-    def keep_trying(self) -> None:
+    def disable_exit_on_failure(self) -> None:
         """Log errors from now on instead of exiting, as if ``exit_on_retry_failure`` were not set."""
         self._config = replace(self._config, exit_on_retry_failure=False)
 
     def reload(self) -> None:
         """Read the templates again, and render those that have changed."""
-        self._reloads = True
+        self._reload_requested = True
         self._woken.set()
 
     def run(self) -> None:
@@ -211,32 +211,32 @@ class Renderer:
         while not self._stopping:
             if self._token != current_token:
                 current_token = self._token
-                self._sources.use(current_token)
+                self._sources.set_token(current_token)
                 self._failures.clear()
                 for rendering in self._renderings:
-                    rendering.change(self._clock())
-            if self._reloads:
-                self._reloads = False
+                    rendering.schedule(self._clock())
+            if self._reload_requested:
+                self._reload_requested = False
                 self._read_templates()
-            pause = self._work() if current_token else _NEVER
-            self._woken.wait(min(pause, LOOK_SECONDS))
+            pause = self._process_due() if current_token else _NEVER
+            self._woken.wait(min(pause, MAX_SLEEP_SECONDS))
             self._woken.clear()
 
     def _read_templates(self) -> None:
         for rendering in self._renderings:
             try:
                 if rendering.read():
-                    rendering.change(self._clock())
+                    rendering.schedule(self._clock())
             except ConfigError as error:
                 _log.error("the template is not reloaded: %s", error)
 
-    def _work(self) -> float:
+    def _process_due(self) -> float:
         """Refresh the secrets and render the templates that are due. Returns the seconds until more work is due."""
-        for key, changed in self._sources.refresh(self._not_refreshed):
+        for key, changed in self._sources.refresh(self._on_refresh_error):
             self._failures.pop(key, None)
             for rendering in self._renderings:
                 if changed and key in rendering.used:
-                    rendering.change(self._clock())
+                    rendering.schedule(self._clock())
         busy = any(rendering.due < _NEVER for rendering in self._renderings)
         # Each command runs once, after all of its files are written, such as a certificate and its key.
         commands: dict[Command, str] = {}
@@ -246,11 +246,11 @@ class Renderer:
                     commands.setdefault(command, rendering.target.destination)
         finally:
             for command, path in commands.items():
-                _run(command, path)
+                _run_command(command, path)
         due = min(rendering.due for rendering in self._renderings)
         if due == _NEVER:
             used = {key for rendering in self._renderings for key in rendering.used}
-            self._sources.forget_unused(used)
+            self._sources.evict_unused(used)
             self._failures = {key: failures for key, failures in self._failures.items() if key in used}
             if busy:
                 self._on_settled()
@@ -265,9 +265,9 @@ class Renderer:
             try:
                 command = target.put(text)
             except OSError as error:
-                raise TemplateError(cause(error)) from None
-        except (ClientError, Missing, OSError, TemplateError) as error:
-            rendering.due = self._clock() + self._failed(error, rendering.failures, target.config.origin)
+                raise TemplateError(format_error(error)) from None
+        except (ClientError, SecretNotFound, OSError, TemplateError) as error:
+            rendering.due = self._clock() + self._handle_failure(error, rendering.failures, target.config.origin)
             return None
         finally:
             rendering.used = used
@@ -275,23 +275,23 @@ class Renderer:
         rendering.failures.reset()
         return command
 
-    def _not_refreshed(self, key: Key, error: Exception) -> float:
+    def _on_refresh_error(self, key: Key, error: Exception) -> float:
         """Record a failure to refresh a secret, and return the backoff in seconds."""
-        return self._failed(error, self._failures.setdefault(key, _Failures(self._patience)))
+        return self._handle_failure(error, self._failures.setdefault(key, _Failures(self._retry_policy)))
 
-    def _failed(self, error: Exception, failures: _Failures, origin: str = "") -> float:
+    def _handle_failure(self, error: Exception, failures: _Failures, origin: str = "") -> float:
         """Log an error, and return the backoff in seconds.
 
         With ``exit_on_retry_failure``, raises RenderFailed after too many attempts, or immediately if the template
         itself fails, for example because of a missing key or directory.
         """
         failures.count += 1
-        final = isinstance(error, TemplateError) or failures.count >= self._patience.attempts
+        final = isinstance(error, TemplateError) or failures.count >= self._retry_policy.attempts
         if final and self._config.exit_on_retry_failure:
-            raise RenderFailed(f"{origin}: {cause(error)}" if origin else cause(error))
+            raise RenderFailed(f"{origin}: {format_error(error)}" if origin else format_error(error))
         if isinstance(error, APIError) and error.status == 403:
-            self._on_refused()
+            self._on_denied()
         pause = failures.backoff.next()
         log_fields: dict[str, Any] = {"template": origin} if origin else {}
-        _log.error("cannot render", extra=values(**log_fields, error=cause(error), backoff=f"{pause:.2f}s"))
+        _log.error("cannot render", extra=values(**log_fields, error=format_error(error), backoff=f"{pause:.2f}s"))
         return pause

@@ -16,28 +16,28 @@ from ..cli.client import Client, Settings
 from ..cli.transport import DEFAULT_ADDRESS, TLS, TransportError, parse_address
 from ..server.config import ConfigError
 from ..server.logs import logs
-from ..server.process.surroundings import notify, pid_file, set_limits, start_logging, take_name
+from ..server.process.os_integration import notify_systemd, pid_file, set_limits, set_process_title, start_logging
 from ..server.runtime import memory
 from .config import AgentConfig, ExecConfig, VaultConfig
 from .login import Login, LoginFailed
-from .rendering import File, Patience, Renderer, RenderFailed, Target
-from .saved import Saved, SavedFile
-from .supervisor import Supervisor, Variable
+from .persistence import FilePersistence, Persistence
+from .rendering import FileTarget, Renderer, RenderFailed, RetryPolicy, Target
+from .supervisor import Supervisor, VariableTarget
 
 if TYPE_CHECKING:
     from .proxy import Proxy
 
 _log = logging.getLogger("caveau.agent")
 
-_STOP_SECONDS = 5.0
+_SHUTDOWN_TIMEOUT_SECONDS = 5.0
 _SETTLE_SECONDS = 2.0, 3.0
-_SIGNAL_SECONDS = 1.0
+_SIGNAL_POLL_SECONDS = 1.0
 _MIN_BACKOFF, _MAX_BACKOFF = 0.25, 60.0  # for templates
 _RELOAD = -1
 """A sentinel in the exit code queue that requests a configuration reload."""
 
 
-class Part(Protocol):
+class Component(Protocol):
     """A component of the agent that runs in its own thread."""
 
     def run(self) -> None:
@@ -46,7 +46,7 @@ class Part(Protocol):
     def stop(self) -> None: ...
 
 
-def client_of(vault: VaultConfig, namespace: str) -> Client:
+def create_client(vault: VaultConfig, namespace: str) -> Client:
     """Create the client for the server. Raises ConfigError if the address or TLS settings are invalid."""
     tls = TLS(
         ca_cert=vault.ca_cert,
@@ -60,7 +60,7 @@ def client_of(vault: VaultConfig, namespace: str) -> Client:
     try:
         address = parse_address(vault.address or DEFAULT_ADDRESS)
         if address.scheme == "https":
-            tls.context()
+            tls.create_context()
     except TransportError as error:
         raise ConfigError(f"vault: {error}") from None
     namespace = namespace.strip("/")
@@ -77,7 +77,7 @@ def run(config: AgentConfig, namespace: str, name: str, reload: Callable[[], Age
     try:
         start_logging(config.process)
         agent = Agent(config, namespace, name)
-        take_name()
+        set_process_title()
         with pid_file(config.process):
             return agent.run(reload)
     except ConfigError as error:
@@ -90,73 +90,77 @@ class Agent:
 
     def __init__(self, config: AgentConfig, namespace: str, name: str = "agent", client: Client | None = None) -> None:
         self.config = config
-        self.ended: SimpleQueue[int] = SimpleQueue()  # a signal handler may use it
-        self.parts: dict[str, Part] = {}
+        self.exit_codes: SimpleQueue[int] = SimpleQueue()  # a signal handler may use it
+        self.components: dict[str, Component] = {}
         self.renderer: Renderer | None = None
         self.supervisor: Supervisor | None = None
         self.unfinished: set[str] = set()
         self.proxy: Proxy | None = None
         auth = config.auto_auth
         auth_namespace = auth.method.namespace if auth else ""
-        auth_client = client or client_of(config.vault, namespace or auth_namespace or config.vault.namespace)
-        client = client or client_of(config.vault, namespace or config.vault.namespace or auth_namespace)
-        saved = Saved()
+        auth_client = client or create_client(config.vault, namespace or auth_namespace or config.vault.namespace)
+        client = client or create_client(config.vault, namespace or config.vault.namespace or auth_namespace)
+        saved = Persistence()
         if config.persist:
-            saved = self.parts["cache"] = SavedFile(config.persist)
+            saved = self.components["cache"] = FilePersistence(config.persist)
         if auth:
-            login = self.parts["auth"] = Login(auth, auth_client, self.on_token, lambda: self.on_done("sinks"), saved)
+            login = self.components["auth"] = Login(
+                auth, auth_client, self.on_token, lambda: self.on_done("sinks"), saved
+            )
             self.unfinished = {"sinks"}
             if config.exec:
-                self.supervisor = self.parts["exec"] = self.supervisor_of(config.exec)
+                self.supervisor = self.components["exec"] = self.create_supervisor(config.exec)
             if targets := self.targets():
                 self.unfinished.add("templates")
-                self.renderer = self.parts["template"] = Renderer(
+                self.renderer = self.components["template"] = Renderer(
                     targets,
                     config.template_config,
                     client,
-                    Patience(
+                    RetryPolicy(
                         config.vault.attempts,
                         auth.method.min_backoff or _MIN_BACKOFF,
                         auth.method.max_backoff or _MAX_BACKOFF,
                     ),
                     self.on_rendered,
-                    login.doubt,
+                    login.request_token_check,
                     saved,
                 )
         if config.listeners:
             from .proxy import Proxy  # loads most of the server's HTTP code
 
-            check_token = login.doubt if auth else lambda: None
-            self.proxy = self.parts["proxy"] = Proxy(
-                config, client, name, lambda: self.ended.put(0), check_token, saved
+            check_token = login.request_token_check if auth else lambda: None
+            self.proxy = self.components["proxy"] = Proxy(
+                config, client, name, lambda: self.exit_codes.put(0), check_token, saved
             )
             if auth:
-                self.proxy.count("auth", lambda: {"success": login.successes, "failure": login.failures})
+                self.proxy.register_counters("auth", lambda: {"success": login.successes, "failure": login.failures})
 
-    def supervisor_of(self, config: ExecConfig) -> Supervisor:
-        return Supervisor(config, self.ended.put)
+    def create_supervisor(self, config: ExecConfig) -> Supervisor:
+        return Supervisor(config, self.exit_codes.put)
 
     def targets(self) -> Sequence[Target]:
         """Return the render targets: files, or environment variables of the child process."""
         if self.config.templates:
-            return [File(template) for template in self.config.templates]
-        return [Variable(template, self.supervisor) for template in self.config.env_templates if self.supervisor]
+            return [FileTarget(template) for template in self.config.templates]
+        return [VariableTarget(template, self.supervisor) for template in self.config.env_templates if self.supervisor]
 
     def run(self, reload: Callable[[], AgentConfig]) -> int:
         """Start all components, handle reloads, and stop them again. Returns the exit code."""
         for number, code in ((signal.SIGTERM, 0), (signal.SIGINT, 0), (signal.SIGHUP, _RELOAD)):
-            signal.signal(number, lambda *_, code=code: self.ended.put(code))
-        threads = [Thread(target=self.work, args=item, name=item[0], daemon=True) for item in self.parts.items()]
+            signal.signal(number, lambda *_, code=code: self.exit_codes.put(code))
+        threads = [
+            Thread(target=self.run_component, args=item, name=item[0], daemon=True) for item in self.components.items()
+        ]
         for thread in threads:
             thread.start()
         _log.info("started")
-        notify("READY=1")
+        notify_systemd("READY=1")
         while (code := self.wait()) == _RELOAD:
             self.reload(reload)
-        notify("STOPPING=1")
-        for component in self.parts.values():
+        notify_systemd("STOPPING=1")
+        for component in self.components.values():
             component.stop()
-        deadline = time.monotonic() + _STOP_SECONDS  # shared, because each may be blocked on the server
+        deadline = time.monotonic() + _SHUTDOWN_TIMEOUT_SECONDS  # shared, because each may be blocked on the server
         for thread in threads:
             thread.join(max(0.0, deadline - time.monotonic()))
         _log.info("stopped")
@@ -171,26 +175,26 @@ class Agent:
             seconds = next(settling, None)
             # Poll, because a signal that is delivered to another thread does not wake this one.
             with contextlib.suppress(Empty):
-                return self.ended.get(timeout=seconds or _SIGNAL_SECONDS)
+                return self.exit_codes.get(timeout=seconds or _SIGNAL_POLL_SECONDS)
             if seconds:
-                memory.settle(self)
+                memory.tune_gc(self)
 
-    def work(self, name: str, component: Part) -> None:
+    def run_component(self, name: str, component: Component) -> None:
         """Run a component in the current thread, and make the agent exit with code 1 if it fails."""
         try:
             component.run()
         except (LoginFailed, RenderFailed) as error:
             _log.error("%s has failed: %s", name, error)
-            self.ended.put(1)
+            self.exit_codes.put(1)
         except Exception:
             _log.exception("%s has failed", name)
-            self.ended.put(1)
+            self.exit_codes.put(1)
 
     def on_token(self, token: str) -> None:
         """Pass a new token to the components that need one."""
         for component in (self.renderer, self.proxy):
             if component is not None:
-                component.use(token)
+                component.set_token(token)
 
     def on_rendered(self) -> None:
         if self.supervisor is not None and not self.config.exit_after_auth:  # as in Vault
@@ -201,7 +205,7 @@ class Agent:
         """Mark a task as done. With ``exit_after_auth``, exit once the sinks and templates have all been written."""
         self.unfinished.discard(task)
         if self.config.exit_after_auth and not self.unfinished:
-            self.ended.put(0)
+            self.exit_codes.put(0)
 
     def reload(self, reload: Callable[[], AgentConfig]) -> None:
         """Reload the log level, the template sources and the listener certificates, and reopen the log files."""

@@ -13,17 +13,17 @@ from ..framework.files import write_private
 from ..server.config import ConfigError
 from .config import SinkConfig
 
-_KEY_SIZE = 32
+_KEY_BYTES = 32
 
 
 class SinkError(Exception):
     """The token cannot be written yet. The message gives the reason."""
 
 
-def wrapping(client: Client, seconds: float) -> Client:
+def with_wrap_ttl(client: Client, seconds: float) -> Client:
     """Return a client that requests response wrapping with a TTL of ``seconds``."""
-    ttl = durations.text(round(seconds * durations.SECOND))
-    return client.with_(headers={**client.settings.headers, "X-Vault-Wrap-TTL": ttl})
+    ttl = durations.format_go(round(seconds * durations.SECOND))
+    return client.with_settings(headers={**client.settings.headers, "X-Vault-Wrap-TTL": ttl})
 
 
 class Sink:
@@ -39,21 +39,21 @@ class Sink:
         ClientError.
         """
         if self.config.wrap_ttl:
-            wrapping_client = wrapping(client.with_(token=token), self.config.wrap_ttl)
+            wrapping_client = with_wrap_ttl(client.with_settings(token=token), self.config.wrap_ttl)
             wrapped = (wrapping_client.write("sys/wrapping/wrap", {"token": token}) or {}).get("wrap_info")
             if not wrapped:
                 raise SinkError("the server did not wrap the token")
             token = json.dumps(wrapped, separators=(",", ":")) + "\n"  # scripts search for "token":"
         if self.config.dh_type:
-            token = self._encrypted(token)
+            token = self._encrypt(token)
         write_private(self.path, token.encode(), self.config.mode, self.config.owner, self.config.group)
 
-    def _encrypted(self, token: str) -> str:
+    def _encrypt(self, token: str) -> str:
         """Encrypt the token with AES-256-GCM for the owner of the key in ``dh_path``, and return the JSON envelope."""
         from cryptography.hazmat.primitives.ciphers.aead import AESGCM  # slow to import
 
         if self._keys is None:
-            self._keys = self._agreed()
+            self._keys = self._exchange_keys()
         key, public = self._keys
         variable = self.config.aad_env_var
         aad = os.environ.get(variable, "") if variable else self.config.aad
@@ -63,7 +63,7 @@ class Sink:
         encoded = {name: b64encode(part).decode() for name, part in parts.items()}
         return json.dumps(encoded, separators=(",", ":")) + "\n"
 
-    def _agreed(self) -> tuple[bytes, bytes]:
+    def _exchange_keys(self) -> tuple[bytes, bytes]:
         """Perform the X25519 key exchange (RFC 7748), and return the shared key and our public key.
 
         The reader's key is read only once, so that it cannot be replaced later.
@@ -82,5 +82,5 @@ class Sink:
             raise SinkError(f"{self.config.dh_path} has no public key for Curve25519 in it") from None
         if self.config.derive_key:
             first, second = sorted((local_public, peer_public))
-            shared = HKDF(SHA256(), _KEY_SIZE, salt=first, info=second).derive(shared)
+            shared = HKDF(SHA256(), _KEY_BYTES, salt=first, info=second).derive(shared)
         return shared, local_public

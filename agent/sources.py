@@ -14,24 +14,24 @@ from typing import Any, NamedTuple
 from urllib.parse import parse_qs
 
 from ..cli.client import APIError, Client, ClientError
-from ..framework.files import decoded
+from ..framework.files import decode_file_text
 from ..framework.records import dataclass
 from ..server.config import ConfigError
 from ..server.logs.logs import values
-from .certificates import Issued, issued, kept
+from .certificates import IssuedCertificate, certificate_from_response, find_rendered_certificate
 from .config import MODE, FileTemplateConfig, TemplatesConfig
 from .files import Destination
-from .lifetimes import Plan, is_temporary, plan, spread
-from .saved import Saved
+from .lifetimes import RenewalPlan, add_jitter, is_temporary, plan_renewal
+from .persistence import Persistence
 from .template import FUNCTIONS, Scratch, Struct, TemplateError, from_json
 
 _log = logging.getLogger("caveau.agent.template")
 
-_SAVED = "secret/"
-_FILE_SECONDS = 2.0
+_SAVED_KEY_PREFIX = "secret/"
+_FILE_POLL_SECONDS = 2.0
 
 
-class Missing(Exception):
+class SecretNotFound(Exception):
     """A secret does not exist."""
 
 
@@ -47,13 +47,13 @@ class Key(NamedTuple):
     @property
     def saved_name(self) -> str:
         """The name under which the secret is persisted. It is a hash, because the parameters may be secret."""
-        return f"{_SAVED}{hashlib.sha256(json.dumps(self).encode()).hexdigest()}"
+        return f"{_SAVED_KEY_PREFIX}{hashlib.sha256(json.dumps(self).encode()).hexdigest()}"
 
 
 @dataclass(slots=True)
 class _Entry:
     value: Any = field(repr=False)
-    plan: Plan
+    plan: RenewalPlan
     lease: str = ""
     token: str = field(default="", repr=False)  # if the secret is a token
     first_ttl: float = 0.0
@@ -70,26 +70,26 @@ class Sources:
         self,
         client: Client,
         config: TemplatesConfig,
-        saved: Saved | None = None,
+        saved: Persistence | None = None,
         clock: Callable[[], float] = time.monotonic,
         destinations: Sequence[str] = (),
     ) -> None:
         self._destinations = destinations
         self._client, self._config, self._clock = client, config, clock
-        self._saved = saved or Saved()
+        self._saved = saved or Persistence()
         self._entries: dict[Key, _Entry] = {}
         self._mounts: dict[str, bool] = {}  # whether they are KV version 2
 
-    def use(self, token: str) -> None:
+    def set_token(self, token: str) -> None:
         """Switch to a new token and clear the cache, because leases are revoked with the token that created them."""
-        self._client = self._client.with_(token=token)
+        self._client = self._client.with_settings(token=token)
         self._entries.clear()
 
-    def forget_unused(self, used: set[Key]) -> None:
+    def evict_unused(self, used: set[Key]) -> None:
         for key in self._entries.keys() - used:
             del self._entries[key]
             self._saved.remove(key.saved_name)
-        self._saved.forget(_SAVED)
+        self._saved.discard_restored(_SAVED_KEY_PREFIX)
 
     @property
     def due(self) -> float:
@@ -108,9 +108,9 @@ class Sources:
             if entry.plan.due > now:
                 continue
             try:
-                renewed = entry.plan.renews and self._renewed(key, entry)
+                renewed = entry.plan.renews and self._renew(key, entry)
                 fresh = entry if renewed else self._read(key)
-            except (ClientError, Missing, OSError, TemplateError) as error:
+            except (ClientError, SecretNotFound, OSError, TemplateError) as error:
                 until = self._clock() + on_error(key, error)
                 unreachable = isinstance(error, ClientError) and not isinstance(error, APIError)
                 for delayed in self._entries.values() if unreachable else (entry,):
@@ -127,7 +127,7 @@ class Sources:
         Raises ClientError, OSError, Missing or TemplateError if it cannot be read.
         """
         if key not in self._entries:
-            restored = self._kept(key, destination) if key.kind == "pkiCert" else self._restored(key)
+            restored = self._restore_certificate(key, destination) if key.kind == "pkiCert" else self._restore(key)
             self._entries[key] = restored or self._read(key)
         return self._entries[key].value
 
@@ -135,7 +135,7 @@ class Sources:
         """Return the functions available to a template. The key of every source that they read is added to ``used``."""
 
         def get(kind: str, path: str, args: tuple[str, ...] = ()) -> Any:
-            key = Key(kind, path.strip().strip("/") if kind != "file" else path, tuple(_pairs(args)))
+            key = Key(kind, path.strip().strip("/") if kind != "file" else path, tuple(_parse_pairs(args)))
             used.add(key)
             return self.get(key, destination)
 
@@ -160,26 +160,26 @@ class Sources:
             "pkiCert": certificate,
             "file": file,
             "scratch": lambda: scratch,
-            "writeToFile": _write,
+            "writeToFile": _write_to_file,
         }
         return FUNCTIONS | source_functions
 
-    def _restored(self, key: Key) -> _Entry | None:
+    def _restore(self, key: Key) -> _Entry | None:
         """Restore a secret from the previous agent run, if its lease can still be renewed."""
         record = self._saved.restored.get(key.saved_name)
         if record is None:
             return None
-        entry = self._leased(record["secret"])
+        entry = self._secret_entry(record["secret"])
         # Leases are revoked with the token that created them.
-        renewed = record["token"] == self._client.settings.token and self._renewed(key, entry)
+        renewed = record["token"] == self._client.settings.token and self._renew(key, entry)
         del self._saved.restored[key.saved_name]
         return entry if renewed else None
 
-    def _renewed(self, key: Key, entry: _Entry) -> bool:
+    def _renew(self, key: Key, entry: _Entry) -> bool:
         """Renew a secret's lease or token. Returns False if it must be read again, and raises on transient errors."""
         try:
             if entry.token:
-                response = self._client.with_(token=entry.token).write("auth/token/renew-self", {}) or {}
+                response = self._client.with_settings(token=entry.token).write("auth/token/renew-self", {}) or {}
                 response = response.get("auth") or {}
             else:
                 response = self._client.write("sys/leases/renew", {"lease_id": entry.lease}) or {}
@@ -189,32 +189,34 @@ class Sources:
                 return False
             raise
         ttl, renewable = float(response.get("lease_duration") or 0), bool(response.get("renewable"))
-        entry.plan = plan(self._clock(), ttl, entry.first_ttl, renewable, self._config.lease_renewal_threshold)
+        entry.plan = plan_renewal(self._clock(), ttl, entry.first_ttl, renewable, self._config.lease_renewal_threshold)
         return ttl > 0
 
     def _read(self, key: Key) -> _Entry:
         """Fetch a source from the server or the disk, and return a new cache entry."""
         match key.kind:
             case "file":
-                return _Entry(_content(Path(key.path)), self._again(_FILE_SECONDS))
+                return _Entry(_read_file(Path(key.path)), self._plan_reread(_FILE_POLL_SECONDS))
             case "secrets":
-                return _Entry(self._listed(key.path), self._again(self._config.static_secret_render_interval))
+                return _Entry(
+                    self._list_secrets(key.path), self._plan_reread(self._config.static_secret_render_interval)
+                )
             case "pkiCert":
-                return self._issued(key)
-        secret = self._written(key) if key.given else self._found(key.path)
+                return self._issue_certificate(key)
+        secret = self._write_secret(key) if key.given else self._read_secret(key.path)
         _log.debug("read", extra=values(path=key.path))
         if not secret:
-            return _Entry(None, self._again(self._config.static_secret_render_interval))
-        entry = self._leased(secret)
+            return _Entry(None, self._plan_reread(self._config.static_secret_render_interval))
+        entry = self._secret_entry(secret)
         if entry.plan.renews:
             self._saved.put(key.saved_name, {"token": self._client.settings.token, "secret": secret})
         return entry
 
-    def _again(self, seconds: float) -> Plan:
+    def _plan_reread(self, seconds: float) -> RenewalPlan:
         """Return a plan to read a source again after about ``seconds``."""
-        return Plan(self._clock() + spread(seconds), False, 0)
+        return RenewalPlan(self._clock() + add_jitter(seconds), False, 0)
 
-    def _found(self, path: str) -> dict[str, Any]:
+    def _read_secret(self, path: str) -> dict[str, Any]:
         """Read a secret. Raises Missing if it does not exist or has been deleted."""
         path, _, query = path.partition("?")
         secret = self._client.read(self.data_path(path), query=parse_qs(query)) or {}
@@ -223,25 +225,25 @@ class Sources:
         is_deleted = isinstance(metadata, dict) and metadata.get("deletion_time") and data.get("data") is None
         if is_deleted or not any(secret.get(part) is not None for part in ("data", "auth", "wrap_info")):
             self._mounts.clear()  # the mount may have been upgraded or replaced
-            raise Missing(f"no secret exists at {path}")
+            raise SecretNotFound(f"no secret exists at {path}")
         return secret
 
-    def _written(self, key: Key) -> dict[str, Any] | None:
+    def _write_secret(self, key: Key) -> dict[str, Any] | None:
         """Write the key's parameters to its path, and return the response."""
         path, params = self.data_path(key.path), dict(key.given)
         has_versions = any(is_kv and path.startswith(f"{mount}data/") for mount, is_kv in self._mounts.items())
         return self._client.write(path, {"data": params} if has_versions else params)
 
-    def _listed(self, path: str) -> list[Any]:
+    def _list_secrets(self, path: str) -> list[Any]:
         """List the keys at a path. As in Vault, an empty result is not an error."""
         list_path = self.data_path(path, "metadata")
-        if names := self._names(list_path):
+        if names := self._list_keys(list_path):
             return names
         self._mounts.clear()  # as in _read_secret
         new_path = self.data_path(path, "metadata")
-        return [] if new_path == list_path else self._names(new_path)
+        return [] if new_path == list_path else self._list_keys(new_path)
 
-    def _names(self, path: str) -> list[Any]:
+    def _list_keys(self, path: str) -> list[Any]:
         return list(((self._client.list(path) or {}).get("data") or {}).get("keys") or [])
 
     def data_path(self, path: str, segment: str = "data") -> str:
@@ -251,7 +253,7 @@ class Sources:
         mount = next((prefix for prefix in self._mounts if f"{path}/".startswith(prefix)), None)
         if mount is None:
             try:
-                mount_info = self._client.answer("GET", f"sys/internal/ui/mounts/{path}")
+                mount_info = self._client.request_data("GET", f"sys/internal/ui/mounts/{path}")
             except APIError as error:
                 if is_temporary(error.status):
                     raise
@@ -268,7 +270,7 @@ class Sources:
         is_complete = relative.startswith(("data/", "metadata/", "subkeys/")) or relative == segment == "metadata"
         return path if is_complete else f"{mount}{segment}/{relative}".rstrip("/")
 
-    def _leased(self, secret: dict[str, Any]) -> _Entry:
+    def _secret_entry(self, secret: dict[str, Any]) -> _Entry:
         """Build a cache entry for a secret, with the time at which it must be renewed or read again."""
         data, auth = secret.get("data") or {}, secret.get("auth") or {}
         lease, now = str(secret.get("lease_id") or ""), self._clock()
@@ -276,53 +278,53 @@ class Sources:
         renewable = bool(auth.get("renewable") if auth else secret.get("renewable"))
         threshold = self._config.lease_renewal_threshold
         if lease or auth:
-            next_plan = plan(now, ttl, ttl, renewable, threshold) if ttl else self._again(1e9)
+            next_plan = plan_renewal(now, ttl, ttl, renewable, threshold) if ttl else self._plan_reread(1e9)
         elif "certificate" in data and isinstance(data.get("expiration"), int):
-            next_plan = plan(now, max(data["expiration"] - time.time(), 1.0), 0, False, threshold)
+            next_plan = plan_renewal(now, max(data["expiration"] - time.time(), 1.0), 0, False, threshold)
         elif data.keys() & {"rotation_period", "rotation_schedule"} and isinstance(data.get("ttl"), int):
-            next_plan = Plan(now + data["ttl"] + 1, False, 0)  # a static role's password, rotated on a schedule
+            next_plan = RenewalPlan(now + data["ttl"] + 1, False, 0)  # a static role's password, rotated on a schedule
         elif "secret_id" in data and isinstance(data.get("secret_id_ttl"), int) and data["secret_id_ttl"]:
-            next_plan = plan(now, data["secret_id_ttl"], 0, False, threshold)
+            next_plan = plan_renewal(now, data["secret_id_ttl"], 0, False, threshold)
         else:
             interval = self._config.static_secret_render_interval
-            next_plan = self._again(min(ttl, interval) if ttl else interval)
+            next_plan = self._plan_reread(min(ttl, interval) if ttl else interval)
         token = str(auth.get("client_token") or "")
-        return _Entry(_struct(secret), next_plan, lease, token, ttl)
+        return _Entry(_to_struct(secret), next_plan, lease, token, ttl)
 
-    def _kept(self, key: Key, destination: str) -> _Entry | None:
+    def _restore_certificate(self, key: Key, destination: str) -> _Entry | None:
         """Recover the certificate from the rendered files, unless it expires soon."""
         texts = {}
         for path in {destination, *self._destinations}:
             with contextlib.suppress(OSError):
                 texts[path] = Path(path).read_text(errors="replace")
-        certificate = kept(texts.pop(destination, ""), texts.values(), dict(key.given))
-        return self._certificate(certificate) if certificate and certificate.lasts(time.time()) else None
+        certificate = find_rendered_certificate(texts.pop(destination, ""), texts.values(), dict(key.given))
+        return self._certificate_entry(certificate) if certificate and certificate.is_fresh(time.time()) else None
 
-    def _issued(self, key: Key) -> _Entry:
+    def _issue_certificate(self, key: Key) -> _Entry:
         """Request a new certificate. Raises Missing if the response has none."""
-        certificate = issued((self._client.write(key.path, dict(key.given)) or {}).get("data") or {})
+        certificate = certificate_from_response((self._client.write(key.path, dict(key.given)) or {}).get("data") or {})
         if certificate is None:
-            raise Missing(f"{key.path} has issued no certificate")
-        return self._certificate(certificate)
+            raise SecretNotFound(f"{key.path} has issued no certificate")
+        return self._certificate_entry(certificate)
 
-    def _certificate(self, certificate: Issued) -> _Entry:
+    def _certificate_entry(self, certificate: IssuedCertificate) -> _Entry:
         """Build a cache entry that exposes a certificate to templates."""
         ca = certificate.chain[0] if certificate.chain else ""
         parts = {"Cert": certificate.cert, "Key": certificate.key, "CA": ca, "CAChain": list(certificate.chain)}
         value = Struct("certificate", {**parts, "Data": Struct("certificate", parts)})
-        return _Entry(value, plan(self._clock(), max(certificate.ends - time.time(), 1.0), 0, False))
+        return _Entry(value, plan_renewal(self._clock(), max(certificate.not_after - time.time(), 1.0), 0, False))
 
 
-def _content(path: Path) -> str:
+def _read_file(path: Path) -> str:
     """Read a file, which may be binary, such as a key store."""
     raw = path.read_bytes()
     try:
-        return decoded(raw)
+        return decode_file_text(raw)
     except UnicodeDecodeError:
         return raw.decode(errors="surrogateescape")
 
 
-def _write(path: str, user: str, group: str, perms: str, *args: str) -> str:
+def _write_to_file(path: str, user: str, group: str, perms: str, *args: str) -> str:
     """Implement ``writeToFile``. ``args`` are an optional string of flags ("append", "newline"), then the content."""
     *options, content = args or ("",)
     flags = {flag.strip() for option in options for flag in option.split(",") if flag.strip()}
@@ -341,7 +343,7 @@ def _write(path: str, user: str, group: str, perms: str, *args: str) -> str:
     return ""
 
 
-def _pairs(args: tuple[str, ...]) -> Iterator[tuple[str, str]]:
+def _parse_pairs(args: tuple[str, ...]) -> Iterator[tuple[str, str]]:
     """Parse ``name=value`` arguments. Raises TemplateError if one has no equals sign."""
     for arg in filter(None, args):
         name, separator, value = arg.partition("=")
@@ -350,7 +352,7 @@ def _pairs(args: tuple[str, ...]) -> Iterator[tuple[str, str]]:
         yield name.strip(), value.strip()
 
 
-def _struct(secret: dict[str, Any]) -> Struct:
+def _to_struct(secret: dict[str, Any]) -> Struct:
     """Convert a secret to a struct with the field names that templates use."""
     auth, wrap = secret.get("auth"), secret.get("wrap_info")
     return Struct("secret", {

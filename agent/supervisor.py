@@ -12,11 +12,11 @@ from threading import Event, Thread
 
 from ..server.logs.logs import values
 from .config import EnvTemplateConfig, ExecConfig
-from .files import cause
+from .files import format_error
 
 _log = logging.getLogger("caveau.agent.exec")
 
-_STOP_SECONDS = 30.0
+_KILL_TIMEOUT_SECONDS = 30.0
 """As in Vault, the child process is killed if it has not exited after this time."""
 
 
@@ -31,43 +31,43 @@ class Supervisor:
         self,
         config: ExecConfig,
         on_exit: Callable[[int], None],
-        present: Callable[[dict[str, str]], dict[str, str]] = dict,
+        to_environment: Callable[[dict[str, str]], dict[str, str]] = dict,
         change_signal: int = 0,
     ) -> None:
         self._config, self._on_exit = config, on_exit
-        self._present, self._change_signal = present, change_signal
+        self._to_environment, self._change_signal = to_environment, change_signal
         self.variables: MutableMapping[str, str] = {}
-        self._used: dict[str, str] | None = None
+        self._applied_variables: dict[str, str] | None = None
         self._updates: SimpleQueue[dict[str, str] | None] = SimpleQueue()
-        self._program: subprocess.Popen[bytes] | None = None
+        self._process: subprocess.Popen[bytes] | None = None
         self._stopped = Event()
 
     def update(self) -> None:
         """Start or restart the child process if the variables have changed."""
-        if self.variables != self._used:
-            self._used = dict(self.variables)
-            self._updates.put(self._used)
+        if self.variables != self._applied_variables:
+            self._applied_variables = dict(self.variables)
+            self._updates.put(self._applied_variables)
 
     def stop(self) -> None:
         """Stop the child process, and wait for it to exit."""
         self._updates.put(None)
-        self._stopped.wait(_STOP_SECONDS + 1)
+        self._stopped.wait(_KILL_TIMEOUT_SECONDS + 1)
 
     def run(self) -> None:
         """Start and restart the child process until ``stop`` is called."""
         try:
             while (variables := self._updates.get()) is not None:
-                if self._program is not None and self._config.restart_on_secret_changes == "never":
+                if self._process is not None and self._config.restart_on_secret_changes == "never":
                     _log.info("secrets have changed, but the program is not restarted")
-                    self._present(variables)
+                    self._to_environment(variables)
                     if self._change_signal:
                         self.signal(self._change_signal)
                     continue
-                self._end()
+                self._terminate()
                 # Stopping can be slow. Meanwhile, newer secrets or a shutdown request may have arrived.
                 if self._updates.empty() and not self._start(variables):
                     self._on_exit(1)
-            self._end()
+            self._terminate()
         finally:
             self._stopped.set()
 
@@ -75,41 +75,41 @@ class Supervisor:
         """Start the child process, and return whether that succeeded."""
         command = self._config.command
         try:
-            environment = os.environ | self._present(variables)
+            environment = os.environ | self._to_environment(variables)
             # A shell does not forward signals, so it gets its own process group.
-            self._program = subprocess.Popen(command, env=environment, process_group=0 if self._shell else None)  # noqa: S603
+            self._process = subprocess.Popen(command, env=environment, process_group=0 if self._uses_shell else None)  # noqa: S603
         except (OSError, ValueError) as error:
-            _log.error("the program cannot be started", extra=values(program=command[0], error=cause(error)))
+            _log.error("the program cannot be started", extra=values(program=command[0], error=format_error(error)))
             return False
-        _log.info("started the program", extra=values(pid=self._program.pid))
-        Thread(target=self._watch, args=(self._program,), daemon=True).start()
+        _log.info("started the program", extra=values(pid=self._process.pid))
+        Thread(target=self._watch, args=(self._process,), daemon=True).start()
         return True
 
     def signal(self, number: int) -> None:
         """Forward a signal to the child process, if it is running."""
-        if self._program is not None:
-            self._signal(self._program, number)
+        if self._process is not None:
+            self._signal(self._process, number)
 
     @property
-    def _shell(self) -> bool:
+    def _uses_shell(self) -> bool:
         return self._config.command[:2] == ("/bin/sh", "-c")
 
     def _watch(self, process: subprocess.Popen[bytes]) -> None:
         """Wait for a process, and report its exit code unless the supervisor stopped it."""
         code = process.wait()
-        if process is self._program:  # it exited on its own
+        if process is self._process:  # it exited on its own
             _log.info("the program has ended", extra=values(code=code))
             self._on_exit(code if code >= 0 else 128 - code)
 
-    def _end(self) -> None:
+    def _terminate(self) -> None:
         """Stop the child process if it is running, and kill it after a timeout."""
-        process, self._program = self._program, None
+        process, self._process = self._process, None
         if process is None or process.poll() is not None:
             return
         _log.info("stopping the program", extra=values(pid=process.pid))
         self._signal(process, self._config.restart_stop_signal)
         try:
-            process.wait(_STOP_SECONDS)
+            process.wait(_KILL_TIMEOUT_SECONDS)
         except subprocess.TimeoutExpired:
             _log.warning("the program did not end in time, and is killed", extra=values(pid=process.pid))
             self._signal(process, 9)
@@ -117,13 +117,13 @@ class Supervisor:
 
     def _signal(self, process: subprocess.Popen[bytes], number: int) -> None:
         with contextlib.suppress(ProcessLookupError):
-            if self._shell:
+            if self._uses_shell:
                 os.killpg(process.pid, number)
             else:
                 process.send_signal(number)
 
 
-class Variable:
+class VariableTarget:
     """The target of an ``env_template``."""
 
     destination = sandbox = ""

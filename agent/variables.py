@@ -11,17 +11,17 @@ from collections.abc import Mapping
 from itertools import islice
 from typing import Final
 
-_SHOWN: Final = 20  # in a message; also the maximum length of each
+_MAX_NAMES_SHOWN: Final = 20  # in a message; also the maximum length of each
 
-_ORDINARY: Final = re.compile(r"\w[\w .-]{0,199}")  # bash treats BASH_FUNC_ls%% as a function
-_VALUES: Final = re.compile(
+_VALID_NAME: Final = re.compile(r"\w[\w .-]{0,199}")  # bash treats BASH_FUNC_ls%% as a function
+_SAFE_NAMES: Final = re.compile(
     r"(?i)(?!BASH_)\w+_(PASS|PASSWD|PASSWORD|PASSPHRASE|PWD|SECRET|TOKEN|KEY|CREDENTIAL|USER|USERNAME|LOGIN|NAME|EMAIL|ID"
     r"|HOST|HOSTNAME|PORT|URL|URI|DSN|ENV|ENVIRONMENT)S?(_FILE)?|PYTHON(UNBUFFERED|DONTWRITEBYTECODE)"
 )
 """Names that hold plain values, even if they start like a dangerous one: ``GIT_TOKEN``, ``LD_SDK_KEY``."""
-_INSTRUCTIONS: Final = r"(AWS_CONFIG|AWS_SHARED_CREDENTIALS|PIP_CONFIG)_FILE"
+_CONFIG_FILE_NAMES: Final = r"(AWS_CONFIG|AWS_SHARED_CREDENTIALS|PIP_CONFIG)_FILE"
 """Variables for configuration files that can name commands to run."""
-_OBEYED: Final = {
+_DANGEROUS_NAMES: Final = {
     "shells": r"PATH|HOME|BASH\w*|ENV|IFS|PS\d|SHELL|SHELLOPTS|PROMPT_COMMAND|CDPATH|FPATH|MAILPATH|ZDOTDIR|NULLCMD"
     r"|READNULLCMD|INPUTRC|FCEDIT|fish_\w+",
     "the loader": r"(LD|DYLD)_\w+|_RLD\w*|LIBPATH|SHLIB_PATH|GCONV_PATH|LOCPATH|NLSPATH|GLIBC_TUNABLES",
@@ -30,28 +30,31 @@ _OBEYED: Final = {
     r"|(DOTNET|CORECLR|COR|COMPlus|MONO)_\w+|ASPNETCORE_HOSTINGSTARTUP\w+"
     r"|GO(ENV|FLAGS|PATH|PROXY|ROOT|TOOLCHAIN)|CARGO_\w+|RUST(FLAGS|C_\w+|UP_\w+)",
     "the tools of developers": r"(GIT|SSH|XDG|OPENSSL)_\w+|\w*(EDITOR|PAGER|ASKPASS|_COMMAND)|VISUAL|BROWSER"
-    r"|LESS(OPEN|CLOSE)?|(GNU)?MAKEFLAGS|MAKEFILES|TAR_OPTIONS|RSYNC_RSH|PSQLRC|GUNICORN_CMD_ARGS|" + _INSTRUCTIONS,
+    r"|LESS(OPEN|CLOSE)?|(GNU)?MAKEFLAGS|MAKEFILES|TAR_OPTIONS|RSYNC_RSH|PSQLRC|GUNICORN_CMD_ARGS|"
+    + _CONFIG_FILE_NAMES,
 }
 """Patterns of dangerous names, by the software that interprets them."""
 
 
-def objection(name: str, suffix: str = "") -> str:
+def rejection_reason(name: str, suffix: str = "") -> str:
     """Return why a secret may not set the variable ``name``, or an empty string if it may.
 
     ``suffix`` is appended to the name in the environment.
     """
-    if not _ORDINARY.fullmatch(name):
+    if not _VALID_NAME.fullmatch(name):
         return "no ordinary name"
     name += suffix
-    if _VALUES.fullmatch(name) and not re.fullmatch(_INSTRUCTIONS, name):
+    if _SAFE_NAMES.fullmatch(name) and not re.fullmatch(_CONFIG_FILE_NAMES, name):
         return ""
-    return next((f"obeyed by {consumer}" for consumer, names in _OBEYED.items() if re.fullmatch(names, name)), "")
+    return next(
+        (f"obeyed by {consumer}" for consumer, names in _DANGEROUS_NAMES.items() if re.fullmatch(names, name)), ""
+    )
 
 
-def left_out(path: str, reasons: Mapping[str, str], remedy: str) -> str:
+def format_skipped_fields(path: str, reasons: Mapping[str, str], remedy: str) -> str:
     """Format a warning about the fields of the secret at ``path`` that were skipped. ``reasons`` is keyed by field
     name.
     """
-    shown = [f"{name[:_SHOWN]!a} ({reason})" for name, reason in islice(reasons.items(), _SHOWN)]
-    more = f" and {len(reasons) - _SHOWN} more" if len(reasons) > _SHOWN else ""
+    shown = [f"{name[:_MAX_NAMES_SHOWN]!a} ({reason})" for name, reason in islice(reasons.items(), _MAX_NAMES_SHOWN)]
+    more = f" and {len(reasons) - _MAX_NAMES_SHOWN} more" if len(reasons) > _MAX_NAMES_SHOWN else ""
     return f"Left out of {path}: {', '.join(shown)}{more}. {remedy}"

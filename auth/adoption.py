@@ -10,18 +10,18 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import fields
 from typing import Any
 
-from ..framework.adoption import NewMount, OldMount, report_unknown, reported, seconds
+from ..framework.adoption import NewMount, OldMount, report_unknown, seconds, skip_on_error
 from ..framework.errors import CaveauError, InvalidRequest
 from ..framework.messages import NOTHING
 from ..framework.settings import Settings
 from ..framework.stored_record import tuples
 from ..framework.token_params import TokenSettings
-from .members import member
+from .members import encode_member
 from .roles import StoredRole
 
 _TOKEN_TYPES = ("default", "service", "batch", "default-service", "default-batch")
-_DURATIONS = ("token_explicit_max_ttl", "token_max_ttl", "token_period", "token_ttl")
-_OLDER = {
+_TOKEN_DURATION_FIELDS = ("token_explicit_max_ttl", "token_max_ttl", "token_period", "token_ttl")
+_LEGACY_TOKEN_FIELDS = {
     "bound_cidrs": ("bound_cidrs", "BoundCIDRs"),
     "max_ttl": ("max_ttl", "MaxTTL"),
     "num_uses": ("num_uses",),
@@ -30,7 +30,10 @@ _OLDER = {
     "ttl": ("ttl", "TTL"),
 }
 """Token settings that older versions stored without the ``token_`` prefix, with each auth method's spelling."""
-_COMMON = {*TokenSettings.__slots__, *(spelling for spellings in _OLDER.values() for spelling in spellings)}
+_TOKEN_FIELDS = {
+    *TokenSettings.__slots__,
+    *(spelling for spellings in _LEGACY_TOKEN_FIELDS.values() for spelling in spellings),
+}
 
 
 async def adopt_entry(
@@ -55,7 +58,7 @@ async def adopt_entry(
     default. ``convert`` takes the old entry and returns the settings whose format differs.
     """
     path = path or key
-    with reported(new, path):
+    with skip_on_error(new, path):
         stored = old.json(key)
         if stored is None:
             return
@@ -68,13 +71,13 @@ async def adopt_entry(
             values["settings"] = token_settings(stored)
         record = kind(**tuples({**values, **convert(stored)}))
         recognized = {old_name for old_name in stored if renamed.get(old_name, old_name) in names}
-        report_unknown(new, path, stored, {*recognized, *_COMMON, *ignored})
-        await report_mistakes(new, path, record)
+        report_unknown(new, path, stored, {*recognized, *_TOKEN_FIELDS, *ignored})
+        await report_validation_errors(new, path, record)
         await new.put(new_key or key, record.dump())
 
 
 async def adopt_members(
-    old: OldMount, new: NewMount, kind: str, *, spelled: Callable[[str], str] = str.lower, groups: bool = False,
+    old: OldMount, new: NewMount, kind: str, *, normalize: Callable[[str], str] = str.lower, groups: bool = False,
     names: bool = False,
 ) -> None:  # fmt: skip
     """Migrate the policy mappings of users or groups (``kind`` is ``user`` or ``group``).
@@ -85,33 +88,33 @@ async def adopt_members(
     seen = set[str]()
     for key in old.keys(f"{kind}/"):
         name = key.removeprefix(f"{kind}/")
-        with reported(new, f"{kind}s/{name}"):
-            if spelled(name) in seen:
+        with skip_on_error(new, f"{kind}s/{name}"):
+            if normalize(name) in seen:
                 raise InvalidRequest("another name differs from it only in upper and lower case")
-            seen.add(spelled(name))
+            seen.add(normalize(name))
             stored = old.json(key)
             extra_fields: dict[str, Any] = {"groups": sorted(set(stored.get("Groups") or ()))} if groups else {}
             extra_fields |= {"name": name} if names else {}
-            await new.put(f"{kind}/{spelled(name)}", member(stored.get("Policies") or (), **extra_fields))
+            await new.put(f"{kind}/{normalize(name)}", encode_member(stored.get("Policies") or (), **extra_fields))
 
 
-async def report_mistakes(new: NewMount, path: str, record: Settings) -> None:
+async def report_validation_errors(new: NewMount, path: str, record: Settings) -> None:
     """Report to the operator if a record fails validation. The record is migrated regardless."""
     try:
         await asyncio.to_thread(record.check)  # Some checks read files.
     except CaveauError as error:
-        new.leave(path, f"it is taken over, but must be corrected: {error}")
+        new.retire(path, f"it is taken over, but must be corrected: {error}")
 
 
 def token_settings(old: Mapping[str, Any]) -> TokenSettings:
     """Return the ``token_*`` settings of an entry, falling back to the legacy names where the new ones are empty."""
     values = {name: value for name in TokenSettings.__slots__ if (value := old.get(name))}
     stored_type, legacy_names = values.pop("token_type", 0), list[str]()
-    for name, spellings in _OLDER.items():
+    for name, spellings in _LEGACY_TOKEN_FIELDS.items():
         if value := next(filter(None, map(old.get, spellings)), None):
             values.setdefault(f"token_{name}", value)
             legacy_names.append(name)
-    values |= {name: seconds(values[name]) for name in _DURATIONS if name in values}
+    values |= {name: seconds(values[name]) for name in _TOKEN_DURATION_FIELDS if name in values}
     # Vault before 1.2 stored the name
     type_name = _TOKEN_TYPES[stored_type] if isinstance(stored_type, int) else stored_type
     return TokenSettings(**tuples(values), token_type=type_name.removeprefix("default-"), old_names=tuple(legacy_names))

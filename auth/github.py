@@ -17,19 +17,19 @@ import orjson
 from ..framework import Auth, Context, Field, Params, Request, Response, delete, list_, read, update
 from ..framework.errors import InvalidRequest, LoginRefused, ServiceUnreachable, UnsupportedPath
 from ..framework.http_client import HttpClient, TransportError
-from ..framework.listing import listed
+from ..framework.listing import list_response
 from ..framework.params import PageParams
 from ..framework.records import dataclass
 from ..framework.retries import Retries
-from ..framework.stored_config import KEY, ShownConfig, check_url
+from ..framework.stored_config import KEY, ReadableConfig, check_url
 from ..framework.token_params import TokenParams
 from ..framework.wire import ANY_CASE
 from .roles import StoredRole
 
-_API = "https://api.github.com/"
-_PAGE, _PAGES = 100, 20
-_LONGEST = 4 << 20
-_EVERYBODY = "default"  # Every user gets the policies of this team.
+_DEFAULT_API_URL = "https://api.github.com/"
+_PAGE_SIZE, _MAX_PAGES = 100, 20
+_MAX_RESPONSE_BYTES = 4 << 20
+_DEFAULT_TEAM = "default"  # Every user gets the policies of this team.
 _TOKEN = re.compile(r"[\w.\-]{1,512}", re.ASCII)
 
 
@@ -43,8 +43,8 @@ class _Retries(Retries):
     def is_temporary(self, status: int, body: bytes) -> bool:
         return status in (403, 429) and b"rate limit" in body
 
-    def pause(self, status: int, retry_after: str = "", body: bytes = b"") -> float | None:
-        return super().pause(status, retry_after, body) if retry_after else None
+    def next_delay(self, status: int, retry_after: str = "", body: bytes = b"") -> float | None:
+        return super().next_delay(status, retry_after, body) if retry_after else None
 
 
 class MapPage(PageParams):
@@ -56,9 +56,9 @@ class MapName(Params):
     key: Annotated[str, Field("Name of the team or user; not case-sensitive.", ANY_CASE)]
 
     @property
-    def place(self) -> str:
+    def storage_key(self) -> str:
         """The storage key of the team's or user's policies."""
-        return _place(self.kind, self.key)
+        return _map_key(self.kind, self.key)
 
 
 class MapParams(MapName):
@@ -89,7 +89,7 @@ class ConfigParams(TokenParams, fields_of=Config, old=("bound_cidrs", "max_ttl",
     pass
 
 
-class Github(ShownConfig[Config]):
+class Github(ReadableConfig[Config]):
     """Log in with a personal access token from GitHub, as a member of an organization."""
 
     record = Config
@@ -108,7 +108,7 @@ class Github(ShownConfig[Config]):
         changed = {"organization", "base_url"} & p.given  # The ID is specific to the organization and the server.
         if not config.organization_id or (changed and "organization_id" not in p.given):
             try:
-                config = await self._identified(config)
+                config = await self._resolve_organization_id(config)
             except (LoginRefused, ServiceUnreachable) as error:
                 raise InvalidRequest(
                     f"organization_id cannot be looked up, so set it yourself: {error.reason}"
@@ -118,18 +118,18 @@ class Github(ShownConfig[Config]):
     @list_("map/{kind}")
     async def list_map(self, req: Request, p: MapPage) -> dict[str, Any]:
         """List the teams or users that have policies."""
-        return await listed(req, _folder(p.kind), p)
+        return await list_response(req, _map_prefix(p.kind), p)
 
     @read("map/{kind}")
     async def read_names(self, req: Request, p: MapPage) -> dict[str, Any]:
         """List the teams or users that have policies, like LIST. Returns an empty object if there are none."""
-        names = await req.storage.list(_folder(p.kind), p.after, max(p.limit, 0))
+        names = await req.storage.list(_map_prefix(p.kind), p.after, max(p.limit, 0))
         return {"keys": names} if names else {}
 
     @read("map/{kind}/{key}")
     async def read_map(self, req: Request, p: MapName) -> dict[str, Any]:
         """Read the policies of a team or user. Returns an empty object if there are none."""
-        raw = await req.storage.get(p.place)
+        raw = await req.storage.get(p.storage_key)
         # Vault does not return 404 here either, and the Terraform provider crashes on one. The provider would also
         # replace the user on every run if the name were not returned in the case it requested.
         policies = [] if raw is None else orjson.loads(raw)
@@ -139,28 +139,28 @@ class Github(ShownConfig[Config]):
     @update("map/{kind}/{key}")
     async def write_map(self, req: Request, p: MapParams) -> None:
         """Set the policies of a team or user. The team "default" applies to every member."""
-        req.storage.put(p.place, orjson.dumps(p.value))
+        req.storage.put(p.storage_key, orjson.dumps(p.value))
 
     @delete("map/{kind}/{key}", loses="nothing")
     async def delete_map(self, req: Request, p: MapName) -> None:
         """Delete the policies of a team or user. Existing tokens keep them until they expire."""
-        req.storage.delete(p.place)
+        req.storage.delete(p.storage_key)
 
     @update("login", auth=False)
     async def login(self, req: Request, p: LoginParams) -> Response:
         """Log in."""
         if not _TOKEN.fullmatch(p.token.strip()):
             raise InvalidRequest("missing token")
-        return Response(auth=await self._verified(req, p.token.strip()))
+        return Response(auth=await self._authenticate(req, p.token.strip()))
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
-        current = await self._verified(req, auth.internal["token"])
+        current = await self._authenticate(req, auth.internal["token"])
         names = {name.lower() for name in current.policies}  # Tokens store policy names in lowercase.
         if names - {"default"} != set(auth.policies) - {"default"}:
             raise InvalidRequest("policies do not match")
         return current
 
-    async def _verified(self, req: Request, token: str) -> Auth:
+    async def _authenticate(self, req: Request, token: str) -> Auth:
         """Authenticate a personal access token with GitHub, and return the ``Auth`` with the user's mapped policies.
 
         Raises LoginRefused if the login is denied, and InvalidRequest if the auth method is not configured.
@@ -171,19 +171,21 @@ class Github(ShownConfig[Config]):
         if not config.settings.allows(req.remote_address):
             raise LoginRefused("the configuration does not allow logins from this address")
         if not config.organization_id:  # Old versions of Vault did not store it.
-            config = await self._identified(config)
-        with _reading():
-            user = str((await self._ask(config, "user", token))["login"])
-            if not any(item["id"] == config.organization_id for item in await self._pages(config, "user/orgs", token)):
+            config = await self._resolve_organization_id(config)
+        with _reject_malformed_response():
+            user = str((await self._get_json(config, "user", token))["login"])
+            if not any(
+                item["id"] == config.organization_id for item in await self._get_all_pages(config, "user/orgs", token)
+            ):
                 raise LoginRefused(f"{user} is not a member of {config.organization}")
             teams = [
                 item
-                for item in await self._pages(config, "user/teams", token)
+                for item in await self._get_all_pages(config, "user/teams", token)
                 if item["organization"]["id"] == config.organization_id
             ]
             groups = {str(item[name]) for item in teams for name in ("name", "slug")}
         policies = set(config.settings.token_policies)
-        for key in {*(_place("teams", name) for name in (_EVERYBODY, *groups)), _place("users", user)}:
+        for key in {*(_map_key("teams", name) for name in (_DEFAULT_TEAM, *groups)), _map_key("users", user)}:
             policies.update(orjson.loads(await req.storage.get(key) or b"[]"))
         auth = config.settings.auth(
             req.remote_address, display_name=user, meta={"username": user, "org": config.organization},
@@ -191,28 +193,28 @@ class Github(ShownConfig[Config]):
         )  # fmt: skip
         return replace(auth, policies=sorted(policies), group_aliases=sorted(groups))
 
-    async def _identified(self, config: Config) -> Config:
+    async def _resolve_organization_id(self, config: Config) -> Config:
         """Look up the organization ID and return the configuration with it set.
 
         Raises LoginRefused or ServiceUnreachable if the lookup fails.
         """
-        with _reading():
-            organization = await self._ask(config, f"orgs/{quote(config.organization, safe='')}", "")
+        with _reject_malformed_response():
+            organization = await self._get_json(config, f"orgs/{quote(config.organization, safe='')}", "")
             return replace(config, organization_id=int(organization["id"]))
 
-    async def _pages(self, config: Config, path: str, token: str) -> list[Any]:
+    async def _get_all_pages(self, config: Config, path: str, token: str) -> list[Any]:
         """Fetch all pages of a list. Raises LoginRefused or ServiceUnreachable on failure."""
         items: list[Any] = []
-        for page in range(1, _PAGES + 1):
+        for page in range(1, _MAX_PAGES + 1):
             # Vault omits it for the first page, and mocks expect that.
             page_param = f"&page={page}" if page > 1 else ""
-            entries = await self._ask(config, f"{path}?per_page={_PAGE}{page_param}", token)
+            entries = await self._get_json(config, f"{path}?per_page={_PAGE_SIZE}{page_param}", token)
             items += entries
-            if len(entries) < _PAGE:
+            if len(entries) < _PAGE_SIZE:
                 break
         return items
 
-    async def _ask(self, config: Config, path: str, token: str) -> Any:
+    async def _get_json(self, config: Config, path: str, token: str) -> Any:
         """Send a GET request to GitHub and return the decoded JSON.
 
         Raises ServiceUnreachable for temporary failures, and LoginRefused for other error responses.
@@ -222,9 +224,12 @@ class Github(ShownConfig[Config]):
             headers["Authorization"] = f"Bearer {token}"
         try:
             response = await self._client.request(
-                "GET", f"{(config.base_url or _API).rstrip('/')}/{path}", headers=headers, max_body_bytes=_LONGEST,
+                "GET",
+                f"{(config.base_url or _DEFAULT_API_URL).rstrip('/')}/{path}",
+                headers=headers,
+                max_body_bytes=_MAX_RESPONSE_BYTES,
                 retries=_Retries,
-            )  # fmt: skip
+            )
             body = orjson.loads(response.body)
         except TransportError as error:
             raise ServiceUnreachable("GitHub", f"GitHub cannot be reached: {error}") from None
@@ -240,7 +245,7 @@ class Github(ShownConfig[Config]):
 
 
 @contextmanager
-def _reading() -> Iterator[None]:
+def _reject_malformed_response() -> Iterator[None]:
     """Convert errors from reading a malformed GitHub response into LoginRefused."""
     try:
         yield
@@ -248,11 +253,11 @@ def _reading() -> Iterator[None]:
         raise LoginRefused("the answer is not one of GitHub's API: check base_url") from None
 
 
-def _folder(kind: str) -> str:
+def _map_prefix(kind: str) -> str:
     if kind not in ("teams", "users"):
         raise UnsupportedPath
     return f"{kind}/"
 
 
-def _place(kind: str, name: str) -> str:
-    return _folder(kind) + name.lower()
+def _map_key(kind: str, name: str) -> str:
+    return _map_prefix(kind) + name.lower()

@@ -5,18 +5,18 @@ from __future__ import annotations
 import orjson
 
 from ..framework import Engine
-from ..framework.adoption import NewMount, OldMount, reported
+from ..framework.adoption import NewMount, OldMount, skip_on_error
 from ..framework.wire import COMMA_STRINGS
 from .adoption import adopt_entry
 from .github import Config
 
-_MAPS = "struct/map/"
+_MAP_PREFIX = "struct/map/"
 
 
 async def adopt(engine: Engine, old: OldMount, new: NewMount) -> None:
     await adopt_entry(old, new, "config", Config)
-    for key in old.keys(_MAPS):
-        name = key.removeprefix(_MAPS)  # teams/NAME or users/NAME
-        with reported(new, f"map/{name}"):
+    for key in old.keys(_MAP_PREFIX):
+        name = key.removeprefix(_MAP_PREFIX)  # teams/NAME or users/NAME
+        with skip_on_error(new, f"map/{name}"):
             policies = old.json(key).get("value") or ""  # Terraform omits the value if there are no policies.
             await new.put(name.lower(), orjson.dumps(COMMA_STRINGS.parse(policies)))

@@ -15,14 +15,14 @@ _DEFAULT = "default"
 
 
 @dataclass(frozen=True, slots=True)
-class Selectable:
+class MetadataFields:
     """The metadata fields that a setting can select: ``default_fields`` by default, and ``optional_fields`` on
     request.
     """
 
     setting: str
-    usual: tuple[str, ...]
-    more: tuple[str, ...] = ()
+    default_fields: tuple[str, ...]
+    optional_fields: tuple[str, ...] = ()
 
     @property
     def wire(self) -> Wire:
@@ -32,14 +32,14 @@ class Selectable:
         """Return the selected field names, expanding ``default``. Raises InvalidRequest for an unknown field."""
         names: list[str] = []
         for name in COMMA_STRINGS.parse(raw):
-            if name != _DEFAULT and name not in self.usual + self.more:
+            if name != _DEFAULT and name not in self.default_fields + self.optional_fields:
                 raise InvalidRequest(
                     f'{self.setting} "{name[:64]}" contains an unavailable field, please select from:'
-                    f" {', '.join((_DEFAULT, *self.usual, *self.more))}"
+                    f" {', '.join((_DEFAULT, *self.default_fields, *self.optional_fields))}"
                 )
-            names += self.usual if name == _DEFAULT else (name,)
+            names += self.default_fields if name == _DEFAULT else (name,)
         return list(dict.fromkeys(names))
 
 
-def select(values: Mapping[str, str], names: Sequence[str]) -> dict[str, str]:
+def select_metadata(values: Mapping[str, str], names: Sequence[str]) -> dict[str, str]:
     return {name: values[name] for name in names}

@@ -26,7 +26,7 @@ import orjson
 
 from ..framework import Auth, Engine, Field, Params, Request, delete, list_, read
 from ..framework.errors import InvalidRequest, existing
-from ..framework.listing import listed
+from ..framework.listing import list_response
 from ..framework.memo import Memo
 from ..framework.messages import NOTHING
 from ..framework.params import PageParams
@@ -37,7 +37,7 @@ from ..framework.stored_record import from_stored, tuples
 from ..framework.token_params import TokenParams, TokenSettings
 from ..framework.wire import LOWER_NAME
 
-_REMEMBERED = 1000
+_ROLE_CACHE_SIZE = 1000
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,46 +76,46 @@ class StoredRoles(Generic[R], Engine):
     """Endpoints to list, read and delete roles. Subclasses add the write endpoint, whose parameters vary by method."""
 
     stored: ClassVar[type[StoredRole]]
-    _roles: ClassVar[Memo[Any]]
+    _role_cache: ClassVar[Memo[Any]]
 
     def __init_subclass__(cls) -> None:
         super().__init_subclass__()
         if stored := cls.__dict__.get("stored"):
-            cls._roles = Memo(lambda key, raw: stored.load(raw), _REMEMBERED)
+            cls._role_cache = Memo(lambda key, raw: stored.load(raw), _ROLE_CACHE_SIZE)
 
-    async def role(self, storage: ReadView, name: str) -> R | None:
+    async def get_role(self, storage: ReadView, name: str) -> R | None:
         raw = await storage.get(f"role/{name}")
-        return None if raw is None else self._roles(f"{self.context.uuid}/{name}", raw)
+        return None if raw is None else self._role_cache(f"{self.context.uuid}/{name}", raw)
 
-    async def role_behind(self, storage: ReadView, auth: Auth) -> R:
+    async def role_for_token(self, storage: ReadView, auth: Auth) -> R:
         """Return the role that a token was issued for. Raises InvalidRequest if the role has been deleted."""
-        role = await self.role(storage, auth.internal.get("role", ""))
+        role = await self.get_role(storage, auth.internal.get("role", ""))
         if role is None:
             raise InvalidRequest("the role of this token has been deleted; it cannot be renewed")
         return role
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
-        return (await self.role_behind(req.storage, auth)).settings.renewed(auth, whatever_policies=True)
+        return (await self.role_for_token(req.storage, auth)).settings.renewed(auth, whatever_policies=True)
 
-    async def change(self, req: Request, p: Any) -> R:
+    async def upsert_role(self, req: Request, p: Any) -> R:
         """Create or update the role ``p.name`` and return it. Raises InvalidRequest if the result is invalid."""
-        old: R = await self.role(req.storage, p.name) or cast("R", self.stored())
+        old: R = await self.get_role(req.storage, p.name) or cast("R", self.stored())
         role = old.changed(p, req.data)
         req.storage.put(f"role/{p.name}", role.dump())
         return role
 
     async def role_exists(self, req: Request, p: Any) -> bool:
-        return await self.role(req.storage, p.name) is not None
+        return await self.get_role(req.storage, p.name) is not None
 
     @list_("role")
     async def list_roles(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the roles."""
-        return await listed(req, "role/", p)
+        return await list_response(req, "role/", p)
 
     @read("role/{name}")
     async def read_role(self, req: Request, p: RoleName) -> dict[str, Any]:
         """Read a role."""
-        return existing(await self.role(req.storage, p.name)).wire()
+        return existing(await self.get_role(req.storage, p.name)).wire()
 
     @delete("role/{name}", loses="nothing")
     async def delete_role(self, req: Request, p: RoleName) -> None:

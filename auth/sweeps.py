@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable
 from ..framework import Context, tasks
 
 _log = logging.getLogger(__name__)
-_SECONDS = 3600
+_INTERVAL_SECONDS = 3600
 
 
 class Sweeper:
@@ -19,31 +19,35 @@ class Sweeper:
     """
 
     def __init__(self, context: Context, description: str) -> None:
-        self._context, self._what = context, description
-        self._next = context.clock.time() + _SECONDS
+        self._context, self._description = context, description
+        self._next_run = context.clock.time() + _INTERVAL_SECONDS
         self.task: asyncio.Task[None] | None = None
 
-    def begin(self, work: Callable[[], Awaitable[int]]) -> bool:
+    def start(self, work: Callable[[], Awaitable[int]]) -> bool:
         """Start ``work`` in the background. Return False if a sweep is already running."""
         if self.task is not None and not self.task.done():
             return False
-        self._next = self._context.clock.time() + _SECONDS
-        self.task = asyncio.create_task(self._run(work), name=f"tidy {self._what} of {self._context.mount_point}")
+        self._next_run = self._context.clock.time() + _INTERVAL_SECONDS
+        self.task = asyncio.create_task(
+            self._run(work), name=f"tidy {self._description} of {self._context.mount_point}"
+        )
         return True
 
-    def begin_if_due(self, work: Callable[[], Awaitable[int]]) -> None:
+    def start_if_due(self, work: Callable[[], Awaitable[int]]) -> None:
         """Start ``work`` if at least an hour has passed since the last sweep started."""
-        if self._context.clock.time() >= self._next:
-            self.begin(work)
+        if self._context.clock.time() >= self._next_run:
+            self.start(work)
 
     async def close(self) -> None:
-        await tasks.end(self.task)
+        await tasks.cancel_and_wait(self.task)
 
     async def _run(self, work: Callable[[], Awaitable[int]]) -> None:
         mount_point = self._context.mount_point
         try:
             removed = await work()
         except Exception:
-            _log.exception("some %s of %s could not be tidied; the server will try again", self._what, mount_point)
+            _log.exception(
+                "some %s of %s could not be tidied; the server will try again", self._description, mount_point
+            )
         else:
-            _log.info("tidied %d %s of %s", removed, self._what, mount_point)
+            _log.info("tidied %d %s of %s", removed, self._description, mount_point)

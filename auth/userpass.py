@@ -15,7 +15,7 @@ import bcrypt
 
 from ..framework import Auth, Engine, Field, Params, Request, Response, delete, list_, read, update
 from ..framework.errors import InvalidCredentials, InvalidRequest, MultipleErrors, NotFound, existing
-from ..framework.listing import listed
+from ..framework.listing import list_response
 from ..framework.memo import Memo
 from ..framework.params import PageParams
 from ..framework.records import dataclass
@@ -25,12 +25,12 @@ from ..framework.token_params import TokenParams
 from ..framework.wire import LOWER_NAME
 from .roles import StoredRole
 
-_COST = 10
-_MOST_COST = 16  # At this cost a hash takes several seconds, and each increment doubles the time.
-_HASH = re.compile(r"\$2[aby]\$([0-9]{2})\$[./A-Za-z0-9]{53}")
-_LONGEST_PASSWORD = 72
-_NOBODY = b"$2b$10$EBl2SLv.Kv875K0mEdZU2eq5vUAxM0TbEPzZje9SaGt5erXCeVqaG"  # Hash of an unknown password.
-_WRONG = "invalid username or password"
+_BCRYPT_COST = 10
+_MAX_BCRYPT_COST = 16  # At this cost a hash takes several seconds, and each increment doubles the time.
+_BCRYPT_HASH = re.compile(r"\$2[aby]\$([0-9]{2})\$[./A-Za-z0-9]{53}")
+_MAX_PASSWORD_BYTES = 72
+_DUMMY_HASH = b"$2b$10$EBl2SLv.Kv875K0mEdZU2eq5vUAxM0TbEPzZje9SaGt5erXCeVqaG"  # Hash of an unknown password.
+_INVALID_CREDENTIALS_MESSAGE = "invalid username or password"
 
 
 class Username(Params):
@@ -74,33 +74,33 @@ class User(StoredRole):
 class Userpass(Engine):
     """Log in with a username and a password."""
 
-    _decoded = Memo(lambda key, raw: User.load(raw), 1000)
+    _user_cache = Memo(lambda key, raw: User.load(raw), 1000)
 
     @list_("users")
     async def list_users(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the users."""
-        return await listed(req, "user/", p)
+        return await list_response(req, "user/", p)
 
     @read("users/{username}")
     async def read_user(self, req: Request, p: Username) -> dict[str, Any]:
         """Read a user, without the password."""
-        user = existing(await self._user(req.storage, p.username))
-        return user.wire() | _reminder(user)
+        user = existing(await self._get_user(req.storage, p.username))
+        return user.wire() | _must_change_data(user)
 
     @update("users/{username}", exists="user_exists")
     async def write_user(self, req: Request, p: UserParams) -> None:
         """Create or update a user. Settings that are omitted keep their values."""
-        user = await self._user(req.storage, p.username)
+        user = await self._get_user(req.storage, p.username)
         if user is None and self.context.system is not None:
             self.context.system.user_created(req.storage, p.username)
         if user is None or p.password or p.password_hash:
             user = await _with_password(user or User(), p)
         elif "must_change_password" in p.given:
             user = replace(user, must_change=p.must_change_password)
-        self._put(req, p, user.changed(p, req.data))
+        self._store_user(req, p, user.changed(p, req.data))
 
     async def user_exists(self, req: Request, p: UserParams) -> bool:
-        return await self._user(req.storage, p.username) is not None
+        return await self._get_user(req.storage, p.username) is not None
 
     @delete("users/{username}", loses="details")
     async def delete_user(self, req: Request, p: Username) -> None:
@@ -110,8 +110,8 @@ class Userpass(Engine):
     @update("users/{username}/password")
     async def write_password(self, req: Request, p: NewPassword) -> None:
         """Change the password of a user."""
-        user = await self._known(req.storage, p.username)
-        self._put(req, p, await _with_password(user, p))
+        user = await self._require_user(req.storage, p.username)
+        self._store_user(req, p, await _with_password(user, p))
 
     @update("users/{username}/change-password", login="username")
     async def change_password(self, req: Request, p: OwnPassword) -> None:
@@ -119,23 +119,23 @@ class Userpass(Engine):
 
         The user's other sessions are revoked, unless keep_sessions is set.
         """
-        user = await self._verified(req, p, "the present password is wrong")
-        if user.must_change and _typed(p.new_password) == _typed(p.password):
+        user = await self._authenticate(req, p, "the present password is wrong")
+        if user.must_change and _strip_newline(p.new_password) == _strip_newline(p.password):
             raise InvalidRequest("this is the password that has to be changed: choose another one")
-        self._put(req, p, await _with_password(user, NewPassword(username=p.username, password=p.new_password)))
+        self._store_user(req, p, await _with_password(user, NewPassword(username=p.username, password=p.new_password)))
         if not p.keep_sessions and self.context.system is not None:
             await self.context.system.revoke_other_sessions(req, p.username)
 
     @update("users/{username}/policies")
     async def write_policies(self, req: Request, p: PolicyParams) -> None:
         """Change the policies of a user."""
-        user = await self._known(req.storage, p.username)
-        self._put(req, p, user.changed(p, req.data))
+        user = await self._require_user(req.storage, p.username)
+        self._store_user(req, p, user.changed(p, req.data))
 
     @update("login/{username}", auth=False, login="username")
     async def login(self, req: Request, p: Password) -> Response:
         """Log in."""
-        user = await self._verified(req, p)
+        user = await self._authenticate(req, p)
         return Response(
             auth=user.settings.auth(
                 req.remote_address,
@@ -144,11 +144,11 @@ class Userpass(Engine):
                 alias_name=p.username,
                 internal={"username": p.username},
             ),
-            data=_reminder(user) or None,
+            data=_must_change_data(user) or None,
         )
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
-        user = await self._user(req.storage, auth.internal["username"])
+        user = await self._get_user(req.storage, auth.internal["username"])
         if user is None:
             raise InvalidRequest("the user of this token has been deleted; it cannot be renewed")
         return user.settings.renewed(auth)
@@ -156,19 +156,19 @@ class Userpass(Engine):
     def adopted_login(self, internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:
         return {"username": meta.get("username", "")}
 
-    async def _user(self, storage: ReadView, name: str) -> User | None:
+    async def _get_user(self, storage: ReadView, name: str) -> User | None:
         raw = await storage.get(f"user/{name}")
-        return None if raw is None else self._decoded(f"{self.context.uuid}/{name}", raw)
+        return None if raw is None else self._user_cache(f"{self.context.uuid}/{name}", raw)
 
-    async def _verified(self, req: Request, p: Password, error_message: str = _WRONG) -> User:
+    async def _authenticate(self, req: Request, p: Password, error_message: str = _INVALID_CREDENTIALS_MESSAGE) -> User:
         """Verify a username, password and client address, and return the user.
 
         Raises InvalidCredentials with ``error_message`` if any of them is not accepted.
         """
         if not p.password:
             raise InvalidRequest("missing password")
-        user = await self._user(req.storage, p.username)
-        if not await _matches(p.password, user.hash.encode() if user else _NOBODY) or user is None:
+        user = await self._get_user(req.storage, p.username)
+        if not await _verify_password(p.password, user.hash.encode() if user else _DUMMY_HASH) or user is None:
             raise InvalidCredentials(error_message, known=user is not None)
         if not user.settings.allows(req.remote_address):
             # The error must not reveal to a disallowed address that the password is correct.
@@ -177,34 +177,34 @@ class Userpass(Engine):
             )
         return user
 
-    async def _known(self, storage: ReadView, name: str) -> User:
+    async def _require_user(self, storage: ReadView, name: str) -> User:
         """Return the user with this name. Raises NotFound if there is none."""
-        user = await self._user(storage, name)
+        user = await self._get_user(storage, name)
         if user is None:
             raise NotFound(MultipleErrors("username does not exist").args[0])
         return user
 
-    def _put(self, req: Request, p: Username, user: User) -> None:
+    def _store_user(self, req: Request, p: Username, user: User) -> None:
         req.storage.put(f"user/{p.username}", user.dump())
 
 
-def _reminder(user: User) -> dict[str, Any]:
+def _must_change_data(user: User) -> dict[str, Any]:
     """Return the ``must_change_password`` response field if it is set, so that other responses match Vault's."""
     return {"must_change_password": True} if user.must_change else {}
 
 
 async def _with_password(user: User, p: NewPassword) -> User:
     """Return the user with the hash of the new password and the requested ``must_change`` flag."""
-    return replace(user, hash=await hash_of(p), must_change=p.must_change_password)
+    return replace(user, hash=await resolve_password_hash(p), must_change=p.must_change_password)
 
 
 @cache
-def _workers() -> ThreadPoolExecutor:
+def _bcrypt_executor() -> ThreadPoolExecutor:
     """Return the bcrypt thread pool, with one thread per CPU. More threads would be slower and delay other work."""
     return ThreadPoolExecutor(os.cpu_count() or 1, "bcrypt")
 
 
-async def hash_of(p: NewPassword) -> str:
+async def resolve_password_hash(p: NewPassword) -> str:
     """Return the validated ``password_hash``, or a new bcrypt hash of ``password``.
 
     Raises InvalidRequest unless exactly one of them is given and it is valid.
@@ -212,40 +212,43 @@ async def hash_of(p: NewPassword) -> str:
     if p.password and p.password_hash:
         raise InvalidRequest("only one of password or password_hash may be provided")
     if p.password_hash:
-        hashed = _typed(p.password_hash)
-        match = _HASH.fullmatch(hashed)
+        hashed = _strip_newline(p.password_hash)
+        match = _BCRYPT_HASH.fullmatch(hashed)
         if match is None or not 4 <= int(match[1]) <= 31:
             raise InvalidRequest("password_hash is not a valid bcrypt hash")
-        if int(match[1]) > _MOST_COST:
-            raise InvalidRequest(f"password_hash has a cost over {_MOST_COST}: every login would take minutes")
+        if int(match[1]) > _MAX_BCRYPT_COST:
+            raise InvalidRequest(f"password_hash has a cost over {_MAX_BCRYPT_COST}: every login would take minutes")
         return hashed
-    secret = _encoded(_typed(p.password))
+    secret = _encode_password(_strip_newline(p.password))
     if not secret:
         raise InvalidRequest("must provide either password or password_hash")
-    if len(secret) > _LONGEST_PASSWORD:
-        raise InvalidRequest(f"the password has more than {_LONGEST_PASSWORD} bytes, and bcrypt takes no more")
+    if len(secret) > _MAX_PASSWORD_BYTES:
+        raise InvalidRequest(f"the password has more than {_MAX_PASSWORD_BYTES} bytes, and bcrypt takes no more")
     new_hash = await asyncio.get_running_loop().run_in_executor(
-        _workers(), lambda: bcrypt.hashpw(secret, bcrypt.gensalt(_COST))
+        _bcrypt_executor(), lambda: bcrypt.hashpw(secret, bcrypt.gensalt(_BCRYPT_COST))
     )
     return new_hash.decode()
 
 
-async def _matches(password: str, hashed: bytes) -> bool:
+async def _verify_password(password: str, hashed: bytes) -> bool:
     """Return whether ``password`` matches a bcrypt hash, which covers only its first 72 bytes.
 
     The password is tried with and without its trailing newline, since a hash from another system or an earlier version
     may include it.
     """
-    candidates = [_encoded(candidate)[:_LONGEST_PASSWORD] for candidate in dict.fromkeys((_typed(password), password))]
+    candidates = [
+        _encode_password(candidate)[:_MAX_PASSWORD_BYTES]
+        for candidate in dict.fromkeys((_strip_newline(password), password))
+    ]
     return await asyncio.get_running_loop().run_in_executor(
-        _workers(), lambda: any(bcrypt.checkpw(candidate, hashed) for candidate in candidates)
+        _bcrypt_executor(), lambda: any(bcrypt.checkpw(candidate, hashed) for candidate in candidates)
     )
 
 
-def _typed(password: str) -> str:
+def _strip_newline(password: str) -> str:
     """Remove the trailing newline that a password or hash may have if it was read from a file."""
     return password.removesuffix("\n").removesuffix("\r")
 
 
-def _encoded(password: str) -> bytes:
+def _encode_password(password: str) -> bytes:
     return password.encode("utf-8", "surrogatepass")

@@ -27,7 +27,7 @@ import psutil
 from caveau.benchmarks.traffic import START, Case, Traffic
 from caveau.framework.clock import rfc3339
 from caveau.server.anomalies.access import Access
-from caveau.server.anomalies.detector import PERIOD, Detector, Finding, findings
+from caveau.server.anomalies.detector import PERIOD_SECONDS, Detector, Finding, detect_anomalies
 
 SEEDS = range(100, 120)
 MONTH = 30 * 86400
@@ -40,7 +40,9 @@ ENTRY = (
     '"mount_running_version":"v1.21.0+builtin.vault","mount_class":"secret","namespace":{"id":"root"},'
     '"path":"%s","remote_address":"%s"}%s}\n'
 )
-ANSWER = ',"response":{"data":{"data":{"password":"hmac-sha256:00"},"metadata":{"version":1}},"mount_type":"kv"}'
+RESPONSE_FIELD = (
+    ',"response":{"data":{"data":{"password":"hmac-sha256:00"},"metadata":{"version":1}},"mount_type":"kv"}'
+)
 
 
 @dataclass
@@ -51,36 +53,36 @@ class Score:
 
     found: Counter[str] = field(default_factory=Counter)
     missed: Counter[str] = field(default_factory=Counter)
-    right: int = 0
-    false: list[Finding] = field(default_factory=list)
+    true_positives: int = 0
+    false_positives: list[Finding] = field(default_factory=list)
     requests: int = 0
 
     def add(self, traffic: Traffic) -> None:
         """Run the detector on ``traffic`` and add the results to this score."""
         hit: set[Case] = set()
-        for finding in findings(traffic.accesses):
-            cases = [case for case in traffic.cases if _belongs(finding, case)]
+        for finding in detect_anomalies(traffic.accesses):
+            cases = [case for case in traffic.cases if _matches_case(finding, case)]
             hit.update(cases)
             if cases:
-                self.right += 1
+                self.true_positives += 1
             else:
-                self.false.append(finding)
+                self.false_positives.append(finding)
         for case in traffic.cases:
             (self.found if case in hit else self.missed)[case.kind] += 1
         self.requests += len(traffic.accesses)
 
     @property
     def precision(self) -> float:
-        return self.right / (self.right + len(self.false))
+        return self.true_positives / (self.true_positives + len(self.false_positives))
 
     @property
     def recall(self) -> float:
         return self.found.total() / (self.found.total() + self.missed.total())
 
 
-def _belongs(finding: Finding, case: Case) -> bool:
+def _matches_case(finding: Finding, case: Case) -> bool:
     client = finding.entity_id or finding.identity or finding.address
-    return client == case.client and case.begin - PERIOD <= finding.time <= case.end + PERIOD
+    return client == case.client and case.begin - PERIOD_SECONDS <= finding.time <= case.end + PERIOD_SECONDS
 
 
 def score(seeds: Sequence[int], size: int = 20) -> Score:
@@ -91,7 +93,7 @@ def score(seeds: Sequence[int], size: int = 20) -> Score:
     return total
 
 
-def different(count: int) -> Iterator[Access]:
+def distinct_accesses(count: int) -> Iterator[Access]:
     """Yield 100 requests per second, each for a new path, from clients that keep changing."""
     for n in range(count):
         client = f"token-{n // 20}"
@@ -99,23 +101,23 @@ def different(count: int) -> Iterator[Access]:
         yield Access(START + n / 100, "", client, "read", "", f"secret/data/{n}", "secret/", address, read=True)
 
 
-def cost(count: int) -> None:
+def measure_detector(count: int) -> None:
     """Print the detector's memory use and CPU time while it processes ``count`` distinct requests."""
     memory = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024
     print(f"{memory:28.1f} MiB before the first request")
     detector, before = Detector(), time.process_time()
-    for number, access in enumerate(different(count), 1):
-        if detector.is_over(access.time):
+    for number, access in enumerate(distinct_accesses(count), 1):
+        if detector.is_period_over(access.time):
             for _ in detector.end_period():
                 pass
-        detector.see(access)
+        detector.observe(access)
         if number % (count // 10) == 0:
             spent = (time.process_time() - before) / number * 1e6
             memory = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024
             print(f"{number:>12,} requests: {memory:6.1f} MiB, {spent:.2f} us a request")
 
 
-def log(count: int) -> Iterator[bytes]:
+def generate_audit_log(count: int) -> Iterator[bytes]:
     """Yield a month of audit entries, two per request.
 
     Most requests come from 50 services that read their own secrets. Every tenth is from a new client for a new path.
@@ -124,16 +126,16 @@ def log(count: int) -> Iterator[bytes]:
         client = f"service-{n % 50}" if n % 10 else f"token-{n}"
         path, address = f"secret/data/{client}/{n % 7}", "10.0.0.1" if n % 10 else f"10.{n >> 16}.{n >> 8 & 255}.1"
         head, fields = rfc3339(START + n * MONTH // (count // 2)), (n, n, client, n, path, address)
-        yield (ENTRY % (head, "request", *fields, "") + ENTRY % (head, "response", *fields, ANSWER)).encode()
+        yield (ENTRY % (head, "request", *fields, "") + ENTRY % (head, "response", *fields, RESPONSE_FIELD)).encode()
 
 
-def report(count: int) -> None:
+def measure_report(count: int) -> None:
     """Measure ``caveau audit report`` on a synthetic log, which is piped in so that it is never stored."""
     command = [sys.executable, "-m", "caveau", "audit", "report", "-format=json", "-"]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as reader:
         assert reader.stdin is not None
         process, size = psutil.Process(reader.pid), 0
-        for number, entries in enumerate(log(count), 1):
+        for number, entries in enumerate(generate_audit_log(count), 1):
             size += reader.stdin.write(entries)
             if number % (count // 20) == 0:
                 status = Path(f"/proc/{reader.pid}/status").read_text()
@@ -148,9 +150,9 @@ def report(count: int) -> None:
     print(f"{output.count(b'reason')} findings")
 
 
-def server(rounds: int = 8, seconds: int = 2) -> None:
+def measure_server(rounds: int = 8, seconds: int = 2) -> None:
     """Compare the CPU time per read of two servers, one with anomaly detection and one without."""
-    from compare import LOADS, MANY, alternating, prepare, run
+    from compare import LOADS, MANY_CONNECTIONS, alternating, prepare, run
     from servers import CAVEAU, Server
 
     log = 'audit "file" "main" {{\n  options {{\n    file_path = "{}/audit.log"\n  }}\n}}\n'
@@ -172,9 +174,9 @@ def server(rounds: int = 8, seconds: int = 2) -> None:
         spent: dict[str, list[float]] = {name: [] for name in tokens}
         for round_ in range(rounds):
             for server in alternating(servers, round_):
-                before = server.processor_seconds()
-                sample = run(server, tokens[server.name], load, MANY, seconds)
-                spent[server.name].append((server.processor_seconds() - before) / (sample.rate * seconds) * 1e6)
+                before = server.cpu_seconds()
+                sample = run(server, tokens[server.name], load, MANY_CONNECTIONS, seconds)
+                spent[server.name].append((server.cpu_seconds() - before) / (sample.rate * seconds) * 1e6)
     for name, values in spent.items():
         print(f"{name:<8} {median(values):.1f} us of processor time a read ({min(values):.1f} to {max(values):.1f})")
 
@@ -188,22 +190,22 @@ def main() -> int:
     parser.add_argument("--show", action="store_true", help="show the findings that belong to no planted case")
     options = parser.parse_args()
     if options.entries:
-        cost(options.entries)
+        measure_detector(options.entries)
         return 0
     if options.report:
-        report(options.report)
+        measure_report(options.report)
         return 0
     if options.server:
-        server()
+        measure_server()
         return 0
     total = score(range(*options.seeds))
     for kind in sorted({*total.found, *total.missed}):
         print(f"{kind:<42} {total.found[kind]:>3} of {total.found[kind] + total.missed[kind]}")
-    kinds = Counter(finding.kind for finding in total.false)
+    kinds = Counter(finding.kind for finding in total.false_positives)
     print(f"precision {total.precision:.2f}, recall {total.recall:.2f}, in {total.requests:,} requests")
     print("false:", ", ".join(f"{count} {kind}" for kind, count in kinds.items()) or "none")
     if options.show:
-        for finding in total.false:
+        for finding in total.false_positives:
             print(f"  {finding.kind} {finding.identity} {finding.address}: {finding.reason}")
     return 0
 

@@ -15,11 +15,13 @@ import tempfile
 from pathlib import Path
 from statistics import median
 
-from compare import LOADS, MANY, Load, prepare, run
+from compare import LOADS, MANY_CONNECTIONS, Load, prepare, run
 from servers import CAVEAU, Server
 
 TARGET = 0.6  # of the throughput of KV reads at 32 connections
-CELLS: tuple[tuple[Load, int], ...] = tuple((LOADS[index], count) for index in (1, 3, 4) for count in (1, MANY))
+CELLS: tuple[tuple[Load, int], ...] = tuple(
+    (LOADS[index], count) for index in (1, 3, 4) for count in (1, MANY_CONNECTIONS)
+)
 
 
 def measure(server: Server, log: Path, rounds: int, seconds: int) -> dict[tuple[str, int, bool], list[list[float]]]:
@@ -31,9 +33,9 @@ def measure(server: Server, log: Path, rounds: int, seconds: int) -> dict[tuple[
             if audited:
                 server.client.sys.enable_audit_device("file", path="file", options={"file_path": str(log)})
             for load, connections in CELLS:
-                before = server.processor_seconds()
+                before = server.cpu_seconds()
                 sample = run(server, token, load, connections, seconds)
-                spent = (server.processor_seconds() - before) / (sample.rate * seconds) * 1e6
+                spent = (server.cpu_seconds() - before) / (sample.rate * seconds) * 1e6
                 results.setdefault((load.name, connections, audited), []).append([sample.rate, spent])
             if audited:
                 server.client.sys.disable_audit_device("file")
@@ -65,10 +67,10 @@ def main() -> int:
             for on in (False, True)
         )  # fmt: skip
         ratio = audited / plain
-        missed = missed or (not load.writes and connections == MANY and ratio < TARGET)
+        missed = missed or (not load.writes and connections == MANY_CONNECTIONS and ratio < TARGET)
         name = f"{load.name}, {connections} conn"
         print(f"{name:<28} {plain:>9.0f} {audited:>9.0f} {ratio:>6.2f}   {plain_us:.0f} -> {audited_us:.0f}")
-    print(f"target: reads at {MANY} connections keep {TARGET:.2f}; {'missed' if missed else 'met'}")
+    print(f"target: reads at {MANY_CONNECTIONS} connections keep {TARGET:.2f}; {'missed' if missed else 'met'}")
     return 1 if missed and options.check else 0
 
 

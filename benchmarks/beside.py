@@ -21,12 +21,12 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from threading import local
 
-from prober import Probe, name
+from prober import Probe, secret_name
 from servers import CAVEAU, LISTENER, Server
 
-MOST = 0.05  # seconds
-ALONE = 3.0  # duration of the baseline measurement
-READ = 100
+MAX_ADDED_LATENCY_SECONDS = 0.05  # seconds
+BASELINE_SECONDS = 3.0  # duration of the baseline measurement
+READ_SECRET_COUNT = 100
 THREADS = 8
 STORES = ("sqlite", "raft")
 
@@ -43,29 +43,31 @@ FULL = Plan(secrets=(4_000, 36_000, 100_000), mounts=1_000, rules=10_000, tokens
 QUICK = Plan(secrets=(4_000,), mounts=100, rules=10_000, tokens=1_000)
 
 
-class Busy:
+class LoadClient:
     """An API client for loading a server, with one connection per thread."""
 
     def __init__(self, server: Server) -> None:
         self._server = server
-        self._mine = local()
+        self._thread_state = local()
 
-    def ask(self, method: str, path: str, body: object = None, token: str = "") -> dict[str, object]:
+    def request(self, method: str, path: str, body: object = None, token: str = "") -> dict[str, object]:
         """Send a request and return the JSON response, or an empty dict for 404. Raises RuntimeError for other
         errors.
         """
-        if not hasattr(self._mine, "connection"):
-            self._mine.connection = http.client.HTTPConnection("127.0.0.1", self._server.port, timeout=600)
+        if not hasattr(self._thread_state, "connection"):
+            self._thread_state.connection = http.client.HTTPConnection("127.0.0.1", self._server.port, timeout=600)
         headers = {"X-Vault-Token": token or self._server.client.token}
-        self._mine.connection.request(method, f"/v1/{path}", None if body is None else json.dumps(body), headers)
-        response = self._mine.connection.getresponse()
+        self._thread_state.connection.request(
+            method, f"/v1/{path}", None if body is None else json.dumps(body), headers
+        )
+        response = self._thread_state.connection.getresponse()
         content = response.read()
         if response.status >= 400 and response.status != 404:
             raise RuntimeError(f"{method} {path}: {response.status} {content[:500]!r}")
         payload: dict[str, object] = json.loads(content or b"{}")
         return {} if response.status == 404 else payload
 
-    def many(self, work: Callable[[int], object], count: int) -> None:
+    def run_concurrently(self, work: Callable[[int], object], count: int) -> None:
         """Call ``work`` with each number below ``count``, on a thread pool."""
         with ThreadPoolExecutor(THREADS) as threads:
             for _ in threads.map(work, range(count)):
@@ -73,29 +75,29 @@ class Busy:
 
     def fill(self, mount: str, count: int) -> None:
         """Enable KV v2 at ``mount``, and write secrets."""
-        self.ask("POST", f"sys/mounts/{mount}", {"type": "kv-v2"})
+        self.request("POST", f"sys/mounts/{mount}", {"type": "kv-v2"})
         body = {"data": {"value": "x" * 100}}
-        self.many(lambda number: self.ask("POST", f"{mount}/data/{name(number)}", body), count)
+        self.run_concurrently(lambda number: self.request("POST", f"{mount}/data/{secret_name(number)}", body), count)
 
-    def finish_deletions(self) -> None:
+    def wait_for_deletions(self) -> None:
         """Wait until the server has no pending background deletions."""
-        while self.ask("LIST", "sys/deletions"):
+        while self.request("LIST", "sys/deletions"):
             time.sleep(0.05)
 
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    what: str
+    description: str
     prepare: Callable[[], object]
     work: Callable[[], object]
 
 
-def operations(client: Busy, plan: Plan) -> Iterable[Operation]:
-    request = client.ask
+def operations(client: LoadClient, plan: Plan) -> Iterable[Operation]:
+    request = client.request
 
     def disable(path: str) -> None:
         request("DELETE", path)
-        client.finish_deletions()
+        client.wait_for_deletions()
 
     for count in plan.secrets:
         yield Operation(
@@ -107,18 +109,22 @@ def operations(client: Busy, plan: Plan) -> Iterable[Operation]:
     def fill_namespace() -> None:
         request("POST", "sys/namespaces/team")
         request("POST", "team/sys/mounts/large", {"type": "kv-v1"})
-        client.many(lambda number: request("POST", f"team/large/{name(number)}", {"a": "b"}), plan.secrets[0])
+        client.run_concurrently(
+            lambda number: request("POST", f"team/large/{secret_name(number)}", {"a": "b"}), plan.secrets[0]
+        )
 
     def delete_namespace() -> None:
         request("DELETE", "sys/namespaces/team")
         while request("GET", "sys/namespaces/team"):
             time.sleep(0.05)
-        client.finish_deletions()
+        client.wait_for_deletions()
 
     yield Operation(f"delete a namespace with {plan.secrets[0]} secrets", fill_namespace, delete_namespace)
     yield Operation(
         f"enable 20 mounts beside {plan.mounts}",
-        lambda: client.many(lambda number: request("POST", f"sys/mounts/m/{number}", {"type": "kv"}), plan.mounts),
+        lambda: client.run_concurrently(
+            lambda number: request("POST", f"sys/mounts/m/{number}", {"type": "kv"}), plan.mounts
+        ),
         lambda: [request("POST", f"sys/mounts/new/{number}", {"type": "kv"}) for number in range(20)],
     )
 
@@ -135,7 +141,7 @@ def operations(client: Busy, plan: Plan) -> Iterable[Operation]:
         request("POST", "sys/auth/approle", {"type": "approle"})
         request("POST", "auth/approle/role/app", {"bind_secret_id": False, "token_bound_cidrs": ["127.0.0.1/32"]})
         role = request("GET", "auth/approle/role/app/role-id")["data"]
-        client.many(lambda _: request("POST", "auth/approle/login", role), plan.tokens)
+        client.run_concurrently(lambda _: request("POST", "auth/approle/login", role), plan.tokens)
 
     def disable_logins() -> None:
         disable("sys/auth/approle")
@@ -152,25 +158,25 @@ def _config(store: str) -> Callable[[Path, int], str]:
     return config
 
 
-def slowest(probe: Probe, began: float, ended: float, kinds: tuple[str, ...] = ("leader", "standby")) -> float:
+def slowest_read(probe: Probe, began: float, ended: float, kinds: tuple[str, ...] = ("leader", "standby")) -> float:
     """Return the duration of the slowest read in the interval, in seconds."""
     return max(took for kind in kinds for _, took, _ in probe.between(kind, began, ended))
 
 
-def measure(client: Busy, probe: Probe, operation: Operation) -> bool:
+def measure(client: LoadClient, probe: Probe, operation: Operation) -> bool:
     """Run ``operation``, print the read latency before and during it, and return whether it is within the limit."""
     operation.prepare()
     began = time.monotonic()
-    time.sleep(ALONE)
+    time.sleep(BASELINE_SECONDS)
     middle = time.monotonic()
     operation.work()
     ended = time.monotonic()
     time.sleep(0.2)  # wait for the outstanding responses
-    baseline, during = slowest(probe, began, middle), slowest(probe, middle, ended)
-    passed = during <= baseline + MOST
+    baseline, during = slowest_read(probe, began, middle), slowest_read(probe, middle, ended)
+    passed = during <= baseline + MAX_ADDED_LATENCY_SECONDS
     print(
-        f"{operation.what:50} {ended - middle:6.1f} s   {baseline * 1000:6.1f} ms   {during * 1000:6.1f} ms   "
-        f"{slowest(probe, middle, ended, ('self',)) * 1000:6.1f} ms   "
+        f"{operation.description:50} {ended - middle:6.1f} s   {baseline * 1000:6.1f} ms   {during * 1000:6.1f} ms   "
+        f"{slowest_read(probe, middle, ended, ('self',)) * 1000:6.1f} ms   "
         f"{'ok' if passed else 'TOO SLOW'}",
         flush=True,
     )
@@ -190,10 +196,14 @@ def main() -> int:
             server.start()
             server.initialise()
             server.unseal()
-            client = Busy(server)
-            client.fill("kv", READ)
-            probe = Probe(dict.fromkeys(("leader", "standby", "write"), server.port), server.client.token, READ,
-                          Path(directory))  # fmt: skip
+            client = LoadClient(server)
+            client.fill("kv", READ_SECRET_COUNT)
+            probe = Probe(
+                dict.fromkeys(("leader", "standby", "write"), server.port),
+                server.client.token,
+                READ_SECRET_COUNT,
+                Path(directory),
+            )
             try:
                 print(f"{'':50} {'took':>8}   {'read alone':>9}   {'beside':>9}   {'machine':>9}")
                 plan = QUICK if options.quick else FULL

@@ -21,26 +21,26 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 
-from beside import ALONE, MOST, READ, Busy, slowest
+from beside import BASELINE_SECONDS, MAX_ADDED_LATENCY_SECONDS, READ_SECRET_COUNT, LoadClient, slowest_read
 from prober import Probe
 from servers import CAVEAU, Server
 
 MEMORY_MB = 400
 _MB = 1_000_000
-_LIMITED = replace(
+_MEMORY_LIMITED_CAVEAU = replace(
     CAVEAU, command=("sh", "-c", f'ulimit -d {MEMORY_MB * 1000}; exec "$@"', "sh", *CAVEAU.command)
 )  # fmt: skip
 
 
-def _fields(value: bytes, count: int) -> bytes:
+def _build_body(value: bytes, count: int) -> bytes:
     """Return a KV v2 request body with ``count`` fields that all hold ``value``."""
     return b'{"data":{%b}}' % b",".join(b'"field%d":%b' % (number, value) for number in range(count))
 
 
 BODIES = {
-    "31 strings": _fields(b'"%b"' % (b"A" * _MB), 31),
-    "escapes": _fields(b'"%b"' % (rb"\u0041" * (_MB // 6)), 31),
-    "900,000 strings": _fields(b"[%b]" % b",".join([b'"%b"' % (b"x" * 32)] * 9_990), 90),
+    "31 strings": _build_body(b'"%b"' % (b"A" * _MB), 31),
+    "escapes": _build_body(b'"%b"' % (rb"\u0041" * (_MB // 6)), 31),
+    "900,000 strings": _build_body(b"[%b]" % b",".join([b'"%b"' % (b"x" * 32)] * 9_990), 90),
 }
 
 
@@ -64,12 +64,14 @@ def send_all(server: Server, body: bytes, token: str, clients: int, count: int) 
 
 def measure(server: Server, directory: Path, rounds: int) -> bool:
     """Print the measurements and return whether the target was met."""
-    Busy(server).fill("kv", READ)
-    probe = Probe(dict.fromkeys(("leader", "standby", "write"), server.port), server.client.token, READ, directory)
+    LoadClient(server).fill("kv", READ_SECRET_COUNT)
+    probe = Probe(
+        dict.fromkeys(("leader", "standby", "write"), server.port), server.client.token, READ_SECRET_COUNT, directory
+    )
     try:
         began = time.monotonic()
-        time.sleep(ALONE)
-        baseline = slowest(probe, began, time.monotonic())
+        time.sleep(BASELINE_SECONDS)
+        baseline = slowest_read(probe, began, time.monotonic())
         print(f"{'slowest read without large bodies':<44} {baseline * 1000:8.1f} ms")
         met = True
         for name, body in BODIES.items():
@@ -79,9 +81,9 @@ def measure(server: Server, directory: Path, rounds: int) -> bool:
                     statuses = Counter(send_all(server, body, token, clients, max(clients, rounds)))
                     ended = time.monotonic()
                     time.sleep(0.2)  # wait for the outstanding responses
-                    added_latency = slowest(probe, began, ended) - baseline
-                    scheduling_delay = slowest(probe, began, ended, ("self",))
-                    met = met and added_latency <= MOST
+                    added_latency = slowest_read(probe, began, ended) - baseline
+                    scheduling_delay = slowest_read(probe, began, ended, ("self",))
+                    met = met and added_latency <= MAX_ADDED_LATENCY_SECONDS
                     summary = ", ".join(f"{count}x {status}" for status, count in sorted(statuses.items()))
                     print(f"{name:<16} {token_kind} token, {clients:2} at once {added_latency * 1000:+8.1f} ms   "
                           f"machine {scheduling_delay * 1000:6.1f} ms   {summary}", flush=True)  # fmt: skip
@@ -98,7 +100,7 @@ def main() -> int:
     parser.add_argument("--check", action="store_true", help="exit with 1 when the target is missed")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="caveau-bodies-", dir=options.dir) as directory:
-        server = Server(_LIMITED, Path(directory) / "caveau")
+        server = Server(_MEMORY_LIMITED_CAVEAU, Path(directory) / "caveau")
         try:
             server.start()
             server.initialise()
@@ -106,7 +108,7 @@ def main() -> int:
             met = measure(server, Path(directory), 1 if options.quick else 5)
         finally:
             server.stop()
-    print(f"target: at most {MOST * 1000:+.0f} ms: {'met' if met else 'missed'}")
+    print(f"target: at most {MAX_ADDED_LATENCY_SECONDS * 1000:+.0f} ms: {'met' if met else 'missed'}")
     return 1 if options.check and not met else 0
 
 

@@ -27,14 +27,26 @@ from caveau.framework.optional_packages import extra
 with extra("benchmarks", "a benchmark"):
     import requests
     from hvac.exceptions import VaultError
-from compare import LOADS, MANY, Load, Row, Sample, alternating, machine, prepare, progress, run, table
+from compare import (
+    LOADS,
+    MANY_CONNECTIONS,
+    Load,
+    Row,
+    Sample,
+    alternating,
+    describe_machine,
+    format_table,
+    prepare,
+    print_progress,
+    run,
+)
 from servers import CAVEAU, LISTENER, OPENBAO, Product, Server, free_port
 
 READ, WRITE = LOADS[3], LOADS[4]
-PATIENCE_S = 60.0
+TIMEOUT_SECONDS = 60.0
 
 
-def _raft(directory: Path, port: int, *, node: str, join: str | None) -> str:
+def _raft_config(directory: Path, port: int, *, node: str, join: str | None) -> str:
     """Return the configuration of a Raft node, which joins the leader at ``join`` if that is set."""
     retry = f'  retry_join {{\n    leader_api_addr = "{join}"\n  }}\n' if join else ""
     cluster = free_port()
@@ -53,7 +65,7 @@ class Cluster:
         self.servers: list[Server] = []
         for n in range(nodes):
             join = self.servers[0].address if n else None
-            config = partial(_raft, node=f"n{n}", join=join)
+            config = partial(_raft_config, node=f"n{n}", join=join)
             self.servers.append(Server(Product(product.name, product.command, config), directory / f"n{n}"))
 
     def form(self) -> None:
@@ -66,9 +78,9 @@ class Cluster:
         # Shorten the time before a new node is promoted to voter, which is not part of the measurement.
         first.client.write("sys/storage/raft/autopilot/configuration", server_stabilization_time="1s")
         for server in self.servers[1:]:
-            server.adopt(first)
+            server.copy_credentials(first)
         self.unseal()
-        _until(self._complete)
+        _wait_until(self._is_complete)
 
     def stop(self) -> None:
         for server in self.servers:
@@ -77,20 +89,20 @@ class Cluster:
     def unseal(self) -> None:
         """Submit the unseal key to every node, with retries, because a node rejects it until it has joined."""
         for server in self.servers:
-            _until(server.submit_key)
+            _wait_until(server.submit_key)
 
     def leader(self) -> Server:
-        return next(server for server in _forever(self.servers) if server.leads())
+        return next(server for server in _cycle_until_timeout(self.servers) if server.is_leader())
 
     def standby(self) -> Server:
         leader = self.leader()
         return next(server for server in self.servers if server is not leader)
 
-    def first_write(self, servers: list[Server]) -> float:
+    def wait_for_write(self, servers: list[Server]) -> float:
         """Try the servers in turn until one acknowledges a write, and return the ``perf_counter`` time of its
         response.
         """
-        for server in _forever(servers):
+        for server in _cycle_until_timeout(servers):
             with contextlib.suppress(requests.RequestException):
                 url, headers = f"{server.address}/v1/kv2/data/outage", {"X-Vault-Token": server.client.token}
                 if requests.post(url, json={"data": {"a": "b"}}, headers=headers, timeout=1).ok:
@@ -98,7 +110,7 @@ class Cluster:
             time.sleep(0.01)
         raise AssertionError
 
-    def without_leader(self, *, graceful: bool) -> float:
+    def measure_failover(self, *, graceful: bool) -> float:
         """Stop or kill the leader and return the seconds until the next acknowledged write. The node is then
         restarted.
         """
@@ -109,14 +121,14 @@ class Cluster:
             leader.terminate()
         else:
             leader.kill()
-        outage = self.first_write(others) - began
+        outage = self.wait_for_write(others) - began
         leader.stop()
         leader.start()
         self.unseal()
-        _until(self._complete)
+        _wait_until(self._is_complete)
         return outage
 
-    def without_all(self) -> float:
+    def measure_full_restart(self) -> float:
         """Kill all nodes and return the seconds from restarting them to the first acknowledged write."""
         for server in self.servers:
             server.kill()
@@ -124,11 +136,11 @@ class Cluster:
         with ThreadPoolExecutor() as threads:
             list(threads.map(Server.start, self.servers))
         self.unseal()
-        outage = self.first_write(self.servers) - began
-        _until(self._complete)
+        outage = self.wait_for_write(self.servers) - began
+        _wait_until(self._is_complete)
         return outage
 
-    def _complete(self) -> bool:
+    def _is_complete(self) -> bool:
         """Return whether every node is initialized and is a voter."""
         response = self.leader().client.read("sys/storage/raft/configuration")
         voters = [server["voter"] for server in response["data"]["config"]["servers"]]
@@ -136,18 +148,18 @@ class Cluster:
         return len(voters) == len(self.servers) and all(voters) and following
 
 
-def _forever(servers: list[Server]) -> Iterator[Server]:
+def _cycle_until_timeout(servers: list[Server]) -> Iterator[Server]:
     """Yield the servers round-robin. Raises TimeoutError when the timeout expires."""
-    deadline = time.monotonic() + PATIENCE_S
+    deadline = time.monotonic() + TIMEOUT_SECONDS
     while time.monotonic() < deadline:
         yield from servers
     raise TimeoutError("the cluster did not become ready")
 
 
-def _until(condition: object) -> None:
+def _wait_until(condition: object) -> None:
     """Poll until ``condition()`` is true, ignoring API errors. Raises TimeoutError when the timeout expires."""
     assert callable(condition)
-    deadline = time.monotonic() + PATIENCE_S
+    deadline = time.monotonic() + TIMEOUT_SECONDS
     while True:
         with contextlib.suppress(VaultError, requests.RequestException):
             if condition():
@@ -176,12 +188,12 @@ class Cell:
 
 CELLS = (
     Cell(1, WRITE, 1, p50=0.4),
-    Cell(1, WRITE, MANY, rate=4),
-    Cell(1, READ, MANY),
+    Cell(1, WRITE, MANY_CONNECTIONS, rate=4),
+    Cell(1, READ, MANY_CONNECTIONS),
     Cell(3, WRITE, 1, p50=0.6),
-    Cell(3, WRITE, MANY, rate=3),
-    Cell(3, READ, MANY),
-    Cell(3, READ, MANY, standby=True, rate=3),
+    Cell(3, WRITE, MANY_CONNECTIONS, rate=3),
+    Cell(3, READ, MANY_CONNECTIONS),
+    Cell(3, READ, MANY_CONNECTIONS, standby=True, rate=3),
 )
 
 
@@ -196,14 +208,14 @@ FULL = Plan(rounds=5, seconds=4, outages=3)
 QUICK = Plan(rounds=2, seconds=1, outages=1)
 
 
-def loaded(plan: Plan, nodes: int, clusters: list[Cluster]) -> list[Row]:
+def measure_load(plan: Plan, nodes: int, clusters: list[Cluster]) -> list[Row]:
     """Measure throughput, latency and memory of the clusters under load."""
     tokens = {cluster.name: prepare(cluster.leader()) for cluster in clusters}
     cells = [cell for cell in CELLS if cell.nodes == nodes]
     samples: dict[tuple[str, str], list[Sample]] = {}
     for round_ in range(plan.rounds):
         for number, cell in enumerate(cells):
-            progress(round_ * len(cells) + number, plan.rounds * len(cells))
+            print_progress(round_ * len(cells) + number, plan.rounds * len(cells))
             for cluster in alternating(clusters, round_):
                 server = cluster.standby() if cell.standby else cluster.leader()
                 sample = run(server, tokens[cluster.name], cell.load, cell.connections, plan.seconds)
@@ -230,13 +242,13 @@ def loaded(plan: Plan, nodes: int, clusters: list[Cluster]) -> list[Row]:
     return rows
 
 
-def outages(plan: Plan, clusters: list[Cluster]) -> list[Row]:
+def measure_outages(plan: Plan, clusters: list[Cluster]) -> list[Row]:
     """Measure how long each cluster is unavailable after a leader failure, a leader shutdown and a full restart."""
     rows = []
     for name, limit, measure in (
-        ("leader killed: next write after", 3, partial(Cluster.without_leader, graceful=False)),
-        ("leader stopped: next write after", 1, partial(Cluster.without_leader, graceful=True)),
-        ("all killed and started: first write after", 5, Cluster.without_all),
+        ("leader killed: next write after", 3, partial(Cluster.measure_failover, graceful=False)),
+        ("leader stopped: next write after", 1, partial(Cluster.measure_failover, graceful=True)),
+        ("all killed and started: first write after", 5, Cluster.measure_full_restart),
     ):
         durations = [[measure(cluster) for _ in range(plan.outages)] for cluster in clusters]
         print(name, *([f"{seconds:.2f}" for seconds in runs] for runs in durations))
@@ -254,7 +266,7 @@ def main() -> int:
     plan = QUICK if options.quick else FULL
     rows: list[Row] = []
     with tempfile.TemporaryDirectory(prefix="caveau-bench-", dir=options.dir) as directory:
-        print("  ".join(f"{name}={value}" for name, value in machine(Path(directory)).items()))
+        print("  ".join(f"{name}={value}" for name, value in describe_machine(Path(directory)).items()))
         for nodes in (1, 3) if options.nodes is None else (options.nodes,):
             with ExitStack() as cleanup:
                 clusters = [
@@ -263,10 +275,10 @@ def main() -> int:
                 for cluster in clusters:
                     cleanup.callback(cluster.stop)
                     cluster.form()
-                rows += loaded(plan, nodes, clusters)
+                rows += measure_load(plan, nodes, clusters)
                 if nodes > 1:
-                    rows += outages(plan, clusters)
-    print(table(rows))
+                    rows += measure_outages(plan, clusters)
+    print(format_table(rows))
     missed = [row.name for row in rows if row.passed is False]
     print(f"{len(missed)} of {sum(row.target is not None for row in rows)} targets missed")
     return 1 if missed and options.check else 0

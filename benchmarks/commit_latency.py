@@ -12,7 +12,7 @@ from pathlib import Path
 from ..cli.main import main
 
 
-def flags(arguments: list[str]) -> list[str]:
+def translate_flags(arguments: list[str]) -> list[str]:
     """Translate the legacy arguments to the flags of ``caveau lab``."""
     parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
     parser.add_argument("--dir")
@@ -25,4 +25,4 @@ def flags(arguments: list[str]) -> list[str]:
 
 
 if __name__ == "__main__":
-    sys.exit(main(["lab", *flags(sys.argv[1:])]))
+    sys.exit(main(["lab", *translate_flags(sys.argv[1:])]))

@@ -26,12 +26,12 @@ from caveau.framework.optional_packages import extra
 
 with extra("benchmarks", "a benchmark"):
     from hvac.exceptions import VaultError
-from machine import machine, stolen_seconds
+from machine import describe_machine, stolen_seconds
 from servers import CAVEAU, OPENBAO, Product, Server, audited, caveau
 
 NAMES = (CAVEAU.name, OPENBAO.name)
 KEYS = 1000
-MANY = 32
+MANY_CONNECTIONS = 32
 POLICY = (
     'path "kv1/*" { capabilities = ["create", "read", "update"] }\n'
     'path "kv2/*" { capabilities = ["create", "read", "update"] }\n'
@@ -52,12 +52,12 @@ class Load:
     writes: bool = False
     spread: bool = True
     body: str | None = None
-    more: tuple[str, ...] = ()
+    extra_bodies: tuple[str, ...] = ()
 
     def arguments(self) -> list[str]:
         """Return the arguments for the wrk Lua script."""
         keys = str(KEYS) if self.spread else "0"
-        return [self.method, self.path, keys, *([self.body] if self.body else []), *self.more]
+        return [self.method, self.path, keys, *([self.body] if self.body else []), *self.extra_bodies]
 
 
 LOADS = (
@@ -77,9 +77,9 @@ class Plan:
     cells: tuple[tuple[Load, int], ...]
 
 
-FULL = Plan(rounds=5, seconds=5, cells=tuple((load, c) for load in LOADS for c in (1, MANY)))
+FULL = Plan(rounds=5, seconds=5, cells=tuple((load, c) for load in LOADS for c in (1, MANY_CONNECTIONS)))
 # Only the cells that have a target, with the shortest duration that wrk accepts.
-QUICK = Plan(rounds=1, seconds=1, cells=((SEQUENTIAL_WRITE, 1), *((load, MANY) for load in LOADS)))
+QUICK = Plan(rounds=1, seconds=1, cells=((SEQUENTIAL_WRITE, 1), *((load, MANY_CONNECTIONS) for load in LOADS)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -193,7 +193,7 @@ def measure(plan: Plan, directory: Path, products: Sequence[Product] = (CAVEAU, 
         samples: dict[tuple[str, int, str], list[Sample]] = {}
         for round_ in range(plan.rounds):
             for cell, (load, connections) in enumerate(plan.cells):
-                progress(round_ * len(plan.cells) + cell, plan.rounds * len(plan.cells))
+                print_progress(round_ * len(plan.cells) + cell, plan.rounds * len(plan.cells))
                 for server in alternating(servers, round_):
                     sample = run(server, tokens[server.name], load, connections, plan.seconds)
                     samples.setdefault((load.name, connections, server.name), []).append(sample)
@@ -206,7 +206,7 @@ def measure(plan: Plan, directory: Path, products: Sequence[Product] = (CAVEAU, 
         row("first answer after exec", "ms", {n: median(startup_times[n]) * 1000 for n in NAMES}, 400, absolute=True)
     ]
     for load, connections in plan.cells:
-        label, concurrent = f"{load.name}, {connections} conn", connections == MANY
+        label, concurrent = f"{load.name}, {connections} conn", connections == MANY_CONNECTIONS
         cell_samples = {name: samples[load.name, connections, name] for name in NAMES}
         rows += [
             row(
@@ -235,7 +235,7 @@ def measure(plan: Plan, directory: Path, products: Sequence[Product] = (CAVEAU, 
     return rows
 
 
-def table(rows: list[Row]) -> str:
+def format_table(rows: list[Row]) -> str:
     lines = [f"{'':44}{'Caveau':>12}{'OpenBao':>12} {'':6}{'ratio':>8}  target"]
     for row in rows:
         verdict = ""
@@ -248,7 +248,7 @@ def table(rows: list[Row]) -> str:
     return "\n".join(lines)
 
 
-def progress(done: int, total: int) -> None:
+def print_progress(done: int, total: int) -> None:
     """Print a progress indicator if stderr is a terminal."""
     if sys.stderr.isatty():
         print(f"\rcell {done + 1} of {total} ", end="", file=sys.stderr, flush=True)
@@ -267,7 +267,7 @@ def main() -> int:
     plan = QUICK if options.quick else FULL
 
     with tempfile.TemporaryDirectory(prefix="caveau-bench-", dir=options.dir) as directory:
-        facts = machine(Path(directory)) | {"worker_processes": options.workers}
+        facts = describe_machine(Path(directory)) | {"worker_processes": options.workers}
         print("  ".join(f"{name}={value}" for name, value in facts.items()))
         if facts["filesystem"] == "tmpfs":
             print("warning: a durable write costs nothing on a tmpfs; use --dir", file=sys.stderr)
@@ -277,7 +277,7 @@ def main() -> int:
         print(f"stolen_percent={facts['stolen_percent']}")
     if options.audited:
         rows = [replace(row, target=None) for row in rows]
-    print(table(rows))
+    print(format_table(rows))
     if options.json:
         figures = [{**asdict(row), "ratio": row.ratio, "passed": row.passed} for row in rows]
         report = {"machine": facts, "rounds": plan.rounds, "seconds": plan.seconds, "rows": figures}

@@ -18,11 +18,11 @@ from pathlib import Path
 from statistics import median
 
 from caveau.tests.postgresql import Cluster, cluster
-from compare import Load, Row, Sample, alternating, machine, run, table
+from compare import Load, Row, Sample, alternating, describe_machine, format_table, run
 from servers import CAVEAU, OPENBAO, Server
 
 CONNECTIONS = 16
-FASTER, P50 = 1.5, 1.0
+TARGET_THROUGHPUT_RATIO, TARGET_P50_RATIO = 1.5, 1.0
 CREATE = "CREATE ROLE \"{{name}}\" WITH LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'"
 REMOVE = """DO $$ DECLARE name text; BEGIN
     FOR name IN SELECT rolname FROM pg_roles WHERE rolname LIKE 'v-%' LOOP
@@ -65,8 +65,8 @@ def measure(rounds: int, seconds: int, directory: Path) -> list[Row]:
         for figure in ("rate", "p50", "p99")
     )
     return [
-        Row("users: throughput", "users/s", *rate, FASTER, at_least=True),
-        Row("users: p50", "ms", *(us / 1000 for us in p50), P50),
+        Row("users: throughput", "users/s", *rate, TARGET_THROUGHPUT_RATIO, at_least=True),
+        Row("users: p50", "ms", *(us / 1000 for us in p50), TARGET_P50_RATIO),
         Row("users: p99", "ms", *(us / 1000 for us in p99)),
     ]
 
@@ -80,10 +80,10 @@ def main() -> int:
     rounds, seconds = (2, 2) if options.quick else (5, 5)
     with tempfile.TemporaryDirectory(prefix="caveau-bench-", dir=options.dir) as name:
         Path(name).chmod(0o755)  # PostgreSQL runs as another user
-        print("  ".join(f"{name}={value}" for name, value in machine(Path(name)).items()))
+        print("  ".join(f"{name}={value}" for name, value in describe_machine(Path(name)).items()))
         rows = measure(rounds, seconds, Path(name))
     print(f"{CONNECTIONS} connections")
-    print(table(rows))
+    print(format_table(rows))
     return 1 if options.check and any(row.passed is False for row in rows) else 0
 
 

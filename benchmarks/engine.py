@@ -10,13 +10,13 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TypeVar
 
-from compare import MANY, SECRET, Load, Row, machine, table
+from compare import MANY_CONNECTIONS, SECRET, Load, Row, describe_machine, format_table
 from servers import Server
 
 Plan = TypeVar("Plan")
 
 READ = Load("KV v2 read", "GET", "/v1/kv/data/app", spread=False)
-CALM = 2.0  # p99 of reads under background work, relative to idle
+MAX_SLOWDOWN = 2.0  # p99 of reads under background work, relative to idle
 
 
 def prepare_reads(server: Server) -> None:
@@ -51,15 +51,15 @@ def repeating(work: Callable[[], object]) -> Iterator[None]:
         raise RuntimeError("the work beside the reads was never done")
 
 
-def calm(idle: list[float], busy: list[float], work: str) -> list[Row]:
+def slowdown_rows(idle: list[float], busy: list[float], work: str) -> list[Row]:
     """Return the rows that compare the p99 of reads when idle and during ``work``. The inputs are microseconds per
     product.
     """
     slower = [during / before for during, before in zip(busy, idle, strict=True)]
     return [
-        Row(f"{READ.name}, {MANY} conn: p99", "ms", *(us / 1000 for us in idle)),
+        Row(f"{READ.name}, {MANY_CONNECTIONS} conn: p99", "ms", *(us / 1000 for us in idle)),
         Row(f"the same while {work}", "ms", *(us / 1000 for us in busy)),
-        Row("the second to the first", "x", *slower, CALM, absolute=True),
+        Row("the second to the first", "x", *slower, MAX_SLOWDOWN, absolute=True),
     ]
 
 
@@ -72,8 +72,8 @@ def main(name: str, measure: Callable[[Plan, Path, int], list[Row]], full: Plan,
     parser.add_argument("--check", action="store_true", help="exit with 1 when a target is missed")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="caveau-bench-", dir=options.dir) as directory:
-        facts = machine(Path(directory)) | {"worker_processes": options.workers}
+        facts = describe_machine(Path(directory)) | {"worker_processes": options.workers}
         print("  ".join(f"{name}={value}" for name, value in facts.items()))
         rows = measure(quick if options.quick else full, Path(directory), options.workers)
-    print(table(rows))
+    print(format_table(rows))
     return 1 if options.check and any(row.passed is False for row in rows) else 0

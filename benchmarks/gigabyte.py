@@ -32,17 +32,17 @@ from collections.abc import Callable, Iterator
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
-from caveau.storage.copying import remove
+from caveau.storage.large_files import remove_gradually
 
 if __package__:
-    from .nodes import Cluster, Memory, new_node, until
-    from .prober import KINDS, MACHINE, Probe, Times, name
+    from .nodes import Cluster, MemorySampler, new_node, wait_until
+    from .prober import KINDS, MACHINE, LatencyStats, Probe, secret_name
 else:
-    from nodes import Cluster, Memory, new_node, until
-    from prober import KINDS, MACHINE, Probe, Times, name
+    from nodes import Cluster, MemorySampler, new_node, wait_until
+    from prober import KINDS, MACHINE, LatencyStats, Probe, secret_name
 
-STALL_S, RSS_MB = 0.2, 200
-_WORTH_TELLING_S = 0.1
+MAX_STALL_SECONDS, MAX_RSS_MB = 0.2, 200
+_EXPLAIN_THRESHOLD_SECONDS = 0.1
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,21 +53,21 @@ class Phase:
     seconds: float
     size: int  # bytes
     rss: dict[str, float]
-    times: dict[str, Times]
+    times: dict[str, LatencyStats]
     note: str = ""
     may_fail: bool = False
 
-    def missed(self) -> Iterator[str]:
+    def missed_targets(self) -> Iterator[str]:
         """Yield a message for each target that this phase missed."""
         for kind, times in self.times.items():
             if kind in MACHINE:
                 continue
-            if times.longest > STALL_S:
+            if times.longest > MAX_STALL_SECONDS:
                 yield f"{self.name}: {kind} waited {times.longest * 1000:.0f} ms"
-            if times.away > STALL_S or (times.errors and not self.may_fail):
+            if times.away > MAX_STALL_SECONDS or (times.errors and not self.may_fail):
                 yield f"{self.name}: {times.errors} errors of {kind} in {times.away * 1000:.0f} ms"
         for node, peak in self.rss.items():
-            if peak > RSS_MB:
+            if peak > MAX_RSS_MB:
                 yield f"{self.name}: {node} had {peak:.0f} MB"
 
     def __str__(self) -> str:
@@ -91,18 +91,18 @@ class Run:
     seconds: float  # length of the idle phase; probing continues for a tenth of it after each phase
     phases: list[Phase] = field(default_factory=list)
 
-    def phase(
+    def run_phase(
         self, name: str, act: Callable[[], str | None], size: int = 0, may_fail: bool = False, probed: bool = True
     ) -> None:
         """Run ``act`` while measuring latency and memory, then record and print the result."""
         leader = self.cluster.leader()
         standby = self.cluster.standby()
         ports = {"leader": leader.port, "standby": standby.port, "write": leader.port}
-        probe = Probe(ports, self.cluster.token, self.cluster.secrets, self.cluster.folder) if probed else None
+        probe = Probe(ports, self.cluster.token, self.cluster.secrets, self.cluster.directory) if probed else None
         try:
             if probe is not None:
-                until(lambda: all(len(probe.samples[kind]) > 5 * self.seconds for kind in KINDS), "the prober")
-            with Memory(self.cluster.nodes) as memory:
+                wait_until(lambda: all(len(probe.samples[kind]) > 5 * self.seconds for kind in KINDS), "the prober")
+            with MemorySampler(self.cluster.nodes) as memory:
                 began = time.monotonic()
                 note = act()
                 ended = time.monotonic()
@@ -112,18 +112,20 @@ class Run:
             if probe is not None:
                 probe.stop()
         times = (
-            {kind: Times.of(probe.between(kind, began, last), began) for kind in (*KINDS, *MACHINE)} if probe else {}
+            {kind: LatencyStats.from_samples(probe.between(kind, began, last), began) for kind in (*KINDS, *MACHINE)}
+            if probe
+            else {}
         )
-        phase = Phase(name, ended - began, size, memory.most, times, note or "", may_fail)
+        phase = Phase(name, ended - began, size, memory.peak, times, note or "", may_fail)
         self.phases.append(phase)
         print(phase, flush=True)
         if probe and self.cluster.watched:
             for kind in KINDS:
                 for sample in probe.between(kind, began, last):
-                    if sample[1] > _WORTH_TELLING_S:
-                        self._explain(kind, sample[0], sample[1], began)
+                    if sample[1] > _EXPLAIN_THRESHOLD_SECONDS:
+                        self._explain_stall(kind, sample[0], sample[1], began)
 
-    def _explain(self, kind: str, start: float, took: float, began: float) -> None:
+    def _explain_stall(self, kind: str, start: float, took: float, began: float) -> None:
         """Print the stalls that the nodes logged while a slow request was in flight."""
         print(f"    {kind} waited {took * 1000:.0f} ms at {start - began:.1f} s:")
         for node, server in self.cluster.nodes.items():
@@ -135,9 +137,9 @@ class Run:
                         f"{description}"
                     )
 
-    def all(self, only: set[str] | None = None) -> None:
+    def run_all(self, only: set[str] | None = None) -> None:
         """Run all phases, or those named in ``only``."""
-        cluster, directory = self.cluster, self.cluster.folder
+        cluster, directory = self.cluster, self.cluster.directory
         size = cluster.size()
         saved = directory / "saved.snap"
 
@@ -145,39 +147,39 @@ class Run:
             return only is None or name in only
 
         if is_selected("idle"):
-            self.phase("idle", lambda: time.sleep(self.seconds))
+            self.run_phase("idle", lambda: time.sleep(self.seconds))
         if is_selected("save"):
             saved.unlink(missing_ok=True)
-            self.phase("snapshot saved", lambda: cluster.save_snapshot(saved), size)
+            self.run_phase("snapshot saved", lambda: cluster.save_snapshot(saved), size)
         if is_selected("compaction"):
-            self.phase("log cut", self._compaction)
+            self.run_phase("log cut", self._force_compaction)
         if is_selected("join"):
-            self.phase("new node", self._join, size)
+            self.run_phase("new node", self._join, size)
             self._leave()
         if is_selected("schedule"):
-            self.phase("scheduled snapshot", self._schedule, size)
+            self.run_phase("scheduled snapshot", self._take_scheduled_snapshot, size)
         if is_selected("restore"):
-            cluster.ask("POST", "kv/data/late", {"data": {"value": "late"}})
-            self.phase("restore", lambda: cluster.restore_snapshot(saved, cluster.leader()), size, may_fail=True)
-            self._check_all()
+            cluster.call("POST", "kv/data/late", {"data": {"value": "late"}})
+            self.run_phase("restore", lambda: cluster.restore_snapshot(saved, cluster.leader()), size, may_fail=True)
+            self._verify_restore()
         if is_selected("new"):
-            self._new_cluster(saved, size)
+            self._restore_into_new_cluster(saved, size)
         if is_selected("restart"):
-            self.phase("restart", self._restart, size)
+            self.run_phase("restart", self._restart, size)
 
-    def _check_all(self) -> None:
+    def _verify_restore(self) -> None:
         """Assert that all nodes hold the same data, and nothing newer than the snapshot."""
         for number in random.sample(range(self.cluster.secrets), min(20, self.cluster.secrets)):
             values = {self.cluster.read(number, node) for node in self.cluster.nodes.values()}
-            assert len(values) == 1, f"nodes differ in {name(number)}"
+            assert len(values) == 1, f"nodes differ in {secret_name(number)}"
         for node in self.cluster.nodes.values():
             assert self.cluster.request(node, "GET", "kv/data/late")[0] == 404, f"{node.name} was not restored"
 
-    def _compaction(self) -> str:
+    def _force_compaction(self) -> str:
         """Trigger log compaction by writing several times the maximum log size, at a moderate rate."""
         cluster = self.cluster
         size = min(cluster.size() // 2, 128 << 20)
-        asyncio.run(cluster.write(size, side_by_side=4, pause=0.02))
+        asyncio.run(cluster.write(size, concurrency=4, pause=0.02))
         longest = max(cluster.log_size(node) for node in cluster.nodes.values())
         assert longest < 128 << 20, f"the log has {longest} bytes"
         return f"{size / 1e6:.0f} MB written, {longest / 1e6:.0f} MB of log left"
@@ -188,54 +190,54 @@ class Run:
         began = time.monotonic()
         new = cluster.join("n3")
         served = time.monotonic() - began
-        until(lambda: self._voter("n3"), "the new node votes")
+        wait_until(lambda: self._is_voter("n3"), "the new node votes")
         for number in (0, cluster.secrets // 2, cluster.secrets - 1):
             assert cluster.read(number, new) == cluster.read(number, cluster.leader())
         return f"it served after {served:.1f} s"
 
-    def _voter(self, node: str) -> bool:
-        servers = self.cluster.ask("GET", "sys/storage/raft/configuration")["data"]["config"]["servers"]
+    def _is_voter(self, node: str) -> bool:
+        servers = self.cluster.call("GET", "sys/storage/raft/configuration")["data"]["config"]["servers"]
         return any(server["node_id"] == node and server["voter"] for server in servers)
 
     def _leave(self) -> None:
         """Remove the fourth node and delete its data."""
         cluster = self.cluster
-        cluster.ask("POST", "sys/storage/raft/remove-peer", {"server_id": "n3"})
+        cluster.call("POST", "sys/storage/raft/remove-peer", {"server_id": "n3"})
         node = cluster.nodes.pop("n3")
         node.stop()
         shutil.rmtree(node.directory)
 
-    def _schedule(self) -> str:
+    def _take_scheduled_snapshot(self) -> str:
         """Configure an automated snapshot and wait until it has been written."""
         cluster = self.cluster
-        snapshot_dir = cluster.folder / "scheduled"
+        snapshot_dir = cluster.directory / "scheduled"
         config = {"storage_type": "local", "path_prefix": str(snapshot_dir), "interval": "24h", "retain": 1}
-        cluster.ask("POST", "sys/storage/raft/snapshot-auto/config/giga", config)
+        cluster.call("POST", "sys/storage/raft/snapshot-auto/config/giga", config)
 
         def is_finished() -> bool:
-            status = cluster.ask("GET", "sys/storage/raft/snapshot-auto/status/giga")["data"]
+            status = cluster.call("GET", "sys/storage/raft/snapshot-auto/status/giga")["data"]
             if status["last_snapshot_error"] not in ("", "n/a"):
                 raise RuntimeError(status["last_snapshot_error"])
             return status["last_good_snapshot"] not in ("", "n/a", None, 0)
 
-        until(is_finished, "the scheduled snapshot")
-        cluster.ask("DELETE", "sys/storage/raft/snapshot-auto/config/giga")
+        wait_until(is_finished, "the scheduled snapshot")
+        cluster.call("DELETE", "sys/storage/raft/snapshot-auto/config/giga")
         size = sum(file.stat().st_size for file in snapshot_dir.glob("*.snap"))
         for file in snapshot_dir.glob("*.snap"):
-            remove(file)
+            remove_gradually(file)
         return f"{size / 1e6:.0f} MB of file"
 
-    def _new_cluster(self, saved: Path, size: int) -> None:
+    def _restore_into_new_cluster(self, saved: Path, size: int) -> None:
         """Measure restoring the snapshot into a new single-node cluster."""
         cluster = self.cluster
-        directory = cluster.folder / "new"
+        directory = cluster.directory / "new"
         directory.mkdir()
         fresh = Cluster(directory)
         fresh.key, fresh.token, fresh.secrets = cluster.key, "", cluster.secrets
         node = fresh.nodes["n0"] = new_node(directory, "n0")
         try:
             node.start()
-            with Memory(fresh.nodes) as memory:
+            with MemorySampler(fresh.nodes) as memory:
                 began = time.monotonic()
                 fresh.restore_snapshot(saved, node, force=True)
                 restored = time.monotonic() - began
@@ -244,7 +246,7 @@ class Run:
                 fresh.leader()
                 assert fresh.read(0, node)
                 ended = time.monotonic()
-            phase = Phase("restore into a new cluster", restored, size, memory.most, {},
+            phase = Phase("restore into a new cluster", restored, size, memory.peak, {},
                          f"it served {(ended - began - restored) * 1000:.0f} ms later")  # fmt: skip
             self.phases.append(phase)
             print(phase, flush=True)
@@ -262,7 +264,7 @@ class Run:
         node.start()
         startup_seconds = time.monotonic() - began
         cluster.unseal(node)
-        until(lambda: cluster.request(node, "GET", f"kv/data/{name(0)}")[0] == 200, "it reads")
+        wait_until(lambda: cluster.request(node, "GET", f"kv/data/{secret_name(0)}")[0] == 200, "it reads")
         return f"it answered after {startup_seconds:.2f} s and served after {time.monotonic() - began:.2f} s"
 
 
@@ -293,8 +295,8 @@ def main() -> int:
             print(f"{args.size} MB in {cluster.secrets:,} secrets, written in {time.monotonic() - began:.0f} s; "
                   f"the state has {cluster.size() / 1e6:.0f} MB", flush=True)  # fmt: skip
         run = Run(cluster, min(args.size / 10, 10.0))
-        run.all(set(args.only.split(",")) if args.only else None)
-    missed = [text for phase in run.phases for text in phase.missed()]
+        run.run_all(set(args.only.split(",")) if args.only else None)
+    missed = [text for phase in run.phases for text in phase.missed_targets()]
     for text in missed:
         print(f"missed: {text}")
     if args.json:

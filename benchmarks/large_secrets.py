@@ -14,13 +14,13 @@ import tempfile
 from dataclasses import replace
 from pathlib import Path
 
-from beside import Busy
+from beside import LoadClient
 from compare import prepare
 from servers import CAVEAU, OPENBAO, Server, audited
 
 PRODUCTS = tuple(map(audited, (CAVEAU, replace(CAVEAU, name="caveau, raft", config=OPENBAO.config), OPENBAO)))
 SECRETS = ((1200, 1_000_000), (3000, 100_000))  # count, and size in bytes
-MOST = 300
+MAX_RSS_MB = 300
 
 
 def memory(server: Server) -> tuple[int, int]:
@@ -36,9 +36,9 @@ def measure(server: Server, count: int, size: int) -> tuple[int, int]:
     server.initialise()
     server.unseal()
     prepare(server)
-    client = Busy(server)
+    client = LoadClient(server)
     for number in range(count):
-        client.ask("POST", f"kv2/data/{number}", {"data": {"text": f"{number:010}" * (size // 10)}})
+        client.request("POST", f"kv2/data/{number}", {"data": {"text": f"{number:010}" * (size // 10)}})
     return memory(server)
 
 
@@ -46,7 +46,9 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--quick", action="store_true", help="a tenth of the secrets")
     parser.add_argument("--dir", type=Path, metavar="DIR", help="put the stores under DIR, on a disk")
-    parser.add_argument("--check", action="store_true", help=f"exit with 1 if Caveau has needed more than {MOST} MB")
+    parser.add_argument(
+        "--check", action="store_true", help=f"exit with 1 if Caveau has needed more than {MAX_RSS_MB} MB"
+    )
     options = parser.parse_args()
     missed = False
     for full, size in SECRETS:
@@ -58,7 +60,7 @@ def main() -> int:
                     highest, current = measure(server, count, size)
                 finally:
                     server.stop()
-            missed = missed or (product.name != OPENBAO.name and highest > MOST)
+            missed = missed or (product.name != OPENBAO.name and highest > MAX_RSS_MB)
             print(f"{count} of {size // 1000} kB   {product.name:14} {highest:5} MB   {current:5} MB", flush=True)
     return 1 if missed and options.check else 0
 

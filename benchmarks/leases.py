@@ -30,12 +30,12 @@ from caveau.server.core import Core
 from caveau.server.mounts.mounts import MountEntry
 from caveau.storage.seals.shamir import ShamirSeal
 from caveau.storage.sqlite import SqliteStore
-from compare import machine
+from compare import describe_machine
 from servers import CAVEAU, Server
 
 TYPE = "lease-bench"
-OPEN_S, RSS_MB, RATE, SLOWER = 5.0, 200, 1000, 2.0
-_A_TIME, _SIDE_BY_SIDE = 500, 8  # used while filling the storage
+MAX_UNSEAL_SECONDS, MAX_RSS_MB, MIN_REVOCATION_RATE, MAX_SLOWDOWN = 5.0, 200, 1000, 2.0
+_LEASES_PER_TXN, _CONCURRENT_TXNS = 500, 8  # used while filling the storage
 _PLUGIN = {
     "lease_bench-1.dist-info/METADATA": "Metadata-Version: 2.1\nName: lease-bench\nVersion: 1\n",
     "lease_bench-1.dist-info/entry_points.txt": f"[caveau.engines]\n{TYPE} = lease_bench:Ending\n",
@@ -72,21 +72,21 @@ class Figures:
     p99_before: float
     p99_during: float
 
-    def missed(self) -> list[str]:
+    def missed_targets(self) -> list[str]:
         """Return the descriptions of the missed targets."""
         return [
             text
             for text, met in (
-                (f"open in under {OPEN_S:.0f} s", self.open_s < OPEN_S),
-                (f"under {RSS_MB} MB", max(self.rss_open_mb, self.rss_end_mb) < RSS_MB),
-                (f"at least {RATE} revocations/s", self.rate >= RATE),
-                (f"p99 at most {SLOWER:.0f}x", self.p99_during <= SLOWER * self.p99_before),
+                (f"open in under {MAX_UNSEAL_SECONDS:.0f} s", self.open_s < MAX_UNSEAL_SECONDS),
+                (f"under {MAX_RSS_MB} MB", max(self.rss_open_mb, self.rss_end_mb) < MAX_RSS_MB),
+                (f"at least {MIN_REVOCATION_RATE} revocations/s", self.rate >= MIN_REVOCATION_RATE),
+                (f"p99 at most {MAX_SLOWDOWN:.0f}x", self.p99_during <= MAX_SLOWDOWN * self.p99_before),
             )
             if not met
         ]
 
 
-def plug_in(directory: Path) -> None:
+def install_plugin(directory: Path) -> None:
     """Install the engine in this file as a plugin for servers that are started from now on."""
     for name, text in _PLUGIN.items():
         (directory / name).parent.mkdir(parents=True, exist_ok=True)
@@ -103,22 +103,22 @@ async def fill(data: Path, key: str, root: str, leases: int, due: int, pause: fl
     store = SqliteStore(data)
     await store.open()
     core = Core(ServerConfig(), store, ShamirSeal())
-    core.own_engines[TYPE] = Ending
+    core.core_engines[TYPE] = Ending
     await core.seal.unseal(key)
     node = core.unsealed()
     mount = await node.store.run(lambda txn: node.mounts.enable(txn, MountEntry.new("leases/", TYPE), txn.on_commit))
     token = await node.tokens.lookup(node.store, root)
 
     async def give(txn: Any, start: int) -> None:
-        for number in range(start, min(start + _A_TIME, leases)):
+        for number in range(start, min(start + _LEASES_PER_TXN, leases)):
             seconds = int(end - time.time()) if end else 30 * 86400 - number % 86400
             lease = Lease("bench", seconds, internal={"user": f"v-token-role-{number:08}", "role": "readonly"})
-            node.leases.identify(mount, f"creds/role-{number % 50}", lease)
-            await node.leases.give(txn, mount, lease, token)
+            node.leases.assign_id(mount, f"creds/role-{number % 50}", lease)
+            await node.leases.issue(txn, mount, lease, token)
 
     async def give_all(start: int, stop: int) -> None:
-        for first in range(start, stop, _A_TIME * _SIDE_BY_SIDE):
-            starts = range(first, min(first + _A_TIME * _SIDE_BY_SIDE, stop), _A_TIME)
+        for first in range(start, stop, _LEASES_PER_TXN * _CONCURRENT_TXNS):
+            starts = range(first, min(first + _LEASES_PER_TXN * _CONCURRENT_TXNS, stop), _LEASES_PER_TXN)
             await asyncio.gather(*(node.store.run(lambda txn, at=at: give(txn, at)) for at in starts))
 
     end, began = 0.0, time.time()
@@ -168,7 +168,7 @@ class Client:
 
 
 def measure(leases: int, due: int, seconds: float, directory: Path) -> Figures:
-    plug_in(directory / "plugin")
+    install_plugin(directory / "plugin")
     server = Server(CAVEAU, directory / "server")
     try:
         server.start()
@@ -226,19 +226,21 @@ def main() -> int:
     with tempfile.TemporaryDirectory(prefix="caveau-leases-", dir=args.dir) as scratch:
         figures = measure(leases, due, 4.0 if args.quick else 8.0, Path(scratch))
     print(f"{figures.leases:,} leases, given in {figures.fill_s:.0f} s; {due:,} of them end")
-    print(f"  open after unseal      {figures.open_s:8.2f} s   (target: under {OPEN_S:.0f})")
+    print(f"  open after unseal      {figures.open_s:8.2f} s   (target: under {MAX_UNSEAL_SECONDS:.0f})")
     print(f"  resident memory        {figures.rss_open_mb:8.0f} MB, {figures.rss_end_mb:.0f} at the end "
-          f"(target: under {RSS_MB})")  # fmt: skip
-    print(f"  revocations            {figures.rate:8.0f} /s  (target: at least {RATE})")
+          f"(target: under {MAX_RSS_MB})")  # fmt: skip
+    print(f"  revocations            {figures.rate:8.0f} /s  (target: at least {MIN_REVOCATION_RATE})")
     print(f"  p99 of a KV v2 read    {figures.p99_before:8.2f} ms, {figures.p99_during:.2f} while leases end "
-          f"(target: at most {SLOWER:.0f}x)")  # fmt: skip
-    for missed in figures.missed():
+          f"(target: at most {MAX_SLOWDOWN:.0f}x)")  # fmt: skip
+    for missed in figures.missed_targets():
         print(f"  missed: {missed}")
     if args.json:
         args.json.write_text(
-            json.dumps({"machine": machine(args.dir or Path(tempfile.gettempdir())), **asdict(figures)}, indent=2)
+            json.dumps(
+                {"machine": describe_machine(args.dir or Path(tempfile.gettempdir())), **asdict(figures)}, indent=2
+            )
         )
-    return 1 if args.check and figures.missed() else 0
+    return 1 if args.check and figures.missed_targets() else 0
 
 
 if __name__ == "__main__":

@@ -26,7 +26,7 @@ from statistics import median
 import aiohttp
 import jwt
 from caveau.tests.auth.kubernetes_api import kubernetes_api
-from compare import MANY, NAMES, Load, Row, Sample, alternating, machine, run, table
+from compare import MANY_CONNECTIONS, NAMES, Load, Row, Sample, alternating, describe_machine, format_table, run
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from servers import CAVEAU, OPENBAO, Server
@@ -51,7 +51,7 @@ def prepare(server: Server) -> dict[str, Load]:
         loads[name] = Load(name, "POST", "/v1/auth/approle/login", writes=True, spread=False, body=json.dumps(ids))
     for name, algorithm in JWTS.items():
         path = f"auth/{algorithm}"
-        public, bodies = signed(algorithm)
+        public, bodies = signed_logins(algorithm)
         client.sys.enable_auth_method("jwt", path=algorithm)
         client.write_data(f"{path}/config", data={"jwt_validation_pubkeys": public})
         role = {"role_type": "jwt", "user_claim": "sub", "bound_audiences": "vault", "token_policies": "bench"}
@@ -59,12 +59,14 @@ def prepare(server: Server) -> dict[str, Load]:
         for body in bodies:  # the first login of a user creates their entity
             client.write_data(f"{path}/login", data=json.loads(body))
         first, *more = bodies
-        loads[name] = Load(name, "POST", f"/v1/{path}/login", writes=True, spread=False, body=first, more=tuple(more))
+        loads[name] = Load(
+            name, "POST", f"/v1/{path}/login", writes=True, spread=False, body=first, extra_bodies=tuple(more)
+        )
     return loads
 
 
 @cache
-def signed(algorithm: str) -> tuple[str, tuple[str, ...]]:
+def signed_logins(algorithm: str) -> tuple[str, tuple[str, ...]]:
     """Return a PEM public key and login request bodies with signed JWTs for different users."""
     key = rsa.generate_private_key(65537, 2048) if algorithm == "RS256" else ec.generate_private_key(ec.SECP256R1())
     form = serialization.PublicFormat.SubjectPublicKeyInfo
@@ -78,7 +80,7 @@ def signed(algorithm: str) -> tuple[str, tuple[str, ...]]:
     return public, tuple(json.dumps({"role": "job", "jwt": token}) for token in tokens)
 
 
-async def pods(number: int, directory: Path) -> str:
+async def measure_pods(number: int, directory: Path) -> str:
     """Log in ``number`` pods concurrently and return a latency summary. Raises RuntimeError if a login fails."""
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
@@ -124,7 +126,7 @@ def measure(rounds: int, seconds: int, directory: Path) -> list[Row]:
         for round_ in range(rounds):
             for load in (SERVICE, BATCH, *JWTS):
                 for server in alternating(servers, round_):
-                    sample = run(server, "", loads[server.name][load], MANY, seconds)
+                    sample = run(server, "", loads[server.name][load], MANY_CONNECTIONS, seconds)
                     samples.setdefault((load, server.name), []).append(sample)
     rows = []
     for load in (SERVICE, BATCH, *JWTS):
@@ -147,13 +149,13 @@ def main() -> int:
     options = parser.parse_args()
     rounds, seconds = (2, 1) if options.quick else (5, 4)
     with tempfile.TemporaryDirectory(prefix="caveau-bench-", dir=options.dir) as directory:
-        print("  ".join(f"{name}={value}" for name, value in machine(Path(directory)).items()))
+        print("  ".join(f"{name}={value}" for name, value in describe_machine(Path(directory)).items()))
         if options.pods:
-            print(asyncio.run(pods(options.pods, Path(directory) / "pods")))
+            print(asyncio.run(measure_pods(options.pods, Path(directory) / "pods")))
             return 0
         rows = measure(rounds, seconds, Path(directory))
-    print(f"{MANY} connections")
-    print(table(rows))
+    print(f"{MANY_CONNECTIONS} connections")
+    print(format_table(rows))
     return 1 if options.check and any(row.passed is False for row in rows) else 0
 
 

@@ -16,18 +16,18 @@ from pathlib import Path
 from typing import Any
 
 import aiohttp
-from caveau.storage.copying import Steady
+from caveau.storage.large_files import IncrementalSyncFile
 
 if __package__:
-    from .prober import name
+    from .prober import secret_name
     from .servers import CAVEAU, Product, Server, free_port
 else:
-    from prober import name
+    from prober import secret_name
     from servers import CAVEAU, Product, Server, free_port
 
 SMALL, BIG = 4 << 10, 64 << 10
 WATCHED = Path(__file__).with_name("watched.py")
-_PATIENCE = 900.0
+_TIMEOUT_SECONDS = 900.0
 
 
 def _command(directory: Path, node: str, watched: bool) -> tuple[str, ...]:
@@ -53,9 +53,9 @@ def new_node(directory: Path, node: str, leader: Server | None = None, *, watche
     return Server(_product(directory, node, leader.port if leader else None, free_port(), watched), directory / node)
 
 
-def until(condition: Callable[[], bool], description: str) -> None:
+def wait_until(condition: Callable[[], bool], description: str) -> None:
     """Poll until ``condition()`` is true. Raises TimeoutError with ``description`` when the timeout expires."""
-    deadline = time.monotonic() + _PATIENCE
+    deadline = time.monotonic() + _TIMEOUT_SECONDS
     while not condition():
         if time.monotonic() > deadline:
             raise TimeoutError(description)
@@ -65,15 +65,15 @@ def until(condition: Callable[[], bool], description: str) -> None:
 class Cluster:
     """A Raft cluster of Caveau processes, initially three."""
 
-    def __init__(self, folder: Path, *, watched: bool = False) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path, *, watched: bool = False) -> None:
+        self.directory = directory
         self.watched = watched
         self.nodes: dict[str, Server] = {}
         self.key = self.token = ""
         self.secrets = 0
 
     def start(self) -> None:
-        first = self.nodes["n0"] = new_node(self.folder, "n0", watched=self.watched)
+        first = self.nodes["n0"] = new_node(self.directory, "n0", watched=self.watched)
         first.start()
         first.initialise()
         self.key, self.token = first._unseal_key, first.client.token
@@ -81,10 +81,10 @@ class Cluster:
         for node in ("n1", "n2"):
             self.join(node)
         first.client.sys.enable_secrets_engine("kv", path="kv", options={"version": "2"})
-        until(lambda: self.ask("GET", "sys/internal/ui/mounts/kv") is not None, "the mount")
+        wait_until(lambda: self.call("GET", "sys/internal/ui/mounts/kv") is not None, "the mount")
 
     def join(self, node: str) -> Server:
-        new = self.nodes[node] = new_node(self.folder, node, self.nodes["n0"], watched=self.watched)
+        new = self.nodes[node] = new_node(self.directory, node, self.nodes["n0"], watched=self.watched)
         new.client.token = self.token
         new.start()
         self.unseal(new)
@@ -97,9 +97,9 @@ class Cluster:
             status, response = self.request(node, "PUT", "sys/unseal", {"key": self.key})
             return status == 200 and not response["sealed"]
 
-        until(unsealed, f"{node.name} is unsealed")
+        wait_until(unsealed, f"{node.name} is unsealed")
         health = "sys/health?standbyok=true&perfstandbyok=true"
-        until(lambda: self.request(node, "GET", health)[0] == 200, f"{node.name} serves")
+        wait_until(lambda: self.request(node, "GET", health)[0] == 200, f"{node.name} serves")
 
     def stop(self) -> None:
         for node in self.nodes.values():
@@ -109,16 +109,16 @@ class Cluster:
         """Write the unseal key, token and ports to ``cluster.json``, for ``load``."""
         state = {"key": self.key, "token": self.token, "secrets": self.secrets,
                  "ports": {node: server.port for node, server in self.nodes.items()}}  # fmt: skip
-        (self.folder / "cluster.json").write_text(json.dumps(state))
+        (self.directory / "cluster.json").write_text(json.dumps(state))
 
     def load(self) -> None:
         """Start and unseal the cluster that ``save`` recorded."""
-        state = json.loads((self.folder / "cluster.json").read_text())
+        state = json.loads((self.directory / "cluster.json").read_text())
         self.key, self.token, self.secrets = state["key"], state["token"], state["secrets"]
         for node, port in state["ports"].items():
             server = Server.__new__(Server)
-            server.product = _product(self.folder, node, None, 0, self.watched)
-            server.directory, server.port = self.folder / node, port
+            server.product = _product(self.directory, node, None, 0, self.watched)
+            server.directory, server.port = self.directory / node, port
             server._process, server._unseal_key = None, self.key
             self.nodes[node] = server
             server.start()
@@ -140,14 +140,14 @@ class Cluster:
             ]
             return len(leaders) == 1
 
-        until(has_one_leader, "one leads")
+        wait_until(has_one_leader, "one leads")
         return leaders[0]
 
     def standby(self) -> Server:
         leader = self.leader()
         return next(node for node in self.nodes.values() if node is not leader)
 
-    def ask(self, method: str, path: str, body: Any = None, node: Server | None = None) -> Any:
+    def call(self, method: str, path: str, body: Any = None, node: Server | None = None) -> Any:
         """Send a request to ``node`` or the leader and return the body. Raises RuntimeError for an error status."""
         status, response = self.request(node or self.leader(), method, path, body)
         if status >= 400:
@@ -156,7 +156,7 @@ class Cluster:
 
     def request(self, node: Server, method: str, path: str, body: Any = None) -> tuple[int, Any]:
         """Send a request and return its status and JSON body. The status is 0 if the connection failed."""
-        connection = http.client.HTTPConnection("127.0.0.1", node.port, timeout=_PATIENCE)
+        connection = http.client.HTTPConnection("127.0.0.1", node.port, timeout=_TIMEOUT_SECONDS)
         try:
             connection.request(
                 method, f"/v1/{path}", body=None if body is None else json.dumps(body),
@@ -174,9 +174,9 @@ class Cluster:
 
     def fill(self, size: int) -> None:
         """Write ``size`` bytes of values, five small ones for each big one."""
-        self.secrets = asyncio.run(self.write(size, side_by_side=32))
+        self.secrets = asyncio.run(self.write(size, concurrency=32))
 
-    async def write(self, size: int, *, side_by_side: int, pause: float = 0.0) -> int:
+    async def write(self, size: int, *, concurrency: int, pause: float = 0.0) -> int:
         """Write ``size`` bytes of values, starting at the first secret, and return the number of secrets written."""
         url = f"{self.leader().address}/v1/kv/data/"
         numbers, remaining = itertools.count(), size
@@ -189,17 +189,17 @@ class Cluster:
                     length = BIG if number % 6 == 0 else SMALL
                     remaining -= length
                     body = json.dumps({"data": {"value": secrets.token_urlsafe(length)[:length]}})
-                    async with client.post(url + name(number), data=body) as response:
+                    async with client.post(url + secret_name(number), data=body) as response:
                         if response.status != 200:
                             raise RuntimeError(f"{response.status} {await response.text()}")
                     if pause:
                         await asyncio.sleep(pause)
 
-            await asyncio.gather(*(work() for _ in range(side_by_side)))
+            await asyncio.gather(*(work() for _ in range(concurrency)))
         return next(numbers)
 
     def read(self, number: int, node: Server) -> str:
-        return str(self.ask("GET", f"kv/data/{name(number)}", node=node)["data"]["data"]["value"])
+        return str(self.call("GET", f"kv/data/{secret_name(number)}", node=node)["data"]["data"]["value"])
 
     def size(self) -> int:
         """Return the size of the leader's state database in bytes."""
@@ -210,7 +210,8 @@ class Cluster:
         return sum(file.stat().st_size for file in (node.directory / "data").glob("*.wal"))
 
     def save_snapshot(self, path: Path) -> None:
-        with Steady(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)) as file:  # as on another disk
+        # as on another disk
+        with IncrementalSyncFile(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)) as file:
             self._stream(self.leader(), "GET", "sys/storage/raft/snapshot", None, file.write)
 
     def restore_snapshot(self, path: Path, node: Server, *, force: bool = False) -> None:
@@ -219,7 +220,7 @@ class Cluster:
 
     def _stream(self, node: Server, method: str, path: str, body: Any, write: Callable[[bytes], object]) -> None:
         """Send a request with an optional file as its body, and pass the response to ``write`` in chunks."""
-        connection = http.client.HTTPConnection("127.0.0.1", node.port, timeout=_PATIENCE)
+        connection = http.client.HTTPConnection("127.0.0.1", node.port, timeout=_TIMEOUT_SECONDS)
         headers = {"X-Vault-Token": self.token}
         if body is not None:
             headers["Content-Length"] = str(os.fstat(body.fileno()).st_size)
@@ -232,16 +233,16 @@ class Cluster:
         connection.close()
 
 
-class Memory:
+class MemorySampler:
     """A context manager that samples the peak memory of each node, including its children."""
 
     def __init__(self, nodes: dict[str, Server]) -> None:
         self._nodes = nodes
-        self.most: dict[str, float] = {}
-        self._over = threading.Event()
+        self.peak: dict[str, float] = {}
+        self._stopped = threading.Event()
         self._thread = threading.Thread(target=self._run, daemon=True)
 
-    def __enter__(self) -> Memory:
+    def __enter__(self) -> MemorySampler:
         for server in self._nodes.values():
             with contextlib.suppress(OSError, AssertionError):
                 Path(f"/proc/{server.pid}/clear_refs").write_text("5")  # proc(5): resets the peak RSS
@@ -249,15 +250,15 @@ class Memory:
         return self
 
     def __exit__(self, *error: object) -> None:
-        self._over.set()
+        self._stopped.set()
         self._thread.join()
 
     def _run(self) -> None:
         while True:
             for node, server in list(self._nodes.items()):
                 with contextlib.suppress(OSError, AssertionError, StopIteration):
-                    self.most[node] = max(self.most.get(node, 0.0), _rss(server.pid))
-            if self._over.wait(0.1):
+                    self.peak[node] = max(self.peak.get(node, 0.0), _rss(server.pid))
+            if self._stopped.wait(0.1):
                 return
 
 
@@ -268,11 +269,11 @@ def _rss(pid: int) -> float:
     for task in threads:
         with contextlib.suppress(OSError):
             children += Path(f"/proc/{pid}/task/{task}/children").read_text().split()
-    total, parent_arguments = _status(pid, "VmHWM"), _arguments(pid)
+    total, parent_arguments = _read_status_mb(pid, "VmHWM"), _arguments(pid)
     for child in map(int, children):
         with contextlib.suppress(OSError, StopIteration):
             if _arguments(child) != parent_arguments:  # before exec, a child still shares its parent's memory
-                total += _status(child, "VmRSS")
+                total += _read_status_mb(child, "VmRSS")
     return total
 
 
@@ -280,7 +281,7 @@ def _arguments(pid: int) -> bytes:
     return Path(f"/proc/{pid}/cmdline").read_bytes()
 
 
-def _status(pid: int, field: str) -> float:
+def _read_status_mb(pid: int, field: str) -> float:
     """Return a memory field of /proc/PID/status, in MB."""
     lines = Path(f"/proc/{pid}/status").read_text().splitlines()
     return next(int(line.split()[1]) * 1024 / 1e6 for line in lines if line.startswith(field))

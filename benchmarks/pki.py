@@ -26,22 +26,22 @@ from pathlib import Path
 from statistics import median
 from urllib.parse import quote
 
-from compare import MANY, NAMES, Load, Row, alternating, run
+from compare import MANY_CONNECTIONS, NAMES, Load, Row, alternating, run
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from cryptography.x509.oid import NameOID
-from engine import READ, calm, main, prepare_reads, repeating
+from engine import READ, main, prepare_reads, repeating, slowdown_rows
 from servers import CAVEAU, OPENBAO, Product, Server, caveau
 
 SIGN_RSA, SIGN_EC = "sign, RSA key", "sign, EC key"
 """CSRs with 2048-bit RSA keys are the default of cert-manager and openssl."""
 
 TARGETS = {"issue": 2.0, SIGN_RSA: 2.0, SIGN_EC: 2.0, "OCSP": 3.0}
-MOST_MEMORY = 150
-NAMED = {"common_name": "app.example.com", "ttl": "24h"}
+MAX_MEMORY_MIB = 150
+ISSUE_PARAMS = {"common_name": "app.example.com", "ttl": "24h"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,40 +73,40 @@ def prepare(server: Server) -> dict[str, Load]:
     write("root/generate/internal", common_name="Example Root", key_type="ec", ttl="87600h")
     write("roles/app", allow_any_name=True, key_type="ec")
     write("roles/sign", allow_any_name=True, key_type="any")
-    issued = write("issue/app", **NAMED)
+    issued = write("issue/app", **ISSUE_PARAMS)
     leaf, root = (x509.load_pem_x509_certificate(issued[name].encode()) for name in ("certificate", "issuing_ca"))
     ocsp_request = ocsp.OCSPRequestBuilder().add_certificate(leaf, root, hashes.SHA1()).build()
     encoded_request = quote(base64.b64encode(ocsp_request.public_bytes(Encoding.DER)).decode(), safe="")
     return {
-        "issue": Load("issue", "POST", "/v1/pki/issue/app", spread=False, body=json.dumps(NAMED)),
-        SIGN_RSA: signing(SIGN_RSA, rsa.generate_private_key(65537, 2048)),
-        SIGN_EC: signing(SIGN_EC, ec.generate_private_key(ec.SECP256R1())),
+        "issue": Load("issue", "POST", "/v1/pki/issue/app", spread=False, body=json.dumps(ISSUE_PARAMS)),
+        SIGN_RSA: signing_load(SIGN_RSA, rsa.generate_private_key(65537, 2048)),
+        SIGN_EC: signing_load(SIGN_EC, ec.generate_private_key(ec.SECP256R1())),
         "OCSP": Load("OCSP", "GET", f"/v1/pki/ocsp/{encoded_request}", spread=False),
     }
 
 
-def signing(name: str, key: rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey) -> Load:
+def signing_load(name: str, key: rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey) -> Load:
     """Return a load that signs a CSR for ``key``."""
-    subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, NAMED["common_name"])])
+    subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, ISSUE_PARAMS["common_name"])])
     request = x509.CertificateSigningRequestBuilder().subject_name(subject).sign(key, hashes.SHA256())
-    body = {"csr": request.public_bytes(Encoding.PEM).decode(), **NAMED}
+    body = {"csr": request.public_bytes(Encoding.PEM).decode(), **ISSUE_PARAMS}
     return Load(name, "POST", "/v1/pki/sign/sign", spread=False, body=json.dumps(body))
 
 
 def fill(server: Server, issue: Load, plan: Plan) -> None:
     """Store at least as many certificates as planned, and revoke some of them."""
-    with ThreadPoolExecutor(MANY) as threads:
+    with ThreadPoolExecutor(MANY_CONNECTIONS) as threads:
         for _ in threads.map(lambda _: revoke_one(server), range(plan.revoked)):
             pass
     stored = float(plan.revoked)
     while stored < plan.stored:
-        stored += run(server, server.client.token, issue, MANY, plan.seconds).rate * plan.seconds
+        stored += run(server, server.client.token, issue, MANY_CONNECTIONS, plan.seconds).rate * plan.seconds
 
 
 def revoke_one(server: Server) -> None:
     """Issue a certificate and revoke it."""
     write = writer(server)
-    write("revoke", serial_number=write("issue/app", **NAMED)["serial_number"])
+    write("revoke", serial_number=write("issue/app", **ISSUE_PARAMS)["serial_number"])
 
 
 def build_crl(server: Server, least: int) -> None:
@@ -117,7 +117,7 @@ def build_crl(server: Server, least: int) -> None:
         raise RuntimeError(f"the CRL has only {revoked} certificates")
 
 
-def measure_many(server: Server, plan: Plan) -> list[Row]:
+def measure_large_ca(server: Server, plan: Plan) -> list[Row]:
     """Measure the memory of a server with many certificates, and how CRL rebuilds affect other requests."""
     issue = prepare(server)["issue"]
     prepare_reads(server)
@@ -127,13 +127,13 @@ def measure_many(server: Server, plan: Plan) -> list[Row]:
     memory = server.memory()[0] / 2**20
     idle, busy = [], []
     for _ in range(plan.rounds):
-        idle.append(run(server, server.client.token, READ, MANY, plan.seconds).p99)
+        idle.append(run(server, server.client.token, READ, MANY_CONNECTIONS, plan.seconds).p99)
         with repeating(build):
-            busy.append(run(server, server.client.token, READ, MANY, plan.seconds).p99)
+            busy.append(run(server, server.client.token, READ, MANY_CONNECTIONS, plan.seconds).p99)
     where = f"memory with {plan.stored} certificates, {plan.revoked} revoked"
     return [
-        Row(where, "MiB", memory, nan, MOST_MEMORY, absolute=True),
-        *calm([median(idle), nan], [median(busy), nan], "CRLs are built"),
+        Row(where, "MiB", memory, nan, MAX_MEMORY_MIB, absolute=True),
+        *slowdown_rows([median(idle), nan], [median(busy), nan], "CRLs are built"),
     ]
 
 
@@ -155,20 +155,20 @@ def measure(plan: Plan, directory: Path, workers: int) -> list[Row]:
         for round_ in range(plan.rounds):
             for name in TARGETS:
                 for server in alternating(servers, round_):
-                    before = server.processor_seconds()
-                    sample = run(server, server.client.token, loads[server.name][name], MANY, plan.seconds)
-                    spent = (server.processor_seconds() - before) / (sample.rate * plan.seconds)
+                    before = server.cpu_seconds()
+                    sample = run(server, server.client.token, loads[server.name][name], MANY_CONNECTIONS, plan.seconds)
+                    spent = (server.cpu_seconds() - before) / (sample.rate * plan.seconds)
                     samples.setdefault((name, server.name), []).append((sample.rate, sample.p99 / 1e3, spent * 1e6))
         for server in servers:
             server.stop()
-        many = measure_many(start_server(CAVEAU, "many"), plan)
+        many = measure_large_ca(start_server(CAVEAU, "many"), plan)
 
     rows = []
     for name, target in TARGETS.items():
         rate, p99, spent = zip(
             *(map(median, zip(*samples[name, product_name], strict=True)) for product_name in NAMES), strict=True
         )
-        label = f"{name}, {MANY} conn"
+        label = f"{name}, {MANY_CONNECTIONS} conn"
         rows.append(Row(f"{label}: throughput", "req/s", *rate, target, at_least=True))
         rows.append(Row(f"{label}: p99", "ms", *p99))
         rows.append(Row(f"{label}: processor time", "us/req", *spent))

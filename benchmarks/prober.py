@@ -23,10 +23,10 @@ KINDS = ("leader", "standby", "write")
 MACHINE = ("self", "disk")
 """Baselines of the machine: the scheduling delay of an idle thread, and the latency of an independent 4 KiB sync.
 Request latency beyond these is caused by the server."""
-_PACE = 0.02  # between requests of the same kind
+_INTERVAL_SECONDS = 0.02  # between requests of the same kind
 
 
-def name(number: int) -> str:
+def secret_name(number: int) -> str:
     """Return the path of the secret with this number."""
     return f"app-{number % 64}/secret-{number}"
 
@@ -34,7 +34,7 @@ def name(number: int) -> str:
 class Probe:
     """Runs the prober process and collects its samples, which are (start, duration, status) tuples."""
 
-    def __init__(self, ports: dict[str, int], token: str, secrets: int, folder: Path) -> None:
+    def __init__(self, ports: dict[str, int], token: str, secrets: int, directory: Path) -> None:
         """Start the process. ``directory`` must be on the disk that the nodes use."""
         self.samples: dict[str, list[tuple[float, float, int]]] = {kind: [] for kind in (*KINDS, *MACHINE)}
         self._process = subprocess.Popen(
@@ -42,7 +42,7 @@ class Probe:
         )
         assert self._process.stdin is not None
         self._process.stdin.write(
-            json.dumps({"ports": ports, "token": token, "secrets": secrets, "folder": str(folder)}) + "\n"
+            json.dumps({"ports": ports, "token": token, "secrets": secrets, "folder": str(directory)}) + "\n"
         )
         self._process.stdin.flush()
         self._reader = threading.Thread(target=self._read, daemon=True)
@@ -65,7 +65,7 @@ class Probe:
 
 
 @dataclass(frozen=True, slots=True)
-class Times:
+class LatencyStats:
     """Latency statistics for one kind of request, in seconds. ``away`` is the time from the first error to the last."""
 
     answers: int
@@ -77,7 +77,7 @@ class Times:
     away: float = 0.0
 
     @classmethod
-    def of(cls, samples: list[tuple[float, float, int]], began: float) -> Times:
+    def from_samples(cls, samples: list[tuple[float, float, int]], began: float) -> LatencyStats:
         """Summarize the samples of a phase that started at ``began``."""
         slowest = max(
             (sample for sample in samples if sample[2] == 200), key=lambda sample: sample[1], default=(began, 0, 0)
@@ -109,42 +109,44 @@ def probe() -> None:
     with contextlib.suppress(OSError):
         os.nice(-15)
     for kind in KINDS:
-        threading.Thread(target=_ask, args=(kind, settings), daemon=True).start()
-    threading.Thread(target=_watch_itself, daemon=True).start()
+        threading.Thread(target=_send_requests, args=(kind, settings), daemon=True).start()
+    threading.Thread(target=_watch_scheduling_delay, daemon=True).start()
     threading.Thread(target=_watch_disk, args=(settings["folder"],), daemon=True).start()
     sys.stdin.read()
 
 
-def _ask(kind: str, settings: dict[str, Any]) -> None:
+def _send_requests(kind: str, settings: dict[str, Any]) -> None:
     """Send requests of one kind forever and report their latency."""
     headers = {"X-Vault-Token": settings["token"], "Content-Type": "application/json"}
     connection = http.client.HTTPConnection("127.0.0.1", settings["ports"][kind], timeout=60)
     rng = random.Random(kind)
     body = json.dumps({"data": {"value": "x" * 1000}})
     while True:
-        due = time.monotonic() + _PACE
+        due = time.monotonic() + _INTERVAL_SECONDS
         began = time.monotonic()
         try:
             if kind == "write":
                 connection.request("POST", f"/v1/kv/data/probe/{rng.randrange(100)}", body, headers)
             else:
-                connection.request("GET", f"/v1/kv/data/{name(rng.randrange(settings['secrets']))}", headers=headers)
+                connection.request(
+                    "GET", f"/v1/kv/data/{secret_name(rng.randrange(settings['secrets']))}", headers=headers
+                )
             response = connection.getresponse()
             response.read()
             status = response.status
         except (OSError, http.client.HTTPException):
             status = 0
             connection.close()
-        _tell(kind, began, time.monotonic() - began, status)
+        _report_sample(kind, began, time.monotonic() - began, status)
         time.sleep(max(due - time.monotonic(), 0.0))
 
 
-def _watch_itself() -> None:
+def _watch_scheduling_delay() -> None:
     """Report the scheduling delay of a sleeping thread, forever."""
     while True:
         began = time.monotonic()
         time.sleep(0.002)
-        _tell("self", began, time.monotonic() - began - 0.002, 200)
+        _report_sample("self", began, time.monotonic() - began - 0.002, 200)
 
 
 def _watch_disk(directory: str) -> None:
@@ -156,11 +158,11 @@ def _watch_disk(directory: str) -> None:
             began = time.monotonic()
             os.pwrite(file.fileno(), bytes(4096), 0)
             os.fdatasync(file.fileno())
-            _tell("disk", began, time.monotonic() - began, 200)
-            time.sleep(_PACE)
+            _report_sample("disk", began, time.monotonic() - began, 200)
+            time.sleep(_INTERVAL_SECONDS)
 
 
-def _tell(kind: str, began: float, took: float, status: int) -> None:
+def _report_sample(kind: str, began: float, took: float, status: int) -> None:
     # one write, so that lines of different threads do not mix
     os.write(1, f"{kind} {began:.6f} {took:.6f} {status}\n".encode())
 

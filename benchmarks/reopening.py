@@ -22,7 +22,7 @@ from caveau.framework.optional_packages import extra
 
 with extra("benchmarks", "a benchmark"):
     pass
-from clusters import Cluster, _raft, _until
+from clusters import Cluster, _raft_config, _wait_until
 from servers import CAVEAU, Product, Server
 
 STATIC = """seal "static" {{
@@ -39,38 +39,38 @@ TRANSIT = """seal "transit" {{
 """
 
 
-class Opening(Cluster):
+class AutoUnsealCluster(Cluster):
     """A three-node cluster with auto-unseal."""
 
     def __init__(self, directory: Path, seals: str) -> None:
         super().__init__(Product("caveau", CAVEAU.command, CAVEAU.config), directory, 0)
         for n in range(3):
             join = self.servers[0].address if n else None
-            config = partial(_sealed, seals, node=f"n{n}", join=join)
+            config = partial(_config_with_seals, seals, node=f"n{n}", join=join)
             self.servers.append(Server(Product("caveau", CAVEAU.command, config), directory / f"n{n}"))
 
     def form(self) -> None:
         first, *others = self.servers
         first.start()
         first.client.token = first.client.sys.initialize(recovery_shares=1, recovery_threshold=1)["root_token"]
-        _until(first.leads)
+        _wait_until(first.is_leader)
         first.client.write("sys/storage/raft/autopilot/configuration", server_stabilization_time="1s")
         first.client.sys.enable_secrets_engine("kv", "kv2", options={"version": "2"})
         for server in others:
             server.start()
-            server.adopt(first)
-        _until(self._complete)
+            server.copy_credentials(first)
+        _wait_until(self._is_complete)
 
     def unseal(self) -> None:
         """Do nothing, because the nodes auto-unseal."""
 
 
-def _sealed(seals: str, directory: Path, port: int, *, node: str, join: str | None) -> str:
-    return _raft(directory, port, node=node, join=join) + seals
+def _config_with_seals(seals: str, directory: Path, port: int, *, node: str, join: str | None) -> str:
+    return _raft_config(directory, port, node=node, join=join) + seals
 
 
 @contextlib.contextmanager
-def keeper(directory: Path) -> Iterator[str]:
+def transit_server(directory: Path) -> Iterator[str]:
     """Run a transit server, and yield the ``seal`` block that uses it."""
     server = Server(CAVEAU, directory)
     try:
@@ -90,16 +90,16 @@ def main() -> None:
     rounds = parser.parse_args().rounds
     static = STATIC.format(key=os.urandom(32).hex())
     print(f"{'seal':<20}{'median s':>10}{'longest s':>11}")
-    with tempfile.TemporaryDirectory() as directory, keeper(Path(directory) / "keeper") as transit:
+    with tempfile.TemporaryDirectory() as directory, transit_server(Path(directory) / "keeper") as transit:
         for name, seals in {
             "static": static,
             "transit": transit,
             "static and peer": static + 'seal "peer" {}\n',
         }.items():
-            cluster = Opening(Path(directory) / name.replace(" ", "-"), seals)
+            cluster = AutoUnsealCluster(Path(directory) / name.replace(" ", "-"), seals)
             try:
                 cluster.form()
-                times = [cluster.without_all() for _ in range(rounds)]
+                times = [cluster.measure_full_restart() for _ in range(rounds)]
             finally:
                 cluster.stop()
             print(f"{name:<20}{median(times):>10.2f}{max(times):>11.2f}", flush=True)

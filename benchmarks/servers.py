@@ -23,7 +23,7 @@ with extra("benchmarks", "a benchmark"):
     from hvac.exceptions import VaultError
     from requests import RequestException
 
-START_LIMIT_S = 30.0
+START_TIMEOUT_SECONDS = 30.0
 
 # precompile as pip does, or every start would compile again
 for _package in Path(__file__).parents[1].glob("*/__init__.py"):
@@ -137,8 +137,8 @@ class Server:
             self._process = subprocess.Popen(
                 [*self.product.command, f"-config={self._config}"], stdout=log, stderr=log, cwd=self.directory
             )
-        while not _answers(self.port):
-            if self._process.poll() is not None or time.perf_counter() - began > START_LIMIT_S:
+        while not _is_responding(self.port):
+            if self._process.poll() is not None or time.perf_counter() - began > START_TIMEOUT_SECONDS:
                 tail = (self.directory / "server.log").read_text(errors="replace")[-2000:]
                 raise RuntimeError(f"{self.name} did not start:\n{tail}")
             time.sleep(0.001)
@@ -175,9 +175,9 @@ class Server:
     def unseal(self) -> None:
         """Unseal and wait until the node is active."""
         self.client.sys.submit_unseal_key(self._unseal_key)
-        _until(lambda: self.client.sys.read_health_status(method="HEAD").status_code == 200)
+        _wait_until(lambda: self.client.sys.read_health_status(method="HEAD").status_code == 200)
 
-    def adopt(self, other: Server) -> None:
+    def copy_credentials(self, other: Server) -> None:
         """Copy the unseal key and the root token from the server that initialized the cluster."""
         self._unseal_key, self.client.token = other._unseal_key, other.client.token
 
@@ -185,23 +185,23 @@ class Server:
         """Submit the unseal key and return whether the server is now unsealed."""
         return not self.client.sys.submit_unseal_key(self._unseal_key)["sealed"]
 
-    def leads(self) -> bool:
+    def is_leader(self) -> bool:
         try:
             return bool(self.client.sys.read_leader_status()["is_self"])
         except (VaultError, RequestException):
             return False
 
-    def processor_seconds(self) -> float:
+    def cpu_seconds(self) -> float:
         """Return the CPU time of the process and all its descendants."""
         assert self._process is not None
-        times = [psutil.Process(pid).cpu_times() for pid in _tree(self._process.pid)]
+        times = [psutil.Process(pid).cpu_times() for pid in _process_tree(self._process.pid)]
         return float(sum(cpu.user + cpu.system for cpu in times))
 
     def memory(self) -> tuple[int, int]:
         """Return the (PSS, RSS) of the process and all its descendants, in bytes."""
         assert self._process is not None
         pss = rss = 0
-        for pid in _tree(self._process.pid):
+        for pid in _process_tree(self._process.pid):
             rollup = Path(f"/proc/{pid}/smaps_rollup").read_text()
             sizes = {
                 name: int(rest.split()[0])
@@ -212,7 +212,7 @@ class Server:
         return pss, rss
 
 
-def _answers(port: int) -> bool:
+def _is_responding(port: int) -> bool:
     """Return whether an HTTP server responds on the port."""
     try:
         with socket.create_connection(("127.0.0.1", port), timeout=5) as connection:
@@ -222,8 +222,8 @@ def _answers(port: int) -> bool:
         return False
 
 
-def _until(condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + START_LIMIT_S
+def _wait_until(condition: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + START_TIMEOUT_SECONDS
     while True:
         with contextlib.suppress(VaultError):
             if condition():
@@ -233,7 +233,7 @@ def _until(condition: Callable[[], bool]) -> None:
         time.sleep(0.05)
 
 
-def _tree(pid: int) -> list[int]:
+def _process_tree(pid: int) -> list[int]:
     """Return the PIDs of the process and its descendants."""
     children: dict[int, list[int]] = {}
     for entry in os.listdir("/proc"):

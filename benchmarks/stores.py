@@ -32,9 +32,9 @@ from caveau.storage.transaction import Transaction
 from caveau.tests.postgresql import cluster
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-VALUE = 256
+VALUE_BYTES = 256
 WRITERS = (1, 32)
-WARM_SECONDS = 0.5
+WARMUP_SECONDS = 0.5
 
 
 class Cipher:
@@ -58,7 +58,7 @@ class Cipher:
 
 
 @asynccontextmanager
-async def opened(kind: str, directory: Path, url: str) -> AsyncIterator[Physical]:
+async def open_store(kind: str, directory: Path, url: str) -> AsyncIterator[Physical]:
     """Open a physical store of the given kind for the duration of the block."""
     physical: Physical
     if kind == "postgresql":
@@ -84,8 +84,8 @@ async def write(store: Store, name: str, until: float) -> list[float]:
     while (began := perf_counter()) < until:
 
         async def change(txn: Transaction, number: int = len(took)) -> None:
-            txn.put(f"fresh/{name}/{number}", os.urandom(VALUE), new=True)
-            txn.put(f"kept/{name}", os.urandom(VALUE))
+            txn.put(f"fresh/{name}/{number}", os.urandom(VALUE_BYTES), new=True)
+            txn.put(f"kept/{name}", os.urandom(VALUE_BYTES))
 
         await store.run(change)
         took.append(perf_counter() - began)
@@ -93,10 +93,10 @@ async def write(store: Store, name: str, until: float) -> list[float]:
 
 
 async def measure(kind: str, directory: Path, url: str, seconds: float) -> None:
-    async with opened(kind, directory, url) as physical:
+    async with open_store(kind, directory, url) as physical:
         store = Store(physical, Cipher())
         for writers in WRITERS:
-            await write(store, "warm", perf_counter() + WARM_SECONDS)
+            await write(store, "warm", perf_counter() + WARMUP_SECONDS)
             until = perf_counter() + seconds
             per_writer = await asyncio.gather(*(write(store, f"{writers}/{w}", until) for w in range(writers)))
             took = [seconds_taken for durations in per_writer for seconds_taken in durations]
@@ -108,7 +108,7 @@ async def measure(kind: str, directory: Path, url: str, seconds: float) -> None:
             )
 
 
-async def drop(url: str) -> None:
+async def drop_tables(url: str) -> None:
     import asyncpg  # type: ignore[import-untyped]
 
     connection = await asyncpg.connect(url)
@@ -134,11 +134,11 @@ def main() -> int:
                 print(f"postgresql is left out: {error}", file=sys.stderr)
                 kinds.remove("postgresql")
             else:
-                url = server.url(server.database())
+                url = server.url(server.create_database())
         for kind in kinds:
             asyncio.run(measure(kind, directory, url or "", options.seconds))
         if options.postgresql:
-            asyncio.run(drop(url))
+            asyncio.run(drop_tables(url))
     return 0
 
 

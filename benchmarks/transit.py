@@ -22,8 +22,8 @@ from pathlib import Path
 from statistics import median
 from uuid import uuid4
 
-from compare import MANY, NAMES, Load, Row, Sample, alternating, run
-from engine import READ, calm, main, prepare_reads, repeating
+from compare import MANY_CONNECTIONS, NAMES, Load, Row, Sample, alternating, run
+from engine import READ, main, prepare_reads, repeating, slowdown_rows
 from servers import OPENBAO, Server, caveau
 
 TEXT = base64.b64encode(b"x" * 64).decode()
@@ -40,8 +40,8 @@ class Plan:
     connections: tuple[int, ...]
 
 
-FULL = Plan(rounds=5, seconds=4, connections=(1, MANY))
-QUICK = Plan(rounds=1, seconds=1, connections=(MANY,))
+FULL = Plan(rounds=5, seconds=4, connections=(1, MANY_CONNECTIONS))
+QUICK = Plan(rounds=1, seconds=1, connections=(MANY_CONNECTIONS,))
 
 
 def prepare(server: Server) -> dict[str, Load]:
@@ -92,9 +92,9 @@ def measure(plan: Plan, directory: Path, workers: int) -> list[Row]:
                 for connections in plan.connections:
                     for name in TARGETS:
                         sample(server, name, loads[server.name][name], connections)
-                sample(server, "idle", READ, MANY)
+                sample(server, "idle", READ, MANY_CONNECTIONS)
                 with repeating(partial(make_key, server)):
-                    sample(server, "busy", READ, MANY)
+                    sample(server, "busy", READ, MANY_CONNECTIONS)
 
     def figures(name: str, connections: int, figure: str) -> list[float]:
         return [median(getattr(s, figure) for s in samples[name, connections, server]) for server in NAMES]
@@ -107,7 +107,9 @@ def measure(plan: Plan, directory: Path, workers: int) -> list[Row]:
                 Row(f"{label}: throughput", "req/s", *figures(name, connections, "rate"), target, at_least=True)
             )
             rows.append(Row(f"{label}: p99", "ms", *(us / 1000 for us in figures(name, connections, "p99"))))
-    return rows + calm(figures("idle", MANY, "p99"), figures("busy", MANY, "p99"), "RSA-4096 keys are made")
+    return rows + slowdown_rows(
+        figures("idle", MANY_CONNECTIONS, "p99"), figures("busy", MANY_CONNECTIONS, "p99"), "RSA-4096 keys are made"
+    )
 
 
 if __name__ == "__main__":

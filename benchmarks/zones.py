@@ -20,9 +20,9 @@ from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
 
-from caveau.lab.links import Shim
+from caveau.lab.links import RelayNetwork
 from caveau.lab.shape import Link
-from nodes import Cluster, until
+from nodes import Cluster, wait_until
 from servers import CAVEAU, LISTENER, Product, Server
 
 VOTERS = ("n0", "n1", "n2")
@@ -43,8 +43,8 @@ def _config(data: Path, port: int, *, node: str, listens: int, reached: int, lea
 class Zones(Cluster):
     """A cluster whose nodes are connected through delaying relays."""
 
-    def __init__(self, folder: Path, links: Shim) -> None:
-        super().__init__(folder)
+    def __init__(self, directory: Path, links: RelayNetwork) -> None:
+        super().__init__(directory)
         self._links = links
 
     def start(self) -> None:
@@ -52,11 +52,11 @@ class Zones(Cluster):
             config = partial(
                 _config,
                 node=node,
-                listens=self._links.listen(number, "raft")[1],
-                reached=self._links.reach(number, "raft")[1],
+                listens=self._links.listen_address(number, "raft")[1],
+                reached=self._links.peer_address(number, "raft")[1],
                 leader=self.nodes["n0"].port if number else 0,
             )
-            server = self.nodes[node] = Server(Product(node, CAVEAU.command, config), self.folder / node)
+            server = self.nodes[node] = Server(Product(node, CAVEAU.command, config), self.directory / node)
             server.start()
             if number:
                 self.unseal(server)
@@ -64,12 +64,12 @@ class Zones(Cluster):
                 server.initialise()
                 self.key, self.token = server._unseal_key, server.client.token
                 server.unseal()
-                self.ask("POST", "sys/storage/raft/autopilot/configuration", {"server_stabilization_time": "1s"})
-                self.ask("POST", "sys/mounts/kv", {"type": "kv"})
-        until(self._complete, "three nodes vote")
+                self.call("POST", "sys/storage/raft/autopilot/configuration", {"server_stabilization_time": "1s"})
+                self.call("POST", "sys/mounts/kv", {"type": "kv"})
+        wait_until(self._is_complete, "three nodes vote")
 
-    def _complete(self) -> bool:
-        servers = self.ask("GET", "sys/storage/raft/configuration")["data"]["config"]["servers"]
+    def _is_complete(self) -> bool:
+        servers = self.call("GET", "sys/storage/raft/configuration")["data"]["config"]["servers"]
         return sum(server["voter"] for server in servers) == len(VOTERS)
 
     def measure(self, node: Server) -> list[float]:
@@ -99,7 +99,7 @@ class Zones(Cluster):
 
 
 def main(delay: float) -> None:
-    links = Shim(len(VOTERS) + 1, Link(delay / 1000), ("raft",))
+    links = RelayNetwork(len(VOTERS) + 1, Link(delay / 1000), ("raft",))
     with asyncio.Runner() as runner, tempfile.TemporaryDirectory(prefix="caveau-zones-") as directory:
         runner.run(links.start())
         cluster = Zones(Path(directory), links)

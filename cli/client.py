@@ -14,20 +14,20 @@ from urllib.parse import quote, urlencode, urljoin, urlsplit
 
 from . import durations, environment, token_store, transport, values
 from .envelope import Secret
-from .errors import SetupError, Shown
-from .files import NO_TEXT
+from .errors import DryRunOutput, SetupError
+from .files import NOT_TEXT_MESSAGE
 from .flags import Flags
 from .proxy import proxy_for
 from .transport import Headers, Response, TransportError
 
 if TYPE_CHECKING:
-    from .connections import Connections
+    from .connections import ConnectionPool
 
-DEFAULT_TIMEOUT = 60.0  # seconds
+DEFAULT_TIMEOUT_SECONDS = 60.0  # seconds
 
 
-_LOGIN = re.compile(r"/v1/(.+/)?auth/(?!token/)")
-_UNUSUAL = re.compile(r"/v1/[\w./-]*[^\w./?-]", re.ASCII)
+_LOGIN_PATH = re.compile(r"/v1/(.+/)?auth/(?!token/)")
+_PATH_WITH_SPECIAL_CHARACTERS = re.compile(r"/v1/[\w./-]*[^\w./?-]", re.ASCII)
 _HEADER_NAME = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
 
 
@@ -60,45 +60,53 @@ class Settings(NamedTuple):
     namespace: str = ""
     headers: Headers = MappingProxyType({})
     follow_redirects: bool = True
-    timeout: float = DEFAULT_TIMEOUT
+    timeout: float = DEFAULT_TIMEOUT_SECONDS
     retries: int = 0
-    show: str = ""  # "curl" or "policy": print the request instead of sending it
-    connections: Connections | None = None  # connection pool for reuse across requests
+    dry_run_format: str = ""  # "curl" or "policy": print the request instead of sending it
+    connections: ConnectionPool | None = None  # connection pool for reuse across requests
 
     @classmethod
-    def of(cls, flags: Flags) -> Settings:
+    def from_flags(cls, flags: Flags) -> Settings:
         """Read the settings from the command's flags and the environment. Raises SetupError."""
         try:
-            address_text = flags.text("agent-address") or flags.text("address")
+            address_text = flags.get_string("agent-address") or flags.get_string("address")
             address = transport.parse_address(address_text or transport.DEFAULT_ADDRESS)
-            token = token_store.current()
+            token = token_store.current_token()
         except (TransportError, token_store.TokenStoreError) as e:
             raise SetupError(f"failed to create client: {e}") from e
-        headers = flags.pairs("header")
+        headers = flags.get_pairs("header")
         for name in headers:
             if name.lower().startswith("x-vault-"):
                 raise SetupError(f"failed to setup Headers[{name}]: names that start with X-Vault- are reserved")
         flag_headers = {
-            "X-Vault-Wrap-TTL": durations.text(flags.number("wrap-ttl")) if flags.number("wrap-ttl") else "",
-            "X-Vault-MFA": flags.texts("mfa"),
-            "X-Vault-Policy-Override": "true" if flags.on("policy-override") else "",
+            "X-Vault-Wrap-TTL": durations.format_go(flags.get_int("wrap-ttl")) if flags.get_int("wrap-ttl") else "",
+            "X-Vault-MFA": flags.get_strings("mfa"),
+            "X-Vault-Policy-Override": "true" if flags.get_bool("policy-override") else "",
         }
-        namespace = flags.text("namespace").strip("/")
+        namespace = flags.get_string("namespace").strip("/")
         return cls(
             address=address,
             tls=transport.TLS(
-                flags.text("ca-cert"), environment.lookup("CACERT_BYTES"), flags.text("ca-path"),
-                flags.text("client-cert"), flags.text("client-key"),
-                flags.text("tls-server-name"), flags.on("tls-skip-verify"),
+                flags.get_string("ca-cert"),
+                environment.lookup("CACERT_BYTES"),
+                flags.get_string("ca-path"),
+                flags.get_string("client-cert"),
+                flags.get_string("client-key"),
+                flags.get_string("tls-server-name"),
+                flags.get_bool("tls-skip-verify"),
             ),
             token=token,
             namespace=f"{namespace}/" if namespace else "",
             headers=headers | {name: value for name, value in flag_headers.items() if value},
-            follow_redirects=not flags.on("disable-redirects"),
-            timeout=_seconds("CLIENT_TIMEOUT", DEFAULT_TIMEOUT),
-            retries=_count("MAX_RETRIES"),
-            show="curl" if flags.on("output-curl-string") else "policy" if flags.on("output-policy") else "",
-        )  # fmt: skip
+            follow_redirects=not flags.get_bool("disable-redirects"),
+            timeout=_env_seconds("CLIENT_TIMEOUT", DEFAULT_TIMEOUT_SECONDS),
+            retries=_env_int("MAX_RETRIES"),
+            dry_run_format="curl"
+            if flags.get_bool("output-curl-string")
+            else "policy"
+            if flags.get_bool("output-policy")
+            else "",
+        )
 
 
 class Client:
@@ -108,7 +116,7 @@ class Client:
         self.settings = settings
         self._sleep = sleep
 
-    def with_(self, **changes: Any) -> Client:
+    def with_settings(self, **changes: Any) -> Client:
         """Return a copy of this client with the given settings replaced."""
         return Client(self.settings._replace(**changes), self._sleep)
 
@@ -122,16 +130,16 @@ class Client:
         requests, a dry run raises DryRunOutput. Raises ClientError on failure, or its subclass APIError if a Vault
         server returns a status of 400 or higher.
         """
-        url, request_headers, content = self._prepared(method, path, body, query, headers or {}, preflight)
-        response = self._attempt(method, url, request_headers, content)
+        url, request_headers, content = self._prepare_request(method, path, body, query, headers or {}, preflight)
+        response = self._send_with_retries(method, url, request_headers, content)
         if response.status >= 400:
-            raise self._refusal(method, url, response)
+            raise self._build_error(method, url, response)
         return response
 
     @contextmanager
-    def lines(self, path: str, query: dict[str, Any]) -> Iterator[Iterator[bytes]]:
+    def stream_lines(self, path: str, query: dict[str, Any]) -> Iterator[Iterator[bytes]]:
         """GET a streaming response and yield an iterator over its lines. Raises the same exceptions as ``request``."""
-        url, request_headers, _ = self._prepared("GET", path, None, query, {}, preflight=False)
+        url, request_headers, _ = self._prepare_request("GET", path, None, query, {}, preflight=False)
         settings, parts = self.settings, urlsplit(url)
         target = f"{parts.path}?{parts.query}"
         try:
@@ -141,14 +149,14 @@ class Client:
                 lines,
             ):
                 if response.status >= 400:
-                    raise self._refusal("GET", url, response)
+                    raise self._build_error("GET", url, response)
                 yield lines
         except TransportError as e:
             raise ClientError(f'Get "{url}": {e}') from e
 
     def upload(self, path: str, content: IO[bytes]) -> None:
         """POST the content of a file. There is no timeout. Raises the same exceptions as ``request``."""
-        url, request_headers, _ = self._prepared("POST", path, None, None, {}, preflight=False)
+        url, request_headers, _ = self._prepare_request("POST", path, None, None, {}, preflight=False)
         request_headers["Content-Type"] = "application/gzip"
         if content.seekable():  # a pipe is sent in chunks
             request_headers["Content-Length"] = str(content.seek(0, 2))
@@ -162,9 +170,9 @@ class Client:
         except TransportError as e:
             raise ClientError(f'Post "{url}": {e}') from e
         if response.status >= 300:
-            raise self._refusal("POST", url, response)
+            raise self._build_error("POST", url, response)
 
-    def _prepared(
+    def _prepare_request(
         self, method: str, path: str, body: Any, query: dict[str, Any] | None, headers: Headers, preflight: bool
     ) -> tuple[str, dict[str, str | Sequence[str]], bytes | None]:
         """Build the URL, headers and body of a request.
@@ -174,9 +182,9 @@ class Client:
         settings = self.settings
         if not settings.token.isprintable():
             raise ClientError("configured Vault token contains non-printable characters and cannot be used")
-        target = f"{settings.address.prefix}/v1{clean(path)}"
-        request_headers = {**self._headers(), **headers}
-        if method in ("PUT", "POST") and clean(path) == "/sys/wrapping/wrap":
+        target = f"{settings.address.prefix}/v1{normalize_path(path)}"
+        request_headers = {**self._default_headers(), **headers}
+        if method in ("PUT", "POST") and normalize_path(path) == "/sys/wrapping/wrap":
             request_headers.setdefault("X-Vault-Wrap-TTL", "5m")  # this endpoint requires a wrap TTL
         for name, value in request_headers.items():
             if not (_HEADER_NAME.fullmatch(name) and "".join(value).isprintable()):
@@ -185,18 +193,20 @@ class Client:
             url = f"{settings.address.text}{quote(target, safe='/$&+,:;=@')}"
             if query:
                 url += "?" + urlencode(sorted(query.items()), doseq=True)
-            content = None if body is None else values.wire(body).encode()
+            content = None if body is None else values.encode_json(body).encode()
         except UnicodeEncodeError:  # from bytes on the command line or standard input
-            raise ClientError(f"the request {NO_TEXT}") from None
-        if settings.show and not preflight:
+            raise ClientError(f"the request {NOT_TEXT_MESSAGE}") from None
+        if settings.dry_run_format and not preflight:
             from . import dry_run
 
-            if settings.show == "curl":
-                raise Shown(dry_run.curl(settings.address, settings.tls, method, url, request_headers, content))
-            raise Shown(dry_run.policy(method, clean(path).lstrip("/"), query or {}))
+            if settings.dry_run_format == "curl":
+                raise DryRunOutput(
+                    dry_run.format_curl(settings.address, settings.tls, method, url, request_headers, content)
+                )
+            raise DryRunOutput(dry_run.format_policy(method, normalize_path(path).lstrip("/"), query or {}))
         return url, request_headers, content
 
-    def _headers(self) -> dict[str, str | Sequence[str]]:
+    def _default_headers(self) -> dict[str, str | Sequence[str]]:
         """Return the headers that are sent with every request, including the token and the namespace."""
         settings = self.settings
         headers: dict[str, str | Sequence[str]] = {"X-Vault-Request": "true", **settings.headers}
@@ -206,7 +216,7 @@ class Client:
             headers["X-Vault-Namespace"] = settings.namespace
         return headers
 
-    def _attempt(self, method: str, url: str, headers: Headers, content: bytes | None) -> Response:
+    def _send_with_retries(self, method: str, url: str, headers: Headers, content: bytes | None) -> Response:
         """Send a request, retrying with backoff after transport errors and after 412, 429 and 5xx (except 501).
 
         Returns the last response, even if it is an error. Raises ClientError if the last attempt gets no response.
@@ -214,7 +224,7 @@ class Client:
         for attempt in range(self.settings.retries + 1):
             is_last = attempt == self.settings.retries
             try:
-                response = self._exchange(method, url, headers, content)
+                response = self._send(method, url, headers, content)
             except TransportError as e:
                 if is_last:
                     raise ClientError(f'{method.title()} "{url}": {e}') from e
@@ -226,7 +236,7 @@ class Client:
             self._sleep((attempt + 1) * random.uniform(1.0, 1.5))  # noqa: S311 - spread, not secrecy
         raise AssertionError("unreachable")
 
-    def _exchange(self, method: str, url: str, headers: Headers, content: bytes | None) -> Response:
+    def _send(self, method: str, url: str, headers: Headers, content: bytes | None) -> Response:
         """Send a request, and follow at most one redirect."""
         settings = self.settings
         address, current_url = settings.address, url
@@ -249,7 +259,7 @@ class Client:
                 address = transport.parse_address(current_url)
         raise TransportError("the server redirects more than once")
 
-    def _refusal(self, method: str, url: str, response: Response) -> ClientError:
+    def _build_error(self, method: str, url: str, response: Response) -> ClientError:
         """Convert an error response to an exception with a message in Vault's format, plus hints for common
         mistakes.
         """
@@ -260,7 +270,7 @@ class Client:
             errors = body["errors"] if isinstance(body, dict) and "errors" in body else None
         except ValueError:
             body, errors = None, None
-        if response.status == 404 and not self._is_of_api(body):
+        if response.status == 404 and not self._is_api_not_found(body):
             # Not an APIError, because callers treat its 404 as "no value at this path".
             address = self.settings.address
             hint = f"There is no Vault server at {address.text}{address.prefix}"
@@ -269,42 +279,42 @@ class Client:
             return ClientError(f"{preamble}{hint}. Check VAULT_ADDR.")
         if isinstance(errors, list):
             details = "\n".join(f"* {error}" for error in errors)
-            if response.status == 403 and not self.settings.token and not _LOGIN.search(url):
+            if response.status == 403 and not self.settings.token and not _LOGIN_PATH.search(url):
                 details += "\n\nYou are not logged in: run caveau login, or set VAULT_TOKEN."
-            if response.status == 404 and "unsupported path" in details and _UNUSUAL.search(url):
+            if response.status == 404 and "unsupported path" in details and _PATH_WITH_SPECIAL_CHARACTERS.search(url):
                 details = (
                     details.rstrip() + "\n\nMost names can only have the letters a to z, digits, dots, hyphens and _."
                 )
-            return APIError(f"{preamble}Errors:\n\n{details}", response.status, _useful(body))
-        secret = _useful(body)
+            return APIError(f"{preamble}Errors:\n\n{details}", response.status, _secret_from_error(body))
+        secret = _secret_from_error(body)
         if secret is not None:
             return APIError(f"{preamble}Errors:\n\n", response.status, secret)
         raw = response.body.decode(errors="replace")
         return APIError(f"{preamble}Raw Message:\n\n{raw}", response.status)
 
-    def _is_of_api(self, body: Any) -> bool:
+    def _is_api_not_found(self, body: Any) -> bool:
         """Return whether a 404 with this body came from the Vault API, and so means that the path has no value.
 
         Other web servers also return 404, and so does Vault if the address ends with ``/v1`` or another wrong prefix.
         When in doubt, this requests ``sys/health`` to check the address.
         """
-        address, looks_like_vault = self.settings.address, _is_of_vault(body)
+        address, looks_like_vault = self.settings.address, _is_vault_error(body)
         if looks_like_vault and not address.prefix:
             return True
-        probe_client = self.with_(retries=0, connections=None)
+        probe_client = self.with_settings(retries=0, connections=None)
         try:
-            health = probe_client._attempt("GET", f"{address.text}{address.prefix}/v1/sys/health", {}, None)
+            health = probe_client._send_with_retries("GET", f"{address.text}{address.prefix}/v1/sys/health", {}, None)
             health_body = values.loads(health.body)
         except (ClientError, ValueError):
             return looks_like_vault
         if isinstance(health_body, dict) and "initialized" in health_body:
             return True
         # Without a token, a Vault server returns 403 for unknown paths.
-        return looks_like_vault and not (health.status in (403, 404) and _is_of_vault(health_body))
+        return looks_like_vault and not (health.status in (403, 404) and _is_vault_error(health_body))
 
     # -- methods for commands --------------------------------------------------------------------
 
-    def json(self, method: str, path: str, **options: Any) -> Any:
+    def request_json(self, method: str, path: str, **options: Any) -> Any:
         """Send a request and return its decoded JSON body, or None if the body is empty."""
         response = self.request(method, path, **options)
         if not response.body.strip():
@@ -314,33 +324,33 @@ class Client:
         except ValueError as e:
             raise ClientError(f"the answer to {method} {path} is not JSON: {e}") from e
 
-    def answer(self, method: str, path: str, **options: Any) -> dict[str, Any]:
+    def request_data(self, method: str, path: str, **options: Any) -> dict[str, Any]:
         """Send a request and return the response's ``data``, or the whole JSON object if it has no data.
 
         Raises ClientError if the response is not a JSON object, or is wrapped.
         """
-        body = self.json(method, path, **options)
+        body = self.request_json(method, path, **options)
         if not isinstance(body, dict):
             raise ClientError(f"the answer to {method} {path} is not from a Vault server")
-        data = opened(body)
+        data = response_data(body)
         return data if isinstance(data, dict) and data else body
 
-    def entries(self, path: str) -> dict[str, dict[str, Any]]:
+    def read_entries(self, path: str) -> dict[str, dict[str, Any]]:
         """GET a table whose values are all objects, such as the list of mounts. A 404 raises APIError."""
-        data = opened(self.secret("GET", path))
+        data = response_data(self.request_secret("GET", path))
         if not all(isinstance(entry, dict) for entry in data.values()):
             raise ClientError(f"the answer to GET {path} is not from a Vault server")
         return data
 
-    def secret(self, method: str, path: str, **options: Any) -> Secret | None:
+    def request_secret(self, method: str, path: str, **options: Any) -> Secret | None:
         """Send a request and return the response envelope, or None if the body is empty.
 
         A JSON object without an envelope is returned as the ``data`` of one.
         """
-        body = self.json(method, path, **options)
+        body = self.request_json(method, path, **options)
         if body is None:
             return None
-        if isinstance(body, dict) and body and not body.keys() & _ENVELOPE:
+        if isinstance(body, dict) and body and not body.keys() & _ENVELOPE_FIELDS:
             return {"data": body}
         if not _is_secret(body):
             raise ClientError(f"the answer to {method} {path} is not from a Vault server")
@@ -349,7 +359,7 @@ class Client:
     def read(self, path: str, query: dict[str, Any] | None = None, **options: Any) -> Secret | None:
         """GET a secret, or return None if it does not exist. A 404 with data or warnings is returned as a secret."""
         try:
-            return self.secret("GET", path, query=query, **options)
+            return self.request_secret("GET", path, query=query, **options)
         except APIError as e:
             if e.status == 404 and not (self.settings.namespace and str(e).endswith("* namespace not found")):
                 return e.secret
@@ -357,7 +367,7 @@ class Client:
 
     def read_strict(self, path: str) -> Secret | None:
         """GET a secret, even in a dry run. Unlike ``read``, this raises APIError for a 404."""
-        return self.secret("GET", path, preflight=True)
+        return self.request_secret("GET", path, preflight=True)
 
     def list(self, path: str, query: dict[str, Any] | None = None, scan: bool = False) -> Secret | None:
         """List the keys under ``path`` (recursively with ``scan``), or return None if there are none.
@@ -374,7 +384,7 @@ class Client:
         return secret
 
     def write(self, path: str, data: Any = None, method: str = "PUT", **options: Any) -> Secret | None:
-        return self.secret(method, path, body=data, **options)
+        return self.request_secret(method, path, body=data, **options)
 
     def patch(self, path: str, data: Any) -> Secret | None:
         """Send a JSON merge patch (RFC 7396)."""
@@ -385,10 +395,10 @@ class Client:
             raise
 
     def delete(self, path: str, query: dict[str, Any] | None = None) -> Secret | None:
-        return self.secret("DELETE", path, query=query)
+        return self.request_secret("DELETE", path, query=query)
 
 
-def opened(secret: Secret | None) -> dict[str, Any]:
+def response_data(secret: Secret | None) -> dict[str, Any]:
     """Return the ``data`` of a response, or an empty dict.
 
     Raises ClientError if the response is wrapped, because the command would otherwise report an empty result.
@@ -398,12 +408,12 @@ def opened(secret: Secret | None) -> dict[str, Any]:
     return (secret or {}).get("data") or {}
 
 
-def clean(path: str) -> str:
+def normalize_path(path: str) -> str:
     """Normalize ``path`` for the URL, with one leading slash and no trailing slash."""
     return posixpath.normpath("/" + path.strip("/")) if path.strip("/") else "/"
 
 
-_ENVELOPE = frozenset(
+_ENVELOPE_FIELDS = frozenset(
     {"request_id", "lease_id", "lease_duration", "renewable", "data", "auth", "wrap_info", "warnings"}
 )
 
@@ -416,18 +426,20 @@ def _is_secret(body: Any) -> TypeGuard[Secret]:
     )
 
 
-def _is_of_vault(body: Any) -> bool:
+def _is_vault_error(body: Any) -> bool:
     """Return whether ``body`` has the shape of a Vault error response."""
     errors = body.get("errors") if isinstance(body, dict) else None
-    return _useful(body) is not None or (isinstance(errors, list) and all(isinstance(error, str) for error in errors))
+    return _secret_from_error(body) is not None or (
+        isinstance(errors, list) and all(isinstance(error, str) for error in errors)
+    )
 
 
-def _useful(body: Any) -> Secret | None:
+def _secret_from_error(body: Any) -> Secret | None:
     """Return the body of an error response if it contains data or warnings, and otherwise None."""
     return body if _is_secret(body) and (body.get("data") or body.get("warnings")) else None
 
 
-def _seconds(name: str, default: float) -> float:
+def _env_seconds(name: str, default: float) -> float:
     """Return a duration from the environment in seconds, or ``default`` if it is unset. Raises SetupError if
     invalid.
     """
@@ -435,12 +447,12 @@ def _seconds(name: str, default: float) -> float:
     try:
         return durations.parse(text) / durations.SECOND if text else default
     except ValueError as e:
-        raise SetupError(f'failed to read environment: could not parse "{environment.variable(name)}"') from e
+        raise SetupError(f'failed to read environment: could not parse "{environment.variable_name(name)}"') from e
 
 
-def _count(name: str) -> int:
+def _env_int(name: str) -> int:
     """Return a non-negative integer from the environment, or 0 if it is unset. Raises SetupError if invalid."""
     text = environment.lookup(name)
     if text and not text.isdigit():
-        raise SetupError(f'failed to read environment: could not parse "{environment.variable(name)}"')
+        raise SetupError(f'failed to read environment: could not parse "{environment.variable_name(name)}"')
     return int(text or "0")

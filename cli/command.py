@@ -19,7 +19,7 @@ class Arity(NamedTuple):
     high: int | None = 0
     expected: str = ""  # the number in error messages, if not "1" or "0-1"
 
-    def problem(self, count: int) -> str | None:
+    def error_for(self, count: int) -> str | None:
         """Return an error message if ``count`` is not an allowed number of arguments, and otherwise None."""
         expected = self.expected or (str(self.low) if self.low == self.high else f"{self.low}-{self.high}")
         if self.high is None:
@@ -53,7 +53,7 @@ class Command(NamedTuple):
     field: bool = False
     raw: bool = False
     verbatim: bool = False  # arguments are passed on unparsed
-    passes_on: bool = False  # arguments after the first are passed to another command
+    forwards_args: bool = False  # arguments after the first are passed to another command
     children: tuple[Command, ...] = ()  # subcommands of a command that also has its own handler
 
 
@@ -83,7 +83,7 @@ class Lazy(NamedTuple):
         return command
 
 
-def find(root: Group, argv: list[str]) -> tuple[Command | Group, list[str], list[str]]:
+def find_command(root: Group, argv: list[str]) -> tuple[Command | Group, list[str], list[str]]:
     """Find the command that ``argv`` names. Returns the command, the words of its name, and the remaining arguments."""
     node: Command | Group = root
     words: list[str] = []

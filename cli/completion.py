@@ -12,8 +12,8 @@ import shutil
 import sys
 from pathlib import Path
 
-from .command import Command, find
-from .help import declared
+from .command import Command, find_command
+from .help import accepted_flags
 from .tree import ROOT
 
 
@@ -23,17 +23,17 @@ def completions(line: str, cursor: int) -> list[str]:
     Positional arguments have no completions, so that the shell can offer file names.
     """
     *words, prefix = line[:cursor].split(" ")
-    node, _, rest = find(ROOT, [word for word in words[1:] if word])
+    node, _, rest = find_command(ROOT, [word for word in words[1:] if word])
     if prefix.startswith("-"):
         candidates = (
-            [f"-{flag.name}" for flag in declared(node) if not flag.hidden] if isinstance(node, Command) else []
+            [f"-{flag.name}" for flag in accepted_flags(node) if not flag.hidden] if isinstance(node, Command) else []
         )
     else:
         candidates = [] if rest else [child.name for child in node.children]
     return sorted(name for name in candidates if name.startswith(prefix))
 
 
-_FISH = """function __complete_{name}
+_FISH_SCRIPT = """function __complete_{name}
     set -lx COMP_LINE (commandline -cp)
     set -lx COMP_POINT (string length (commandline -cp))
     {program}
@@ -53,15 +53,15 @@ def install(*, remove: bool = False) -> list[Path]:
     command = f"complete -o default -C {executable} {name}"
     changed = []
     for file, lines in (
-        (_bash_file(home), [command]),
+        (_bash_startup_file(home), [command]),
         (home / ".zshrc", ["autoload -U +X bashcompinit && bashcompinit", command]),
     ):
         is_used = file.exists() or os.environ.get("SHELL", "").endswith(("/bash", "/zsh")[file.name == ".zshrc"])
-        if is_used and _change(file, lines, remove=remove):
+        if is_used and _edit_startup_file(file, lines, remove=remove):
             changed.append(file)
     fish = home / ".config" / "fish"
     if fish.is_dir():
-        file, text = fish / "completions" / f"{name}.fish", _FISH.format(name=name, program=executable)
+        file, text = fish / "completions" / f"{name}.fish", _FISH_SCRIPT.format(name=name, program=executable)
         if remove and file.exists():
             file.unlink()
             changed.append(file)
@@ -72,13 +72,13 @@ def install(*, remove: bool = False) -> list[Path]:
     return changed
 
 
-def _bash_file(home: Path) -> Path:
+def _bash_startup_file(home: Path) -> Path:
     """Return the first bash startup file that exists, or ``~/.bashrc`` if none does."""
     names = (".bashrc", ".bash_profile", ".bash_login", ".profile")
     return next((home / name for name in names if (home / name).exists()), home / ".bashrc")
 
 
-def _change(file: Path, lines: list[str], *, remove: bool) -> bool:
+def _edit_startup_file(file: Path, lines: list[str], *, remove: bool) -> bool:
     """Append the missing ``lines`` to ``file`` or, with ``remove``, delete the last one. Return whether it changed."""
     raw = file.read_text(errors="surrogateescape")
     existing = raw.splitlines()

@@ -14,9 +14,9 @@ from . import files
 from .errors import CommandError
 
 
-def read(path: str) -> Mapping[str, Mapping[str, Any]]:
+def load_seed(path: str) -> Mapping[str, Mapping[str, Any]]:
     """Load secrets by path from a JSON or YAML file. Raises CommandError if the file is unreadable or invalid."""
-    text = files.text(path)
+    text = files.read_text(path)
     try:
         if text.lstrip().startswith("{"):
             secrets: Any = json.loads(text)

@@ -10,7 +10,7 @@ from typing import Any
 from .transport import TLS, Address, Headers
 
 # Paths that require the sudo capability in addition to that of the operation.
-_SUDO = re.compile(
+_SUDO_PATHS = re.compile(
     r"auth/token/accessors/?|sys/audit(/.*)?|sys/auth/[^/]+|sys/config/auditing/request-headers(/.*)?"
     r"|sys/config/cors|sys/config/ui/headers(/.*)?|sys/internal/inspect/router/.+"
     r"|sys/leases(/lookup/?.*)?|sys/leases/revoke-(force|prefix)/.+|sys/plugins/catalog(/.*)?"
@@ -23,7 +23,7 @@ _CAPABILITIES = {
 }  # fmt: skip
 
 
-def curl(address: Address, tls: TLS, method: str, url: str, headers: Headers, content: bytes | None) -> str:
+def format_curl(address: Address, tls: TLS, method: str, url: str, headers: Headers, content: bytes | None) -> str:
     """Format a request as a curl command. The token is not included: the command fetches it when it runs.
 
     If this binary was invoked as ``vault``, the command uses that name, because ``caveau`` may not be on the PATH.
@@ -52,10 +52,10 @@ def curl(address: Address, tls: TLS, method: str, url: str, headers: Headers, co
     return " ".join(words)
 
 
-def policy(method: str, path: str, query: dict[str, Any]) -> str:
+def format_policy(method: str, path: str, query: dict[str, Any]) -> str:
     """Return an ACL policy stanza that allows the request."""
     verb = "LIST" if "list" in query else "SCAN" if "scan" in query else method
-    needed = _CAPABILITIES[verb] + (["sudo"] if _SUDO.fullmatch(path) else [])
+    needed = _CAPABILITIES[verb] + (["sudo"] if _SUDO_PATHS.fullmatch(path) else [])
     names = ", ".join(f'"{name}"' for name in needed)
     return f'path "{path}" {{\n  capabilities = [{names}]\n}}'
 

@@ -10,26 +10,26 @@ from . import durations, values
 Secret = dict[str, Any]
 Row = tuple[str, str]
 
-_DURATION = re.compile(r"(.*_)?(period|ttl|duration)|lease_max|ttl_max")
+_DURATION_KEY = re.compile(r"(.*_)?(period|ttl|duration)|lease_max|ttl_max")
 _AUTH_KEYS = ("client_token", "accessor", "policies", "token_policies", "identity_policies", "metadata",
               "orphan", "entity_id", "lease_duration", "renewable", "mfa_requirement")  # fmt: skip
-_AUTH_EMPTY: dict[str, Any] = {"client_token": "", "accessor": "", "orphan": False, "entity_id": "",
+_AUTH_DEFAULTS: dict[str, Any] = {"client_token": "", "accessor": "", "orphan": False, "entity_id": "",
                                "lease_duration": 0, "renewable": False}  # fmt: skip
 _WRAP_KEYS = ("token", "accessor", "ttl", "creation_time", "creation_path", "wrapped_accessor")
 
 
-def machine(secret: Secret) -> dict[str, Any]:
+def structured_output(secret: Secret) -> dict[str, Any]:
     """Return the response for JSON or YAML output, with only the keys that the Vault CLI prints, in its order."""
     output: dict[str, Any] = {
         "request_id": secret.get("request_id") or "",
         "lease_id": secret.get("lease_id") or "",
         "lease_duration": secret.get("lease_duration") or 0,
         "renewable": bool(secret.get("renewable")),
-        "data": values.ordered(secret.get("data")),
+        "data": values.sort_keys(secret.get("data")),
         "warnings": secret.get("warnings"),
     }
     if auth := secret.get("auth"):
-        output["auth"] = {key: values.ordered(auth.get(key, _AUTH_EMPTY.get(key))) for key in _AUTH_KEYS}
+        output["auth"] = {key: values.sort_keys(auth.get(key, _AUTH_DEFAULTS.get(key))) for key in _AUTH_KEYS}
     if wrap := secret.get("wrap_info"):
         output["wrap_info"] = {key: wrap.get(key, 0 if key == "ttl" else "") for key in _WRAP_KEYS}
     if kind := secret.get("mount_type"):
@@ -37,23 +37,23 @@ def machine(secret: Secret) -> dict[str, Any]:
     return output
 
 
-def rows(secret: Secret) -> list[Row]:
+def secret_rows(secret: Secret) -> list[Row]:
     """Return the rows of the Key/Value table for a response: its lease, auth, wrapping information and data."""
     lease = secret.get("lease_duration") or 0
     table: list[Row] = []
     if secret.get("lease_id"):
-        table += [("lease_id", secret["lease_id"]), ("lease_duration", durations.human(lease)),
-                  ("lease_renewable", values.text(bool(secret.get("renewable"))))]  # fmt: skip
+        table += [("lease_id", secret["lease_id"]), ("lease_duration", durations.format_compact(lease)),
+                  ("lease_renewable", values.to_text(bool(secret.get("renewable"))))]  # fmt: skip
     elif lease:
-        table.append(("refresh_interval", durations.human(lease)))
+        table.append(("refresh_interval", durations.format_compact(lease)))
     if auth := secret.get("auth"):
         table += _mfa_rows(auth["mfa_requirement"]) if auth.get("mfa_requirement") else _auth_rows(auth)
     if wrap := secret.get("wrap_info"):
         table += [
             ("wrapping_token:", wrap.get("token", "")),
             ("wrapping_accessor:", wrap.get("accessor", "")),
-            ("wrapping_token_ttl:", durations.human(wrap.get("ttl") or 0)),
-            ("wrapping_token_creation_time:", _moment(wrap.get("creation_time", ""))),
+            ("wrapping_token_ttl:", durations.format_compact(wrap.get("ttl") or 0)),
+            ("wrapping_token_creation_time:", _format_go_time(wrap.get("creation_time", ""))),
             ("wrapping_token_creation_path:", wrap.get("creation_path", "")),
         ]
         if wrap.get("wrapped_accessor"):
@@ -63,10 +63,10 @@ def rows(secret: Secret) -> list[Row]:
 
 def data_rows(data: dict[str, Any]) -> list[Row]:
     """Return sorted Key/Value rows for a map. Integers with names such as ``ttl`` are formatted as durations."""
-    return [(key, _cell(key, data[key])) for key in sorted(data)]
+    return [(key, _format_cell(key, data[key])) for key in sorted(data)]
 
 
-def field(secret: Secret, name: str) -> Any:
+def get_field(secret: Secret, name: str) -> Any:
     """Return the value for ``-field=name``, or None if the response has no such field."""
     auth, wrap = secret.get("auth"), secret.get("wrap_info")
     data = secret.get("data")
@@ -97,14 +97,14 @@ def _auth_rows(auth: dict[str, Any]) -> list[Row]:
     table = [
         ("token", auth.get("client_token") or ""),
         ("token_accessor", auth.get("accessor") or ""),
-        ("token_duration", durations.human(duration) if duration else "∞"),
-        ("token_renewable", values.text(bool(auth.get("renewable")))),
-        ("token_policies", values.quoted(auth.get("token_policies"))),
-        ("identity_policies", values.quoted(auth.get("identity_policies"))),
-        ("policies", values.quoted(auth.get("policies"))),
+        ("token_duration", durations.format_compact(duration) if duration else "∞"),
+        ("token_renewable", values.to_text(bool(auth.get("renewable")))),
+        ("token_policies", values.quote_list(auth.get("token_policies"))),
+        ("identity_policies", values.quote_list(auth.get("identity_policies"))),
+        ("policies", values.quote_list(auth.get("policies"))),
     ]
     metadata = auth.get("metadata") or {}
-    return table + [(f"token_meta_{key}", values.text(metadata[key])) for key in sorted(metadata)]
+    return table + [(f"token_meta_{key}", values.to_text(metadata[key])) for key in sorted(metadata)]
 
 
 def _mfa_rows(requirement: dict[str, Any]) -> list[Row]:
@@ -114,20 +114,20 @@ def _mfa_rows(requirement: dict[str, Any]) -> list[Row]:
             prefix = f"mfa_constraint_{name}_{method.get('type', '')}"
             table += [
                 (f"{prefix}_id", method.get("id", "")),
-                (f"{prefix}_uses_passcode", values.text(bool(method.get("uses_passcode")))),
+                (f"{prefix}_uses_passcode", values.to_text(bool(method.get("uses_passcode")))),
                 (f"{prefix}_name", method.get("name", "")),
             ]
     return table
 
 
-def _cell(key: str, value: Any) -> str:
+def _format_cell(key: str, value: Any) -> str:
     """Format a value for a table, as a duration if it is an integer whose key names one."""
-    if isinstance(value, int) and not isinstance(value, bool) and _DURATION.fullmatch(key):
-        return durations.human(value)
-    return values.text(value)
+    if isinstance(value, int) and not isinstance(value, bool) and _DURATION_KEY.fullmatch(key):
+        return durations.format_compact(value)
+    return values.to_text(value)
 
 
-def _moment(text: str) -> str:
+def _format_go_time(text: str) -> str:
     """Format an RFC 3339 time as Go prints a ``time.Time``."""
     match = re.fullmatch(r"(\d{4}-\d\d-\d\d)T(\d\d:\d\d:\d\d(?:\.\d+)?)(Z|[+-]\d\d:\d\d)", text)
     if not match:

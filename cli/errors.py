@@ -15,5 +15,5 @@ class SetupError(Exception):
     """The client cannot be created from the settings."""
 
 
-class Shown(Exception):
+class DryRunOutput(Exception):
     """Raised instead of sending a request in a dry run. The message is the curl command or policy to print."""

@@ -32,13 +32,13 @@ class Flag(NamedTuple):
     hidden: bool = False  # not on the help page, because it has no effect
 
     @property
-    def shown_type(self) -> str:
+    def display_type(self) -> str:
         """The type as shown on the help page; ``""`` for a switch."""
         if self.placeholder:
             return self.placeholder
         return {"bool": "", "strings": "string"}.get(self.type, self.type)
 
-    def unset(self) -> Value:
+    def default_value(self) -> Value:
         """Return the value for a flag that is not on the command line: from the environment, or else the default.
 
         Raises UsageError if the environment variable is invalid.
@@ -47,7 +47,7 @@ class Flag(NamedTuple):
             try:
                 return [item.strip() for item in text.split(",")] if self.type == "strings" else self.parse(text, None)
             except ValueError as e:
-                raise UsageError(f"failed to read environment: {environment.variable(self.env)}: {e}") from e
+                raise UsageError(f"failed to read environment: {environment.variable_name(self.env)}: {e}") from e
         if self.default is not None:
             return self.default
         empty: dict[str, Value] = {"string": "", "bool": False, "int": 0, "uint": 0, "duration": 0}
@@ -63,7 +63,7 @@ class Flag(NamedTuple):
             case "bool" | "*bool":
                 return environment.parse_bool(text)
             case "int" | "uint":
-                return _integer(text, signed=self.type == "int")
+                return _parse_integer(text, signed=self.type == "int")
             case "duration":
                 return durations.parse("-1s" if text == "system" else text)  # resets a TTL to the server's default
             case "strings":
@@ -82,37 +82,37 @@ class Flags:
 
     def __init__(self, values: dict[str, Value], set_names: frozenset[str]) -> None:
         self._values = values
-        self._given = set_names
+        self._set_names = set_names
 
-    def given(self, name: str) -> bool:
+    def is_set(self, name: str) -> bool:
         """Return whether the flag was set on the command line. A numeric flag with an empty value counts as unset."""
-        return name in self._given
+        return name in self._set_names
 
-    def text(self, name: str) -> str:
+    def get_string(self, name: str) -> str:
         """Return the value of a string flag, or "" if it has none."""
         value = self._values.get(name, "")
         return value if isinstance(value, str) else ""
 
-    def on(self, name: str) -> bool:
+    def get_bool(self, name: str) -> bool:
         """Return whether a boolean flag is true."""
         return self._values.get(name) is True
 
-    def maybe(self, name: str) -> bool | None:
+    def get_optional_bool(self, name: str) -> bool | None:
         """Return the value of a ``*bool`` flag, or None if it is unset."""
         value = self._values.get(name)
         return value if isinstance(value, bool) else None
 
-    def number(self, name: str) -> int:
+    def get_int(self, name: str) -> int:
         """Return the value of an integer or duration flag (in nanoseconds), or 0 if it has none."""
         value = self._values.get(name, 0)
         return value if isinstance(value, int) else 0
 
-    def texts(self, name: str) -> list[str]:
+    def get_strings(self, name: str) -> list[str]:
         """Return the values of a repeatable string flag."""
         value = self._values.get(name)
         return value if isinstance(value, list) else []
 
-    def pairs(self, name: str) -> dict[str, str]:
+    def get_pairs(self, name: str) -> dict[str, str]:
         """Return the values of a repeatable ``key=value`` flag."""
         value = self._values.get(name)
         return value if isinstance(value, dict) else {}
@@ -157,11 +157,11 @@ def parse(declared: tuple[Flag, ...], argv: list[str]) -> tuple[Flags, list[str]
             if is_boolean:
                 raise UsageError(f'invalid boolean value "{text}" for -{name}: {e}') from e
             raise UsageError(f'invalid value "{text}" for flag -{name}: {e}') from e
-    values = {flag.name: parsed[flag.name] if flag.name in parsed else flag.unset() for flag in declared}
+    values = {flag.name: parsed[flag.name] if flag.name in parsed else flag.default_value() for flag in declared}
     return Flags(values, frozenset(set_names)), rest
 
 
-def trailing(arguments: list[str]) -> list[str]:
+def misplaced_flags(arguments: list[str]) -> list[str]:
     """Return the positional arguments that look like flags and were probably misplaced. Global flags are exempt."""
     global_names = ("output-curl-string", "output-policy", "format", "detailed")
     return [
@@ -171,7 +171,7 @@ def trailing(arguments: list[str]) -> list[str]:
     ]
 
 
-def _integer(text: str, *, signed: bool) -> int:
+def _parse_integer(text: str, *, signed: bool) -> int:
     """Parse a 64-bit integer. Prefixes such as ``0x`` are allowed, and leading zeros are ignored."""
     parser = "ParseInt" if signed else "ParseUint"
     try:

@@ -6,7 +6,7 @@ import json
 import os
 
 
-def parameters(role: str, credentials: str, minutes: int, now: float) -> dict[str, str]:
+def build_login_body(role: str, credentials: str, minutes: int, now: float) -> dict[str, str]:
     """Build the login request body with a signed JWT that expires in ``minutes``.
 
     ``credentials`` is the JSON key of the service account. If it is empty, the file in GOOGLE_APPLICATION_CREDENTIALS

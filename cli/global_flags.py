@@ -31,7 +31,7 @@ HTTP = (
          'see "caveau unwrap".', env="WRAP_TTL"),
 )  # fmt: skip
 
-WITHOUT_EFFECT = tuple(
+IGNORED_HTTP_FLAGS = tuple(
     flag._replace(env="", hidden=True) for flag in HTTP if flag.name not in ("output-curl-string", "output-policy")
 )
 """The HTTP flags as hidden no-ops, for commands that send no request. Vault accepts them there too."""

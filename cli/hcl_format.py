@@ -34,30 +34,32 @@ class _Item(NamedTuple):
     comment: bool = False
     key: str = ""
     value: str = ""
-    note: str = ""
+    trailing_comment: str = ""
 
     @property
-    def simple(self) -> bool:
+    def is_simple(self) -> bool:
         """Whether the item is a single-line assignment, whose ``=`` can be aligned."""
         return bool(self.key) and "\n" not in self.value
 
 
-def formatted(source: str) -> str:
+def format_hcl(source: str) -> str:
     """Format valid HCL source. The result ends with one newline."""
-    tokens = [_token(match) for match in _TOKEN.finditer(source) if match.lastgroup != "space"]
-    return "\n".join(_Layout(tokens).body()).strip("\n") + "\n"
+    tokens = [_make_token(match) for match in _TOKEN.finditer(source) if match.lastgroup != "space"]
+    return "\n".join(_Formatter(tokens).format_body()).strip("\n") + "\n"
 
 
-def same(before: str, after: str) -> bool:
+def is_equivalent(before: str, after: str) -> bool:
     """Return whether two HCL texts have the same content and comments. Raises HclError if one cannot be parsed."""
-    return _meaning(hcl.parse(before)) == _meaning(hcl.parse(after)) and _comments(before) == _comments(after)
+    return _to_comparable(hcl.parse(before)) == _to_comparable(hcl.parse(after)) and _comments(before) == _comments(
+        after
+    )
 
 
-def _meaning(value: hcl.Value) -> object:
+def _to_comparable(value: hcl.Value) -> object:
     """Reduce a parsed HCL value to plain data that can be compared regardless of layout."""
     if isinstance(value, hcl.Block):
-        return [(item.key, item.labels, _meaning(item.value)) for item in value.items]
-    return [_meaning(item) for item in value] if isinstance(value, list) else value
+        return [(item.key, item.labels, _to_comparable(item.value)) for item in value.items]
+    return [_to_comparable(item) for item in value] if isinstance(value, list) else value
 
 
 def _comments(source: str) -> list[list[str]]:
@@ -65,7 +67,7 @@ def _comments(source: str) -> list[list[str]]:
     return [match.group().split() for match in _TOKEN.finditer(source) if match.lastgroup == "comment"]
 
 
-def _token(match: re.Match[str]) -> _Token:
+def _make_token(match: re.Match[str]) -> _Token:
     """Convert a regex match to a token, and dedent it if it is a multi-line comment."""
     kind, text = match.lastgroup or "", match.group()
     if kind == "comment" and "\n" in text:  # its lines keep their indentation relative to the first one
@@ -75,19 +77,19 @@ def _token(match: re.Match[str]) -> _Token:
     return _Token("heredoc" if kind == "tag" else kind, text)
 
 
-class _Layout:
+class _Formatter:
     """A recursive descent formatter that consumes HCL tokens and returns formatted lines."""
 
     def __init__(self, tokens: list[_Token]) -> None:
         self._tokens = tokens
-        self._at = 0
+        self._position = 0
 
     def _peek(self) -> _Token:
-        return self._tokens[self._at] if self._at < len(self._tokens) else _Token("end", "")
+        return self._tokens[self._position] if self._position < len(self._tokens) else _Token("end", "")
 
     def _next(self) -> _Token:
         token = self._peek()
-        self._at += 1
+        self._position += 1
         return token
 
     def _skip_newlines(self) -> int:
@@ -97,7 +99,7 @@ class _Layout:
             count += 1
         return count
 
-    def body(self) -> list[str]:
+    def format_body(self) -> list[str]:
         """Format all items up to ``}`` or the end of input, and return the lines. Multi-line items get blank lines
         around.
         """
@@ -110,9 +112,11 @@ class _Layout:
             if token.text == ",":
                 self._next()
                 continue
-            for item in self._item():
+            for item in self._read_item():
                 previous = groups[-1][-1] if groups[-1] else None
-                joined = previous is not None and not blank and (previous.comment or (previous.simple and item.simple))
+                joined = (
+                    previous is not None and not blank and (previous.comment or (previous.is_simple and item.is_simple))
+                )
                 if previous is not None and not joined:
                     groups.append([])
                 groups[-1].append(item)
@@ -121,50 +125,50 @@ class _Layout:
         for group in groups:
             if lines and group:
                 lines.append("")
-            lines += _aligned(group)
+            lines += _align(group)
         return lines
 
-    def _item(self) -> list[_Item]:
+    def _read_item(self) -> list[_Item]:
         """Consume one item or comment. Comments inside an item are returned as separate items before it."""
         if self._peek().kind == "comment":
-            return [self._comment()]
+            return [self._read_comment()]
         words, comments = [], list[_Item]()
         while self._peek().text not in ("=", "{") and self._peek().kind != "end":
             if self._peek().kind == "comment":
-                comments.append(self._comment())
+                comments.append(self._read_comment())
             elif (token := self._next()).kind != "newline":
                 words.append(token.text)
         key = " ".join(words)
         if self._peek().text == "{":
-            return [*comments, _Item([f"{key} {self._value()}" + self._note()])]
+            return [*comments, _Item([f"{key} {self._format_value()}" + self._read_trailing_comment()])]
         self._next()
         while self._peek().kind in ("newline", "comment"):
             if self._peek().kind == "comment":
-                comments.append(self._comment())
+                comments.append(self._read_comment())
             else:
                 self._next()
-        value = self._value()
-        return [*comments, _Item([], key=key, value=value, note=self._note())]
+        value = self._format_value()
+        return [*comments, _Item([], key=key, value=value, trailing_comment=self._read_trailing_comment())]
 
-    def _comment(self) -> _Item:
+    def _read_comment(self) -> _Item:
         return _Item(self._next().text.rstrip().split("\n"), comment=True)
 
-    def _note(self) -> str:
+    def _read_trailing_comment(self) -> str:
         """Consume and return the trailing comment on the current line, or return "" if there is none."""
         return " " + self._next().text.rstrip() if self._peek().kind == "comment" else ""
 
-    def _value(self) -> str:
+    def _format_value(self) -> str:
         """Consume and format one value: a block, a list or a scalar."""
         token = self._next()
         if token.text == "{":
-            lines = self.body()
+            lines = self.format_body()
             self._next()
-            return "\n".join(["{", *_indented(lines), "}"]) if lines else "{}"
+            return "\n".join(["{", *_indent(lines), "}"]) if lines else "{}"
         if token.text == "[":
-            return self._list()
+            return self._format_list()
         return token.text
 
-    def _list(self) -> str:
+    def _format_list(self) -> str:
         """Format a list on one line, or with one element per line if it had several lines."""
         elements: list[tuple[str, str]] = []  # each with its comment; a standalone comment has no element
         multiline = self._peek().kind == "newline"
@@ -178,7 +182,7 @@ class _Layout:
                 self._next()
             elif token.kind != "comment":
                 multiline = multiline or (new_line and bool(elements))
-                elements.append((self._value(), ""))
+                elements.append((self._format_value(), ""))
             elif new_line or not elements or elements[-1][1]:
                 elements.append(("", self._next().text.rstrip()))
             else:
@@ -192,23 +196,23 @@ class _Layout:
             lines += (f"{terminated.ljust(width)} {comment}" if value and comment else terminated or comment).split(
                 "\n"
             )
-        return "\n".join(["[", *_indented(lines), "]"])
+        return "\n".join(["[", *_indent(lines), "]"])
 
 
-def _aligned(items: list[_Item]) -> list[str]:
+def _align(items: list[_Item]) -> list[str]:
     """Return the lines of a group of items, with their ``=`` aligned."""
-    width = max((len(item.key) for item in items if item.simple), default=0)
+    width = max((len(item.key) for item in items if item.is_simple), default=0)
     lines: list[str] = []
     for item in items:
         if not item.key:
             lines += item.lines if item.comment else "\n".join(item.lines).split("\n")
         else:
-            key = item.key.ljust(width) if item.simple else item.key
-            lines += (f"{key} = {item.value}{item.note}").split("\n")
+            key = item.key.ljust(width) if item.is_simple else item.key
+            lines += (f"{key} = {item.value}{item.trailing_comment}").split("\n")
     return lines
 
 
-def _indented(lines: list[str]) -> list[str]:
+def _indent(lines: list[str]) -> list[str]:
     """Indent by two spaces. The text of heredocs is not changed."""
     result, heredoc_tag = [], ""
     for line in lines:

@@ -9,32 +9,32 @@ from .command import Command, Group, Lazy
 from .flags import Flag
 
 
-def root(group: Group) -> str:
+def root_page(group: Group) -> str:
     """Return the top-level help page of ``caveau``."""
     common = [child for child in group.children if isinstance(child, Lazy) and child.common]
     others = sorted((child for child in group.children if child not in common), key=lambda child: child.name)
-    parts = ["Usage: caveau <command> [args]", "", "Common commands:", *_listing(common)]
-    return "\n".join([*parts, "", "Other commands:", *_listing(others)])
+    parts = ["Usage: caveau <command> [args]", "", "Common commands:", *_format_subcommands(common)]
+    return "\n".join([*parts, "", "Other commands:", *_format_subcommands(others)])
 
 
-def page(node: Command | Group, words: list[str]) -> str:
+def help_page(node: Command | Group, words: list[str]) -> str:
     """Return the help page of a command or group. ``words`` is its full name, such as ``["kv", "get"]``."""
     if not words and isinstance(node, Group):
-        return root(node)
+        return root_page(node)
     head = f"Usage: caveau {' '.join(words)} {node.usage}".rstrip()
     body = "\n".join(f"  {line}".rstrip() for line in node.help.strip("\n").split("\n"))
     if isinstance(node, Group):
         children = sorted(node.children, key=lambda child: child.name)
-        return "\n".join([head, "", body, "", "Subcommands:", *_listing(children)])
+        return "\n".join([head, "", body, "", "Subcommands:", *_format_subcommands(children)])
     parts = [head, "", body]
     if node.children:
-        parts += ["", "Subcommands:", *_listing(node.children)]
+        parts += ["", "Subcommands:", *_format_subcommands(node.children)]
     if not all(flag.hidden for flag in node.flags):
-        parts += ["", "Command Options:", *_flags(node.flags)]
+        parts += ["", "Command Options:", *_format_flags(node.flags)]
     if output := output_flags(node):
-        parts += ["", "Output Options:", *_flags(output)]
+        parts += ["", "Output Options:", *_format_flags(output)]
     if node.http:
-        parts += ["", "HTTP Options:", *_flags(global_flags.HTTP)]
+        parts += ["", "HTTP Options:", *_format_flags(global_flags.HTTP)]
     return "\n".join(parts)
 
 
@@ -43,17 +43,17 @@ def output_flags(command: Command) -> tuple[Flag, ...]:
     return ((global_flags.FIELD,) if command.field else ()) + ((global_flags.FORMAT,) if command.formats else ())
 
 
-def _listing(children: Sequence[Command | Group | Lazy]) -> list[str]:
+def _format_subcommands(children: Sequence[Command | Group | Lazy]) -> list[str]:
     """Return one help line for each subcommand, with its name and summary in columns."""
     width = max(len(child.name) for child in children)
     return [f"    {child.name.ljust(width)}    {child.summary}" for child in children]
 
 
-def _flags(flags: tuple[Flag, ...]) -> list[str]:
+def _format_flags(flags: tuple[Flag, ...]) -> list[str]:
     """Return the help lines for the flags that are not hidden, sorted by name."""
     lines = []
     for flag in sorted((flag for flag in flags if not flag.hidden), key=lambda flag: flag.name):
-        type_suffix = f"=<{flag.shown_type}>" if flag.shown_type else ""
+        type_suffix = f"=<{flag.display_type}>" if flag.display_type else ""
         text = flag.help
         if flag.aliases:
             text += f" Short: {', '.join('-' + alias for alias in flag.aliases)}."
@@ -63,6 +63,6 @@ def _flags(flags: tuple[Flag, ...]) -> list[str]:
     return lines
 
 
-def declared(command: Command) -> tuple[Flag, ...]:
+def accepted_flags(command: Command) -> tuple[Flag, ...]:
     """Return all flags that the command accepts, including the shared HTTP and output flags."""
     return (global_flags.HTTP if command.http else ()) + output_flags(command) + command.flags

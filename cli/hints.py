@@ -12,38 +12,45 @@ from .command import Group, Lazy
 if TYPE_CHECKING:
     from .invocation import Invocation
 
-_CLIENTS = ".commands."  # these modules need only the standard library, so they load even without the server
-_STATUS_SECONDS = 5.0
-_NOT_READY = ("* Vault is sealed", "* Vault is not initialized")
+# these modules need only the standard library, so they load even without the server
+_CLIENT_MODULE_PREFIX = ".commands."
+_STATUS_TIMEOUT_SECONDS = 5.0
+_NOT_READY_ERRORS = ("* Vault is sealed", "* Vault is not initialized")
 
 
-def meant(group: Group, words: Sequence[str], typed: str) -> list[str]:
+def suggest_commands(group: Group, words: Sequence[str], typed: str) -> list[str]:
     """Return suggestions for the unknown subcommand ``typed`` of the group named by ``words``.
 
     Commands with that exact name one level down are preferred to a sibling with a similar name.
     """
     similar = get_close_matches(typed, [child.name for child in group.children], n=1)
-    clients = [child for child in group.children if not isinstance(child, Lazy) or child.target.startswith(_CLIENTS)]
+    clients = [
+        child
+        for child in group.children
+        if not isinstance(child, Lazy) or child.target.startswith(_CLIENT_MODULE_PREFIX)
+    ]
     loaded = [child.load() if isinstance(child, Lazy) else child for child in clients]
     nested = [f"{command.name} {typed}" for command in loaded if any(child.name == typed for child in command.children)]
     return [" ".join(["caveau", *words, suggestion]) for suggestion in (nested or similar)]
 
 
-def to_unseal(run: Invocation, failure: BaseException) -> str:
+def unseal_hint(run: Invocation, failure: BaseException) -> str:
     """Return a hint if ``failure`` was caused by a sealed or uninitialized server, and otherwise ""."""
     cause: BaseException | None = failure
     while cause is not None and not isinstance(cause, APIError):
         cause = cause.__cause__
-    if cause is None or not str(cause).endswith(_NOT_READY):
+    if cause is None or not str(cause).endswith(_NOT_READY_ERRORS):
         return ""
     try:
-        status = run.client.with_(retries=0, timeout=_STATUS_SECONDS).answer("GET", "sys/seal-status")
+        status = run.client.with_settings(retries=0, timeout=_STATUS_TIMEOUT_SECONDS).request_data(
+            "GET", "sys/seal-status"
+        )
     except ClientError:
         return ""
-    return next_step(status)
+    return hint_for_seal_status(status)
 
 
-def next_step(status: Mapping[str, Any]) -> str:
+def hint_for_seal_status(status: Mapping[str, Any]) -> str:
     """Return advice on initializing or unsealing a sealed server, given its ``sys/seal-status``."""
     if not status.get("initialized"):
         return "The server is new. To initialize it, run: caveau operator init"

@@ -10,15 +10,15 @@ from concurrent.futures import ThreadPoolExecutor
 from copy import copy
 from typing import Any, TypeVar
 
-from ..server.apply.api import Api, Refused
-from .client import APIError, Client, ClientError, opened
-from .connections import Connections
+from ..server.apply.api import Api, ApiError
+from .client import APIError, Client, ClientError, response_data
+from .connections import ConnectionPool
 
 T = TypeVar("T")
 
-_THREADS = 8
-_RETRIES = 5
-_PASSING = (412, 429, 502, 503, 504)
+_MAX_THREADS = 8
+_MAX_RETRIES = 5
+_TRANSIENT_STATUSES = (412, 429, 502, 503, 504)
 """Statuses worth retrying: rate limits, or a cluster that briefly has no leader. Vault's 500 is often permanent."""
 
 
@@ -29,11 +29,11 @@ class HttpApi(Api):
     """
 
     def __init__(self, client: Client, warn: Callable[[str], None] = lambda text: None) -> None:
-        self._connections = Connections([])
-        self._client = client.with_(retries=0, connections=self._connections)
-        self._pool = ThreadPoolExecutor(_THREADS)
+        self._connections = ConnectionPool([])
+        self._client = client.with_settings(retries=0, connections=self._connections)
+        self._pool = ThreadPoolExecutor(_MAX_THREADS)
         self._warn = warn
-        self._reached = False  # retries start only after one request has succeeded
+        self._has_succeeded = False  # retries start only after one request has succeeded
 
     def close(self) -> None:
         self._pool.shutdown(wait=False, cancel_futures=True)
@@ -46,63 +46,63 @@ class HttpApi(Api):
     def inside(self, namespace: str) -> HttpApi:
         """Return a client for the given namespace that shares this one's threads and connections."""
         other = copy(self)
-        other._client = self._client.with_(namespace=namespace)
+        other._client = self._client.with_settings(namespace=namespace)
         return other
 
     async def read(self, path: str, query: dict[str, Any] | None = None) -> dict[str, Any] | None:
-        response = await self._ask(lambda: self._client.read(path, query))
-        return None if response is None else opened(response)
+        response = await self._call_with_retries(lambda: self._client.read(path, query))
+        return None if response is None else response_data(response)
 
     async def list(self, path: str) -> Mapping[str, Any]:
-        data = opened(await self._ask(lambda: self._client.list(path)))
+        data = response_data(await self._call_with_retries(lambda: self._client.list(path)))
         infos = data.get("key_info") or {}
         return {key: infos.get(key) or {} for key in data.get("keys") or ()}
 
     async def write(self, path: str, data: Mapping[str, Any]) -> dict[str, Any]:
         response_body, warnings = await self.send(path, data)
-        self._pass_on(path, warnings)
+        self._report_warnings(path, warnings)
         return response_body
 
     async def send(self, path: str, data: Mapping[str, Any]) -> tuple[dict[str, Any], Sequence[str]]:
         """Write ``data``, and return the response data and the server's warnings instead of reporting them."""
-        response = await self._ask(lambda: self._client.write(path, data))
-        return opened(response), (response or {}).get("warnings") or ()
+        response = await self._call_with_retries(lambda: self._client.write(path, data))
+        return response_data(response), (response or {}).get("warnings") or ()
 
     async def delete(self, path: str) -> None:
-        response = await self._ask(lambda: self._client.delete(path))
-        self._pass_on(path, (response or {}).get("warnings") or ())
+        response = await self._call_with_retries(lambda: self._client.delete(path))
+        self._report_warnings(path, (response or {}).get("warnings") or ())
 
-    def _pass_on(self, path: str, warnings: Sequence[str]) -> None:
+    def _report_warnings(self, path: str, warnings: Sequence[str]) -> None:
         for warning in warnings:
             self._warn(f"{path}: {warning}")
 
     async def openapi(self) -> Mapping[str, Any]:
-        return await self._ask(lambda: self._client.answer("GET", "sys/internal/specs/openapi"))
+        return await self._call_with_retries(lambda: self._client.request_data("GET", "sys/internal/specs/openapi"))
 
-    async def _ask(self, request: Callable[[], T]) -> T:
+    async def _call_with_retries(self, request: Callable[[], T]) -> T:
         """Run ``request`` in the thread pool, retrying transient errors with linear backoff.
 
         Nothing is retried until a first request has succeeded, so that a wrong address fails immediately.
         """
-        for delay_seconds in range(1, _RETRIES + 1):
+        for delay_seconds in range(1, _MAX_RETRIES + 1):
             try:
-                result = await self._asked(request)
-            except Refused as error:
-                if not self._reached or (error.status and error.status not in _PASSING):
+                result = await self._call_once(request)
+            except ApiError as error:
+                if not self._has_succeeded or (error.status and error.status not in _TRANSIENT_STATUSES):
                     raise
             else:
-                self._reached = True
+                self._has_succeeded = True
                 return result
             await asyncio.sleep(delay_seconds)
-        return await self._asked(request)
+        return await self._call_once(request)
 
-    async def _asked(self, request: Callable[[], T]) -> T:
+    async def _call_once(self, request: Callable[[], T]) -> T:
         """Run ``request`` once in the thread pool, and convert client errors to the API error type (status 0: no
         response).
         """
         try:
             return await asyncio.get_running_loop().run_in_executor(self._pool, request)
         except APIError as error:
-            raise Refused(error.reason, error.status) from None
+            raise ApiError(error.reason, error.status) from None
         except ClientError as error:
-            raise Refused(str(error), 0) from None
+            raise ApiError(str(error), 0) from None

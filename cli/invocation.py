@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 class Invocation:
     """The context that is passed to each command handler.
 
-    ``format`` is ``table``, ``json``, ``yaml``, ``raw`` or ``pretty``. ``hint`` is printed if the command fails with
+    ``format`` is ``is_table``, ``json``, ``yaml``, ``raw`` or ``pretty``. ``hint`` is printed if the command fails with
     exit code 2, because nothing was found or the server returned an error.
     """
 
@@ -37,22 +37,22 @@ class Invocation:
         from .client import Client, Settings  # imported lazily for commands that need no server
 
         if self._client is None:
-            self._client = Client(Settings.of(self.flags))
+            self._client = Client(Settings.from_flags(self.flags))
         return self._client
 
     @property
-    def table(self) -> bool:
+    def is_table(self) -> bool:
         """Whether the output format is the human-readable table."""
         return self.format == "table"
 
     # -- output: each method returns the exit code -----------------------------------------------
 
-    def say(self, text: str) -> int:
+    def echo(self, text: str) -> int:
         """Print ``text`` to standard output, and return exit code 0."""
         print(text)
         return 0
 
-    def once(self, show: Callable[[], int]) -> int:
+    def print_once(self, show: Callable[[], int]) -> int:
         """Call ``show`` to print output that cannot be retrieved again, such as new keys, and return its exit code.
 
         If writing to standard output fails, for example on a full disk, the output goes to standard error and the exit
@@ -67,39 +67,39 @@ class Invocation:
             return 1
         return code
 
-    def success(self, text: str) -> int:
+    def print_success(self, text: str) -> int:
         """Print a ``Success!`` line, but only in the table format."""
-        return self.say(f"Success! {text}") if self.table else 0
+        return self.echo(f"Success! {text}") if self.is_table else 0
 
-    def secret(self, secret: Secret, field: str = "") -> int:
+    def print_secret(self, secret: Secret, field: str = "") -> int:
         """Print a secret or one of its fields."""
         if field:
             hint = ": the answer is wrapped. Leave out -field to see its token" if secret.get("wrap_info") else ""
-            return self.field(envelope.field(secret, field), field, f"secret{hint}")
-        if not self.table:
-            return self.data(envelope.machine(secret))
-        self.warnings(secret)
-        rows = envelope.rows(secret)
-        return self.rows(rows) if rows else 0
+            return self.print_field(envelope.get_field(secret, field), field, f"secret{hint}")
+        if not self.is_table:
+            return self.print_data(envelope.structured_output(secret))
+        self.print_warnings(secret)
+        rows = envelope.secret_rows(secret)
+        return self.print_table(rows) if rows else 0
 
-    def data(self, value: Any) -> int:
+    def print_data(self, value: Any) -> int:
         """Print ``value`` as JSON or YAML. Maps keep their order."""
-        sys.stdout.write(self._formatted(value) + ("\n" if self.format == "json" else ""))
+        sys.stdout.write(self._serialize(value) + ("\n" if self.format == "json" else ""))
         return 0
 
-    def field(self, value: Any, name: str, source: str) -> int:
+    def print_field(self, value: Any, name: str, source: str) -> int:
         """Print the value of the field ``name`` alone. If it is None, raise CommandError: not present in ``source``."""
         if value is None:
             raise CommandError(f'Field "{name}" not present in {source}', 1)
-        text = values.text(value) if self.table else self._formatted(values.ordered(value))
+        text = values.to_text(value) if self.is_table else self._serialize(values.sort_keys(value))
         sys.stdout.write(text + ("\n" if sys.stdout.isatty() and not text.endswith("\n") else ""))
         return 0
 
-    def rows(self, rows: Sequence[Sequence[str]], header: Sequence[str] = ("Key", "Value")) -> int:
+    def print_table(self, rows: Sequence[Sequence[str]], header: Sequence[str] = ("Key", "Value")) -> int:
         """Print ``rows`` as a table under ``header``."""
-        return self.say(values.table(header, rows))
+        return self.echo(values.format_table(header, rows))
 
-    def warnings(self, secret: Secret | None) -> None:
+    def print_warnings(self, secret: Secret | None) -> None:
         """Print the server's warnings to standard error."""
         if secret and secret.get("warnings"):
             lines = [terminal.wrap(f"* {warning}", "  ") + "\n" for warning in secret["warnings"]]
@@ -108,7 +108,7 @@ class Invocation:
     # -- failures -------------------------------------------------------------------------------
 
     @contextmanager
-    def failing(self, prefix: str) -> Iterator[None]:
+    def on_error(self, prefix: str) -> Iterator[None]:
         """Convert a ClientError raised in the block to the message ``prefix: reason`` and a CommandError (exit code 2).
 
         Any data or warnings in the error response are printed too.
@@ -120,7 +120,7 @@ class Invocation:
         except APIError as e:
             terminal.error(f"{prefix}: {e}" if prefix else str(e))
             if e.secret is not None and self.format not in ("pretty", "raw"):
-                self.secret(e.secret)
+                self.print_secret(e.secret)
             raise CommandError("") from e
         except ClientError as e:
             raise CommandError(f"{prefix}: {e}" if prefix else str(e)) from e
@@ -131,15 +131,15 @@ class Invocation:
         If prompting is impossible, raises CommandError with the message ``describe_error(reason)`` and exit code
         ``code``.
         """
-        reason = "-non-interactive disables prompts" if self.flags.on("non-interactive") else ""
+        reason = "-non-interactive disables prompts" if self.flags.get_bool("non-interactive") else ""
         try:
             if not reason:
-                return terminal.ask_hidden(question)
+                return terminal.prompt_hidden(question)
         except OSError as e:
             reason = str(e)
         raise CommandError(terminal.wrap(describe_error(reason)), code)
 
-    def _formatted(self, value: Any) -> str:
+    def _serialize(self, value: Any) -> str:
         """Serialize ``value`` as JSON or YAML. Raises CommandError for any other output format."""
         if self.format == "json":
             return values.to_json(value)
@@ -148,8 +148,8 @@ class Invocation:
         raise CommandError(f"Could not parse output: cannot use the {self.format} formatter for this type", 1)
 
 
-def chosen_format(arguments: list[str]) -> str:
-    """Return the output format: from ``-format`` at any position, else from the environment, else ``table``.
+def output_format(arguments: list[str]) -> str:
+    """Return the output format: from ``-format`` at any position, else from the environment, else ``is_table``.
 
     Raises CommandError if the format is invalid.
     """

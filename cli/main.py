@@ -12,7 +12,7 @@ import os
 import sys
 from typing import TYPE_CHECKING
 
-from .command import Command, Group, find
+from .command import Command, Group, find_command
 from .flags import Flags, UsageError
 
 if TYPE_CHECKING:
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 def main(argv: list[str] | None = None) -> int:
     """Run a command line (``sys.argv`` by default), and return its exit code."""
     if argv is None:
-        _set_up()
+        _configure_process()
         if "COMP_LINE" in os.environ:
             from .completion import completions
 
@@ -39,7 +39,7 @@ def main(argv: list[str] | None = None) -> int:
             print(f"{e.filename or 'standard output'}: {e.strerror}", file=sys.stderr)
         return 1
     except (AttributeError, ImportError) as e:
-        if sys.platform == "win32" and e.name in _NOT_ON_WINDOWS:
+        if sys.platform == "win32" and e.name in _UNIX_ONLY_NAMES:
             print("Windows itself cannot run this: install Caveau in WSL, its subsystem for Linux.", file=sys.stderr)
             return 1
         raise
@@ -52,21 +52,21 @@ def main(argv: list[str] | None = None) -> int:
     return code
 
 
-_NOT_ON_WINDOWS = {"SIGHUP", "fcntl", "grp", "pwd", "resource"}
+_UNIX_ONLY_NAMES = {"SIGHUP", "fcntl", "grp", "pwd", "resource"}
 """Modules and attributes that Windows lacks. Only the server and the agent need them."""
 
 
-class Terminal(io.TextIOWrapper):
+class EscapingWriter(io.TextIOWrapper):
     """A stdout wrapper that escapes control characters, so that a secret cannot manipulate the terminal."""
 
     def write(self, text: str) -> int:
-        return super().write(text.translate(_CONTROLS))
+        return super().write(text.translate(_CONTROL_ESCAPES))
 
 
-_CONTROLS = {code: f"\\x{code:02x}" for code in (*range(32), *range(127, 160)) if chr(code) not in "\t\n\r"}
+_CONTROL_ESCAPES = {code: f"\\x{code:02x}" for code in (*range(32), *range(127, 160)) if chr(code) not in "\t\n\r"}
 
 
-def _set_up() -> None:
+def _configure_process() -> None:
     """Configure the standard streams and the garbage collector for a command-line run.
 
     The streams use UTF-8 regardless of the locale, and preserve invalid bytes and line endings so that secrets are not
@@ -84,7 +84,7 @@ def _set_up() -> None:
         sys.stdout.detach()
         sys.stdout = io.TextIOWrapper(io.BufferedWriter(raw), "utf-8", "surrogateescape", line_buffering=True)
     if isinstance(sys.stdout, io.TextIOWrapper) and sys.stdout.isatty():
-        sys.stdout = Terminal(sys.stdout.detach(), "utf-8", "surrogateescape", line_buffering=True)
+        sys.stdout = EscapingWriter(sys.stdout.detach(), "utf-8", "surrogateescape", line_buffering=True)
 
 
 def _dispatch(arguments: list[str]) -> int:
@@ -99,62 +99,71 @@ def _dispatch(arguments: list[str]) -> int:
         changed = completion.install(remove=arguments[0] == "-autocomplete-uninstall")
         print(*(f"Changed {file}, which new shells read." for file in changed), sep="\n")
         return 0
-    node, words, rest = find(ROOT, arguments)
+    node, words, rest = find_command(ROOT, arguments)
     before_separator = rest[: rest.index("--")] if "--" in rest else rest
     if any(argument in ("-h", "-help", "--help") for argument in before_separator) and (
         words or rest[0].startswith("-")
     ):
-        from .help import page
+        from .help import help_page
 
-        print(page(node, words))
+        print(help_page(node, words))
         return 0
-    if not words and rest and rest[0].startswith("-") and find(ROOT, [a for a in rest if not a.startswith("-")])[1]:
+    if (
+        not words
+        and rest
+        and rest[0].startswith("-")
+        and find_command(ROOT, [a for a in rest if not a.startswith("-")])[1]
+    ):
         print("Flags belong after the command: caveau <command> [flags] [args].", file=sys.stderr)
         return 1
     if isinstance(node, Group):
-        from .help import page
+        from .help import help_page
 
-        print(page(node, words), file=sys.stderr)
+        print(help_page(node, words), file=sys.stderr)
         if rest and not rest[0].startswith("-"):
-            from .hints import meant
+            from .hints import suggest_commands
 
             print(f"\nThere is no command: caveau {' '.join([*words, rest[0]])}", file=sys.stderr)
-            if rest[0] != "help" and (suggestions := meant(node, words, rest[0])):
+            if rest[0] != "help" and (suggestions := suggest_commands(node, words, rest[0])):
                 print(f"Did you mean: {', '.join(suggestions)}", file=sys.stderr)
         return 1 if words else 127
     if node.verbatim:
         from .invocation import Invocation
 
         return node.handler(Invocation(Flags({}, frozenset()), rest))
-    return _run(node, rest)
+    return _run_command(node, rest)
 
 
-def _run(command: Command, arguments: list[str]) -> int:
+def _run_command(command: Command, arguments: list[str]) -> int:
     """Parse the flags, run the command's handler, and convert its errors to messages and an exit code."""
     from . import flags, terminal
-    from .errors import CommandError, SetupError, Shown
-    from .help import declared
-    from .invocation import Invocation, chosen_format
+    from .errors import CommandError, DryRunOutput, SetupError
+    from .help import accepted_flags
+    from .invocation import Invocation, output_format
 
     dry_run_kind, run = "", None
     try:
-        format = chosen_format(arguments)
-        values, rest = flags.parse(declared(command), arguments)
+        format = output_format(arguments)
+        values, rest = flags.parse(accepted_flags(command), arguments)
         dry_run_kind = (
-            "cURL string" if values.on("output-curl-string") else "policy" if values.on("output-policy") else ""
+            "cURL string"
+            if values.get_bool("output-curl-string")
+            else "policy"
+            if values.get_bool("output-policy")
+            else ""
         )
-        if (ignored := flags.trailing(rest)) and format == "table" and not command.passes_on:
+        if (ignored := flags.misplaced_flags(rest)) and format == "table" and not command.forwards_args:
             terminal.warn(
                 "Command flags must be provided before positional arguments. "
                 f"The following arguments will not be parsed as flags: [{','.join(ignored)}]"
             )
-        if command.arity and (problem := command.arity.problem(len(rest))):
+        if command.arity and (problem := command.arity.error_for(len(rest))):
             raise CommandError(problem, 1)
         if format == "raw" and not command.raw and command.formats:
             raise CommandError("This command does not support the -format=raw option.", 1)
         run = Invocation(values, rest, format)
         code = command.handler(run)
-    except Shown as output:
+    except DryRunOutput as output:
         print(output)
         return 0
     except UsageError as e:
@@ -167,7 +176,7 @@ def _run(command: Command, arguments: list[str]) -> int:
         if str(e):
             terminal.error(str(e))
         if run is not None and e.code == 2:
-            _hint(run, e)
+            _print_hint(run, e)
         code = e.code
     if dry_run_kind:
         terminal.error(f"Unable to generate {dry_run_kind} from command")
@@ -175,10 +184,10 @@ def _run(command: Command, arguments: list[str]) -> int:
     return code
 
 
-def _hint(run: Invocation, failure: CommandError) -> None:
+def _print_hint(run: Invocation, failure: CommandError) -> None:
     """Print a hint about what to do after ``failure``, if there is one."""
     from . import terminal
-    from .hints import to_unseal
+    from .hints import unseal_hint
 
-    if hint := to_unseal(run, failure) or run.hint:
+    if hint := unseal_hint(run, failure) or run.hint:
         terminal.warn(f"\n{hint}")

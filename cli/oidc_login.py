@@ -17,11 +17,11 @@ from urllib.parse import parse_qsl, urlsplit
 from .client import Client, ClientError
 from .envelope import Secret
 
-_FOR_THE_SERVER = ("state", "code", "id_token")
-_LIMIT_SECONDS = 600.0
-_SLOWER_SECONDS = 5.0
+_CALLBACK_PARAMS = ("state", "code", "id_token")
+_LOGIN_TIMEOUT_SECONDS = 600.0
+_SLOW_DOWN_SECONDS = 5.0
 # The page does not claim success, because the server may still reject the login.
-_PAGE = (
+_CALLBACK_PAGE = (
     b'<!DOCTYPE html><html lang="en"><meta charset="utf-8"><title>Return to the terminal</title>'
     b'<body style="font: 16px/1.5 system-ui, sans-serif; margin: 12vh auto; max-width: 32rem">'
     b"<h1>Return to the terminal</h1><p>It shows whether you are logged in. You can close this window.</p>"
@@ -38,7 +38,9 @@ def log_in(client: Client, mount: str, config: dict[str, Any]) -> Secret:
     nonce = secrets.token_urlsafe(24)
     mode = config.get("callbackmode", "client")
     if mode in ("direct", "device"):
-        flow = _begin(client, mount, config, _server_uri(client, mount, config) if mode == "direct" else "", nonce)
+        flow = _start_flow(
+            client, mount, config, _direct_redirect_uri(client, mount, config) if mode == "direct" else "", nonce
+        )
         if "state" not in flow:
             raise ClientError(f"the role does not have the callback_mode {mode}")
         return _poll(client, mount, flow, nonce)
@@ -47,20 +49,20 @@ def log_in(client: Client, mount: str, config: dict[str, Any]) -> Secret:
     port = str(config.get("port", 8250))
     if not (port.isascii() and port.isdigit() and int(port[:6]) < 1 << 16):
         raise ClientError("port must be a number up to 65535")
-    with _Listener((str(config.get("listenaddress", "localhost")), int(port))) as listener:
+    with _CallbackServer((str(config.get("listenaddress", "localhost")), int(port))) as listener:
         host_port = f"{config.get('callbackhost', 'localhost')}:{config.get('callbackport', listener.server_port)}"
         uri = f"{config.get('callbackmethod', 'http')}://{host_port}/oidc/callback"
-        flow = _begin(client, mount, config, uri, nonce, direct=_server_uri(client, mount, {}))
+        flow = _start_flow(client, mount, config, uri, nonce, direct_uri=_direct_redirect_uri(client, mount, {}))
         if "state" in flow:
             return _poll(client, mount, flow, nonce)
         callback = listener.wait()
     if callback.get("error"):
         raise ClientError(f"{callback['error']}: {callback.get('error_description', 'no reason given')}")
-    params = {name: callback[name] for name in _FOR_THE_SERVER if name in callback}  # some providers add more
-    return _checked(client.read(f"auth/{mount}/oidc/callback", {**params, "client_nonce": nonce}))
+    params = {name: callback[name] for name in _CALLBACK_PARAMS if name in callback}  # some providers add more
+    return _require_token(client.read(f"auth/{mount}/oidc/callback", {**params, "client_nonce": nonce}))
 
 
-def _server_uri(client: Client, mount: str, config: dict[str, Any]) -> str:
+def _direct_redirect_uri(client: Client, mount: str, config: dict[str, Any]) -> str:
     """Return the redirect URI for the direct callback mode, which points to the server itself."""
     address, base = client.settings.address, client.settings.address.text
     if config.keys() & {"callbackmethod", "callbackhost", "callbackport"}:
@@ -69,8 +71,8 @@ def _server_uri(client: Client, mount: str, config: dict[str, Any]) -> str:
     return f"{base}{address.prefix}/v1/{client.settings.namespace}auth/{mount}/oidc/callback"
 
 
-def _begin(
-    client: Client, mount: str, config: dict[str, Any], uri: str, nonce: str, *, direct: str = ""
+def _start_flow(
+    client: Client, mount: str, config: dict[str, Any], uri: str, nonce: str, *, direct_uri: str = ""
 ) -> dict[str, Any]:
     """Request an authorization URL, show it to the user, and return the response data.
 
@@ -85,16 +87,16 @@ def _begin(
 
     flow = begin(uri)
     is_direct = "state" in flow and "user_code" not in flow
-    if direct and (is_direct or not flow.get("auth_url")):
-        direct_flow = begin(direct)
+    if direct_uri and (is_direct or not flow.get("auth_url")):
+        direct_flow = begin(direct_uri)
         flow = direct_flow if "state" in direct_flow else flow
     if not flow.get("auth_url"):
         raise ClientError(f"Unable to authorize role {role!r} with redirect_uri {uri!r}. Check server logs")
-    _show(flow, skip_browser=str(config.get("skip_browser", "false")).lower() in ("true", "1"))
+    _show_auth_url(flow, skip_browser=str(config.get("skip_browser", "false")).lower() in ("true", "1"))
     return flow
 
 
-def _show(flow: dict[str, Any], *, skip_browser: bool) -> None:
+def _show_auth_url(flow: dict[str, Any], *, skip_browser: bool) -> None:
     """Print the authorization URL and any user code, and open a browser unless it is skipped or a device flow."""
     url = flow["auth_url"]
     if "user_code" not in flow and not skip_browser and webbrowser.open(url):
@@ -109,36 +111,38 @@ def _show(flow: dict[str, Any], *, skip_browser: bool) -> None:
 
 def _poll(client: Client, mount: str, flow: dict[str, Any], nonce: str) -> Secret:
     """Poll the server until a direct or device login completes. Raises ClientError on failure or after 10 minutes."""
-    interval, deadline = float(flow.get("poll_interval") or 5), time.monotonic() + _LIMIT_SECONDS
+    interval, deadline = float(flow.get("poll_interval") or 5), time.monotonic() + _LOGIN_TIMEOUT_SECONDS
     while time.monotonic() < deadline:
         time.sleep(interval)
         try:
-            return _checked(client.write(f"auth/{mount}/oidc/poll", {"state": flow["state"], "client_nonce": nonce}))
+            return _require_token(
+                client.write(f"auth/{mount}/oidc/poll", {"state": flow["state"], "client_nonce": nonce})
+            )
         except ClientError as error:
             if "slow_down" in str(error):
-                interval += _SLOWER_SECONDS
+                interval += _SLOW_DOWN_SECONDS
             elif "authorization_pending" not in str(error):
                 raise
     raise ClientError("the login was not completed in time")
 
 
-def _checked(secret: Secret | None) -> Secret:
+def _require_token(secret: Secret | None) -> Secret:
     """Return ``secret`` if it contains a token or is wrapped. Raises ClientError otherwise."""
     if not secret or not (secret.get("auth") or secret.get("wrap_info")):
         raise ClientError("the server gave no token")
     return secret
 
 
-class _Listener(http.server.HTTPServer):
+class _CallbackServer(http.server.HTTPServer):
     """A local HTTP server that receives the browser's redirect after the login."""
 
     def __init__(self, address: tuple[str, int]) -> None:
-        super().__init__(address, _Handler)
+        super().__init__(address, _CallbackHandler)
         self.query: dict[str, str] | None = None
 
     def wait(self) -> dict[str, str]:
         """Serve requests until the callback arrives, and return its parameters. Raises ClientError on timeout."""
-        deadline = time.monotonic() + _LIMIT_SECONDS
+        deadline = time.monotonic() + _LOGIN_TIMEOUT_SECONDS
         while self.query is None:
             self.timeout = deadline - time.monotonic()
             if self.timeout <= 0:
@@ -147,17 +151,19 @@ class _Listener(http.server.HTTPServer):
         return self.query
 
 
-class _Handler(http.server.BaseHTTPRequestHandler):
-    server: _Listener
+class _CallbackHandler(http.server.BaseHTTPRequestHandler):
+    server: _CallbackServer
     timeout = 10
 
     def do_GET(self) -> None:
-        self._take(urlsplit(self.path).query)
+        self._handle_callback(urlsplit(self.path).query)
 
     def do_POST(self) -> None:  # response_mode=form_post
-        self._take(self.rfile.read(min(int(self.headers.get("Content-Length") or 0), 1 << 20)).decode("latin-1"))
+        self._handle_callback(
+            self.rfile.read(min(int(self.headers.get("Content-Length") or 0), 1 << 20)).decode("latin-1")
+        )
 
-    def _take(self, query: str) -> None:
+    def _handle_callback(self, query: str) -> None:
         """Store the callback parameters and send the confirmation page. Any other path returns 404."""
         if urlsplit(self.path).path != "/oidc/callback":
             self.send_error(404)
@@ -165,9 +171,9 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         self.server.query = dict(parse_qsl(query))
         self.send_response(200)
         self.send_header("Content-Type", "text/html; charset=utf-8")
-        self.send_header("Content-Length", str(len(_PAGE)))
+        self.send_header("Content-Length", str(len(_CALLBACK_PAGE)))
         self.end_headers()
-        self.wfile.write(_PAGE)
+        self.wfile.write(_CALLBACK_PAGE)
 
     def log_message(self, format: str, *args: Any) -> None:
         """Suppress request logging, because the query contains the authorization code."""

@@ -11,18 +11,18 @@ from typing import Any
 
 from .client import Client, ClientError
 
-_PAUSE_SECONDS = 1.0
+_POLL_INTERVAL_SECONDS = 1.0
 
 
 @contextmanager
-def showing_number(client: Client, mount: str, credentials: dict[str, Any]) -> Iterator[None]:
+def show_number_challenge(client: Client, mount: str, credentials: dict[str, Any]) -> Iterator[None]:
     """Add a nonce to ``credentials`` and, while the block runs, poll for the number challenge and print it."""
     nonce = credentials.setdefault("nonce", secrets.token_urlsafe(24))
     headers = {name: value for name, value in client.settings.headers.items() if name != "X-Vault-Wrap-TTL"}
-    poll_client, finished = client.with_(headers=headers), threading.Event()
+    poll_client, finished = client.with_settings(headers=headers), threading.Event()
 
     def poll() -> None:
-        while not finished.wait(_PAUSE_SECONDS):
+        while not finished.wait(_POLL_INTERVAL_SECONDS):
             try:
                 response = poll_client.read(f"auth/{mount}/verify/{nonce}")
             except ClientError:
@@ -33,7 +33,7 @@ def showing_number(client: Client, mount: str, credentials: dict[str, Any]) -> I
                 return
 
     thread = threading.Thread(target=poll, daemon=True)
-    if not client.settings.show:
+    if not client.settings.dry_run_format:
         thread.start()
     try:
         yield

@@ -12,11 +12,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import IO
 
-_MOST_LINKS = 40  # the same limit as in Linux
+_MAX_SYMLINKS = 40  # the same limit as in Linux
 
 
 @contextmanager
-def writing(path: str) -> Iterator[IO[bytes]]:
+def open_output(path: str) -> Iterator[IO[bytes]]:
     """Yield a temporary file whose contents are moved to ``path`` if the block succeeds.
 
     A regular file is replaced atomically and keeps its mode and owner; a new file is accessible only to its owner.
@@ -25,20 +25,20 @@ def writing(path: str) -> Iterator[IO[bytes]]:
     """
     from ..framework.files import sync  # imported lazily, because few commands need that package
 
-    destination = 1 if path == "-" else _without_links(path)
+    destination = 1 if path == "-" else _resolve_destination(path)
     if isinstance(destination, str) and os.path.exists(destination):
         error_code = (
             errno.EISDIR if os.path.isdir(destination) else 0 if os.access(destination, os.W_OK) else errno.EACCES
         )
         if error_code:
             raise OSError(error_code, os.strerror(error_code), path)
-    temporary = _part(destination, path)
+    temporary = _create_temporary(destination, path)
     try:
         with temporary:
             yield temporary
             temporary.flush()
             sync(temporary.fileno())
-            if not _replaced(destination, temporary):
+            if not _try_replace(destination, temporary):
                 temporary.seek(0)
                 with open(os.dup(destination) if isinstance(destination, int) else destination, "wb") as file:
                     shutil.copyfileobj(temporary, file, 1 << 20)
@@ -47,11 +47,11 @@ def writing(path: str) -> Iterator[IO[bytes]]:
             os.unlink(temporary.name)
 
 
-def _without_links(path: str) -> str | int:
+def _resolve_destination(path: str) -> str | int:
     """Resolve symbolic links. For a descriptor of this process, such as ``/dev/stdout``, return its number: opening it
     by name would truncate a file, and fail for a socket."""
     current = path
-    for _ in range(_MOST_LINKS):
+    for _ in range(_MAX_SYMLINKS):
         directory, name = os.path.split(current)
         directory = os.path.realpath(directory)
         if directory in (f"/proc/{os.getpid()}/fd", "/dev/fd") and name.isdigit():  # the second on macOS
@@ -63,7 +63,7 @@ def _without_links(path: str) -> str | int:
     raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), path)
 
 
-def _part(destination: str | int, path: str) -> IO[bytes]:
+def _create_temporary(destination: str | int, path: str) -> IO[bytes]:
     """Create the temporary file, next to ``destination`` if possible so that it can be renamed into place."""
     if isinstance(destination, str) and (os.path.isfile(destination) or not os.path.exists(destination)):
         directory, name = os.path.split(destination)
@@ -78,7 +78,7 @@ def _part(destination: str | int, path: str) -> IO[bytes]:
     return tempfile.NamedTemporaryFile(delete=False)
 
 
-def _replaced(destination: str | int, temporary: IO[bytes]) -> bool:
+def _try_replace(destination: str | int, temporary: IO[bytes]) -> bool:
     """Rename ``temporary`` over ``destination``, keeping its mode and owner. Return False if it must be copied."""
     if isinstance(destination, int) or os.path.dirname(temporary.name) != os.path.dirname(destination):
         return False

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from . import files
-from .values import loads, wire
+from .values import encode_json, loads
 
 
 class PairError(ValueError):
@@ -28,38 +28,38 @@ def parse(arguments: list[str]) -> dict[str, Any]:
     for argument in arguments:
         key, sign, value = argument.partition("=")
         if sign:
-            _add(result, key, _value(argument, value))
+            _add_value(result, key, _resolve_value(argument, value))
         elif argument == "-" or argument.startswith("@"):
-            with _naming(argument):
-                content = files.text(argument.removeprefix("@"))
-            result.update(_object(argument, content))
+            with _handle_file_errors(argument):
+                content = files.read_text(argument.removeprefix("@"))
+            result.update(_parse_object(argument, content))
         else:
             raise PairError(f'invalid key/value pair "{argument}": format must be key=value')
     return result
 
 
-def strings(arguments: list[str]) -> dict[str, list[str]]:
+def parse_query(arguments: list[str]) -> dict[str, list[str]]:
     """Parse K=V arguments like ``parse``, but return each value as a list of strings, for a query string."""
     return {
-        key: [text(item) for item in (value if isinstance(value, list) else [value])]
+        key: [to_string(item) for item in (value if isinstance(value, list) else [value])]
         for key, value in parse(arguments).items()
     }
 
 
-def text(value: Any) -> str:
+def to_string(value: Any) -> str:
     """Return a string unchanged, and any other value as JSON."""
-    return value if isinstance(value, str) else wire(value)
+    return value if isinstance(value, str) else encode_json(value)
 
 
-def _value(argument: str, value: str) -> str:
+def _resolve_value(argument: str, value: str) -> str:
     """Resolve the value of a pair: read ``@file`` or ``-``, and unescape a leading at sign."""
     if value == "-" or value.startswith("@"):
-        with _naming(argument, "error reading file: " if value != "-" else ""):
-            return files.exact(value.removeprefix("@"))
+        with _handle_file_errors(argument, "error reading file: " if value != "-" else ""):
+            return files.read_verbatim(value.removeprefix("@"))
     return value[1:] if value.startswith("\\@") else value
 
 
-def _add(result: dict[str, Any], key: str, value: str) -> None:
+def _add_value(result: dict[str, Any], key: str, value: str) -> None:
     """Set ``result[key]``, collecting the values in a list if the key is repeated."""
     existing = result.get(key)
     if key not in result:
@@ -71,7 +71,7 @@ def _add(result: dict[str, Any], key: str, value: str) -> None:
 
 
 @contextmanager
-def _naming(argument: str, problem: str = "") -> Iterator[None]:
+def _handle_file_errors(argument: str, problem: str = "") -> Iterator[None]:
     """Convert a file error raised in the block to a PairError that names ``argument``."""
     try:
         yield
@@ -79,7 +79,7 @@ def _naming(argument: str, problem: str = "") -> Iterator[None]:
         raise PairError(f'invalid key/value pair "{argument}": {problem}{e}') from e
 
 
-def _object(argument: str, content: str) -> dict[str, Any]:
+def _parse_object(argument: str, content: str) -> dict[str, Any]:
     """Parse ``content`` as a JSON object. Raises PairError, naming ``argument``, if it is not one."""
     try:
         value = loads(content)

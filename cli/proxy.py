@@ -19,17 +19,17 @@ def proxy_for(address: Address) -> Proxy | None:
     if address.scheme == "unix":
         return None
     url = environment.lookup("PROXY_ADDR") or environment.lookup("HTTP_PROXY")
-    if not url and not address.loopback and not _is_excluded(address, _usual("NO_PROXY")):
-        url = _usual(f"{address.scheme.upper()}_PROXY")
-    return _parse(url) if url else None
+    if not url and not address.is_loopback and not _is_excluded(address, _getenv_any_case("NO_PROXY")):
+        url = _getenv_any_case(f"{address.scheme.upper()}_PROXY")
+    return _parse_proxy(url) if url else None
 
 
-def _usual(name: str) -> str:
+def _getenv_any_case(name: str) -> str:
     """Return an environment variable by its upper-case or else its lower-case name, or ""."""
     return os.environ.get(name) or os.environ.get(name.lower(), "")
 
 
-def _parse(url: str) -> Proxy:
+def _parse_proxy(url: str) -> Proxy:
     """Parse an ``http://`` proxy URL, with optional Basic credentials. Raises TransportError for other URLs."""
     parts = urlsplit(url if "://" in url else f"http://{url}")
     try:

@@ -14,7 +14,7 @@ from . import terminal
 from .command import Command
 from .errors import CommandError
 from .flags import Flag, Flags
-from .global_flags import WITHOUT_EFFECT
+from .global_flags import IGNORED_HTTP_FLAGS
 from .invocation import Invocation
 
 if TYPE_CHECKING:
@@ -34,7 +34,7 @@ _LOG_FLAGS = {
 }
 
 # Flags of Vault and OpenBao that are not supported here, with the alternative, which the error message names.
-_REFUSED = {
+_UNSUPPORTED_FLAGS = {
     "recovery": ("bool", "there is no recovery mode: restore a snapshot instead"),
     "dev-ha": ("bool", "a dev server is one server: configure storage \"raft\" for a cluster"),
     "dev-three-node": ("bool", "a dev server is one server: configure storage \"raft\" for a cluster"),
@@ -47,7 +47,7 @@ _REFUSED = {
 }  # fmt: skip
 
 # Flags that are accepted and ignored with a warning.
-_IGNORED = {
+_IGNORED_FLAGS = {
     "experiment": ("strings", "what is stable is always available"),
     "pprof-dump-dir": ("string", "profiles are available at sys/pprof"),
     "dev-plugin-init": ("bool", "programs are always tried before they are registered"),
@@ -56,8 +56,12 @@ _IGNORED = {
 _FLAGS = (
     Flag("config", "strings", "A configuration file, or a directory of *.hcl and *.json files. May be repeated."),
     Flag("exit-on-core-shutdown", "bool", "The process always ends with its core.", hidden=True),
-    Flag("initialize-again", "strings", "Execute a request of the initialize blocks once more, for example to reset a "
-         "password. May be repeated.", placeholder="block/request"),
+    Flag(
+        "initialize-again",
+        "strings",
+        "Execute a request of the initialize blocks once more, for example to reset a password. May be repeated.",
+        placeholder="block/request",
+    ),
     Flag("log-level", "string", "trace, debug, info, warn or error.", env="LOG_LEVEL"),
     Flag("log-format", "string", "standard or json.", env="LOG_FORMAT"),
     Flag("log-file", "string", "Also write the log to this file, or to files in this directory if it ends in /."),
@@ -66,28 +70,55 @@ _FLAGS = (
     Flag("log-rotate-max-files", "int", "How many old log files to keep; 0 keeps all, -1 none."),
     Flag("dev", "bool", "Run a server for development: in memory, unsealed, with a root token."),
     Flag("dev-root-token-id", "string", "The root token of a dev server.", env="DEV_ROOT_TOKEN_ID"),
-    Flag("dev-listen-address", "string", f"The address of a dev server. The default is {_DEV_ADDRESS}.",
-         env="DEV_LISTEN_ADDRESS"),
+    Flag(
+        "dev-listen-address",
+        "string",
+        f"The address of a dev server. The default is {_DEV_ADDRESS}.",
+        env="DEV_LISTEN_ADDRESS",
+    ),
     Flag("dev-no-store-token", "bool", "Do not store the root token for later commands."),
     Flag("dev-tls", "bool", "Run a dev server with TLS and a generated CA."),
-    Flag("dev-tls-cert-dir", "string", "Where to write vault-ca.pem, vault-cert.pem and vault-key.pem. "
-         "The default is a temporary directory."),
+    Flag(
+        "dev-tls-cert-dir",
+        "string",
+        "Where to write vault-ca.pem, vault-cert.pem and vault-key.pem. The default is a temporary directory.",
+    ),
     Flag("dev-tls-san", "strings", "An additional name or address for the certificate. May be repeated."),
-    Flag("dev-persist", "string", "Run a dev server that keeps its data, root token and unseal key in this directory.",
-         placeholder="directory"),
+    Flag(
+        "dev-persist",
+        "string",
+        "Run a dev server that keeps its data, root token and unseal key in this directory.",
+        placeholder="directory",
+    ),
     Flag("dev-cluster-json", "string", "Write the server's address, CA and root token to this file."),
     Flag("dev-skip-init", "bool", "Leave the dev server uninitialized."),
     Flag("dev-kv-v1", "bool", "Let secret/ have version 1 of the KV engine."),
-    Flag("dev-control", "bool", "Let a test suite reset the dev server, and make requests fail: see docs/testing.md. "
-         "It ends when its standard input is closed."),
-    Flag("dev-seed", "string", "A JSON or YAML file with secrets by path, which the dev server has from the start, or "
-         "a folder for 'caveau apply'.", placeholder="path"),
-    Flag("dev-plugin-dir", "string", "A folder with programs made for Vault. The dev server registers all of them as "
-         "plugins.", placeholder="folder"),
+    Flag(
+        "dev-control",
+        "bool",
+        "Let a test suite reset the dev server, and make requests fail: see docs/testing.md. "
+        "It ends when its standard input is closed.",
+    ),
+    Flag(
+        "dev-seed",
+        "string",
+        "A JSON or YAML file with secrets by path, which the dev server has from the start, or "
+        "a folder for 'caveau apply'.",
+        placeholder="path",
+    ),
+    Flag(
+        "dev-plugin-dir",
+        "string",
+        "A folder with programs made for Vault. The dev server registers all of them as plugins.",
+        placeholder="folder",
+    ),
     Flag("dev-transactional", "bool", "Every store is transactional.", hidden=True),
-    *WITHOUT_EFFECT,
-    *(Flag(name, type_, reason, hidden=True) for name, (type_, reason) in (_REFUSED | _IGNORED).items()),
-)  # fmt: skip
+    *IGNORED_HTTP_FLAGS,
+    *(
+        Flag(name, type_, reason, hidden=True)
+        for name, (type_, reason) in (_UNSUPPORTED_FLAGS | _IGNORED_FLAGS).items()
+    ),
+)
 
 
 def server(run: Invocation) -> int:
@@ -100,27 +131,29 @@ def server(run: Invocation) -> int:
 
 def _serve(run: Invocation, signals: Signals) -> int:
     """Validate the flags, load the configuration, and run a regular or a dev server. Returns the exit code."""
-    from ..server.config import ConfigError, check, load, variable
+    from ..server.config import ConfigError, check, env_variable, load
 
     flags = run.flags
-    for name, (_, reason) in _REFUSED.items():
-        if flags.given(name):
+    for name, (_, reason) in _UNSUPPORTED_FLAGS.items():
+        if flags.is_set(name):
             raise CommandError(f"-{name}: {reason}", 1)
-    for name, (_, reason) in _IGNORED.items():
-        if flags.given(name):
+    for name, (_, reason) in _IGNORED_FLAGS.items():
+        if flags.is_set(name):
             terminal.warn(f"-{name} has no effect: {reason}")
-    dev = flags.on("dev") or flags.on("dev-tls") or bool(flags.text("dev-persist"))
-    if not dev and (stray := [flag.name for flag in _FLAGS if flag.name.startswith("dev-") and flags.given(flag.name)]):
+    dev = flags.get_bool("dev") or flags.get_bool("dev-tls") or bool(flags.get_string("dev-persist"))
+    if not dev and (
+        stray := [flag.name for flag in _FLAGS if flag.name.startswith("dev-") and flags.is_set(flag.name)]
+    ):
         raise CommandError(f"-{stray[0]} needs -dev", 1)
-    paths = flags.texts("config")
-    if not paths and not dev and (path := variable("CONFIG_PATH")):
+    paths = flags.get_strings("config")
+    if not paths and not dev and (path := env_variable("CONFIG_PATH")):
         paths = [path]
     if not paths and not dev:
         raise CommandError("Must specify at least one config path using -config, or -dev for a dev server", 1)
     try:
-        config = replace(_with_log_flags(load(paths), flags), asked_again=tuple(flags.texts("initialize-again")))
+        config = replace(_with_log_flags(load(paths), flags), asked_again=tuple(flags.get_strings("initialize-again")))
         if dev:
-            return _dev(config, flags, signals)
+            return _serve_dev(config, flags, signals)
         from ..server.process.process import run as serve
 
         return serve(check(config), signals)
@@ -134,54 +167,56 @@ def _with_log_flags(config: ServerConfig, flags: Flags) -> ServerConfig:
 
     values: dict[str, Any] = {}
     for name, directive in _LOG_FLAGS.items():
-        if flags.given(name):
+        if flags.is_set(name):
             try:
-                values[directive] = parse_directive(directive, flags.text(name) or flags.number(name))
+                values[directive] = parse_directive(directive, flags.get_string(name) or flags.get_int(name))
             except ValueError as error:
                 raise ConfigError(f"-{name}: {error}") from None
     return replace(config, **values)
 
 
-def _dev(config: ServerConfig, flags: Flags, signals: Signals) -> int:
+def _serve_dev(config: ServerConfig, flags: Flags, signals: Signals) -> int:
     """Run a dev server with the options from the ``-dev-*`` flags, and return its exit code."""
     from ..server.config import check
     from ..server.process.dev import CA_FILE, DevOptions, dev_config
     from ..server.process.process import run as serve
 
-    if flags.on("dev-control") and (flags.text("dev-persist") or flags.on("dev-skip-init") or config.storage):
+    if flags.get_bool("dev-control") and (
+        flags.get_string("dev-persist") or flags.get_bool("dev-skip-init") or config.storage
+    ):
         raise CommandError("-dev-control needs a dev server that keeps its data in memory and is initialized", 1)
     seed: Mapping[str, Mapping[str, Any]] | Path = {}
-    if flags.text("dev-seed"):
-        if flags.on("dev-skip-init"):
+    if flags.get_string("dev-seed"):
+        if flags.get_bool("dev-skip-init"):
             raise CommandError("-dev-seed needs a dev server that is initialized: remove -dev-skip-init", 1)
         from . import dev_seed
 
-        seed = Path(flags.text("dev-seed"))
+        seed = Path(flags.get_string("dev-seed"))
         if not seed.is_dir():
-            seed = dev_seed.read(str(seed))
-    address = flags.text("dev-listen-address") or _DEV_ADDRESS
-    if plugin_directory := flags.text("dev-plugin-dir"):
+            seed = dev_seed.load_seed(str(seed))
+    address = flags.get_string("dev-listen-address") or _DEV_ADDRESS
+    if plugin_directory := flags.get_string("dev-plugin-dir"):
         if not Path(plugin_directory).is_dir():
             raise CommandError(f"-dev-plugin-dir: {plugin_directory} is no folder", 1)
         config = replace(config, plugin_directory=str(Path(plugin_directory).absolute()))
-    persist = Path(flags.text("dev-persist")) if flags.text("dev-persist") else None
-    with _certificate_folder(flags) as tls:
+    persist = Path(flags.get_string("dev-persist")) if flags.get_string("dev-persist") else None
+    with _certificate_directory(flags) as tls:
         config = check(dev_config(config, address, persist=persist, tls=tls))
         if persist:
-            _make_private(persist)
+            _create_private_directory(persist)
         if tls:
             from ..server.process.dev_certificates import write_certificates
 
-            write_certificates(tls, address, tuple(flags.texts("dev-tls-san")))
+            write_certificates(tls, address, tuple(flags.get_strings("dev-tls-san")))
         options = DevOptions(
-            root_token_id=flags.text("dev-root-token-id"),
-            store_token=None if flags.on("dev-no-store-token") else _store_token,
+            root_token_id=flags.get_string("dev-root-token-id"),
+            store_token=None if flags.get_bool("dev-no-store-token") else _store_token,
             persist=persist,
             ca_file=tls / CA_FILE if tls else None,
-            cluster_json=Path(flags.text("dev-cluster-json")) if flags.text("dev-cluster-json") else None,
-            initialize=not flags.on("dev-skip-init"),
-            kv_version="1" if flags.on("dev-kv-v1") else "2",
-            control=flags.on("dev-control"),
+            cluster_json=Path(flags.get_string("dev-cluster-json")) if flags.get_string("dev-cluster-json") else None,
+            initialize=not flags.get_bool("dev-skip-init"),
+            kv_version="1" if flags.get_bool("dev-kv-v1") else "2",
+            control=flags.get_bool("dev-control"),
             seed=seed,
             plugins=bool(plugin_directory),
         )
@@ -189,14 +224,14 @@ def _dev(config: ServerConfig, flags: Flags, signals: Signals) -> int:
 
 
 @contextlib.contextmanager
-def _certificate_folder(flags: Flags) -> Iterator[Path | None]:
+def _certificate_directory(flags: Flags) -> Iterator[Path | None]:
     """Yield the directory for a dev server's TLS files, or None without ``-dev-tls``.
 
     Without ``-dev-tls-cert-dir``, it is a temporary directory that is deleted afterwards.
     """
-    if not flags.on("dev-tls"):
+    if not flags.get_bool("dev-tls"):
         yield None
-    elif directory := flags.text("dev-tls-cert-dir"):
+    elif directory := flags.get_string("dev-tls-cert-dir"):
         yield Path(directory)
     else:
         temporary = tempfile.mkdtemp(prefix="caveau-tls-")
@@ -206,7 +241,7 @@ def _certificate_folder(flags: Flags) -> Iterator[Path | None]:
             shutil.rmtree(temporary, ignore_errors=True)
 
 
-def _make_private(directory: Path) -> None:
+def _create_private_directory(directory: Path) -> None:
     """Create a directory with mode 0700 unless it exists. Raises ConfigError on failure."""
     from ..server.config import ConfigError
 

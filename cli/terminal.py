@@ -11,14 +11,14 @@ from . import environment
 WIDTH = 78
 
 
-def coloured(stream: TextIO | None = None) -> bool:
+def supports_colour(stream: TextIO | None = None) -> bool:
     """Return whether ``stream`` (by default standard error) is a terminal on which colours are not disabled."""
     if "NO_COLOR" in os.environ or environment.lookup("CLI_NO_COLOR") or os.environ.get("TERM") == "dumb":
         return False
     return (stream or sys.stderr).isatty()
 
 
-def shows_blocks(stream: TextIO) -> bool:
+def supports_qr_code(stream: TextIO) -> bool:
     """Return whether ``stream`` is a UTF-8 terminal, which can display a QR code."""
     return stream.isatty() and (stream.encoding or "").lower().replace("-", "") == "utf8"
 
@@ -36,12 +36,12 @@ def qr_code(text: str) -> str:
 
 def error(text: str) -> None:
     """Print ``text`` to standard error, in red on a terminal."""
-    print(f"\033[31m{text}\033[0m" if coloured() else text, file=sys.stderr)
+    print(f"\033[31m{text}\033[0m" if supports_colour() else text, file=sys.stderr)
 
 
 def warn(text: str) -> None:
     """Print ``text`` to standard error, in yellow on a terminal."""
-    print(f"\033[33m{text}\033[0m" if coloured() else text, file=sys.stderr)
+    print(f"\033[33m{text}\033[0m" if supports_colour() else text, file=sys.stderr)
 
 
 def wrap(text: str, indent: str = "") -> str:
@@ -59,7 +59,7 @@ def wrap(text: str, indent: str = "") -> str:
     return "\n".join(lines)
 
 
-def agreed(question: str) -> bool:
+def confirm(question: str) -> bool:
     """Ask a yes/no question on the terminal. Any answer other than "y" or "yes" counts as no."""
     try:
         return input(f"{question} [y/N] ").strip().lower() in ("y", "yes")
@@ -68,7 +68,7 @@ def agreed(question: str) -> bool:
         return False
 
 
-def ask_hidden(prompt: str) -> str:
+def prompt_hidden(prompt: str) -> str:
     """Read a line from the terminal without showing it. Raises OSError if there is no terminal, or no line (Ctrl-D)."""
     if not sys.stdin.isatty():
         raise OSError("standard input is not a terminal")

@@ -11,41 +11,41 @@ import re
 from contextlib import suppress
 
 from . import environment
-from .files import decoded
+from .files import decode_text
 
-_HELPER = re.compile(r'^\s*token_helper\s*=\s*"([^"]+)"', re.MULTILINE)
+_HELPER_SETTING = re.compile(r'^\s*token_helper\s*=\s*"([^"]+)"', re.MULTILINE)
 
 
 class TokenStoreError(Exception):
     """The token could not be read or stored."""
 
 
-def current() -> str:
+def current_token() -> str:
     """Return the token that commands use: from the environment, else the stored one, else ""."""
-    return environment.lookup("TOKEN") or stored()
+    return environment.lookup("TOKEN") or stored_token()
 
 
-def stored() -> str:
+def stored_token() -> str:
     """Return the token from the token helper or the token file, or "" if there is none. Raises TokenStoreError."""
-    if helper := _helper():
-        return _run(helper, "get").strip()
+    if helper := _helper_path():
+        return _run_helper(helper, "get").strip()
     try:
-        with open(_path(), "rb") as file:
-            return decoded(file.read()).strip()
+        with open(_token_path(), "rb") as file:
+            return decode_text(file.read()).strip()
     except FileNotFoundError:
         return ""
     except OSError as e:
-        raise TokenStoreError(f"cannot read the token file {_path()}: {e.strerror}") from e
+        raise TokenStoreError(f"cannot read the token file {_token_path()}: {e.strerror}") from e
     except UnicodeDecodeError as e:
-        raise TokenStoreError(f"cannot read the token file {_path()}: it is not text") from e
+        raise TokenStoreError(f"cannot read the token file {_token_path()}: it is not text") from e
 
 
 def store(token: str) -> None:
     """Store ``token``. The file is replaced atomically, and only its owner can read it."""
-    if helper := _helper():
-        _run(helper, "store", token)
+    if helper := _helper_path():
+        _run_helper(helper, "store", token)
         return
-    path = _path()
+    path = _token_path()
     temporary = f"{path}.{os.getpid()}.new"
     try:
         with suppress(FileNotFoundError):
@@ -64,16 +64,16 @@ def store(token: str) -> None:
         raise TokenStoreError(f"cannot write the token file {path}: {e.strerror}") from e
 
 
-def _path() -> str:
+def _token_path() -> str:
     return os.path.join(os.path.expanduser("~"), ".vault-token")
 
 
-def _helper() -> str:
+def _helper_path() -> str:
     """Return the path of the configured token helper, or "". Raises TokenStoreError if it is not absolute."""
     config = environment.lookup("CONFIG_PATH") or os.path.join(os.path.expanduser("~"), ".vault")
     try:
         with open(config, "rb") as file:
-            match = _HELPER.search(decoded(file.read()))
+            match = _HELPER_SETTING.search(decode_text(file.read()))
     except (OSError, UnicodeDecodeError):
         return ""
     if not match:
@@ -84,7 +84,7 @@ def _helper() -> str:
     return helper
 
 
-def _run(helper: str, action: str, token: str = "") -> str:
+def _run_helper(helper: str, action: str, token: str = "") -> str:
     """Run the token helper with ``action``, and return its output. Raises TokenStoreError if it fails."""
     import subprocess  # imported lazily: it is a tenth of the import time, and helpers are rare
 

@@ -13,7 +13,7 @@ from contextlib import contextmanager, suppress
 from typing import IO, NamedTuple, TypeAlias, cast
 from urllib.parse import unquote, urlsplit
 
-MAX_BODY = 1 << 28
+MAX_BODY_BYTES = 1 << 28
 """The maximum size of a response body."""
 
 DEFAULT_ADDRESS = os.environ.get("CAVEAU_DEFAULT_ADDR") or "https://127.0.0.1:8200"  # the image sets it
@@ -37,7 +37,7 @@ class Address(NamedTuple):
     text: str
 
     @property
-    def loopback(self) -> bool:
+    def is_loopback(self) -> bool:
         return self.host in ("localhost", "::1") or self.host.startswith("127.")
 
 
@@ -59,7 +59,7 @@ class TLS(NamedTuple):
     server_name: str = ""
     skip_verify: bool = False
 
-    def context(self) -> ssl.SSLContext:
+    def create_context(self) -> ssl.SSLContext:
         """Build the SSL context for these settings. Raises TransportError if a file is missing or invalid."""
         if bool(self.client_cert) != bool(self.client_key):
             raise TransportError("a client certificate and its key must be set together")
@@ -70,29 +70,29 @@ class TLS(NamedTuple):
             if self.ca_cert or self.ca_cert_pem:
                 context.load_verify_locations(self.ca_cert or None, cadata=None if self.ca_cert else self.ca_cert_pem)
             elif self.ca_path:
-                _load_directory(context, self.ca_path)
+                _load_ca_directory(context, self.ca_path)
             else:
                 context.load_default_certs()
             if self.client_cert:
                 context.load_cert_chain(self.client_cert, self.client_key)
         except (OSError, ValueError) as e:
             names = ", ".join(filter(None, (self.ca_cert, self.ca_path, self.client_cert, self.client_key)))
-            raise TransportError(f"cannot load the TLS files ({names}): {self._mistake(e)}") from e
+            raise TransportError(f"cannot load the TLS files ({names}): {self._explain_load_error(e)}") from e
         if self.skip_verify:
             context.check_hostname = False
             context.verify_mode = ssl.CERT_NONE
         return context
 
-    def _mistake(self, error: Exception) -> object:
+    def _explain_load_error(self, error: Exception) -> object:
         """Explain why the TLS files could not be loaded, in more detail than OpenSSL's error."""
-        from ..framework.trust import pem_mistake
+        from ..framework.trust import diagnose_pem_file
 
         if not isinstance(error, ssl.SSLError):
             return error
         if error.reason == "KEY_VALUES_MISMATCH":
             return f"{self.client_key} is not the key of the certificate in {self.client_cert}"
         files = (self.ca_cert, "CERTIFICATE"), (self.client_cert, "CERTIFICATE"), (self.client_key, "PRIVATE KEY")
-        mistakes = (pem_mistake(path, kind) for path, kind in files if path)
+        mistakes = (diagnose_pem_file(path, kind) for path, kind in files if path)
         return next(filter(None, mistakes), "they are damaged")
 
 
@@ -141,7 +141,7 @@ class _TLSConnection(http.client.HTTPSConnection):
     """An HTTPS connection that can verify the certificate for another name than that of the host."""
 
     def __init__(self, address: Address, tls: TLS, timeout: float | None, proxy: Proxy | None) -> None:
-        self._tls_context = tls.context()
+        self._tls_context = tls.create_context()
         self._server_name = tls.server_name or address.host
         peer = proxy.address if proxy else address
         super().__init__(peer.host, peer.port, timeout=timeout, context=self._tls_context)
@@ -175,14 +175,16 @@ def exchange(
     afterwards.
     """
     with (
-        _opened(address, tls, method, target, headers, body, timeout, proxy, idle) as raw_response,
-        _explained(address, timeout),
+        _open_response(address, tls, method, target, headers, body, timeout, proxy, idle) as raw_response,
+        _translate_errors(address, timeout),
     ):
-        response = Response(raw_response.status, _lower(raw_response), raw_response.read(MAX_BODY + 1))
-    if len(response.body) > MAX_BODY:
-        raise TransportError(f"the answer is longer than {MAX_BODY} bytes")
+        response = Response(
+            raw_response.status, _lowercase_headers(raw_response), raw_response.read(MAX_BODY_BYTES + 1)
+        )
+    if len(response.body) > MAX_BODY_BYTES:
+        raise TransportError(f"the answer is longer than {MAX_BODY_BYTES} bytes")
     if response.status == 400 and address.scheme == "http" and b"HTTP request to an HTTPS server" in response.body:
-        raise TransportError(_is_tls(address))
+        raise TransportError(_https_expected_message(address))
     return response
 
 
@@ -202,19 +204,19 @@ def stream(
     """
 
     def lines(response: http.client.HTTPResponse) -> Iterator[bytes]:
-        with _explained(address, timeout):
+        with _translate_errors(address, timeout):
             yield from iter(response.readline, b"")
 
-    with _opened(address, tls, method, target, headers, None, timeout, proxy) as response:
+    with _open_response(address, tls, method, target, headers, None, timeout, proxy) as response:
         if response.status < 400:
-            yield Response(response.status, _lower(response), b""), lines(response)
+            yield Response(response.status, _lowercase_headers(response), b""), lines(response)
             return
-        with _explained(address, timeout):
-            error_body = response.read(MAX_BODY)
-        yield Response(response.status, _lower(response), error_body), iter(())
+        with _translate_errors(address, timeout):
+            error_body = response.read(MAX_BODY_BYTES)
+        yield Response(response.status, _lowercase_headers(response), error_body), iter(())
 
 
-def _lines(headers: Headers) -> Mapping[str, str]:
+def _encode_headers(headers: Headers) -> Mapping[str, str]:
     """Convert headers to a message object that can repeat a name and sends its values as UTF-8."""
     lines = http.client.HTTPMessage()
     for name, value in headers.items():
@@ -224,12 +226,12 @@ def _lines(headers: Headers) -> Mapping[str, str]:
     return cast(Mapping[str, str], lines)
 
 
-def _lower(response: http.client.HTTPResponse) -> dict[str, str]:
+def _lowercase_headers(response: http.client.HTTPResponse) -> dict[str, str]:
     return {name.lower(): value for name, value in response.getheaders()}
 
 
 @contextmanager
-def _opened(
+def _open_response(
     address: Address, tls: TLS, method: str, target: str, headers: Headers,
     body: bytes | IO[bytes] | None, timeout: float, proxy: Proxy | None,
     idle: dict[Address, http.client.HTTPConnection] | None = None,
@@ -242,14 +244,14 @@ def _opened(
     if connection is not None and (connection.sock is None or select.select([connection.sock], [], [], 0)[0]):
         connection.close()  # the server has closed it
         connection = None
-    connection = connection or _connection(address, tls, timeout or None, proxy)
+    connection = connection or _new_connection(address, tls, timeout or None, proxy)
     if proxy and address.scheme == "http":
         target, headers = address.text + target, {**headers, **proxy.headers}
     try:
-        with _explained(address, timeout, proxy):
+        with _translate_errors(address, timeout, proxy):
             # The server stops reading when it rejects a request, but its response can still be read.
             with suppress(BrokenPipeError):
-                connection.request(method, target, body, _lines(headers))
+                connection.request(method, target, body, _encode_headers(headers))
             response = connection.getresponse()
         yield response
         if idle is not None and response.isclosed() and not response.will_close:  # it was read to its end
@@ -259,7 +261,9 @@ def _opened(
             connection.close()
 
 
-def _connection(address: Address, tls: TLS, timeout: float | None, proxy: Proxy | None) -> http.client.HTTPConnection:
+def _new_connection(
+    address: Address, tls: TLS, timeout: float | None, proxy: Proxy | None
+) -> http.client.HTTPConnection:
     if address.scheme == "unix":
         return _UnixConnection(address.host, timeout)
     if address.scheme == "https":
@@ -269,7 +273,7 @@ def _connection(address: Address, tls: TLS, timeout: float | None, proxy: Proxy 
 
 
 @contextmanager
-def _explained(address: Address, timeout: float, proxy: Proxy | None = None) -> Iterator[None]:
+def _translate_errors(address: Address, timeout: float, proxy: Proxy | None = None) -> Iterator[None]:
     """Convert connection errors raised in the block to TransportError.
 
     Use it only around socket I/O, because errors of other files would be converted too.
@@ -277,16 +281,16 @@ def _explained(address: Address, timeout: float, proxy: Proxy | None = None) -> 
     try:
         yield
     except ssl.SSLError as e:
-        raise TransportError(_tls_reason(e, address)) from e
+        raise TransportError(_describe_tls_error(e, address)) from e
     except (http.client.HTTPException, ConnectionResetError) as e:
-        raise TransportError(_plain_reason(e, address)) from e
+        raise TransportError(_describe_http_error(e, address)) from e
     except TimeoutError as e:
         raise TransportError(f"no answer within {timeout:g} seconds") from e
     except OSError as e:
-        raise TransportError(_dial_reason(e, proxy.address if proxy else address)) from e
+        raise TransportError(_describe_dial_error(e, proxy.address if proxy else address)) from e
 
 
-def _load_directory(context: ssl.SSLContext, directory: str) -> None:
+def _load_ca_directory(context: ssl.SSLContext, directory: str) -> None:
     """Trust all PEM files in ``directory``, regardless of their names. OpenSSL itself requires hashed names."""
     import os
 
@@ -299,7 +303,7 @@ def _load_directory(context: ssl.SSLContext, directory: str) -> None:
         raise TransportError(f"no certificate in {directory}")
 
 
-def _dial_reason(error: OSError, address: Address) -> str:
+def _describe_dial_error(error: OSError, address: Address) -> str:
     """Format a connection error like Go's dialer, with a hint if the default address was used."""
     reason = (error.strerror or str(error)).lower()
     if address.scheme == "unix":
@@ -312,36 +316,40 @@ def _dial_reason(error: OSError, address: Address) -> str:
 
 
 _SELF_SIGNED = 18  # OpenSSL's code for a certificate without a CA
-_UNTRUSTED = (_SELF_SIGNED, 19, 20, 21)  # and for unknown issuers
+_UNTRUSTED_CODES = (_SELF_SIGNED, 19, 20, 21)  # and for unknown issuers
 
 
-def _tls_reason(error: ssl.SSLError, address: Address) -> str:
+def _describe_tls_error(error: ssl.SSLError, address: Address) -> str:
     """Format a TLS error, with a hint for an untrusted CA or a server that uses plain HTTP."""
     if isinstance(error, ssl.SSLCertVerificationError):
-        hint = "\nTo trust its CA, set VAULT_CACERT to the CA's certificate." if error.verify_code in _UNTRUSTED else ""
+        hint = (
+            "\nTo trust its CA, set VAULT_CACERT to the CA's certificate."
+            if error.verify_code in _UNTRUSTED_CODES
+            else ""
+        )
         if error.verify_code == _SELF_SIGNED:
             hint += "\nIf the server is new and has only a temporary one, use -tls-skip-verify on the server's machine."
         return f"tls: failed to verify certificate: {error.verify_message or error}{hint}"
     if error.reason not in ("WRONG_VERSION_NUMBER", "HTTP_REQUEST", "RECORD_LAYER_FAILURE", "PACKET_LENGTH_TOO_LONG"):
         return f"tls: {error.reason or error}"
     hint = f"\nThe server speaks plain HTTP. Set VAULT_ADDR={address.text.replace('https:', 'http:', 1)}"
-    return f"http: {_HTTP_TO_TLS}" + (hint if address.loopback else "")
+    return f"http: {_HTTP_TO_TLS}" + (hint if address.is_loopback else "")
 
 
-def _plain_reason(error: Exception, address: Address) -> str:
+def _describe_http_error(error: Exception, address: Address) -> str:
     """Format an HTTP protocol error, detecting a local server that expects HTTPS."""
-    if address.scheme == "http" and address.loopback and _answers_tls(address):
-        return _is_tls(address)
+    if address.scheme == "http" and address.is_loopback and _accepts_tls(address):
+        return _https_expected_message(address)
     return f"http: {str(error) or type(error).__name__}"
 
 
-def _is_tls(address: Address) -> str:
+def _https_expected_message(address: Address) -> str:
     """Return the error message for an HTTP request to a server that expects HTTPS."""
     hint = f"\nThe server speaks HTTPS. Set VAULT_ADDR={address.text.replace('http:', 'https:', 1)}"
-    return "http: server gave HTTPS response to HTTP client" + (hint if address.loopback else "")
+    return "http: server gave HTTPS response to HTTP client" + (hint if address.is_loopback else "")
 
 
-def _answers_tls(address: Address) -> bool:
+def _accepts_tls(address: Address) -> bool:
     """Return whether a TLS handshake with the server succeeds. No request is sent."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False

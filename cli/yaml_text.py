@@ -9,11 +9,11 @@ from typing import Any
 import yaml
 
 # Words and numbers that some YAML readers do not parse as strings.
-_DOUBTFUL = re.compile(
+_AMBIGUOUS = re.compile(
     r"(?i:y|n)|[0-9]+(:[0-5]?[0-9])+(\.[0-9]*)?|[-+]?0o[0-7]+"
     r"|[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?"
 )
-_EXPONENT = 1e21  # from this value on, integers are written with an exponent, as in Go
+_EXPONENT_THRESHOLD = 1e21  # from this value on, integers are written with an exponent, as in Go
 _BINARY_TAG = "tag:yaml.org,2002:binary"
 _BINARY_LINE_LENGTH = 70  # as in Go's YAML library
 
@@ -30,19 +30,19 @@ class _Dumper(yaml.SafeDumper):
         return super().choose_scalar_style()
 
 
-def _string(dumper: _Dumper, value: str) -> yaml.Node:
+def _represent_string(dumper: _Dumper, value: str) -> yaml.Node:
     """Represent a string as a literal block if it has several lines, and in double quotes if it is ambiguous."""
     if "\n" in value and "\x85" not in value:
         return dumper.represent_scalar("tag:yaml.org,2002:str", value, style="|")
     resolved: str = dumper.resolve(yaml.ScalarNode, value, (True, False))  # type: ignore[no-untyped-call]
     # U+0085 is a line break in YAML.
-    ambiguous = resolved != "tag:yaml.org,2002:str" or _DOUBTFUL.fullmatch(value) or "\x85" in value
+    ambiguous = resolved != "tag:yaml.org,2002:str" or _AMBIGUOUS.fullmatch(value) or "\x85" in value
     return dumper.represent_scalar("tag:yaml.org,2002:str", value, style='"' if ambiguous else None)
 
 
-def _decimal(dumper: _Dumper, value: float) -> yaml.Node:
+def _represent_decimal(dumper: _Dumper, value: float) -> yaml.Node:
     """Represent a float as Go does: as an integer if it is whole and small enough."""
-    if value.is_integer() and abs(value) < _EXPONENT:
+    if value.is_integer() and abs(value) < _EXPONENT_THRESHOLD:
         return dumper.represent_int(int(value))
     text = repr(float(value))
     if "." not in text:  # YAML 1.1 parses 1e-05 as a string, and 1.0e-05 as a number
@@ -59,11 +59,11 @@ def _represent_binary(dumper: _Dumper, data: bytes) -> yaml.Node:
 
 
 _Dumper.add_representer(bytes, _represent_binary)
-_Dumper.add_representer(str, _string)
-_Dumper.add_multi_representer(float, _decimal)  # only subclasses of float, which means values.Decimal
+_Dumper.add_representer(str, _represent_string)
+_Dumper.add_multi_representer(float, _represent_decimal)  # only subclasses of float, which means values.Decimal
 
 
-def natural(key: str) -> list[tuple[int, int | str]]:
+def natural_sort_key(key: str) -> list[tuple[int, int | str]]:
     """Return a natural sort key, which orders ``s2`` before ``s10``."""
     parts = re.split(r"([0-9]+)", key)
     return [(0, int(part)) if "0" <= part[0] <= "9" else (1, part) for part in parts if part]
@@ -71,11 +71,11 @@ def natural(key: str) -> list[tuple[int, int | str]]:
 
 def dump(value: Any) -> str:
     """Encode ``value`` as YAML, with map keys in natural order and without a document end marker."""
-    text = str(yaml.dump(_sorted(value), Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=2**31))
+    text = str(yaml.dump(_sort_naturally(value), Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=2**31))
     return text.removesuffix("...\n") if text.endswith("\n...\n") else text
 
 
-def _sorted(value: Any) -> Any:
+def _sort_naturally(value: Any) -> Any:
     if isinstance(value, dict):
-        return {key: _sorted(value[key]) for key in sorted(value, key=natural)}
-    return [_sorted(item) for item in value] if isinstance(value, list | tuple) else value
+        return {key: _sort_naturally(value[key]) for key in sorted(value, key=natural_sort_key)}
+    return [_sort_naturally(item) for item in value] if isinstance(value, list | tuple) else value

@@ -45,7 +45,7 @@ PARTITIONS = {
 }
 
 
-def partition(name: str) -> Partition:
+def get_partition(name: str) -> Partition:
     """Return the partition with this name. Raises InvalidRequest if there is none."""
     if name not in PARTITIONS:
         raise InvalidRequest(f"{name[:64]!r} is not a partition of AWS")
@@ -74,7 +74,7 @@ def sts_host(region: str) -> str:
     return "sts.amazonaws.com" if is_global else f"sts.{region}.{PARTITIONS[partition_of(region)].domain}"
 
 
-def is_host_of(service: str, host: str) -> bool:
+def is_service_host(service: str, host: str) -> bool:
     """Return whether ``host`` is an Amazon endpoint, public or in a VPC, for a service such as ``sts`` or ``sts|iam``.
 
     See docs.aws.amazon.com/vpc/latest/privatelink/privatelink-access-aws-services.html.

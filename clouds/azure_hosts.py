@@ -37,15 +37,15 @@ _CLOUDS: Mapping[str, Cloud] = {
 }  # fmt: skip
 """The clouds, by their current and former names in Microsoft's SDKs."""
 
-OWN_URLS = frozenset(
+MICROSOFT_URLS = frozenset(
     f"https://{host}" for cloud in _CLOUDS.values() for host in (cloud.login, cloud.management, cloud.graph)
 )
 
-KEY_VAULTS = frozenset(cloud.key_vault for cloud in _CLOUDS.values()) | {"managedhsm.azure.net"}
+KEY_VAULT_DOMAINS = frozenset(cloud.key_vault for cloud in _CLOUDS.values()) | {"managedhsm.azure.net"}
 """The domains of key vaults and Managed HSMs, whose hosts belong to Microsoft, too."""
 
 
-def cloud(name: str) -> Cloud:
+def get_cloud(name: str) -> Cloud:
     """Return the cloud named by the ``environment`` setting. Raises InvalidRequest if it is unknown."""
     hosts = _CLOUDS.get(name.upper())
     if hosts is None:
@@ -56,6 +56,6 @@ def cloud(name: str) -> Cloud:
 def is_microsoft(url: str) -> bool:
     """Return whether a URL belongs to an Azure service: Entra ID, Resource Manager, Graph or a key vault."""
     parts = urlsplit(url)
-    if parts.scheme == "https" and parts.netloc.partition(".")[2] in KEY_VAULTS:
+    if parts.scheme == "https" and parts.netloc.partition(".")[2] in KEY_VAULT_DOMAINS:
         return True
-    return f"{parts.scheme}://{parts.netloc}" in OWN_URLS
+    return f"{parts.scheme}://{parts.netloc}" in MICROSOFT_URLS

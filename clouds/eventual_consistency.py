@@ -18,9 +18,9 @@ from ..framework.stored_record import from_stored
 
 _log = logging.getLogger("caveau.framework.second_look")  # Users may have configured this logger name.
 
-_FOLDER = "look/"
-_HIDDEN_SECONDS = 180.0  # All new objects are assumed to be visible after this time.
-_AGAIN_SECONDS, _LONGEST_SECONDS = 600.0, 86400.0
+_RECHECK_PREFIX = "look/"
+_PROPAGATION_SECONDS = 180.0  # All new objects are assumed to be visible after this time.
+_RETRY_INTERVAL_SECONDS, _MAX_RETRY_SECONDS = 600.0, 86400.0
 
 
 class EventuallyConsistent(Engine):
@@ -28,26 +28,26 @@ class EventuallyConsistent(Engine):
 
     async def revoke(self, req: Request, lease: Lease) -> None:
         await super().revoke(req, lease)
-        self.look_again(req.storage, Intent(lease.kind, lease.internal, lease.id, lease.issue_time))
+        self.schedule_recheck(req.storage, Intent(lease.kind, lease.internal, lease.id, lease.issue_time))
 
     async def recover(self, req: Request, intent: Intent) -> None:
         await super().recover(req, intent)
-        self.look_again(req.storage, intent)
+        self.schedule_recheck(req.storage, intent)
 
-    def look_again(self, storage: View, intent: Intent) -> None:
+    def schedule_recheck(self, storage: View, intent: Intent) -> None:
         """Schedule a second cleanup if the object that ``intent`` describes may not be visible yet.
 
         Engines call this directly for objects that they delete without a lease.
         """
-        visible_at = intent.time + _HIDDEN_SECONDS
+        visible_at = intent.time + _PROPAGATION_SECONDS
         if self.clock.time() < visible_at:
-            key = _FOLDER + intent.id.replace("/", ".")
+            key = _RECHECK_PREFIX + intent.id.replace("/", ".")
             storage.put(key, orjson.dumps([intent.kind, intent.details, intent.id, intent.time]))
             self.system.schedule(storage, visible_at, key)
 
     async def due(self, storage: View, id: str) -> None:
         """Run a scheduled second cleanup, retrying failures for up to a day. Other timers go to the base class."""
-        if not id.startswith(_FOLDER):
+        if not id.startswith(_RECHECK_PREFIX):
             await super().due(storage, id)
             return
         raw = await storage.get(id)
@@ -57,11 +57,11 @@ class EventuallyConsistent(Engine):
         try:
             await super().recover(Request("recover", "", storage, id=intent.id), intent)
         except CaveauError as error:
-            if self.clock.time() < intent.time + _LONGEST_SECONDS:
+            if self.clock.time() < intent.time + _MAX_RETRY_SECONDS:
                 _log.warning(
                     "%s cannot look yet for what an interrupted request has left: %s", self.context.mount_point, error
                 )
-                self.system.schedule(storage, self.clock.time() + _AGAIN_SECONDS, id)
+                self.system.schedule(storage, self.clock.time() + _RETRY_INTERVAL_SECONDS, id)
                 return
             _log.error(
                 "%s gives up looking for what an interrupted request has left: %s", self.context.mount_point, error

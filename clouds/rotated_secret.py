@@ -23,7 +23,7 @@ from ..framework.stored_config import KEY, StoredConfig
 
 _log = logging.getLogger(__name__)
 
-_DUE, _PENDING = "rotation", "pending"  # Timer IDs, which the server passes to ``due``.
+_ROTATION_TIMER, _PENDING_KEY = "rotation", "pending"  # Timer IDs, which the server passes to ``due``.
 _RETRY_SECONDS = 60.0  # Delay before a new secret is first tried, and between retries.
 
 S = TypeVar("S", bound=AutomatedRotation)
@@ -56,7 +56,7 @@ class RotatedSecret(StoredConfig[S]):
         Raises InvalidRequest on failure, including when the cloud does not accept the new secret yet.
         """
 
-    async def to_rotate(self, view: View) -> S:
+    async def config_for_rotation(self, view: View) -> S:
         """Return the configuration. Raises InvalidRequest if it has no secret or a rotation is already pending."""
         config = await self.config(view)
         if config is None or not all(getattr(config, name) for name in self.secret):
@@ -66,43 +66,43 @@ class RotatedSecret(StoredConfig[S]):
 
     async def check_no_rotation(self, storage: ReadView) -> None:
         """Raise InvalidRequest if a rotation is still pending."""
-        if await storage.get(_PENDING) is not None:
+        if await storage.get(_PENDING_KEY) is not None:
             raise InvalidRequest("the last rotation waits until the cloud accepts the new secret: try again later")
 
-    async def store_new(self, old: S, pending: Mapping[str, Any], intent: Intent) -> None:
+    async def store_pending(self, old: S, pending: Mapping[str, Any], intent: Intent) -> None:
         """Store a newly created secret as pending, settle ``intent``, and schedule the switch to the new secret.
 
         Raises InvalidRequest if the credentials have changed since ``old`` was read.
         """
 
         async def store(view: View) -> None:
-            config = await self.to_rotate(view)
+            config = await self.config_for_rotation(view)
             if any(getattr(config, name) != getattr(old, name) for name in self.secret):
                 raise InvalidRequest(f"{self.secret[-1]} has changed during its rotation: try again")
-            self.keep(view, config, self._rotated(config))
-            view.put(_PENDING, orjson.dumps(pending))
-            self.system.schedule(view, self.clock.time() + _RETRY_SECONDS, _PENDING)
+            self.store_config(view, config, self._advance_schedule(config))
+            view.put(_PENDING_KEY, orjson.dumps(pending))
+            self.system.schedule(view, self.clock.time() + _RETRY_SECONDS, _PENDING_KEY)
 
         await self.system.transact(store, settles=intent)
 
-    def keep(self, storage: View, old: S, new: S) -> None:
+    def store_config(self, storage: View, old: S, new: S) -> None:
         """Store a configuration, and reschedule the next rotation if its time has changed."""
         if new.due != old.due:
             if old.due:
-                self.system.unschedule(storage, old.due, _DUE)
+                self.system.unschedule(storage, old.due, _ROTATION_TIMER)
             if new.due:
-                self.system.schedule(storage, new.due, _DUE)
+                self.system.schedule(storage, new.due, _ROTATION_TIMER)
         storage.put(KEY, new.dump())
 
-    def _rotated(self, config: S) -> S:
+    def _advance_schedule(self, config: S) -> S:
         """Return the configuration with its rotation time advanced to the next one, if rotation is scheduled."""
-        return replace(config, due=config.following(self.clock.time())) if config.due else config
+        return replace(config, due=config.next_rotation(self.clock.time())) if config.due else config
 
     async def due(self, storage: View, id: str) -> None:
-        if id == _DUE:
+        if id == _ROTATION_TIMER:
             await self._rotate_if_due(storage)
         else:
-            await self._use_new(storage, id)
+            await self._complete_rotation(storage, id)
 
     async def _rotate_if_due(self, storage: View) -> None:
         try:
@@ -110,7 +110,7 @@ class RotatedSecret(StoredConfig[S]):
                 await self.rotate_secret()
         except CaveauError as error:
             _log.warning("%s could not rotate its secret for the cloud: %s", self.context.mount_point, error)
-            self.system.schedule(storage, self.clock.time() + _RETRY_SECONDS, _DUE)
+            self.system.schedule(storage, self.clock.time() + _RETRY_SECONDS, _ROTATION_TIMER)
 
     async def _is_due(self, view: View) -> bool:
         """Return whether a scheduled rotation should run now. If its window was missed, schedule the next one
@@ -119,13 +119,13 @@ class RotatedSecret(StoredConfig[S]):
         config, now = await self.config(view), self.clock.time()
         if config is None or not config.due or config.due > now:
             return False
-        if config.missed(config.due, now):
+        if config.missed_window(config.due, now):
             _log.warning("%s missed the window to rotate its secret for the cloud", self.context.mount_point)
-            self.keep(view, config, self._rotated(config))
+            self.store_config(view, config, self._advance_schedule(config))
             return False
         return True
 
-    async def _use_new(self, storage: View, id: str) -> None:
+    async def _complete_rotation(self, storage: View, id: str) -> None:
         """Complete the pending rotation stored at ``id``: delete the old secret and switch to the new one.
 
         Schedules a retry if the cloud does not accept the new secret yet.

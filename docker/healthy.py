@@ -19,12 +19,12 @@ from pathlib import Path
 CAVEAU = "/opt/caveau/bin/caveau"
 NAMES = {b"vault", b"bao", b"caveau"}
 REQUEST = b"GET /v1/sys/health HTTP/1.1\r\nHost: localhost\r\nX-Vault-Request: true\r\nConnection: close\r\n\r\n"
-FAILED = {b"500", b"502", b"504"}
+FAILURE_STATUSES = {b"500", b"502", b"504"}
 LISTENING = "0A"
-SECONDS = 5
+TIMEOUT_SECONDS = 5
 
 
-def servers() -> Iterator[Path]:
+def server_processes() -> Iterator[Path]:
     """Yield the /proc directory of each server process."""
     for directory in Path("/proc").glob("[0-9]*"):
         with suppress(OSError):  # the process has just exited
@@ -33,7 +33,7 @@ def servers() -> Iterator[Path]:
                 yield directory
 
 
-def addresses(process: Path) -> list[tuple[socket.AddressFamily, str, int]]:
+def listening_addresses(process: Path) -> list[tuple[socket.AddressFamily, str, int]]:
     """Return the TCP addresses on which the process listens. With host networking, other processes' sockets are
     filtered out.
     """
@@ -54,26 +54,26 @@ def addresses(process: Path) -> list[tuple[socket.AddressFamily, str, int]]:
     return listening
 
 
-def answers(family: socket.AddressFamily, ip: str, port: int) -> bool:
+def is_responding(family: socket.AddressFamily, ip: str, port: int) -> bool:
     """Return whether an HTTP server at the address responds with anything but 500, 502 or 504."""
     try:
         with socket.socket(family) as connection:
-            connection.settimeout(SECONDS)
+            connection.settimeout(TIMEOUT_SECONDS)
             connection.connect((ip, port))
             connection.sendall(REQUEST)
             status = connection.recv(64).split(maxsplit=2)
     except OSError:
         return False
-    return len(status) > 1 and status[0].startswith(b"HTTP/") and status[1] not in FAILED
+    return len(status) > 1 and status[0].startswith(b"HTTP/") and status[1] not in FAILURE_STATUSES
 
 
 def main() -> int:
     listening = []
-    for process in servers():
+    for process in server_processes():
         with suppress(OSError):
-            listening += addresses(process)
+            listening += listening_addresses(process)
     if listening:
-        return 0 if any(answers(*address) for address in listening) else 1
+        return 0 if any(is_responding(*address) for address in listening) else 1
     # An agent, or a server with only a Unix socket. Exit code 2 means that the server is sealed.
     status = subprocess.run([CAVEAU, "status"], capture_output=True)  # noqa: S603 - ours
     return 0 if status.returncode in (0, 2) else 1

@@ -5,7 +5,7 @@ from __future__ import annotations
 import ssl
 
 from ..framework.errors import InvalidRequest
-from ..framework.trust import client_context, present
+from ..framework.trust import client_context, load_certificate_chain
 
 
 def tls_context(trusted: str, setting: str, *, insecure: bool = False, client: str = "") -> ssl.SSLContext:
@@ -19,16 +19,16 @@ def tls_context(trusted: str, setting: str, *, insecure: bool = False, client: s
     except ssl.SSLError:
         raise InvalidRequest(f"{setting} must contain certificates in PEM") from None
     if client:
-        show_certificate(context, client, setting)
+        load_client_certificate(context, client, setting)
     return context
 
 
-def show_certificate(context: ssl.SSLContext, client: str, setting: str) -> None:
+def load_client_certificate(context: ssl.SSLContext, client: str, setting: str) -> None:
     """Load a client certificate and its key (``client``, in PEM) into ``context``.
 
     Raises InvalidRequest if they are invalid; the message names ``setting`` as their source.
     """
     try:
-        present(context, client.encode())
+        load_certificate_chain(context, client.encode())
     except (ssl.SSLError, ValueError):
         raise InvalidRequest(f"{setting} must contain the client's certificate and its key in PEM") from None

@@ -15,9 +15,9 @@ from ..framework.messages import Request, Response
 from ..framework.params import Field, Params
 from ..framework.routes import delete, list_, read, update
 from .kv import paths
-from .kv.texts import text_of
+from .kv.serialization import serialize_data
 
-_OLD_WAY = (
+_LEGACY_UNWRAP_WARNINGS = (
     "Reading cubbyhole/response is an old way to a wrapped answer: sys/wrapping/unwrap tells more when it fails.",
 )
 
@@ -39,54 +39,56 @@ class Cubbyhole(Engine):
     @read("{path:path}")
     async def read_entry(self, req: Request, p: EntryPath) -> Response:
         """Read a secret from the calling token's cubbyhole."""
-        key = _key(req, p.path)
+        key = _storage_key(req, p.path)
         entry = await req.storage.get(key) if paths.is_secret(key) else None
         if entry is None:
             raise NotFound
-        return Response(data=orjson.Fragment(entry), warnings=_OLD_WAY if _is_wrapped(req, p.path) else ())
+        return Response(
+            data=orjson.Fragment(entry), warnings=_LEGACY_UNWRAP_WARNINGS if _is_legacy_unwrap(req, p.path) else ()
+        )
 
     @list_("{path:path}")
     async def list_entries(self, req: Request, p: EntryPath) -> dict[str, Any]:
         """List the secrets and folders at a path in the calling token's cubbyhole. Folder names end in a slash."""
-        return {"keys": existing(await req.storage.list(_area(req) + paths.folder(p.path)))}
+        return {"keys": existing(await req.storage.list(_token_prefix(req) + paths.folder_prefix(p.path)))}
 
     @update("{path:path}", exists="entry_exists")
     async def write_entry(self, req: Request, p: EntryData) -> None:
         """Write a secret to the calling token's cubbyhole. The fields of the request replace the whole secret."""
         if p.path:
             paths.check_writable(p.path)
-        key = _key(req, p.path)
+        key = _storage_key(req, p.path)
         if not p.extra:
             raise MultipleErrors("missing data fields")
-        req.storage.put(key, await text_of(req, p.extra))
+        req.storage.put(key, await serialize_data(req, p.extra))
 
     @delete("{path:path}")
     async def delete_entry(self, req: Request, p: EntryPath) -> None:
         """Delete a secret from the calling token's cubbyhole. It is not an error if the secret does not exist."""
-        key = _area(req) + p.path
+        key = _token_prefix(req) + p.path
         if paths.is_secret(key):
             req.storage.delete(key)
 
     async def entry_exists(self, req: Request, p: EntryPath) -> bool:
-        key = _area(req) + p.path
+        key = _token_prefix(req) + p.path
         return paths.is_secret(key) and await req.storage.get(key) is not None
 
 
-def _is_wrapped(req: Request, path: str) -> bool:
+def _is_legacy_unwrap(req: Request, path: str) -> bool:
     """Return whether a wrapping token is reading its wrapped response directly, instead of unwrapping it."""
     return path == "response" and req.client is not None and req.client.policies == ("response-wrapping",)
 
 
-def _area(req: Request) -> str:
+def _token_prefix(req: Request) -> str:
     """Return the storage prefix of the calling token's cubbyhole. Raises InvalidRequest if it has none."""
     if req.client is None or not req.client.cubbyhole:
         raise InvalidRequest("cubbyhole operations are only supported by 'service' type tokens")
     return req.client.cubbyhole + "/"
 
 
-def _key(req: Request, path: str) -> str:
+def _storage_key(req: Request, path: str) -> str:
     """Return the storage key of ``path`` in the calling token's cubbyhole. Raises an error if the path is empty."""
-    prefix = _area(req)
+    prefix = _token_prefix(req)
     if not path:
         raise MultipleErrors("missing path")
     return prefix + path

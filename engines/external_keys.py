@@ -14,7 +14,7 @@ from ..framework.errors import InvalidRequest
 from ..framework.external_keys import ExternalKey, Padding
 
 
-class Outside:
+class ExternalPrivateKey:
     """Base class of the adapters. Signing and decrypting block on the external key, so run them off the event loop."""
 
     def __init__(self, key: ExternalKey, public: Any) -> None:
@@ -49,7 +49,7 @@ class Outside:
         return signature
 
 
-class _EcKey(Outside):
+class _EcKey(ExternalPrivateKey):
     @property
     def curve(self) -> ec.EllipticCurve:
         return cast(ec.EllipticCurve, self._public.curve)
@@ -59,7 +59,7 @@ class _EcKey(Outside):
         return self.sign_digest(digest(data, hash_), hash_, "")
 
 
-class _RsaKey(Outside):
+class _RsaKey(ExternalPrivateKey):
     def sign(self, data: bytes, padding_: Any, algorithm: Any) -> bytes:
         pads: Padding = "pss" if isinstance(padding_, padding.PSS) else "pkcs1v15"
         return self.sign_digest(digest(data, algorithm), algorithm, pads)

@@ -9,7 +9,7 @@ from ..framework import System
 
 
 @contextlib.contextmanager
-def telling_failure(
+def notify_on_failure(
     system: System, event_types: Sequence[str], path: str, details: Mapping[str, str]
 ) -> Iterator[None]:
     """Publish a ``-fail`` event for each event type if the block raises, such as ``database/rotate-fail``."""

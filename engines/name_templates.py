@@ -16,9 +16,9 @@ import uuid
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, NamedTuple, TypeAlias
 
-from ..framework.base64text import bare
+from ..framework.base64text import strip_file_text
 from ..framework.errors import InvalidRequest
-from ..framework.go_dates import formatted
+from ..framework.go_dates import format_go_time
 from ..framework.gotemplate import SyntaxProblem, TemplateSyntaxError, nodes, parse
 
 _MAX_TEMPLATE_LENGTH = 4096
@@ -48,7 +48,7 @@ def render(template: str, fields: Mapping[str, str], now: float) -> str:
     ``now`` is in seconds since the epoch. Raises InvalidRequest.
     """
     try:
-        name = render_text(bare(template), fields, now).strip()  # long templates span several lines
+        name = render_text(strip_file_text(template), fields, now).strip()  # long templates span several lines
     except InvalidRequest as error:
         raise InvalidRequest(f"unable to initialize username template: {error}") from None
     if "{{" in name or not name or len(name) > _MAX_NAME_LENGTH or not name.isprintable():
@@ -77,7 +77,7 @@ def render_text(template: str, fields: Mapping[str, str], now: float) -> str:
     return _Evaluator(fields, _functions(now)).render(tree.nodes)
 
 
-def shortened(name: str, max_bytes: int) -> str:
+def shorten_name(name: str, max_bytes: int) -> str:
     """Shorten ``name`` to ``max_bytes``, unless that is 0.
 
     A shortened name ends with a hash of the whole name, because the part that was cut off may be the random one.
@@ -201,7 +201,7 @@ def _functions(now: float) -> dict[str, _Function]:
         "utf16le": _Function((str,), lambda text: text.encode("utf-16-le").decode(errors="surrogateescape")),
         "unix_time": _Function((), lambda: str(int(now))),
         "unix_time_millis": _Function((), lambda: str(int(now * 1000))),
-        "timestamp": _Function((str,), lambda layout: formatted(layout, now)),
+        "timestamp": _Function((str,), lambda layout: format_go_time(layout, now)),
         "uuid": _Function((), lambda: str(uuid.uuid4())),
         "printf": _Function(None, _printf),
     }

@@ -7,18 +7,18 @@ import string
 
 from ..framework import System
 
-_LENGTH = 20
+_DEFAULT_LENGTH = 20
 
 
-async def generate(system: System, policy: str = "", length: int = _LENGTH) -> str:
+async def generate(system: System, policy: str = "", length: int = _DEFAULT_LENGTH) -> str:
     """Generate a password from the password policy ``policy``, or a default one of ``length`` characters without it.
 
     Raises InvalidRequest if the policy cannot be used.
     """
-    return await system.generate_password(policy) if policy else _default(length)
+    return await system.generate_password(policy) if policy else _generate_default(length)
 
 
-def _default(length: int) -> str:
+def _generate_default(length: int) -> str:
     """Generate a password with at least one lowercase letter, uppercase letter and digit, and one inner hyphen."""
     characters = [
         secrets.choice(charset) for charset in (string.ascii_lowercase, string.ascii_uppercase, string.digits)

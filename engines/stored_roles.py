@@ -6,12 +6,12 @@ from typing import Annotated, Any, ClassVar, Generic, TypeVar, cast
 
 from ..framework import Engine, Field, Params, Request, delete, list_, read
 from ..framework.errors import InvalidRequest, existing
-from ..framework.listing import listed
+from ..framework.listing import list_response
 from ..framework.params import PageParams
 from ..framework.settings import Settings
 from ..framework.storage import ReadView
 
-FOLDER = "role/"
+ROLE_PREFIX = "role/"
 
 R = TypeVar("R", bound=Settings)
 
@@ -31,7 +31,7 @@ class StoredRoles(Generic[R], Engine):
 
     async def role(self, storage: ReadView, name: str) -> R | None:
         """Return the role ``name``, or None if it does not exist."""
-        raw = await storage.get(FOLDER + name)
+        raw = await storage.get(ROLE_PREFIX + name)
         return None if raw is None else cast("R", self.role_record.load(raw))
 
     async def role_to_renew(self, storage: ReadView, name: str) -> R:
@@ -42,11 +42,11 @@ class StoredRoles(Generic[R], Engine):
         return role
 
     async def role_exists(self, req: Request, p: RoleName) -> bool:
-        return await req.storage.get(FOLDER + p.name) is not None
+        return await req.storage.get(ROLE_PREFIX + p.name) is not None
 
     def store_role(self, req: Request, name: str, role: R) -> None:
         """Store a role that a request creates or updates. Its route must have ``exists="role_exists"``."""
-        req.storage.put(FOLDER + name, role.dump())
+        req.storage.put(ROLE_PREFIX + name, role.dump())
         req.notify(f"{self.event_family}/role-{req.op}", lambda: {"name": name})
 
 
@@ -54,7 +54,7 @@ class RoleRoutes(StoredRoles[R]):
     @list_("roles")
     async def list_roles(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the roles."""
-        return await listed(req, FOLDER, p)
+        return await list_response(req, ROLE_PREFIX, p)
 
     @read("roles/{name:account}")
     async def read_role(self, req: Request, p: RoleName) -> dict[str, Any]:
@@ -65,5 +65,5 @@ class RoleRoutes(StoredRoles[R]):
     async def delete_role(self, req: Request, p: RoleName) -> None:
         """Delete a role. Credentials that it has issued remain valid until their leases expire or are revoked."""
         if await self.role_exists(req, p):
-            req.storage.delete(FOLDER + p.name)
+            req.storage.delete(ROLE_PREFIX + p.name)
             req.notify(f"{self.event_family}/role-delete", lambda: {"name": p.name})

@@ -13,7 +13,7 @@ import orjson
 
 from ..framework import Engine, Field, Params, ReadView, Request, Response, delete, list_, read, update
 from ..framework.errors import InvalidRequest, existing
-from ..framework.listing import listed
+from ..framework.listing import list_response
 from ..framework.params import PageParams
 from ..framework.records import dataclass
 from ..framework.stored_record import from_stored, to_stored
@@ -80,25 +80,25 @@ class TotpKeys(Engine):
     @list_("keys")
     async def list_keys(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the keys."""
-        return await listed(req, "key/", p)
+        return await list_response(req, "key/", p)
 
     @read("keys/{name:account}")
     async def read_key(self, req: Request, p: KeyName) -> dict[str, Any]:
         """Read the settings of a key, without its secret."""
-        key = existing(await _load(req.storage, p.name))
+        key = existing(await _load_key(req.storage, p.name))
         return {"account_name": key.account_name, "algorithm": key.totp.algorithm, "digits": key.totp.digits,
                 "issuer": key.issuer, "period": key.totp.period}  # fmt: skip
 
     @update("keys/{name:account}")
     async def write_key(self, req: Request, p: KeyParams) -> Response | None:
         """Create or import a key. It replaces one with the same name."""
-        key = _new(p) if p.generate else _imported(p)
-        old = await _load(req.storage, p.name)
+        key = _generate_key(p) if p.generate else _import_key(p)
+        old = await _load_key(req.storage, p.name)
         if old is not None and decode_key(old.totp.key) == decode_key(
             key.totp.key
         ):  # imported again: its used codes stay used
             key = replace(key, used=old.used)
-        _save(req, p.name, key)
+        _save_key(req, p.name, key)
         if not (p.generate and p.exported):
             return None
         return await show_key(key.totp.url(key.issuer, key.account_name), p.qr_size)
@@ -111,7 +111,7 @@ class TotpKeys(Engine):
     @read("code/{name:account}")
     async def generate_code(self, req: Request, p: KeyName) -> dict[str, Any]:
         """Generate the current code."""
-        totp, now = (await _existing(req, p.name)).totp, self.clock.time()
+        totp, now = (await _require_key(req, p.name)).totp, self.clock.time()
         counter = totp.counter(now)
         return {"code": totp.code(counter), "generated": int(now), "expire_time": (counter + 1) * totp.period,
                 "period": format_duration(totp.period)}  # fmt: skip
@@ -119,7 +119,7 @@ class TotpKeys(Engine):
     @update("code/{name:account}")
     async def validate_code(self, req: Request, p: CodeParams) -> dict[str, Any]:
         """Validate a code. Each code is accepted only once."""
-        key, now = await _existing(req, p.name), self.clock.time()
+        key, now = await _require_key(req, p.name), self.clock.time()
         if not p.code:
             raise InvalidRequest("the code value is required")
         counter = key.totp.match(p.code, now)
@@ -128,11 +128,11 @@ class TotpKeys(Engine):
         if counter in key.used:
             raise InvalidRequest("code already used; wait until the next time period")
         oldest = key.totp.counter(now) - key.totp.skew
-        _save(req, p.name, replace(key, used=[*(step for step in key.used if step >= oldest), counter]))
+        _save_key(req, p.name, replace(key, used=[*(step for step in key.used if step >= oldest), counter]))
         return {"valid": True}
 
 
-async def _load(storage: ReadView, name: str) -> Key | None:
+async def _load_key(storage: ReadView, name: str) -> Key | None:
     """Return the key ``name``, or None if it does not exist."""
     raw = await storage.get(f"key/{name}")
     if raw is None:
@@ -141,21 +141,21 @@ async def _load(storage: ReadView, name: str) -> Key | None:
     return from_stored(Key, values | {"totp": from_stored(Totp, values["totp"])})
 
 
-async def _existing(req: Request, name: str) -> Key:
+async def _require_key(req: Request, name: str) -> Key:
     """Return the key ``name``. Raises InvalidRequest if it does not exist."""
-    key = await _load(req.storage, name)
+    key = await _load_key(req.storage, name)
     if key is None:
         raise InvalidRequest(f"unknown key: {name}")
     return key
 
 
-def _save(req: Request, name: str, key: Key) -> None:
+def _save_key(req: Request, name: str, key: Key) -> None:
     req.storage.put(f"key/{name}", to_stored(key))
 
 
-def _new(p: KeyParams) -> Key:
+def _generate_key(p: KeyParams) -> Key:
     """Generate a new key from the request's parameters. Raises InvalidRequest if they are invalid."""
-    _check(
+    _check_rules(
         (p.key, "a key should not be passed if generate is true"),
         (p.url, "a url should not be passed if generate is true"),
         (p.key_size <= 0, "the key_size value must be greater than zero"),
@@ -167,10 +167,10 @@ def _new(p: KeyParams) -> Key:
     )
     algorithm = algorithm_name(p.algorithm)
     totp = Totp.new(p.key_size, period=p.period, digits=p.digits, algorithm=algorithm, skew=p.skew)
-    return _checked(Key(totp, p.issuer, p.account_name))
+    return _validate_key(Key(totp, p.issuer, p.account_name))
 
 
-def _imported(p: KeyParams) -> Key:
+def _import_key(p: KeyParams) -> Key:
     """Build a key from the request's ``url`` or ``key``. Raises InvalidRequest if the parameters are invalid.
 
     Values in the URL take precedence over the other parameters.
@@ -183,19 +183,19 @@ def _imported(p: KeyParams) -> Key:
         period, digits = SECONDS.parse(values["period"]), INT.parse(values["digits"])
     except ValueError as error:
         raise InvalidRequest(f"the url is not valid: {error}") from None
-    _check((not values["secret"], "the key value is required"))
+    _check_rules((not values["secret"], "the key value is required"))
     try:
         key = base32_key(values["secret"])
     except ValueError as error:
         raise InvalidRequest(f"invalid key value: {error}") from None
     totp = Totp(key, period, digits, algorithm_name(values["algorithm"]), p.skew)
-    return _checked(Key(totp, values["issuer"], values["account_name"]))
+    return _validate_key(Key(totp, values["issuer"], values["account_name"]))
 
 
-def _checked(key: Key) -> Key:
+def _validate_key(key: Key) -> Key:
     """Return ``key`` after validating its period, algorithm, digits and skew. Raises InvalidRequest otherwise."""
     totp = key.totp
-    _check(
+    _check_rules(
         (totp.period <= 0, "the period value must be greater than zero"),
         (totp.algorithm not in ALGORITHMS, "the algorithm value is not valid"),
         (totp.digits not in DIGITS, "the digits value can only be 6 or 8"),
@@ -204,7 +204,7 @@ def _checked(key: Key) -> Key:
     return key
 
 
-def _check(*rules: tuple[object, str]) -> None:
+def _check_rules(*rules: tuple[object, str]) -> None:
     """Raise InvalidRequest with the message of the first (condition, message) pair whose condition is true."""
     for violated, message in rules:
         if violated:

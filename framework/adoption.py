@@ -20,7 +20,7 @@ from .storage import View
 
 T = TypeVar("T")
 
-_RESTRICTING = ("allowed", "bound", "denied", "excluded", "permitted", "required")
+_RESTRICTING_PREFIXES = ("allowed", "bound", "denied", "excluded", "permitted", "required")
 """Word prefixes that mark a setting as one that restricts what an object allows."""
 
 
@@ -87,7 +87,7 @@ class NewMount(Protocol):
     async def run(self, work: Callable[[View], Awaitable[T]]) -> T:
         """Run ``work`` in a transaction on the mount's storage, as a request would."""
 
-    def leave(self, path: str, reason: str) -> None:
+    def retire(self, path: str, reason: str) -> None:
         """Report to the operator that the object at the API path ``path`` was not migrated, or only partly."""
 
     async def count(self, kind: str, read: int, *folders: str) -> None:
@@ -102,7 +102,7 @@ class NotAdopted(Exception):
     """The engine cannot migrate its data. The data is kept unchanged for a later version."""
 
 
-def adoption_of(engine: type) -> Callable[[Any, OldMount, NewMount], Awaitable[None]]:
+def find_adopt_function(engine: type) -> Callable[[Any, OldMount, NewMount], Awaitable[None]]:
     """Find the ``adopt`` function for an engine class. Raises NotAdopted if there is none.
 
     It is in ``x/adoption.py`` for a class in the package ``x``, or in ``x_adoption.py`` for a class in ``x.py``. Base
@@ -119,23 +119,23 @@ def adoption_of(engine: type) -> Callable[[Any, OldMount, NewMount], Awaitable[N
 class Report(Protocol):
     """A ``NewMount``, or the report of the whole migration."""
 
-    def leave(self, path: str, reason: str, /) -> None: ...
+    def retire(self, path: str, reason: str, /) -> None: ...
 
 
 @contextmanager
-def reported(report: Report, path: str) -> Iterator[None]:
+def skip_on_error(report: Report, path: str) -> Iterator[None]:
     """Suppress errors from migrating the object at the API path ``path``, and report it as skipped instead."""
     try:
         yield
     except InvalidRequest as problem:
-        report.leave(path, str(problem))
+        report.retire(path, str(problem))
     except (ValueError, TypeError, LookupError, AttributeError, ArithmeticError):  # the message may quote a secret
-        report.leave(path, "its data has an unknown form")
+        report.retire(path, "its data has an unknown form")
 
 
-def restricts(setting: str) -> bool:
+def is_restriction(setting: str) -> bool:
     """Return whether a setting's name suggests that the object would allow more without it."""
-    return any(word.startswith(_RESTRICTING) for word in setting.lower().split("_"))
+    return any(word.startswith(_RESTRICTING_PREFIXES) for word in setting.lower().split("_"))
 
 
 def report_unknown(report: Report, path: str, stored: Mapping[str, Any], known: Collection[str]) -> None:
@@ -144,10 +144,10 @@ def report_unknown(report: Report, path: str, stored: Mapping[str, Any], known: 
     Raises InvalidRequest if one of them restricts what the object allows, because dropping it would widen access.
     """
     unknown = sorted(name for name, value in stored.items() if value and name not in known)
-    if any(map(restricts, unknown)):
+    if any(map(is_restriction, unknown)):
         raise InvalidRequest(f"it would allow more than before: this server does not know {', '.join(unknown)}")
     if unknown:
-        report.leave(path, f"it has settings that this server does not know: {', '.join(unknown)}")
+        report.retire(path, f"it has settings that this server does not know: {', '.join(unknown)}")
 
 
 def seconds(nanoseconds: int | None) -> int:
@@ -156,6 +156,6 @@ def seconds(nanoseconds: int | None) -> int:
     return -whole if (nanoseconds or 0) < 0 else whole
 
 
-def moment(text: str | None) -> float:
+def epoch_seconds(text: str | None) -> float:
     """Convert an RFC 3339 time to seconds since the epoch. A missing time or Go's zero time (year 1) becomes 0."""
     return max(parse_rfc3339(text), 0.0) if text else 0.0

@@ -11,7 +11,7 @@ from .errors import InvalidRequest
 _ALPHABET = re.compile(r"[A-Za-z0-9+/]*")
 
 
-def for_url(raw: bytes) -> str:
+def encode_urlsafe(raw: bytes) -> str:
     """Encode as base64url without padding (RFC 4648 section 5)."""
     return urlsafe_b64encode(raw).rstrip(b"=").decode()
 
@@ -22,12 +22,12 @@ def decode(text: str, problem: str = "") -> bytes:
     Raises InvalidRequest with the message ``problem``, or with the position of the error if that is empty.
     """
     try:
-        return strict(text)
+        return decode_strict(text)
     except ValueError:
         pass
     text = text.replace("\n", "").replace("\r", "")
     try:
-        return strict(text)
+        return decode_strict(text)
     except ValueError:
         match = _ALPHABET.match(text)
         end = match.end() if match else 0
@@ -47,7 +47,7 @@ def decode_unpadded(text: str, problem: str = "") -> bytes:
     return decode(text + "=" * (-len(text) % 4), problem)
 
 
-def strict(text: str) -> bytes:
+def decode_strict(text: str) -> bytes:
     """Decode base64 without line breaks. Raises ValueError if it is invalid."""
     return b64decode(text, None, True)
 
@@ -61,7 +61,7 @@ def decode_input(text: str, problem: str = "unable to decode input as base64") -
         raise InvalidRequest(f"{problem}: {error}") from None
 
 
-def bare(text: str) -> str:
+def strip_file_text(text: str) -> str:
     """Strip surrounding whitespace and byte order marks from the text of a file."""
     return text.strip("\ufeff \t\r\n")
 

@@ -61,7 +61,7 @@ def check_cidrs(cidrs: Sequence[str]) -> tuple[str, ...]:
     return tuple(cidrs)
 
 
-def shown_cidrs(cidrs: Sequence[str]) -> list[str]:
+def format_cidrs(cidrs: Sequence[str]) -> list[str]:
     """Return the blocks as Go prints them: a block of one address becomes that address."""
     blocks = {cidr: network(cidr) for cidr in cidrs}
     return [

@@ -37,10 +37,10 @@ def rfc3339(seconds: float) -> str:
     """Format UTC time as Vault does: RFC 3339 with up to nine decimals, no trailing zeros, and ``Z``."""
     whole, micros = divmod(round(seconds * 1_000_000), 1_000_000)
     decimals = str(micros).zfill(6).rstrip("0")
-    return f"{_to_the_second(whole)}.{decimals}Z" if micros else f"{_to_the_second(whole)}Z"
+    return f"{_format_whole_seconds(whole)}.{decimals}Z" if micros else f"{_format_whole_seconds(whole)}Z"
 
 
-def moment(seconds: float) -> str:
+def optional_rfc3339(seconds: float) -> str:
     """Format a UTC time like ``rfc3339``, but return an empty string for 0, which means never."""
     return rfc3339(seconds) if seconds else ""
 
@@ -58,7 +58,7 @@ def utc_rfc3339(text: str) -> str:
 
 
 @lru_cache(64)
-def _to_the_second(seconds: int) -> str:
+def _format_whole_seconds(seconds: int) -> str:
     return (_EPOCH + timedelta(seconds=seconds)).isoformat()
 
 

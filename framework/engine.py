@@ -18,7 +18,7 @@ from contextlib import AbstractAsyncContextManager
 from dataclasses import field
 from typing import Any, ClassVar, Protocol, TypeVar
 
-from .adoption import NewMount, OldMount, adoption_of
+from .adoption import NewMount, OldMount, find_adopt_function
 from .clock import Clock, SystemClock
 from .errors import CaveauError, InvalidRequest, UnsupportedOperation, UnsupportedPath
 from .external_keys import ExternalKey
@@ -33,7 +33,7 @@ from .storage import ReadView, View
 
 T = TypeVar("T")
 
-_MATCHES_KEPT, _LONGEST_KEPT = 2048, 256
+_MATCH_CACHE_SIZE, _MAX_CACHED_PATH_LENGTH = 2048, 256
 """How many matches each engine caches, and the longest path that is cached, in characters. A match takes 400 bytes.
 Without the cache, a request takes 3 us longer."""
 
@@ -160,7 +160,7 @@ class Context:
     clock: Clock = field(default_factory=SystemClock)
     system: System | None = None
     namespace: str = ""  # its path, such as ``team/``; empty for the root
-    server_credentials: bool = False  # whether the mount may use the server's own; see clouds/own_credentials.py
+    server_credentials: bool = False  # whether the mount may use the server's own; see clouds/server_credentials.py
     files: ServerFiles = NO_FILES  # the server files that its settings may refer to
     active: bool = True  # whether this server may write, unlike a standby
 
@@ -244,7 +244,7 @@ class Engine:
         By default, this calls the ``adopt`` function in the engine's adoption module. Raises NotAdopted if there is
         none.
         """
-        await adoption_of(type(self))(self, old, new)
+        await find_adopt_function(type(self))(self, old, new)
 
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:
         """Convert a lease from the old server to a lease kind and ``internal`` data, or None if there is nothing to
@@ -287,7 +287,7 @@ class Engine:
         cls.lease_kinds = kinds(members, cls.__name__)
         cls.help = inspect.cleandoc(cls.__dict__.get("help") or cls.__doc__ or "")
         routes = [
-            _build(name, members[name], declaration)
+            _build_route(name, members[name], declaration)
             for name in sorted(members)
             for declaration in getattr(members[name], "__dict__", {}).get("_routes", ())
             if cls.offers(declaration)
@@ -295,12 +295,12 @@ class Engine:
         for route in routes:
             if route.exists and not inspect.iscoroutinefunction(getattr(cls, route.exists, None)):
                 raise TypeError(f"{cls.__name__}.{route.handler}: {route.exists} is not a coroutine method")
-        _refuse_twins(cls, routes)
+        _reject_duplicate_routes(cls, routes)
         routes.sort(key=lambda r: r.specificity)
         cls.routes = tuple(routes)
         cls.path_fields = frozenset(spec.key for route in routes if (spec := route.path_field))
         cls._matches = {}
-        cls._index = _indexed(routes)
+        cls._index = _index_routes(routes)
 
     @classmethod
     def offers(cls, declaration: Declaration) -> bool:
@@ -320,9 +320,9 @@ class Engine:
         for route in cls._candidates(op, first):
             if regex_match := route.regex.fullmatch(path):
                 match = route, {k: v for k, v in regex_match.groupdict().items() if v is not None}
-                if len(cls._matches) >= _MATCHES_KEPT:
+                if len(cls._matches) >= _MATCH_CACHE_SIZE:
                     cls._matches.clear()
-                if len(path) <= _LONGEST_KEPT:
+                if len(path) <= _MAX_CACHED_PATH_LENGTH:
                     cls._matches[op, path] = match
                 return match
         allowed = [o for o in METHODS if any(route.regex.fullmatch(path) for route in cls._candidates(o, first))]
@@ -356,7 +356,7 @@ class Engine:
     @classmethod
     def first_segments(cls) -> frozenset[str]:
         """Return the first path segments of the visible routes. An empty string stands for any segment."""
-        return frozenset(_literal(route.template) for route in cls.routes if not route.hidden)
+        return frozenset(_first_literal_segment(route.template) for route in cls.routes if not route.hidden)
 
     @classmethod
     def templates(cls, keep: Callable[[Route], bool]) -> list[str]:
@@ -364,12 +364,12 @@ class Engine:
         return sorted({r.template for r in cls.routes if keep(r)})
 
 
-def _indexed(routes: Iterable[Route]) -> dict[tuple[str, str], list[Route]]:
+def _index_routes(routes: Iterable[Route]) -> dict[tuple[str, str], list[Route]]:
     """Index routes by operation and first segment ("" for any other), preserving their order."""
     index: dict[tuple[str, str], list[Route]] = {}
     for route in routes:
         anywhere = index.setdefault((route.op, ""), [])
-        if first := _literal(route.template):
+        if first := _first_literal_segment(route.template):
             index.setdefault((route.op, first), [*anywhere]).append(route)
         else:
             for (op, _), candidates in index.items():
@@ -379,14 +379,14 @@ def _indexed(routes: Iterable[Route]) -> dict[tuple[str, str], list[Route]]:
 
 
 @functools.cache
-def _literal(template: str) -> str:
+def _first_literal_segment(template: str) -> str:
     """Return the template's first segment if it is a literal, or else an empty string."""
     match = re.match(r"([^/\[{]*)(?=$|/|\[/)", template)
     return match[1] if match else ""
 
 
 @functools.cache  # an engine made of several classes has the routes of each
-def _build(name: str, function: Callable[..., Any], declaration: Declaration) -> Route:
+def _build_route(name: str, function: Callable[..., Any], declaration: Declaration) -> Route:
     """Build the route for a declaration on the handler ``function``. Raises TypeError if the declaration is invalid."""
     location = f"{function.__qualname__}: {declaration.op} {declaration.template!r}"
     params = function.__annotations__.get("p")
@@ -404,7 +404,7 @@ def _build(name: str, function: Callable[..., Any], declaration: Declaration) ->
     return Route.of(declaration, name, params, function.__doc__ or "")
 
 
-def _refuse_twins(cls: type, routes: list[Route]) -> None:
+def _reject_duplicate_routes(cls: type, routes: list[Route]) -> None:
     """Raise TypeError if two handlers serve the same operation and path."""
     seen: dict[tuple[str, str], str] = {}
     for route in routes:

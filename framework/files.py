@@ -15,7 +15,7 @@ if sys.platform == "darwin":
     import fcntl
 
 
-def decoded(raw: bytes) -> str:
+def decode_file_text(raw: bytes) -> str:
     """Decode a hand-edited file: UTF-8, or UTF-16 with a byte order mark, as on Windows.
 
     The byte order mark is removed. Raises UnicodeDecodeError if the content is neither.
@@ -45,13 +45,13 @@ def write_private(path: Path, content: bytes, mode: int = 0o600, user: int = -1,
         raise
 
 
-def obstacle(file: Path, *, creates_folders: bool = False) -> str:
+def unwritable_reason(file: Path, *, creates_directories: bool = False) -> str:
     """Return why this user cannot write ``file``, or an empty string if it is writable."""
     try:
         if file.is_dir():
             return os.strerror(errno.EISDIR)
         target = file if file.exists() else file.parent
-        while creates_folders and not target.exists():
+        while creates_directories and not target.exists():
             target = target.parent
         if target != file and not stat.S_ISDIR(target.stat().st_mode):
             return os.strerror(errno.ENOTDIR)
@@ -61,7 +61,7 @@ def obstacle(file: Path, *, creates_folders: bool = False) -> str:
     return "" if os.access(target, needed) else os.strerror(errno.EACCES)
 
 
-def problem(error: OSError) -> str:
+def describe_os_error(error: OSError) -> str:
     """Describe an OSError, with a hint if the sandbox of a systemd service may have caused it."""
     reason = error.strerror or str(error) or type(error).__name__
     if error.errno == errno.EROFS and "INVOCATION_ID" in os.environ:  # set by systemd

@@ -6,14 +6,14 @@ from collections.abc import AsyncIterator, Mapping
 from types import MappingProxyType
 from typing import Generic, TypeVar
 
+from .cooperative_yield import CooperativeYield
 from .memo import Memo
-from .slices import Slices
 from .storage import ReadView, View
 from .stored_record import StoredRecord
 
 R = TypeVar("R", bound=StoredRecord)
 
-_REMEMBERED = 2000
+_CACHE_SIZE = 2000
 
 
 class Folder(Generic[R]):
@@ -24,7 +24,7 @@ class Folder(Generic[R]):
     def __init__(self, path: str, record: type[R], builtin: Mapping[str, R] = MappingProxyType({})) -> None:
         self.path = path
         self.builtin = builtin
-        self.decode = Memo[R](lambda _, raw: record.load(raw), _REMEMBERED)
+        self.decode = Memo[R](lambda _, raw: record.load(raw), _CACHE_SIZE)
 
     async def get(self, view: ReadView, name: str) -> R | None:
         raw = await view.get(self.path + name)
@@ -36,9 +36,9 @@ class Folder(Generic[R]):
 
     async def items(self, view: ReadView) -> AsyncIterator[tuple[str, R]]:
         """Yield all records with their names, sorted by name."""
-        slices = Slices()
+        slices = CooperativeYield()
         for name in await self.names(view):
-            await slices.next()
+            await slices.maybe_yield()
             if (record := await self.get(view, name)) is not None:
                 yield name, record
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 
-def _fits(text: str, glob: str) -> bool:
+def _matches_glob(text: str, glob: str) -> bool:
     """Match a glob that contains ``*`` in one pass. A regular expression would get slower with each additional
     ``*``.
     """
@@ -23,4 +23,4 @@ def _fits(text: str, glob: str) -> bool:
 
 def matches(text: str, globs: Iterable[str]) -> bool:
     """Return whether any of the patterns matches the whole text."""
-    return any(glob == text or ("*" in glob and _fits(text, glob)) for glob in globs)
+    return any(glob == text or ("*" in glob and _matches_glob(text, glob)) for glob in globs)

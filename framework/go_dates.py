@@ -16,7 +16,7 @@ _PARTS = {
 _PART = re.compile("|".join([r"[.,]0+(?!\d)", r"[.,]9+(?!\d)", *sorted(_PARTS, key=len, reverse=True)]))
 
 
-def formatted(layout: str, seconds: float) -> str:
+def format_go_time(layout: str, seconds: float) -> str:
     """Format seconds since the epoch as a UTC time with a Go layout."""
     at = datetime.fromtimestamp(seconds, UTC)
 

@@ -84,10 +84,10 @@ class Block:
         Block, line)``. Raises ``HclError`` if a value is not a block.
         """
         for item in self.all(key):
-            yield from _labelled(item, (), key, labels)
+            yield from _labelled_blocks(item, (), key, labels)
 
 
-def _labelled(
+def _labelled_blocks(
     item: Item, labels: tuple[str, ...], key: str, label_count: int
 ) -> Iterator[tuple[tuple[str, ...], Block, int]]:
     """Yield the blocks in ``item`` with exactly ``label_count`` labels. ``labels`` are those collected so far."""
@@ -102,7 +102,7 @@ def _labelled(
             yield labels, value, item.line
         else:
             for child in value.items:
-                yield from _labelled(child, (*labels, child.key), key, label_count)
+                yield from _labelled_blocks(child, (*labels, child.key), key, label_count)
 
 
 def is_json(text: str) -> bool:
@@ -127,7 +127,7 @@ _WORD = re.compile(r"[^\W\d][\w.\-]*")
 _NUMBER = re.compile(r"-?(?:0[xX][0-9a-fA-F]+|(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][+-]?[0-9]+)?)")
 _NEXT_ITEM = re.compile(r"[^\W\d][\w.\-]*[ \t]*[=\"{]")
 """An item that follows a number directly, as in a text whose line breaks were removed."""
-_LONGEST_NUMBER = 400  # characters; a double can have 309 digits before the point
+_MAX_NUMBER_LENGTH = 400  # characters; a double can have 309 digits before the point
 _BRACE = re.compile(r"[{}]")
 _PLAIN = re.compile(r'[^"\\\n$\0]*')
 _HEREDOC = re.compile(r"<<(-?)([^\W_]+)\r?\n")
@@ -143,41 +143,41 @@ class _Parser:
     def __init__(self, text: str, *, json: bool) -> None:
         self.text = text
         self.json = json
-        self.at = 0
+        self.position = 0
         self.depth = 0
         self.newlines = [match.start() for match in re.finditer("\n", text)]
 
     def line(self, position: int | None = None) -> int:
-        return bisect_left(self.newlines, self.at if position is None else position) + 1
+        return bisect_left(self.newlines, self.position if position is None else position) + 1
 
     def error(self, message: str, position: int | None = None) -> HclError:
         return HclError(message, self.line(position))
 
     def peek(self) -> str:
         """Skip white space and comments, and return the next character, or ``""`` at the end."""
-        blank = (_JSON_BLANK if self.json else _BLANK).match(self.text, self.at)
+        blank = (_JSON_BLANK if self.json else _BLANK).match(self.text, self.position)
         assert blank is not None
-        self.at = blank.end()
-        if self.text.startswith("/*", self.at) and not self.json:
+        self.position = blank.end()
+        if self.text.startswith("/*", self.position) and not self.json:
             raise self.error("comment is not closed")
-        return self.text[self.at : self.at + 1]
+        return self.text[self.position : self.position + 1]
 
-    def expected(self, description: str) -> HclError:
+    def expected_error(self, description: str) -> HclError:
         next_char = self.peek()
         return self.error(
             f"expected {description}, found {next_char!r}" if next_char else f"expected {description}, found the end"
         )
 
-    def take(self, char: str) -> bool:
+    def accept(self, char: str) -> bool:
         """Consume the next character if it is ``char``, and return whether it was."""
         if self.peek() == char:
-            self.at += 1
+            self.position += 1
             return True
         return False
 
-    def need(self, char: str) -> None:
-        if not self.take(char):
-            raise self.expected(repr(char))
+    def expect(self, char: str) -> None:
+        if not self.accept(char):
+            raise self.expected_error(repr(char))
 
     def enter(self) -> None:
         """Count one more level of nesting. Raises HclError above ``MAX_DEPTH``."""
@@ -191,45 +191,45 @@ class _Parser:
         items: list[Item] = []
         while self.peek():
             items.append(self.item())
-            self.take(",")
+            self.accept(",")
         return Block(tuple(items), 1)
 
     def block(self) -> Block:
         line = self.line()
-        self.need("{")
+        self.expect("{")
         self.enter()
         items: list[Item] = []
-        while not self.take("}"):
+        while not self.accept("}"):
             items.append(self.item())
-            if not self.take(",") and self.json and self.peek() != "}":
-                raise self.expected("',' or '}'")
+            if not self.accept(",") and self.json and self.peek() != "}":
+                raise self.expected_error("',' or '}'")
         self.depth -= 1
         return Block(tuple(items), line)
 
     def item(self) -> Item:
         keys = [self.key()]
-        line = self.line(self.at - 1)
+        line = self.line(self.position - 1)
         if self.json:
-            self.need(":")
+            self.expect(":")
             return Item(keys[0], (), self.value(), line)
         while True:
             char = self.peek()
             if char == "{":
                 return Item(keys[0], tuple(keys[1:]), self.block(), line)
             if char == "=" and len(keys) == 1:
-                self.at += 1
+                self.position += 1
                 return Item(keys[0], (), self.value(), line)
             if not char or char in "=,}]":
-                raise self.expected("'{'" if len(keys) > 1 else "'{' or '='")
+                raise self.expected_error("'{'" if len(keys) > 1 else "'{' or '='")
             keys.append(self.key())
 
     def key(self) -> str:
         if self.peek() == '"':
             return self.string()
-        word = None if self.json else _WORD.match(self.text, self.at)
+        word = None if self.json else _WORD.match(self.text, self.position)
         if word is None:
-            raise self.expected("a key")
-        self.at = word.end()
+            raise self.expected_error("a key")
+        self.position = word.end()
         return word.group()
 
     def value(self) -> Value:
@@ -242,28 +242,28 @@ class _Parser:
             return self.values()
         if char == "<" and not self.json:
             return self.heredoc()
-        if number := _NUMBER.match(self.text, self.at):
+        if number := _NUMBER.match(self.text, self.position):
             return self.number(number.group())
-        word = _WORD.match(self.text, self.at)
+        word = _WORD.match(self.text, self.position)
         text = word.group() if word else ""
         if text in ("true", "false") or (text == "null" and self.json):
-            self.at += len(text)
+            self.position += len(text)
             return None if text == "null" else text == "true"
-        raise self.expected("a value")
+        raise self.expected_error("a value")
 
     def values(self) -> list[Value]:
-        self.need("[")
+        self.expect("[")
         self.enter()
         values: list[Value] = []
-        while not self.take("]"):
+        while not self.accept("]"):
             values.append(self.value())
-            if not self.take(",") and self.peek() != "]":
-                raise self.expected("',' or ']'")
+            if not self.accept(",") and self.peek() != "]":
+                raise self.expected_error("',' or ']'")
         self.depth -= 1
         return values
 
     def number(self, text: str) -> int | float:
-        if len(text) > _LONGEST_NUMBER:
+        if len(text) > _MAX_NUMBER_LENGTH:
             raise self.error(f"number {text[:40]}... is out of range")
         try:
             if "x" in text or "X" in text:
@@ -278,53 +278,55 @@ class _Parser:
             raise self.error(f"invalid number {text[:40]}") from None
         if not (math.isfinite(number) if isinstance(number, float) else -(1 << 63) <= number < 1 << 63):
             raise self.error(f"number {text[:40]} is out of range")
-        self.at += len(text)
-        if self.text[self.at : self.at + 1].isalnum() and (self.json or not _NEXT_ITEM.match(self.text, self.at)):
+        self.position += len(text)
+        if self.text[self.position : self.position + 1].isalnum() and (
+            self.json or not _NEXT_ITEM.match(self.text, self.position)
+        ):
             raise self.error(f"invalid number {text[:40]}")
         return number
 
     def string(self) -> str:
-        start = self.at
-        self.at += 1
+        start = self.position
+        self.position += 1
         parts: list[str] = []
         while True:
-            plain = _PLAIN.match(self.text, self.at)
+            plain = _PLAIN.match(self.text, self.position)
             assert plain is not None
             parts.append(plain.group())
-            self.at = plain.end()
-            match self.text[self.at : self.at + 1]:
+            self.position = plain.end()
+            match self.text[self.position : self.position + 1]:
                 case '"':
-                    self.at += 1
+                    self.position += 1
                     return "".join(parts)
                 case "\\":
                     parts.append(self.escape())
                 case "$":
-                    parts.append(self.dollar())
+                    parts.append(self.interpolation())
                 case _:
                     raise self.error("string is not closed", start)
 
-    def dollar(self) -> str:
+    def interpolation(self) -> str:
         """Return ``$``, or a whole ``${...}`` unchanged. Quotes and newlines in it do not end the string."""
-        start = self.at
-        self.at += 1
-        if self.json or not self.text.startswith("{", self.at):
+        start = self.position
+        self.position += 1
+        if self.json or not self.text.startswith("{", self.position):
             return "$"
         depth = 0
-        for brace in _BRACE.finditer(self.text, self.at):
+        for brace in _BRACE.finditer(self.text, self.position):
             depth += 1 if brace.group() == "{" else -1
             if not depth:
-                self.at = brace.end()
-                return self.text[start : self.at]
+                self.position = brace.end()
+                return self.text[start : self.position]
         raise self.error("'${' is not closed", start)
 
     def escape(self) -> str:
         escapes = _JSON_ESCAPES if self.json else _ESCAPES
-        if (char := escapes.get(self.text[self.at + 1 : self.at + 2])) is not None:
-            self.at += 2
+        if (char := escapes.get(self.text[self.position + 1 : self.position + 2])) is not None:
+            self.position += 2
             return char
-        if code := _UNICODE.match(self.text, self.at):
+        if code := _UNICODE.match(self.text, self.position):
             return self.codepoint(code)
-        if not self.json and (run := _BYTES.match(self.text, self.at)):
+        if not self.json and (run := _BYTES.match(self.text, self.position)):
             octets = bytes(
                 int(text[1:], 16) if text[0] == "x" else int(text, 8) for text in run.group()[1:].split("\\")
             )
@@ -332,18 +334,18 @@ class _Parser:
                 text = octets.decode()
             except UnicodeDecodeError:
                 raise self.error("escaped bytes are not UTF-8") from None
-            self.at = run.end()
+            self.position = run.end()
             return text
         raise self.error("unknown escape in a string")
 
     def codepoint(self, code: re.Match[str]) -> str:
         """Decode a Unicode escape, combining a surrogate pair into one character."""
         number = int(code[1] or code[2], 16)
-        self.at = code.end()
-        if 0xD800 <= number < 0xDC00 and (low := _UNICODE.match(self.text, self.at)) and low[1]:
+        self.position = code.end()
+        if 0xD800 <= number < 0xDC00 and (low := _UNICODE.match(self.text, self.position)) and low[1]:
             second = int(low[1], 16)
             if 0xDC00 <= second < 0xE000:
-                self.at = low.end()
+                self.position = low.end()
                 return chr(0x10000 + (number - 0xD800) * 0x400 + second - 0xDC00)
         if number > 0x10FFFF or 0xD800 <= number < 0xE000 or (code[2] and self.json):
             raise self.error("escape is not a Unicode character", code.start())
@@ -354,14 +356,14 @@ class _Parser:
 
         ``<<-EOF`` removes the indentation of the closing marker from all lines.
         """
-        opening = _HEREDOC.match(self.text, self.at)
+        opening = _HEREDOC.match(self.text, self.position)
         if opening is None:
             raise self.error("invalid heredoc")
         closing = re.compile(rf"^([ \t]*){re.escape(opening[2])}(?=\r?$)", re.MULTILINE)
         end = closing.search(self.text, opening.end())
         if end is None:
             raise self.error(f"heredoc is not closed by {opening[2]}")
-        self.at = end.end()
+        self.position = end.end()
         if not opening[1]:
             return self.text[opening.end() : end.end(1)]
         body = self.text[opening.end() : end.start()]

@@ -84,7 +84,7 @@ class BaseHttpClient(ABC):
         policy = Retries(timeout, most=0) if retries is None else retries(timeout)
         while True:
             try:
-                remaining_seconds = max(policy.left, _MIN_TIMEOUT_SECONDS)
+                remaining_seconds = max(policy.remaining_seconds, _MIN_TIMEOUT_SECONDS)
                 response = await self._send(method, url, headers, body, remaining_seconds, max_body_bytes)
                 current_url = url
                 for _ in range(max_redirects):
@@ -93,11 +93,11 @@ class BaseHttpClient(ABC):
                     current_url = _redirect_target(current_url, response.headers["Location"])
                     response = await self._send(method, current_url, headers, None, remaining_seconds, max_body_bytes)
             except TransportError:
-                if (delay := policy.pause(0)) is None:
+                if (delay := policy.next_delay(0)) is None:
                     raise
             else:
                 retry_after = response.headers.get("Retry-After", "")
-                if (delay := policy.pause(response.status, retry_after, response.body)) is None:
+                if (delay := policy.next_delay(response.status, retry_after, response.body)) is None:
                     return response
             await asyncio.sleep(delay)
 

@@ -12,7 +12,7 @@ import orjson
 from .engine import System
 from .errors import InvalidRequest, ServiceFailed
 from .http_client import DEFAULT_TIMEOUT_SECONDS, BaseHttpClient, TransportError
-from .jsontext import object_in
+from .jsontext import parse_object
 from .messages import NOTHING, Intent
 from .retries import TIMEOUT, ApiRetries
 from .storage import View
@@ -21,8 +21,8 @@ T = TypeVar("T")
 
 _JSON = "application/json"
 _NOT_JSON = "no JSON object"
-_LONGEST_REASON = 1000  # Kubernetes lists all missing permissions
-_LONGEST_DETAILS = 500
+_MAX_REASON_LENGTH = 1000  # Kubernetes lists all missing permissions
+_MAX_DETAILS_LENGTH = 500
 
 
 class ApiError(ServiceFailed):
@@ -32,19 +32,21 @@ class ApiError(ServiceFailed):
     and ``details`` its explanation.
     """
 
-    def __init__(self, message: str, answered: int = 0, code: str = "", details: str = "") -> None:
-        super().__init__(message, temporary=ApiRetries(0).is_temporary(answered, code.encode()))
-        self.answered, self.code, self.details = answered, code, details
+    def __init__(self, message: str, upstream_status: int = 0, code: str = "", details: str = "") -> None:
+        super().__init__(message, temporary=ApiRetries(0).is_temporary(upstream_status, code.encode()))
+        self.upstream_status, self.code, self.details = upstream_status, code, details
 
 
 class NoToken(ApiError):
     """The request was not sent, because no access token could be obtained from the provider ``cloud``."""
 
     def __init__(self, cloud: str, error: ApiError) -> None:
-        super().__init__(f"{cloud}'s credentials cannot be used: {error}", error.answered, error.code, error.details)
+        super().__init__(
+            f"{cloud}'s credentials cannot be used: {error}", error.upstream_status, error.code, error.details
+        )
 
 
-async def ask(
+async def request_json(
     client: BaseHttpClient,
     service: str,
     method: str,
@@ -78,18 +80,18 @@ async def ask(
         )
     except TransportError as error:
         raise ApiError(f"{service} cannot be reached: {error}") from None
-    payload = object_in(response.body) if response.body else {}
+    payload = parse_object(response.body) if response.body else {}
     if response.status < 300:
         if payload is None:  # quoting it would let anyone who configures the URL read from the server's network
             raise ApiError(f"{service} answered {response.status}: {_NOT_JSON}", response.status, _NOT_JSON)
         return payload
-    code = _reason(response.body, payload)[:_LONGEST_REASON]
-    details = _details(payload)
+    code = _error_reason(response.body, payload)[:_MAX_REASON_LENGTH]
+    details = _error_details(payload)
     reason = f"{code}: {details}" if explains and details else code
     raise ApiError(f"{service} answered {response.status}: {reason}", response.status, code, details)
 
 
-async def settled_if_refused(system: System, intent: Intent, request: Awaitable[T]) -> T:
+async def settle_if_rejected(system: System, intent: Intent, request: Awaitable[T]) -> T:
     """Await a request that creates the object of ``intent``. Raises ApiError on failure.
 
     If the service rejects the request, the intent is settled, because there is nothing to recover.
@@ -97,7 +99,7 @@ async def settled_if_refused(system: System, intent: Intent, request: Awaitable[
     try:
         return await request
     except ApiError as error:
-        if 400 <= error.answered < 500 and error.answered != TIMEOUT:
+        if 400 <= error.upstream_status < 500 and error.upstream_status != TIMEOUT:
             await settle(system, intent)
         raise
 
@@ -110,7 +112,7 @@ async def settle(system: System, intent: Intent) -> None:
     await system.transact(nothing, settles=intent)
 
 
-def _reason(text: bytes, payload: Mapping[str, Any] | None) -> str:
+def _error_reason(text: bytes, payload: Mapping[str, Any] | None) -> str:
     """Extract the error code or message from a response. Some services return plain text, and proxies return HTML."""
     if payload is None:
         line = text.decode(errors="replace").strip()
@@ -123,11 +125,11 @@ def _reason(text: bytes, payload: Mapping[str, Any] | None) -> str:
     return str(error or payload.get("message") or payload.get("reason"))
 
 
-def _details(payload: Mapping[str, Any] | None) -> str:
+def _error_details(payload: Mapping[str, Any] | None) -> str:
     """Return the first line of the explanation in a Microsoft or Google error response."""
     error = (payload or {}).get("error")
     explanation = error.get("message") if isinstance(error, dict) else (payload or {}).get("error_description")
-    return next(iter(str(explanation or "").splitlines()), "")[:_LONGEST_DETAILS]
+    return next(iter(str(explanation or "").splitlines()), "")[:_MAX_DETAILS_LENGTH]
 
 
 def access_token(cloud: str, payload: Mapping[str, Any]) -> tuple[str, int]:

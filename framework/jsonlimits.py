@@ -15,7 +15,7 @@ MAX_DEPTH = jsontext.MAX_DEPTH - 10
 """The most levels that a request may have. Responses need a few more for their envelope."""
 _STRING = re.compile(rb'"(?:[^"\\]++|\\.)*+(?:"|\\?\Z)', re.DOTALL)
 _VALUE_BYTES = 16  # memory of a parsed value in addition to its text, at least
-_COMPLEX = "refused JSON input due to high complexity"
+_COMPLEXITY_ERROR = "refused JSON input due to high complexity"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -39,7 +39,9 @@ class Limits:
 
 class LimitExceeded(ValueError):
     def __init__(self, description: str, name: str, limit: float) -> None:
-        super().__init__(f"{_COMPLEX}: {description}; {name} is {limit:.0f} (a setting of the server's listener)")
+        super().__init__(
+            f"{_COMPLEXITY_ERROR}: {description}; {name} is {limit:.0f} (a setting of the server's listener)"
+        )
 
 
 class Reader:
@@ -50,33 +52,33 @@ class Reader:
 
     def __init__(self, limits: Limits) -> None:
         self.limits = limits
-        self.turn = asyncio.Lock()
+        self.lock = asyncio.Lock()
         # A text of at most this many bytes cannot exceed a limit: a level takes one byte, an element two ("1,"), an
         # entry five ('"":1,'), a string three ('"",'), a token one, and a value two, for 16 bytes of memory.
-        self._light = min(
+        self._safe_size_for_totals = min(
             limits.max_request_json_strings * 3,
             limits.max_json_token,
             (limits.max_request_json_memory - _VALUE_BYTES) / (1 + _VALUE_BYTES / 2),
         )
-        self._flat = min(
+        self._safe_size_for_counts = min(
             limits.max_json_string_value_length,
             limits.max_json_object_entry_count * 5,
             limits.max_json_array_element_count * 2,
         )
-        self._harmless = min(self._flat, limits.max_json_depth)
+        self._safe_size_for_structure = min(self._safe_size_for_counts, limits.max_json_depth)
 
     def loads(self, raw: bytes) -> Any:
         """Parse a JSON text like ``jsontext.loads``. Raises LimitExceeded, or ValueError for invalid JSON."""
         size = len(raw)
-        if size > self._light:
-            self._weigh(raw)
-        if size <= self._harmless or not self._suspicious(raw):
+        if size > self._safe_size_for_totals:
+            self._check_totals(raw)
+        if size <= self._safe_size_for_structure or not self._may_exceed_limits(raw):
             return jsontext.loads_flat(raw)
         value = jsontext.loads(raw)
-        self._measure(value, self.limits.max_json_depth)
+        self._check_structure(value, self.limits.max_json_depth)
         return value
 
-    def _weigh(self, raw: bytes) -> None:
+    def _check_totals(self, raw: bytes) -> None:
         """Count the strings and values in a text before parsing it, and check them against the limits."""
         bare = _STRING.sub(b'"', raw)
         values = bare.count(b",") + bare.count(b":") + bare.count(b"[") + bare.count(b"{") + 1
@@ -96,20 +98,20 @@ class Reader:
 
     def check_piece(self, raw: bytes, value: Any) -> None:
         """Raise LimitExceeded if something in ``value`` exceeds a limit other than the depth. ``raw`` is its text."""
-        if len(raw) > self._harmless and self._suspicious(raw):
-            self._measure(value, math.inf)
+        if len(raw) > self._safe_size_for_structure and self._may_exceed_limits(raw):
+            self._check_structure(value, math.inf)
 
-    def _suspicious(self, raw: bytes) -> bool:
+    def _may_exceed_limits(self, raw: bytes) -> bool:
         """Return whether a cheap scan suggests that the text could exceed a depth, length or count limit."""
         limits = self.limits
         return (
             len(raw) > limits.max_json_string_value_length
-            or jsontext.openings(raw) > limits.max_json_depth
-            or jsontext.occurrences(raw, b",")
+            or jsontext.count_open_brackets(raw) > limits.max_json_depth
+            or jsontext.count_byte(raw, b",")
             >= min(limits.max_json_object_entry_count, limits.max_json_array_element_count)
         )
 
-    def _measure(self, value: Any, max_depth: float) -> None:
+    def _check_structure(self, value: Any, max_depth: float) -> None:
         """Walk a parsed value, and raise LimitExceeded if its depth, a string or a container exceeds its limit."""
         max_length = self.limits.max_json_string_value_length
         level: list[Any] = [value]

@@ -19,15 +19,15 @@ from time import perf_counter
 from typing import Any
 
 from . import jsontext
+from .cooperative_yield import CooperativeYield, long_step
 from .jsonlimits import LimitExceeded, Limits, Reader
-from .slices import Slices, long_step
 
-AT_ONCE = 64 << 10
+MAX_PIECE_BYTES = 64 << 10
 """Texts of up to this many bytes are parsed in one step, which takes about a millisecond."""
 _UNLIMITED = Limits(**{limit_field.name: math.inf for limit_field in fields(Limits)})
-_WINDOW = 16 << 10  # bytes that are searched for brackets in one step
-_SLICE = 0.001  # how long to run before yielding
-_ESCAPED = 6  # the longest encoding of one byte: \\u0041
+_WINDOW_BYTES = 16 << 10  # bytes that are searched for brackets in one step
+_TIME_SLICE_SECONDS = 0.001  # how long to run before yielding
+_MAX_ESCAPE_BYTES = 6  # the longest encoding of one byte: \\u0041
 _BRACKET = re.compile(rb"[][{}]")
 _ARRAY, _ARRAY_END = b"[]"
 _OPENING = b"[{"
@@ -42,12 +42,12 @@ _OPEN_END = {True: b"null]", False: b"%b}" % _QUOTED}
 
 async def loads(raw: bytes, reader: Reader) -> Any:
     """Parse like ``reader.loads``, but incrementally. Concurrent calls take turns through ``reader.lock``."""
-    parsing = _Parsing(raw, reader)
+    parsing = _IncrementalParser(raw, reader)
     steps = parsing.steps()
     has_more = True
     while has_more:
-        async with reader.turn:
-            end = perf_counter() + _SLICE
+        async with reader.lock:
+            end = perf_counter() + _TIME_SLICE_SECONDS
             while has_more and perf_counter() < end:
                 has_more = next(steps, False)
             await asyncio.sleep(0)
@@ -56,16 +56,16 @@ async def loads(raw: bytes, reader: Reader) -> Any:
 
 async def loads_stored(raw: bytes) -> Any:
     """Parse a previously accepted text without limits, incrementally if it is large."""
-    return await loads(raw, Reader(_UNLIMITED)) if len(raw) > AT_ONCE else jsontext.loads(raw)
+    return await loads(raw, Reader(_UNLIMITED)) if len(raw) > MAX_PIECE_BYTES else jsontext.loads(raw)
 
 
 async def dumps_as_sent(value: Any) -> bytes:
     """Serialize like ``jsontext.dumps_as_sent``, but incrementally. The value must come from ``loads``."""
-    slices = Slices()
+    slices = CooperativeYield()
     pieces = []
-    for piece in _texts(value):
+    for piece in _serialize_chunks(value):
         pieces.append(piece)
-        await slices.next()
+        await slices.maybe_yield()
     async with long_step():
         return b"".join(pieces)
 
@@ -84,7 +84,7 @@ class _Container:
         self.value: Any = [] if is_list else {}
 
 
-class _Parsing:
+class _IncrementalParser:
     """The state of an incremental parse of ``raw``. The text is treated as the only element of an array.
 
     ``_long`` has the containers whose text does not fit in one piece, and ``_short`` the open containers inside the
@@ -98,8 +98,8 @@ class _Parsing:
         self._short: list[int] = []
         self._strings = 0
         self._values = 1
-        self._token = 0  # where an unfinished string, number or whitespace may have started
-        self._longest = _ESCAPED * reader.limits.max_json_string_value_length
+        self._token_start = 0  # where an unfinished string, number or whitespace may have started
+        self._max_token_bytes = _MAX_ESCAPE_BYTES * reader.limits.max_json_string_value_length
 
     @property
     def value(self) -> Any:
@@ -110,14 +110,14 @@ class _Parsing:
         """Parse the text. Yields True between two steps. Raises LimitExceeded, or ValueError for invalid JSON."""
         short, max_depth = self._short, self._reader.limits.max_json_depth
         for offset, text in _without_strings(self._raw):
-            self._weigh(offset, text)
+            self._check_totals(offset, text)
             done = 0
-            full = self._long[-1].start + AT_ONCE - offset  # where in ``text`` there is enough for a piece
+            full = self._long[-1].start + MAX_PIECE_BYTES - offset  # where in ``text`` there is enough for a piece
             for match in _BRACKET.finditer(text):
                 index = match.start()
                 if index > full:
                     self._cut(offset, text, done, index)
-                    full = self._long[-1].start + AT_ONCE - offset
+                    full = self._long[-1].start + MAX_PIECE_BYTES - offset
                 done = index + 1
                 bracket = text[index]
                 if bracket in _OPENING:
@@ -125,8 +125,8 @@ class _Parsing:
                     if len(short) + len(self._long) - 1 > max_depth:
                         raise LimitExceeded("exceeded max depth", "max_json_depth", max_depth)
                 elif not short:
-                    self._leave(offset + index, is_list=bracket == _ARRAY_END)
-                    full = self._long[-1].start + AT_ONCE - offset
+                    self._close_container(offset + index, is_list=bracket == _ARRAY_END)
+                    full = self._long[-1].start + MAX_PIECE_BYTES - offset
                 elif (short.pop() > 0) != (bracket == _ARRAY_END):
                     raise ValueError(f"unexpected bracket at byte {offset + index}")
             if len(text) > full:
@@ -138,20 +138,20 @@ class _Parsing:
         if len(self._long[0].value) != 1:
             raise ValueError("unexpected content after the value")
 
-    def _weigh(self, offset: int, text: bytes) -> None:
+    def _check_totals(self, offset: int, text: bytes) -> None:
         """Count the strings and values that start in ``text``, and check the limits before they are parsed."""
-        strings = jsontext.occurrences(text, b'"') // 2
-        values = sum(jsontext.occurrences(text, mark) for mark in (b",", b":", b"[", b"{"))
+        strings = jsontext.count_byte(text, b'"') // 2
+        values = sum(jsontext.count_byte(text, mark) for mark in (b",", b":", b"[", b"{"))
         if strings or values:
             self._strings += strings
             self._values += values
-            self._token = offset
+            self._token_start = offset
             self._reader.check_size(len(self._raw), self._strings, self._values)
-        elif offset - self._token > self._longest:
+        elif offset - self._token_start > self._max_token_bytes:
             max_length = self._reader.limits.max_json_string_value_length
             raise LimitExceeded("a value is too long", "max_json_string_value_length", max_length)
 
-    def _leave(self, end: int, *, is_list: bool) -> None:
+    def _close_container(self, end: int, *, is_list: bool) -> None:
         """Finish parsing the innermost long container, which ends at ``end``."""
         if len(self._long) == 1 or self._long[-1].is_list != is_list:
             raise ValueError(f"unexpected bracket at byte {end}")
@@ -161,7 +161,7 @@ class _Parsing:
 
     def _cut(self, offset: int, text: bytes, start: int, end: int) -> None:
         """Parse the accumulated text as a piece. ``text[start:end]`` belongs to the innermost container."""
-        while self._short and offset + end - self._long[-1].start > AT_ONCE:
+        while self._short and offset + end - self._long[-1].start > MAX_PIECE_BYTES:
             opened = self._short.pop(0)
             inner = _Container(abs(opened), is_list=opened > 0)
             self._parse(inner.start - 1, inner)
@@ -195,7 +195,7 @@ def _without_strings(raw: bytes) -> Iterator[tuple[int, bytes]]:
     they are long."""
     offset = 0
     while offset < len(raw):
-        parts = _without_escapes(raw[offset : offset + _WINDOW]).split(b'"')
+        parts = _without_escapes(raw[offset : offset + _WINDOW_BYTES]).split(b'"')
         if len(parts) % 2 == 0:  # the last string does not end in this window
             parts.pop()
             if parts == [b""]:
@@ -213,7 +213,7 @@ def _string_end(raw: bytes, offset: int) -> Iterator[int]:
     """Search for the end of a string in steps. The last number is the position after it."""
     yield offset
     while offset < len(raw):
-        text = _without_escapes(raw[offset : offset + AT_ONCE])
+        text = _without_escapes(raw[offset : offset + MAX_PIECE_BYTES])
         quote = text.find(b'"')
         if quote >= 0:
             yield offset + quote + 1
@@ -227,7 +227,7 @@ def _without_escapes(text: bytes) -> bytes:
     return text.replace(b"\\\\", b"__").replace(b'\\"', b"__") if b"\\" in text else text
 
 
-def _texts(value: Any) -> Iterator[bytes]:
+def _serialize_chunks(value: Any) -> Iterator[bytes]:
     """Yield the JSON text of a value in chunks, with sorted keys."""
     stack = [value]  # values, and texts between them, in reverse order
     while stack:
@@ -237,7 +237,7 @@ def _texts(value: Any) -> Iterator[bytes]:
         elif type(item) not in _CONTAINERS:
             yield jsontext.dumps_as_sent([item])[1:-1]  # small numbers are only detected inside a container
         elif _CONTAINERS.isdisjoint(map(type, item.values() if type(item) is dict else item)):
-            yield from _flat_texts(item)
+            yield from _serialize_flat_chunks(item)
         elif type(item) is dict:
             stack.append(b"}")
             for key in sorted(item, reverse=True):
@@ -250,7 +250,7 @@ def _texts(value: Any) -> Iterator[bytes]:
             stack[-1] = b"["
 
 
-def _flat_texts(item: dict[str, Any] | list[Any]) -> Iterator[bytes]:
+def _serialize_flat_chunks(item: dict[str, Any] | list[Any]) -> Iterator[bytes]:
     """Yield the JSON text of an object or array that has no nested containers, in chunks."""
     before, after = (b"{", b"}") if isinstance(item, dict) else (b"[", b"]")
     piece: list[Any] = []
@@ -259,15 +259,15 @@ def _flat_texts(item: dict[str, Any] | list[Any]) -> Iterator[bytes]:
         value = item[member] if isinstance(item, dict) else member
         piece.append(member)
         size += len(value) if type(value) is str else 1
-        if size > AT_ONCE:
-            yield before + _flat_text(item, piece)
+        if size > MAX_PIECE_BYTES:
+            yield before + _serialize_piece(item, piece)
             before, piece, size = b",", [], 0
     if piece:
-        yield before + _flat_text(item, piece) + after
+        yield before + _serialize_piece(item, piece) + after
     else:
         yield after if item else before + after
 
 
-def _flat_text(item: dict[str, Any] | list[Any], piece: list[Any]) -> bytes:
+def _serialize_piece(item: dict[str, Any] | list[Any], piece: list[Any]) -> bytes:
     """Serialize the elements or keys in ``piece`` of ``item``, without the enclosing brackets."""
     return jsontext.dumps_as_sent({key: item[key] for key in piece} if isinstance(item, dict) else piece)[1:-1]

@@ -33,7 +33,7 @@ def loads(raw: bytes) -> Any:
     the range of a double or with more than 4300 digits, and more than MAX_DEPTH levels.
     """
     value = loads_flat(raw)
-    if len(raw) > MAX_DEPTH and openings(raw) > MAX_DEPTH:
+    if len(raw) > MAX_DEPTH and count_open_brackets(raw) > MAX_DEPTH:
         _check_depth(value)
     return value
 
@@ -43,7 +43,7 @@ def loads_flat(raw: bytes) -> Any:
     return _loads_exact(raw) if _LONG_NUMBER in raw.translate(_DIGITS_ONLY) else orjson.loads(raw)
 
 
-def object_in(raw: bytes) -> dict[str, Any] | None:
+def parse_object(raw: bytes) -> dict[str, Any] | None:
     """Parse another service's response body as a JSON object. Returns None if it is anything else."""
     try:
         value = orjson.loads(raw)
@@ -52,12 +52,12 @@ def object_in(raw: bytes) -> dict[str, Any] | None:
     return value if isinstance(value, dict) else None
 
 
-def openings(raw: bytes) -> int:
+def count_open_brackets(raw: bytes) -> int:
     """Count the opening brackets of arrays and objects, including those inside strings."""
-    return occurrences(raw, b"[") + occurrences(raw, b"{")
+    return count_byte(raw, b"[") + count_byte(raw, b"{")
 
 
-def occurrences(raw: bytes, mark: bytes) -> int:
+def count_byte(raw: bytes, mark: bytes) -> int:
     """Count the byte ``mark`` in ``raw``. If it is rare, this is six times as fast as ``bytes.count``."""
     return len(raw) - len(raw.replace(mark, b""))
 
@@ -80,7 +80,7 @@ def dumps(value: Any, *, sort_keys: bool = True, records: Callable[[Any], Any] |
             allow_nan=False,
             separators=(",", ":"),
             sort_keys=sort_keys,
-            default=records or _unwrap,
+            default=records or _unwrap_fragment,
         ).encode()
     except RecursionError:
         raise ValueError(_TOO_DEEP) from None
@@ -100,10 +100,10 @@ def dumps_as_sent(value: Any) -> bytes:
     Small numbers use the notation of JavaScript and Go: 0.000001, and below that 1e-7.
     """
     raw = dumps(value)
-    return _SMALL_NUMBER.sub(_small_number, raw) if b"e-" in raw and _MAYBE_SMALL.search(raw) else raw
+    return _SMALL_NUMBER.sub(_format_small_number, raw) if b"e-" in raw and _MAYBE_SMALL.search(raw) else raw
 
 
-def _small_number(match: re.Match[bytes]) -> bytes:
+def _format_small_number(match: re.Match[bytes]) -> bytes:
     """Rewrite a matched number with a negative exponent in the notation of JavaScript. Strings are left unchanged."""
     digit, fraction, exponent = match.groups()
     if digit is None:  # a string
@@ -113,7 +113,7 @@ def _small_number(match: re.Match[bytes]) -> bytes:
     return b"%b%be-%d" % (digit, b"." + fraction if fraction else b"", places)
 
 
-def _unwrap(value: Any) -> Any:
+def _unwrap_fragment(value: Any) -> Any:
     if isinstance(value, orjson.Fragment):
         return loads(orjson.dumps(value))
     raise TypeError(f"{type(value).__name__} has no JSON form")
@@ -123,7 +123,7 @@ def _loads_exact(raw: bytes) -> Any:
     """Parse with the standard library, which keeps large integers exact, while rejecting what orjson rejects."""
     text = raw.decode()
     try:
-        value = json.loads(text, parse_int=_integer, parse_float=_finite, parse_constant=_refuse_constant)
+        value = json.loads(text, parse_int=_parse_int, parse_float=_parse_finite_float, parse_constant=_reject_constant)
     except RecursionError:
         raise ValueError(_TOO_DEEP) from None
     if "\\ud" in text or "\\uD" in text:  # half of a surrogate pair has no UTF-8
@@ -131,21 +131,21 @@ def _loads_exact(raw: bytes) -> Any:
     return value
 
 
-def _integer(text: str) -> int:
+def _parse_int(text: str) -> int:
     try:
         return int(text)
     except ValueError:  # Python limits the digits, to bound the conversion time
         raise ValueError(f"a number has {len(text)} digits, which is too long: send it as a string") from None
 
 
-def _finite(text: str) -> float:
+def _parse_finite_float(text: str) -> float:
     number = float(text)
     if math.isinf(number):
         raise ValueError("number is out of range")
     return number
 
 
-def _refuse_constant(name: str) -> Any:
+def _reject_constant(name: str) -> Any:
     raise ValueError(f"{name} is not JSON")
 
 

@@ -14,16 +14,16 @@ from .clock import Clock
 from .http_client import HttpClient
 from .json_api import ApiError
 from .params import Field
-from .pod import FOLDER, may_send_pod_token, pod_file
+from .pod import SERVICE_ACCOUNT_DIRECTORY, may_send_pod_token, pod_file
 from .records import dataclass
 from .settings import Settings
 from .yamltext import loads
 
 _log = logging.getLogger(__name__)
 
-_AT_ONCE = 32  # thousands of pods may start at the same moment
+_MAX_CONCURRENT_REQUESTS = 32  # thousands of pods may start at the same moment
 _REREAD_SECONDS = 60.0  # Kubernetes replaces the files of a pod long before they expire
-_ONCE = {"repeatable": False}
+_NOT_IDEMPOTENT = {"repeatable": False}
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,13 +51,14 @@ class ApiServer:
         """``token`` is a service account token; if it is empty, the pod's is used. See
         ``Context.server_credentials``.
         """
-        self.cluster, self._own = cluster, token.strip()
-        self._may_use_own = server_credentials
+        self.cluster, self._configured_token = cluster, token.strip()
+        self._server_credentials = server_credentials
         self._clock = clock
         self._client: HttpClient | None = None
         self._trusted = self._pod_token = ""  # the CA certificates in use, and the token of this server's pod
-        self._read = 0.0  # when the files of the pod were read
-        self._turn = asyncio.Semaphore(_AT_ONCE)  # time spent waiting here is not part of a request's timeout
+        self._files_read_at = 0.0  # when the files of the pod were read
+        # time spent waiting here is not part of a request's timeout
+        self._semaphore = asyncio.Semaphore(_MAX_CONCURRENT_REQUESTS)
         self._clients: list[HttpClient] = []  # also those with older CA certificates: requests may still use them
 
     async def close(self) -> None:
@@ -67,9 +68,9 @@ class ApiServer:
     @property
     def has_token(self) -> bool:
         """Whether there is a configured token, or one of this server's pod."""
-        return bool(self._own or self._pod_token)
+        return bool(self._configured_token or self._pod_token)
 
-    async def ask(
+    async def request(
         self, method: str, path: str, body: Mapping[str, Any] | None = None, *, other_token: str = ""
     ) -> dict[str, Any]:
         """Send a request, and return the JSON object in the response. Raises ApiError on failure.
@@ -77,21 +78,23 @@ class ApiServer:
         Build ``path`` with ``path_of``. ``other_token`` is used only if there is no configured token and no pod token.
         """
         client = await self._current_client()
-        token = self._own or self._pod_token or other_token
+        token = self._configured_token or self._pod_token or other_token
         if not token:
             raise ApiError("there is no token for the API server: this server has none of a pod, so configure one", 401)
         url = self.cluster.url + path
-        async with self._turn:
-            return await json_api.ask(client, "the API server", method, url, token=token, body=body, retries=_ONCE)
+        async with self._semaphore:
+            return await json_api.request_json(
+                client, "the API server", method, url, token=token, body=body, retries=_NOT_IDEMPOTENT
+            )
 
     async def _current_client(self) -> HttpClient:
         """Return a client that trusts the current CA certificates. The files of this server's pod are read again every
         minute. Raises ApiError."""
         cluster = self.cluster
-        if self._client is not None and abs(self._clock.time() - self._read) <= _REREAD_SECONDS:
+        if self._client is not None and abs(self._clock.time() - self._files_read_at) <= _REREAD_SECONDS:
             return self._client
         if self._client is not None:
-            self._read = self._clock.time()  # concurrent requests keep using the current client
+            self._files_read_at = self._clock.time()  # concurrent requests keep using the current client
         trusted, token = cluster.kubernetes_ca_cert, ""
         if not cluster.disable_local_ca_jwt:
             pod_ca = await pod_file("ca.crt")
@@ -99,17 +102,17 @@ class ApiServer:
             is_pod_cluster = (
                 pod_ca and cluster.url.startswith("https://") and "".join(trusted.split()) in "".join(pod_ca.split())
             )
-            if is_pod_cluster and may_send_pod_token(cluster.url, allowed=self._may_use_own):
+            if is_pod_cluster and may_send_pod_token(cluster.url, allowed=self._server_credentials):
                 token = (await pod_file("token")).strip()
-            elif is_pod_cluster and not self._own and self._client is None:
+            elif is_pod_cluster and not self._configured_token and self._client is None:
                 _log.warning(
                     "the token of this server's pod is not sent to %s: outside the root namespace, use"
                     " kubernetes_host=https://kubernetes.default.svc or configure a token", cluster.url,
                 )  # fmt: skip
             trusted = trusted or pod_ca or self._trusted
             if not trusted:  # the client would trust every CA of the system
-                raise ApiError(f"{FOLDER}/ca.crt cannot be read")
-        self._pod_token, self._read = token, self._clock.time()
+                raise ApiError(f"{SERVICE_ACCOUNT_DIRECTORY}/ca.crt cannot be read")
+        self._pod_token, self._files_read_at = token, self._clock.time()
         if self._client is None or trusted != self._trusted:
             self._client, self._trusted = HttpClient(trusted), trusted
             self._clients.append(self._client)
@@ -143,7 +146,7 @@ def parse_selector(text: str) -> Mapping[str, Any]:
     if not isinstance(selector, dict) or selector.keys() - {"matchLabels", "matchExpressions"}:
         raise ValueError("a selector has only matchLabels and matchExpressions")
     labels, expressions = selector.get("matchLabels") or {}, selector.get("matchExpressions") or []
-    if not isinstance(labels, dict) or not _texts([*labels, *labels.values()]):
+    if not isinstance(labels, dict) or not _is_string_list([*labels, *labels.values()]):
         raise ValueError('matchLabels has names and texts, such as {"team": "shop"}')
     if not isinstance(expressions, list) or not all(map(_is_expression, expressions)):
         raise ValueError(f"each of matchExpressions has a key, an operator ({', '.join(_OPERATORS)}) and values")
@@ -151,18 +154,18 @@ def parse_selector(text: str) -> Mapping[str, Any]:
 
 
 def _is_expression(expression: object) -> bool:
-    if not isinstance(expression, dict) or not _texts([expression.get("key"), expression.get("operator")]):
+    if not isinstance(expression, dict) or not _is_string_list([expression.get("key"), expression.get("operator")]):
         return False
     operator, values = expression["operator"], expression.get("values") or []
-    return operator in _OPERATORS and _texts(values) and bool(values) == (operator in ("In", "NotIn"))
+    return operator in _OPERATORS and _is_string_list(values) and bool(values) == (operator in ("In", "NotIn"))
 
 
-def _texts(values: object) -> bool:
+def _is_string_list(values: object) -> bool:
     """Return whether this is a list of strings. YAML's ``true`` and ``1`` are not strings, and never equal a label."""
     return isinstance(values, list) and all(isinstance(value, str) for value in values)
 
 
-def selects(selector: Mapping[str, Any], labels: Mapping[str, str]) -> bool:
+def selector_matches(selector: Mapping[str, Any], labels: Mapping[str, str]) -> bool:
     """Return whether a selector matches an object with these labels. An empty one matches all."""
     return all(labels.get(name) == value for name, value in selector.get("matchLabels", {}).items()) and all(
         _OPERATORS[expression["operator"]](labels.get(expression["key"]), expression.get("values") or ())

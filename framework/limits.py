@@ -7,6 +7,6 @@ from typing import TypeVar
 N = TypeVar("N", int, float)
 
 
-def lesser(*limits: N) -> N:
+def min_limit(*limits: N) -> N:
     """Return the smallest nonzero limit, or 0 if all are unlimited."""
     return min(filter(None, limits)) if any(limits) else 0

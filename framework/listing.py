@@ -10,19 +10,19 @@ from .params import PageParams
 from .storage import Physical, ReadView
 
 
-async def listed(req: Request, folder: str, p: PageParams) -> dict[str, Any]:
+async def list_response(req: Request, folder: str, p: PageParams) -> dict[str, Any]:
     """List the names of the entries in a folder. Raises NotFound if it is empty."""
     return {"keys": existing(await req.storage.list(folder, p.after, max(p.limit, 0)))}
 
 
-async def listed_whole(req: Request, folder: str, p: PageParams) -> dict[str, Any]:
+async def recursive_list_response(req: Request, folder: str, p: PageParams) -> dict[str, Any]:
     """Like ``list_response``, but recursive, for names that can contain slashes."""
-    names = sorted(key.removeprefix(folder) for key in await leaves(req.storage, folder))
+    names = sorted(key.removeprefix(folder) for key in await list_recursive(req.storage, folder))
     remaining = existing([name for name in names if name > p.after])
     return {"keys": remaining[: p.limit] if p.limit > 0 else remaining}
 
 
-async def leaves(view: ReadView | Physical, prefix: str, limit: int = 0) -> list[str]:
+async def list_recursive(view: ReadView | Physical, prefix: str, limit: int = 0) -> list[str]:
     """Return the keys under ``prefix`` recursively, at most ``limit`` of them unless that is 0."""
     keys: list[str] = []
     folders = [prefix]

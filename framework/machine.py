@@ -7,8 +7,8 @@ import resource
 from collections.abc import Iterator
 from pathlib import Path
 
-_QUOTA = Path("/sys/fs/cgroup/cpu.max")
-_GROUP_LIMITS = (Path("/sys/fs/cgroup/memory.max"), Path("/sys/fs/cgroup/memory/memory.limit_in_bytes"))
+_CGROUP_CPU_QUOTA = Path("/sys/fs/cgroup/cpu.max")
+_CGROUP_MEMORY_LIMITS = (Path("/sys/fs/cgroup/memory.max"), Path("/sys/fs/cgroup/memory/memory.limit_in_bytes"))
 """The limit of a container, in version 2 and version 1 of Linux's control groups."""
 
 
@@ -17,17 +17,17 @@ def system_memory() -> int:
 
     That is the machine's memory, unless a container or a resource limit (``ulimit -d``, ``ulimit -v``) allows less.
     """
-    return min(_limits())
+    return min(_memory_limits())
 
 
-def _limits() -> Iterator[int]:
+def _memory_limits() -> Iterator[int]:
     try:
         yield os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
     except ValueError:  # some Python builds for macOS lack SC_PHYS_PAGES
         import psutil
 
         yield psutil.virtual_memory().total
-    for path in _GROUP_LIMITS:
+    for path in _CGROUP_MEMORY_LIMITS:
         try:
             yield int(path.read_text())
         except (OSError, ValueError):  # no control groups, or no limit ("max")
@@ -38,11 +38,11 @@ def _limits() -> Iterator[int]:
             yield soft
 
 
-def processors() -> float:
+def available_cpus() -> float:
     """Return the number of usable CPUs, taking a container's quota into account (Linux, cgroups v2)."""
     count = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
     try:
-        quota, period = _QUOTA.read_text().split()
+        quota, period = _CGROUP_CPU_QUOTA.read_text().split()
         return min(count, int(quota) / int(period))
     except (OSError, ValueError):  # no control groups, or no limit ("max")
         return count

@@ -18,27 +18,27 @@ class Memo(Generic[T]):
     def __init__(self, decode: Callable[[str, bytes], T], limit: int = 10_000) -> None:
         self._decode = decode
         self._limit = limit
-        self._known: dict[str, tuple[bytes, T]] = {}
+        self._cache: dict[str, tuple[bytes, T]] = {}
 
     def __call__(self, key: str, raw: bytes) -> T:
-        cached = self._known.get(key)
+        cached = self._cache.get(key)
         if cached is not None and cached[0] is raw:
             return cached[1]
         value = cached[1] if cached is not None and cached[0] == raw else self._decode(key, raw)
-        self._keep(key, raw, value)  # share the store cache's object, so the bytes are in memory only once
+        self._store(key, raw, value)  # share the store cache's object, so the bytes are in memory only once
         return value
 
-    def knows(self, key: str, raw: bytes) -> bool:
+    def is_cached(self, key: str, raw: bytes) -> bool:
         """Return whether the decoded value of ``raw`` is cached under ``key``."""
-        cached = self._known.get(key)
+        cached = self._cache.get(key)
         return cached is not None and cached[0] == raw
 
-    def remember(self, key: str, raw: bytes, value: T) -> None:
+    def prime(self, key: str, raw: bytes, value: T) -> None:
         """Add a decoded value that the caller has just encoded as ``raw``. It need not be stored yet, because the
         stored bytes are compared before the value is used."""
-        self._keep(key, bytes(memoryview(raw)), value)  # an encoder's buffer may be many times as long (orjson)
+        self._store(key, bytes(memoryview(raw)), value)  # an encoder's buffer may be many times as long (orjson)
 
-    def _keep(self, key: str, raw: bytes, value: T) -> None:
-        if len(self._known) >= self._limit and key not in self._known:
-            self._known.clear()
-        self._known[key] = raw, value
+    def _store(self, key: str, raw: bytes, value: T) -> None:
+        if len(self._cache) >= self._limit and key not in self._cache:
+            self._cache.clear()
+        self._cache[key] = raw, value

@@ -25,8 +25,8 @@ Labels = tuple[tuple[str, str], ...]
 
 INTERVAL = 10.0
 """Length in seconds of the intervals over which current values are aggregated."""
-_KEPT = int(86_400 / INTERVAL)  # a series is dropped after this many intervals without a value
-_RECENT = 256  # number of values in an interval from which quantiles are calculated
+_MAX_IDLE_INTERVALS = int(86_400 / INTERVAL)  # a series is dropped after this many intervals without a value
+_MAX_SAMPLES = 256  # number of values in an interval from which quantiles are calculated
 
 
 class Key(NamedTuple):
@@ -71,7 +71,7 @@ def quantile(ordered: Sequence[float], share: float) -> float:
     return ordered[max(0, math.ceil(share * len(ordered)) - 1)] if ordered else math.nan
 
 
-NOTHING = Summary()
+EMPTY_SUMMARY = Summary()
 
 
 class Counter:
@@ -82,7 +82,7 @@ class Counter:
         self.value = 0.0
         self.idle = 0  # intervals since the last change
         self.last = 0.0  # in the last whole interval
-        self._before = 0.0
+        self._interval_start_value = 0.0
 
     def add(self, amount: float = 1) -> None:
         self.value += amount
@@ -91,11 +91,11 @@ class Counter:
     def current(self) -> float:
         """The increase since the last complete interval. A counter that is kept elsewhere starts again when the server
         is unsealed."""
-        return self.value - self._before if self.value >= self._before else self.value
+        return self.value - self._interval_start_value if self.value >= self._interval_start_value else self.value
 
-    def turn(self) -> None:
+    def end_interval(self) -> None:
         """Close the current interval, and record its increase in ``last``."""
-        self.last, self._before = self.current, self.value
+        self.last, self._interval_start_value = self.current, self.value
         self.idle = 0 if self.last else self.idle + 1
 
 
@@ -109,12 +109,12 @@ class Timing:
         self.count = 0
         self.total = 0.0
         self.idle = 0  # intervals since the last value
-        self.last = NOTHING  # the last whole interval
+        self.last = EMPTY_SUMMARY  # the last whole interval
         self._buffer: list[float] = []
         self.observe: Callable[[float], None] = self._buffer.append
         """Record a value (a duration in seconds). This is called several times for every request, so it only stores the
         value."""
-        self._recent: deque[float] = deque(maxlen=_RECENT)
+        self._recent: deque[float] = deque(maxlen=_MAX_SAMPLES)
         self._low, self._high = math.inf, -math.inf
         self._start = (0, 0.0)  # count and total when the interval began
 
@@ -123,13 +123,13 @@ class Timing:
 
     def add(self, observed: Summary) -> None:
         """Add the values that another process has observed."""
-        self.fold()
+        self.flush()
         self.count += observed.count
         self.total += observed.total
         self._low, self._high = min(self._low, observed.low), max(self._high, observed.high)
         self._recent.extend(observed.recent)
 
-    def fold(self) -> None:
+    def flush(self) -> None:
         """Process the recorded values. Afterwards ``count`` and ``total`` are up to date."""
         if not (buffer := self._buffer):
             return
@@ -142,19 +142,19 @@ class Timing:
     @property
     def current(self) -> Summary:
         """The values since the last complete interval."""
-        self.fold()
+        self.flush()
         count, total = self._start
         if self.count == count:
-            return NOTHING
+            return EMPTY_SUMMARY
         return Summary(self.count - count, self.total - total, self._low, self._high, tuple(self._recent))
 
     @property
-    def lately(self) -> tuple[float, ...]:
+    def recent_samples(self) -> tuple[float, ...]:
         """The samples for calculating quantiles, from the previous and the current interval."""
-        self.fold()
+        self.flush()
         return (*self.last.recent, *self._recent)
 
-    def turn(self) -> None:
+    def end_interval(self) -> None:
         """Close the current interval, and record its summary in ``last``."""
         self.last = self.current
         self.idle = 0 if self.last.count else self.idle + 1
@@ -173,10 +173,10 @@ class Metrics:
     def __init__(self) -> None:
         self._counters: WeakValueDictionary[Key, Counter] = WeakValueDictionary()
         self._timings: WeakValueDictionary[Key, Timing] = WeakValueDictionary()
-        self._kept: set[Counter | Timing] = set()  # those with a value in the last day
+        self._retained: set[Counter | Timing] = set()  # those with a value in the last day
         self._gauges: dict[str, Callable[[], Iterable[Value]]] = {}
         self._counts: dict[str, Callable[[], Iterable[Value]]] = {}
-        self.turned = 0.0  # when the last whole interval ended, seconds since the epoch; 0: there was none
+        self.interval_ended_at = 0.0  # when the last whole interval ended, seconds since the epoch; 0: there was none
 
     # For code that records values
 
@@ -196,7 +196,7 @@ class Metrics:
     def adopt(self, timing: Timing) -> None:
         """Include a timing that was created elsewhere."""
         self._timings[timing.key] = timing
-        self._kept.add(timing)
+        self._retained.add(timing)
 
     def count(self, name: str, amount: float = 1, /, **labels: str) -> None:
         """Add to a counter. Only for events that do not happen thousands of times a second."""
@@ -225,27 +225,27 @@ class Metrics:
         self._gauges.pop(source, None)
         self._counts.pop(source, None)
 
-    def fold(self) -> None:
+    def flush(self) -> None:
         """Process the values that timings have recorded. Must be called regularly, or they grow without limit."""
         for timing in self._timings.values():
-            timing.fold()
+            timing.flush()
 
     # For code that reads metrics
 
-    def turn(self, now: float) -> None:
+    def end_interval(self, now: float) -> None:
         """End an interval. Called every ``INTERVAL`` seconds."""
-        self.turned = now
+        self.interval_ended_at = now
         for source in self._counts.values():
             for key, value in source():
                 counter = self._counter(key)
                 counter.value, counter.idle = value, 0
         all_series: list[Counter | Timing] = [*self._counters.values(), *self._timings.values()]
         for series in all_series:
-            series.turn()
+            series.end_interval()
             if series.idle == 0:
-                self._kept.add(series)
-            elif series.idle > _KEPT:
-                self._kept.discard(series)
+                self._retained.add(series)
+            elif series.idle > _MAX_IDLE_INTERVALS:
+                self._retained.discard(series)
 
     def all_gauges(self) -> list[Value]:
         return [value for read in list(self._gauges.values()) for value in read()]
@@ -257,14 +257,14 @@ class Metrics:
         return list(self._counters.values())
 
     def all_timings(self) -> list[Timing]:
-        self.fold()
+        self.flush()
         return list(self._timings.values())
 
     def _counter(self, key: Key) -> Counter:
         counter = self._counters.get(key)
         if counter is None:
             counter = self._counters[key] = Counter(key)
-            self._kept.add(counter)
+            self._retained.add(counter)
         return counter
 
 

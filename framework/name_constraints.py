@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 from cryptography import x509
 
 
-def forbidden(names: Mapping[type[x509.GeneralName], Sequence[Any]], limits: x509.NameConstraints) -> list[Any]:
+def forbidden_names(names: Mapping[type[x509.GeneralName], Sequence[Any]], limits: x509.NameConstraints) -> list[Any]:
     """Return the alternative names that violate ``limits``. ``names`` groups them by type."""
     violations = []
     for kind, values in names.items():
@@ -20,7 +20,8 @@ def forbidden(names: Mapping[type[x509.GeneralName], Sequence[Any]], limits: x50
         for value in values:
             matches = [_matches(kind, value, limit) for limit in permitted]
             if (matches and not any(matches)) or any(
-                _matches(kind, value, limit) or (kind is x509.DNSName and _covers(value, limit)) for limit in excluded
+                _matches(kind, value, limit) or (kind is x509.DNSName and _wildcard_covers(value, limit))
+                for limit in excluded
             ):
                 violations.append(value)
     return violations
@@ -42,6 +43,6 @@ def _matches(kind: type[x509.GeneralName], value: Any, limit: Any) -> bool:
     return name == limit or (name.endswith(suffix) and (kind is x509.DNSName or limit.startswith(".")))
 
 
-def _covers(name: str, host: str) -> bool:
+def _wildcard_covers(name: str, host: str) -> bool:
     """Return whether ``name`` is a wildcard name, such as ``*.example.com``, that is also valid for ``host``."""
     return name.startswith("*.") and name[2:].lower() == host.lower().partition(".")[2]

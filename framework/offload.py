@@ -13,18 +13,18 @@ from typing import ParamSpec, TypeVar, cast
 P = ParamSpec("P")
 T = TypeVar("T")
 
-_USE = ThreadPoolExecutor(min(4, os.cpu_count() or 1), "use keys")
-_WAIT = ThreadPoolExecutor(32, "use external keys")
-_MAKE = ThreadPoolExecutor(max(1, (os.cpu_count() or 1) - 1), "make keys")
+_CRYPTO_POOL = ThreadPoolExecutor(min(4, os.cpu_count() or 1), "use keys")
+_EXTERNAL_KEY_POOL = ThreadPoolExecutor(32, "use external keys")
+_KEYGEN_POOL = ThreadPoolExecutor(max(1, (os.cpu_count() or 1) - 1), "make keys")
 
 
-async def make(work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+async def run_keygen(work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Run key generation or other work that takes seconds, and return its result. One CPU is left for other requests.
 
     These threads have normal priority. With a low one, an RSA key takes nine times as long on a busy machine, and
     clients time out.
     """
-    return await asyncio.get_running_loop().run_in_executor(_MAKE, partial(work, *args, **kwargs))
+    return await asyncio.get_running_loop().run_in_executor(_KEYGEN_POOL, partial(work, *args, **kwargs))
 
 
 async def run_in_thread(work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
@@ -35,9 +35,9 @@ async def run_in_thread(work: Callable[P, T], *args: P.args, **kwargs: P.kwargs)
     return cast(T, result)
 
 
-async def outside(work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+async def run_external(work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Run ``work``, which blocks on an external key, in a separate pool, and return its result."""
-    return await asyncio.get_running_loop().run_in_executor(_WAIT, partial(work, *args, **kwargs))
+    return await asyncio.get_running_loop().run_in_executor(_EXTERNAL_KEY_POOL, partial(work, *args, **kwargs))
 
 
 Outcome = tuple[object, BaseException | None]
@@ -54,16 +54,16 @@ class _Queue:
         self._loop = loop
         self._waiting: deque[tuple[asyncio.Future[Outcome], Callable[[], object]]] = deque()
         self._done: deque[tuple[asyncio.Future[Outcome], Outcome]] = deque()
-        self._returning = False  # whether _deliver_results has been scheduled
+        self._delivery_scheduled = False  # whether _deliver_results has been scheduled
 
     def add(self, work: Callable[[], object]) -> asyncio.Future[Outcome]:
         future: asyncio.Future[Outcome] = self._loop.create_future()
         self._waiting.append((future, work))
         if len(self._waiting) == 1:
-            _USE.submit(self._work)
+            _CRYPTO_POOL.submit(self._drain)
         return future
 
-    def _work(self) -> None:
+    def _drain(self) -> None:
         """Process work in a thread until the queue is empty."""
         alone = True
         while True:
@@ -73,20 +73,20 @@ class _Queue:
                 return
             if alone and self._waiting:
                 alone = False
-                _USE.submit(self._work)
+                _CRYPTO_POOL.submit(self._drain)
             outcome: Outcome
             try:
                 outcome = work(), None
             except BaseException as error:
                 outcome = None, error
             self._done.append((future, outcome))
-            if not self._returning:
-                self._returning = True
-                self._loop.call_soon_threadsafe(self._return)
+            if not self._delivery_scheduled:
+                self._delivery_scheduled = True
+                self._loop.call_soon_threadsafe(self._deliver_results)
 
-    def _return(self) -> None:
+    def _deliver_results(self) -> None:
         """Resolve the futures of finished work, in the event loop."""
-        self._returning = False  # cleared first, so that no result added from now on is missed
+        self._delivery_scheduled = False  # cleared first, so that no result added from now on is missed
         while self._done:
             future, outcome = self._done.popleft()
             if not future.done():  # it may have been cancelled

@@ -14,8 +14,8 @@ from .params import Spec
 from .routes import METHODS, Route
 
 _METHODS = frozenset(METHODS.values())
-_FOLDERS: Final = ("list", "scan")
-_LIST: Final = {"type": "object", "properties": {"keys": {"type": "array", "items": {"type": "string"}}}}
+_LIST_OPERATIONS: Final = ("list", "scan")
+_LIST_SCHEMA: Final = {"type": "object", "properties": {"keys": {"type": "array", "items": {"type": "string"}}}}
 
 
 def paths(
@@ -28,46 +28,46 @@ def paths(
     """
     items: dict[str, Any] = {}
     kind: Any = engine  # mypy mistakes the class for an unhashable instance
-    names, written = names or Names(), _written(kind)
+    names, written = names or Names(), _written_fields(kind)
     for route in engine.routes:
         if route.hidden or (only is not None and not route.regex.fullmatch(only)):
             continue
         for path in route.openapi_paths():
             captured = re.findall(r"\{(\w+)\}", path)
-            full = "/" + (prefix + path).rstrip("/") + ("/" if route.op in _FOLDERS else "")
+            full = "/" + (prefix + path).rstrip("/") + ("/" if route.op in _LIST_OPERATIONS else "")
             item = items.setdefault(full, _path_item(route, re.findall(r"\{(\w+)\}", prefix), captured))
             flags = {"unauthenticated": not route.auth, "sudo": route.sudo, "createSupported": route.exists}
             item |= {f"x-vault-{name}": True for name, applies in flags.items() if applies}
             operation = _add_operation(item, route, captured, tag)
             if "operationId" not in operation:
-                relative, written_fields = full[1 + len(prefix) :], written.get(shape_of(path), _NOTHING)
-                operation["operationId"] = names.of(route.op, relative, alone=written_fields.alone)
-                field_types = names.answers.get((route.op, shape_of(relative)), {} if route.op != "read" else None)
+                relative, written_fields = full[1 + len(prefix) :], written.get(shape_of(path), _NO_FIELDS)
+                operation["operationId"] = names.operation_id(route.op, relative, alone=written_fields.alone)
+                field_types = names.responses.get((route.op, shape_of(relative)), {} if route.op != "read" else None)
                 if field_types is None:
-                    fields = written_fields.shown(captured)
+                    fields = written_fields.response_schemas(captured)
                 else:
                     fields = {name: {"type": type_} for name, type_ in field_types.items()}
-                _describe_answer(operation, route, fields)
+                _describe_response(operation, route, fields)
     return items
 
 
-class _Written(NamedTuple):
+class _WrittenFields(NamedTuple):
     """The fields that a write to a path stores. ``alone`` means that the path supports no other operation."""
 
     fields: Sequence[Spec] = ()
     alone: bool = False
 
-    def shown(self, captured: Sequence[str]) -> dict[str, Any]:
+    def response_schemas(self, captured: Sequence[str]) -> dict[str, Any]:
         """Return the schemas of these fields in a read response, without path parameters and sensitive fields."""
         fields = [spec for spec in self.fields if spec.name not in captured and not spec.field.sensitive]
-        return {name: _answered(spec) for spec in fields for name in spec.keys}
+        return {name: _response_schema(spec) for spec in fields for name in spec.keys}
 
 
-_NOTHING: Final = _Written()
+_NO_FIELDS: Final = _WrittenFields()
 
 
 @functools.cache
-def _written(engine: type[Engine]) -> dict[str, _Written]:
+def _written_fields(engine: type[Engine]) -> dict[str, _WrittenFields]:
     """Return the writable fields of an engine, keyed by path shape."""
     routes: defaultdict[str, dict[str, Route]] = defaultdict(dict)
     for route in engine.routes:
@@ -78,13 +78,13 @@ def _written(engine: type[Engine]) -> dict[str, _Written]:
         if (update := by_operation.get("update")) is not None:
             stores = update.writes and not update.params.open
             fields = tuple(spec for spec in update.params.specs.values() if stores and spec.field.answered != "null")
-            by_shape[shape] = _Written(fields, alone=len(by_operation) == 1)
+            by_shape[shape] = _WrittenFields(fields, alone=len(by_operation) == 1)
     return by_shape
 
 
-def _describe_answer(operation: dict[str, Any], route: Route, fields: Mapping[str, Any]) -> None:
+def _describe_response(operation: dict[str, Any], route: Route, fields: Mapping[str, Any]) -> None:
     """Add the schema of a successful response to an operation: a key list, or an object with ``fields``."""
-    if route.op in _FOLDERS:
+    if route.op in _LIST_OPERATIONS:
         schema: dict[str, Any] = {"$ref": "#/components/schemas/StandardListResponse"}
     elif fields:
         schema = {"type": "object", "properties": fields}
@@ -93,7 +93,7 @@ def _describe_answer(operation: dict[str, Any], route: Route, fields: Mapping[st
     operation["responses"]["200"]["content"] = {"application/json": {"schema": schema}}
 
 
-def _answered(spec: Spec) -> dict[str, Any]:
+def _response_schema(spec: Spec) -> dict[str, Any]:
     """Return the schema of a field in a response, where durations are seconds, and times are seconds or strings."""
     described = {"description": spec.field.doc}
     if spec.field.answered:
@@ -150,7 +150,7 @@ def _add_operation(item: dict[str, Any], route: Route, captured: list[str], tag:
         {"name": spec.key, "in": "query", "schema": _schema(spec), "description": spec.field.doc}
         for spec in fields if not spec.field.path
     ]  # fmt: skip
-    if route.op in _FOLDERS:
+    if route.op in _LIST_OPERATIONS:
         flag = {"type": "string", "enum": ["true"]}
         extra.insert(
             0, {"name": route.op, "in": "query", "schema": flag, "description": f"Must be true to {route.op}."}
@@ -185,7 +185,7 @@ def _body_schema(fields: list[Spec]) -> dict[str, Any]:
     return body
 
 
-def _tell_apart(items: dict[str, Any]) -> None:
+def _deduplicate_operation_ids(items: dict[str, Any]) -> None:
     """Make operation IDs unique (OpenAPI 3.0.2, section 4.7.10), because two mounts of an engine share the same IDs."""
     seen: dict[str, int] = {}
     for _, item in sorted(items.items()):
@@ -197,7 +197,7 @@ def _tell_apart(items: dict[str, Any]) -> None:
                 operation["operationId"] = f"{name}-{seen[name]}"
 
 
-def _named_types(items: dict[str, Any]) -> dict[str, Any]:
+def _extract_named_schemas(items: dict[str, Any]) -> dict[str, Any]:
     """Replace request and response schemas with named references for generated clients, and return them by name."""
     types: dict[str, Any] = {}
     for item in items.values():
@@ -209,14 +209,14 @@ def _named_types(items: dict[str, Any]) -> dict[str, Any]:
             ):
                 for media in content.values():
                     if "$ref" in media["schema"]:
-                        types["StandardListResponse"] = _LIST
+                        types["StandardListResponse"] = _LIST_SCHEMA
                     else:
                         name = type_name(operation["operationId"], kind)
                         types[name], media["schema"] = media["schema"], {"$ref": f"#/components/schemas/{name}"}
     return dict(sorted(types.items()))
 
 
-def included(engine_document: Mapping[str, Any], prefix: str, kind: str) -> dict[str, Any]:
+def mounted_paths(engine_document: Mapping[str, Any], prefix: str, kind: str) -> dict[str, Any]:
     """Return the path items of an engine's own document, adapted for a document that covers several mounts.
 
     ``prefix`` is as for ``paths``. ``kind`` is the engine type, which is prefixed to the operation IDs.
@@ -236,8 +236,8 @@ def included(engine_document: Mapping[str, Any], prefix: str, kind: str) -> dict
 
 def document(items: dict[str, Any], version: str) -> dict[str, Any]:
     """Build a complete OpenAPI document from path items, which are modified in place."""
-    _tell_apart(items)
-    types = _named_types(items)
+    _deduplicate_operation_ids(items)
+    types = _extract_named_schemas(items)
     return {
         "openapi": "3.0.2",
         "info": {

@@ -17,7 +17,7 @@ from .records import dataclass
 _VERBS: Final = {"update": "write", "header": "head"}
 _PARAMETER: Final = re.compile(r"\{\w+\}")
 _CONFIGURATION: Final = "configuration"
-_WHOLE: Final = "acme"  # paths with this segment keep all of their words in the name
+_VERBATIM_SEGMENT: Final = "acme"  # paths with this segment keep all of their words in the name
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +30,7 @@ class Names:
     operations.
     """
     folders: Mapping[str, str] = field(default_factory=dict)  # replacement text, by path prefix
-    answers: Mapping[tuple[str, str], Mapping[str, str] | None] = field(default_factory=dict)
+    responses: Mapping[tuple[str, str], Mapping[str, str] | None] = field(default_factory=dict)
     """The JSON type of each response field, by operation and path. None means the same fields as a write."""
 
     @classmethod
@@ -48,26 +48,26 @@ class Names:
             for rule in names:
                 op, _, name = rule.rpartition("=")
                 exceptions[op, path] = name
-        return cls(prefix, exceptions, folders, dict(_answers(responses)))
+        return cls(prefix, exceptions, folders, dict(_parse_responses(responses)))
 
-    def of(self, op: str, path: str, *, alone: bool) -> str:
+    def operation_id(self, op: str, path: str, *, alone: bool) -> str:
         """Return the ID of an operation on a path in OpenAPI notation. A list path ends in a slash.
 
         ``alone`` means that the path supports no other operation, so a write is named as an action.
         """
         shape = shape_of(path)
         if override := self.exceptions.get((op, shape)):
-            return _joined(self.prefix, override)
+            return _join_words(self.prefix, override)
         if override := self.exceptions.get(("", shape)):
-            return _joined(self.prefix, _about(op, override))
+            return _join_words(self.prefix, _name_for_noun(op, override))
         for folder, replacement in self.folders.items():
             if shape.startswith(folder):
                 relative = "/".join(path.split("/")[folder.count("/") :])
-                return _joined(self.prefix, replacement, _usual(op, relative, alone=alone))
-        return _joined(self.prefix, _usual(op, path, alone=alone))
+                return _join_words(self.prefix, replacement, _default_name(op, relative, alone=alone))
+        return _join_words(self.prefix, _default_name(op, path, alone=alone))
 
 
-def _answers(text: str) -> Iterator[tuple[tuple[str, str], Mapping[str, str] | None]]:
+def _parse_responses(text: str) -> Iterator[tuple[tuple[str, str], Mapping[str, str] | None]]:
     """Parse response descriptions, and yield the field types for each operation and path."""
     for line in text.splitlines():
         target, _, description = line.partition(" -> ")
@@ -84,30 +84,32 @@ def shape_of(path: str) -> str:
 
 
 @functools.cache  # there are about a thousand operations
-def _usual(op: str, path: str, *, alone: bool) -> str:
+def _default_name(op: str, path: str, *, alone: bool) -> str:
     """Derive the default operation ID from a path.
 
     Examples: ``read-role`` for ``roles/{name}``, ``list-roles`` for ``roles/``, ``configure-ca`` for ``config/ca``, and
     ``rotate-key`` for ``keys/{name}/rotate``.
     """
     segments = path.strip("/").split("/")
-    words = ["" if segment.startswith("{") else _words(segment) for segment in segments]
-    if _WHOLE in words:
-        return _joined(
+    words = ["" if segment.startswith("{") else _to_kebab_case(segment) for segment in segments]
+    if _VERBATIM_SEGMENT in words:
+        return _join_words(
             _VERBS.get(op, op), *(word or segment[1:-1] for word, segment in zip(words, segments, strict=True))
         )
     named = [*(not word for word in words[1:]), False]  # whether a parameter follows, so it is about a single object
     nouns = [_singular(word) if one else word for word, one in zip(words, named, strict=True) if word]
     if op == "update" and alone and nouns:
-        return _joined([word for word in words if word][-1], *nouns[:-1])
-    return _about(op, _joined(*nouns[1:], _CONFIGURATION) if nouns[:1] == ["config"] else _joined(*nouns))
+        return _join_words([word for word in words if word][-1], *nouns[:-1])
+    return _name_for_noun(
+        op, _join_words(*nouns[1:], _CONFIGURATION) if nouns[:1] == ["config"] else _join_words(*nouns)
+    )
 
 
-def _about(op: str, noun: str) -> str:
+def _name_for_noun(op: str, noun: str) -> str:
     """Return the ID of the operation ``op`` on the resource ``noun``."""
     if op == "update" and noun.endswith(_CONFIGURATION):
-        return _joined("configure", noun.removesuffix(_CONFIGURATION).rstrip("-"))
-    return _joined(_VERBS.get(op, op), _plural(noun) if op == "list" else noun)
+        return _join_words("configure", noun.removesuffix(_CONFIGURATION).rstrip("-"))
+    return _join_words(_VERBS.get(op, op), _plural(noun) if op == "list" else noun)
 
 
 def type_name(operation: str, kind: str) -> str:
@@ -115,11 +117,11 @@ def type_name(operation: str, kind: str) -> str:
     return "".join(word[:1].upper() + word[1:] for word in re.split(r"[^A-Za-z0-9]+", operation)) + kind
 
 
-def _words(segment: str) -> str:
+def _to_kebab_case(segment: str) -> str:
     return re.sub(r"[^A-Za-z0-9]+", "-", segment).strip("-").lower()
 
 
-def _joined(*words: str) -> str:
+def _join_words(*words: str) -> str:
     return "-".join(filter(None, words))
 
 

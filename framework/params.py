@@ -27,7 +27,7 @@ from .records import dataclass
 from .wire import ANY_CASE, BOOL, COMMA_STRINGS, COMMA_TEXT, INT, LIMITS, MAP, SECONDS, SIGNED_SECONDS, STRING, Wire
 
 _DURATIONS = (SECONDS, SIGNED_SECONDS)
-_NO_VALUES: tuple[Any, ...] = (None, "", 0, False, [], {})
+_EMPTY_VALUES: tuple[Any, ...] = (None, "", 0, False, [], {})
 _DEFAULT_WIRES: dict[Any, Wire] = {
     str: STRING,
     int: INT,
@@ -110,8 +110,8 @@ class Params:
     """
     null_resets: ClassVar[bool] = False  # whether null as a duration means zero, and not that the client sent none
     specs: ClassVar[dict[str, Spec]] = {}
-    _known: ClassVar[dict[str, Spec]] = {}  # by every name that clients can use in a body
-    _of_path: ClassVar[frozenset[str]] = frozenset()
+    _specs_by_key: ClassVar[dict[str, Spec]] = {}  # by every name that clients can use in a body
+    _path_keys: ClassVar[frozenset[str]] = frozenset()
     _defaults: ClassVar[dict[str, Any]] = {}
     _factories: ClassVar[tuple[tuple[str, Callable[[], Any]], ...]] = ()
     _required: ClassVar[frozenset[str]] = frozenset()
@@ -157,8 +157,8 @@ class Params:
     def _index(cls) -> None:
         """Derive everything that ``load`` needs from the fields."""
         specs = cls.specs.values()
-        cls._known = {key: s for s in specs for key in s.keys if not s.field.path}
-        cls._of_path = frozenset(s.key for s in specs if s.field.path)
+        cls._specs_by_key = {key: s for s in specs for key in s.keys if not s.field.path}
+        cls._path_keys = frozenset(s.key for s in specs if s.field.path)
         cls._defaults = {s.name: s.default for s in specs if s.default is not dataclasses.MISSING}
         cls._factories = tuple((s.name, s.factory) for s in specs if s.factory)
         cls._required = frozenset(s.name for s in specs if s.required)
@@ -166,12 +166,12 @@ class Params:
     @classmethod
     def present_name(cls, name: str) -> str:
         """Return the current name of a parameter, given a ``name`` that may be an older alias."""
-        return name if (spec := cls._known.get(name)) is None else spec.key
+        return name if (spec := cls._specs_by_key.get(name)) is None else spec.key
 
     @classmethod
     def split(cls, name: str, value: Any) -> Any:
         """Split a comma-separated string if the parameter takes several values, or else return ``value`` unchanged."""
-        spec = cls._known.get(name)
+        spec = cls._specs_by_key.get(name)
         if spec is None or not spec.wire.splits or not isinstance(value, str) or "," not in value:
             return value
         return [text for item in value.split(",") if (text := item.strip())]
@@ -195,12 +195,12 @@ class Params:
             ignored: list[str] = []
             replaced: list[str] = []
             for key, raw in body.items():
-                field_spec = cls._known.get(key)
+                field_spec = cls._specs_by_key.get(key)
                 if field_spec is None:
                     if key in cls.refused:
-                        if raw not in _NO_VALUES:
+                        if raw not in _EMPTY_VALUES:
                             raise InvalidRequest(f"{key} is not supported: {cls.refused[key]}")
-                    elif key not in cls._of_path:
+                    elif key not in cls._path_keys:
                         ignored.append(key)
                     elif raw != captures.get(key):
                         replaced.append(key)
@@ -221,7 +221,7 @@ class Params:
             if cls.open:
                 values["extra"] = body
             elif ignored or replaced:
-                warnings = _complaints(ignored, replaced)
+                warnings = _format_warnings(ignored, replaced)
         if not values.keys() >= cls._required:
             missing = next(name for name in cls.specs if name in cls._required and name not in values)
             raise InvalidRequest(f"missing {cls.specs[missing].key}")
@@ -272,7 +272,7 @@ def _spec(cls: type[Any], name: str, hint: Any, default: Any) -> Spec:
     return Spec(name, name.rstrip("_"), meta[0], wire, default, factory, plain, frozen, metadata)
 
 
-def _complaints(ignored: list[str], replaced: list[str]) -> list[str]:
+def _format_warnings(ignored: list[str], replaced: list[str]) -> list[str]:
     """Format the warnings about parameters that were ignored or overridden by the path."""
     names_by_message = {
         "ignored these unrecognized parameters": ignored,

@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 
 from .errors import NotSet
 
-FOLDER = Path("/var/run/secrets/kubernetes.io/serviceaccount")
+SERVICE_ACCOUNT_DIRECTORY = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 """The directory with the pod's service account token and the API server's CA certificate."""
 _LOGIN_PATHS = ("", "/", "/.well-known/openid-configuration", "/openid/v1/jwks")
 
@@ -17,7 +17,7 @@ _LOGIN_PATHS = ("", "/", "/.well-known/openid-configuration", "/openid/v1/jwks")
 async def pod_file(name: str) -> str:
     """Read a file from the service account directory. Returns an empty string outside a cluster."""
     try:
-        return await asyncio.to_thread((FOLDER / name).read_text)
+        return await asyncio.to_thread((SERVICE_ACCOUNT_DIRECTORY / name).read_text)
     except (OSError, UnicodeDecodeError):
         return ""
 

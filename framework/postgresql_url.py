@@ -30,8 +30,8 @@ from .trust import without_certificate
 
 _log = logging.getLogger(__name__)
 
-_COMMAND_SECONDS = 60.0  # a connection that is silent for this time counts as broken
-_NUMBERS = {
+_COMMAND_TIMEOUT_SECONDS = 60.0  # a connection that is silent for this time counts as broken
+_NUMERIC_DEFAULTS = {
     "connect_timeout": 5,  # seconds; 0: no limit
     "keepalives": 1,
     "keepalives_idle": 4,  # seconds
@@ -43,10 +43,10 @@ _NUMBERS = {
 seconds: by keepalives on an idle connection, and by ``tcp_user_timeout`` while data is unacknowledged, because Linux
 sends no keepalives then.
 """
-_OPTIONS = {"keepalives_idle": "TCP_KEEPIDLE", "keepalives_interval": "TCP_KEEPINTVL",
+_SOCKET_OPTIONS = {"keepalives_idle": "TCP_KEEPIDLE", "keepalives_interval": "TCP_KEEPINTVL",
             "keepalives_count": "TCP_KEEPCNT", "tcp_user_timeout": "TCP_USER_TIMEOUT"}  # fmt: skip
-_FILES = ("sslrootcert", "sslcert", "sslkey", "sslcrl")
-_WITHOUT_EFFECT = {"client_encoding", "gssdelegation", "load_balance_hosts", "max_protocol_version",
+_FILE_PARAMS = ("sslrootcert", "sslcert", "sslkey", "sslcrl")
+_IGNORED_PARAMS = {"client_encoding", "gssdelegation", "load_balance_hosts", "max_protocol_version",
                    "min_protocol_version", "sslcompression", "sslkeylogfile", "sslsni"}  # fmt: skip
 _NOT_SUPPORTED: dict[str, tuple[str, ...]] = {
     "channel_binding": ("disable", "prefer"),
@@ -66,7 +66,7 @@ _KEYWORD = re.compile(
 )
 VERIFIED = ("verify-ca", "verify-full")
 """The values of ``sslmode`` that require a certificate from a trusted CA."""
-_AUTHORITIES = (
+_SYSTEM_CA_BUNDLES = (
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",
     "/etc/ssl/ca-bundle.pem",
@@ -94,18 +94,22 @@ class Url:
         except ValueError:
             parts = urlsplit("")
         if parts.scheme not in ("postgres", "postgresql"):
-            raise _wrong("must be postgres://USER:PASSWORD@HOST/DB or host=HOST user=USER password=PASSWORD dbname=DB")
+            raise _invalid_url(
+                "must be postgres://USER:PASSWORD@HOST/DB or host=HOST user=USER password=PASSWORD dbname=DB"
+            )
         base, _, query = text.partition("?")
         # After a "#", asyncpg would ignore the parameters that are checked here, and use the server's defaults instead.
         base = base.partition("#")[0]
         try:
             params = dict(parse_qsl(query, strict_parsing=bool(query)))
         except ValueError:
-            raise _wrong("the part after the ? must consist of NAME=VALUE pairs, separated by &") from None
+            raise _invalid_url("the part after the ? must consist of NAME=VALUE pairs, separated by &") from None
         self.host = parts.netloc.rpartition("@")[2] or params.get("host", NO_HOST)
         self.user = unquote(parts.username or "") or params.get("user", "")
         self.password = unquote(parts.password or "") or params.get("password", "")
-        self._numbers = {name: _number(name, params.pop(name, default)) for name, default in _NUMBERS.items()}
+        self._numbers = {
+            name: _parse_number(name, params.pop(name, default)) for name, default in _NUMERIC_DEFAULTS.items()
+        }
         fallback = params.pop("fallback_application_name", "caveau")
         self._settings = {
             "application_name": params.pop("application_name", fallback),
@@ -114,8 +118,8 @@ class Url:
         if files is not None:
             _check_files(parts.netloc, params, files)
         self._files = files
-        self._as_nobody = files is not None and not files.all and "sslcert" not in params
-        _check(params)
+        self._omit_client_cert = files is not None and not files.allows_all and "sslcert" not in params
+        _normalize_params(params)
         self.sslmode, self.sslrootcert = params.get("sslmode", "prefer"), params.get("sslrootcert", "")
         self._sslcrl = params.get("sslcrl", "")
         self._text = f"{base}?{urlencode(params)}" if params else base
@@ -123,7 +127,7 @@ class Url:
     @property
     def session(self) -> dict[str, str]:
         """Session settings that let the database detect a dead client, mirroring the client's socket options."""
-        return {f"tcp_{name.removeprefix('tcp_')}": str(self._numbers[name]) for name in _OPTIONS}
+        return {f"tcp_{name.removeprefix('tcp_')}": str(self._numbers[name]) for name in _SOCKET_OPTIONS}
 
     async def connect(self, **options: Any) -> asyncpg.Connection:
         """Connect. ``options`` of asyncpg have priority over the URL. Raises InvalidRequest, PostgresError,
@@ -132,11 +136,13 @@ class Url:
             return await asyncpg.connect(
                 self._text,
                 timeout=self._numbers["connect_timeout"] or None,
-                command_timeout=_COMMAND_SECONDS,
+                command_timeout=_COMMAND_TIMEOUT_SECONDS,
                 target_session_attrs="read-write",
                 server_settings=self._settings,
-                loop=_Loop(
-                    self._prepare, self._bare if self._as_nobody and "ssl" not in options else None, self._files
+                loop=_LoopProxy(
+                    self._set_socket_options,
+                    self._without_client_cert if self._omit_client_cert and "ssl" not in options else None,
+                    self._files,
                 ),
                 **options,
             )
@@ -145,9 +151,9 @@ class Url:
         except asyncpg.TargetServerAttributeNotMatched:
             raise asyncpg.InterfaceError("the database accepts no writes: is it a replica, or read-only?") from None
         except (ValueError, OverflowError) as error:  # asyncpg's ClientConfigurationError, or a port beyond 65535
-            raise _wrong(str(error)) from None
+            raise _invalid_url(str(error)) from None
 
-    def _bare(self, context: ssl.SSLContext) -> ssl.SSLContext:
+    def _without_client_cert(self, context: ssl.SSLContext) -> ssl.SSLContext:
         """Return a copy of asyncpg's TLS context without a client certificate."""
         anonymous = without_certificate(context, self.sslrootcert)
         if self._sslcrl:
@@ -155,14 +161,14 @@ class Url:
             anonymous.verify_flags |= ssl.VERIFY_CRL_CHECK_CHAIN
         return anonymous
 
-    def _prepare(self, connection: socket.socket) -> None:
+    def _set_socket_options(self, connection: socket.socket) -> None:
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, min(self._numbers["keepalives"], 1))
-        for name, option in _OPTIONS.items():
+        for name, option in _SOCKET_OPTIONS.items():
             if self._numbers[name] and hasattr(socket, option):
                 connection.setsockopt(socket.IPPROTO_TCP, getattr(socket, option), self._numbers[name])
 
 
-class _Loop:
+class _LoopProxy:
     """A proxy for the running event loop, which is the only way to reach asyncpg's sockets.
 
     ``prepare`` receives the socket of each new connection. ``replace_context`` replaces asyncpg's TLS context, which
@@ -173,20 +179,20 @@ class _Loop:
     def __init__(
         self,
         prepare: Callable[[socket.socket], None],
-        change: Callable[[ssl.SSLContext], ssl.SSLContext] | None,
+        replace_context: Callable[[ssl.SSLContext], ssl.SSLContext] | None,
         files: ServerFiles | None,
     ) -> None:
         self._loop = asyncio.get_running_loop()
         self._prepare = prepare
-        self._change = change
+        self._replace_context = replace_context
         self._files = files
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._loop, name)
 
     async def create_connection(self, *arguments: Any, **options: Any) -> tuple[asyncio.Transport, asyncio.Protocol]:
-        if self._change is not None and options.get("ssl"):
-            options["ssl"] = self._change(options["ssl"])
+        if self._replace_context is not None and options.get("ssl"):
+            options["ssl"] = self._replace_context(options["ssl"])
         transport, protocol = await self._loop.create_connection(*arguments, **options)
         self._prepare(transport.get_extra_info("socket"))
         return transport, protocol
@@ -201,8 +207,8 @@ class _Loop:
     async def start_tls(
         self, transport: asyncio.WriteTransport, protocol: asyncio.BaseProtocol, context: ssl.SSLContext, **options: Any
     ) -> asyncio.Transport | None:
-        if self._change is not None:
-            context = self._change(context)
+        if self._replace_context is not None:
+            context = self._replace_context(context)
         return await self._loop.start_tls(transport, protocol, context, **options)
 
 
@@ -220,7 +226,9 @@ def _as_url(text: str, values: Mapping[str, str]) -> str:
     while text[position:].strip():
         match = _KEYWORD.match(text, position)
         if match is None:
-            raise _wrong("must consist of NAME=VALUE pairs, separated by spaces; values with spaces need quotes: 'a b'")
+            raise _invalid_url(
+                "must consist of NAME=VALUE pairs, separated by spaces; values with spaces need quotes: 'a b'"
+            )
         params[match[1]] = filled(re.sub(r"\\(.)", r"\1", match[2] or match[3] or "", flags=re.DOTALL))
         position = match.end()
     if "," not in params.get("port", ","):  # one port for all hosts
@@ -236,12 +244,14 @@ def _check_files(address: str, params: dict[str, str], files: ServerFiles) -> No
     hosts = [host[1:].partition("]")[0] if host.startswith("[") else host for host in hosts]
     paths = [host for host in hosts if host.startswith("/")]
     paths += [params[name] for name in ("passfile", "service") if name in params]
-    files.check_url(paths, {name: params[name] for name in _FILES if params.get(name) and params[name] != "system"})
-    if "sslcert" in params and not files.all:  # otherwise, the key could come from the server's home directory
+    files.check_url(
+        paths, {name: params[name] for name in _FILE_PARAMS if params.get(name) and params[name] != "system"}
+    )
+    if "sslcert" in params and not files.allows_all:  # otherwise, the key could come from the server's home directory
         params.setdefault("sslkey", params["sslcert"])
 
 
-def _check(params: dict[str, str]) -> None:
+def _normalize_params(params: dict[str, str]) -> None:
     """Validate ``params`` and translate them in place to what asyncpg understands. Raises InvalidRequest if invalid."""
     if params.get("channel_binding") == "require":  # verify-full also prevents man-in-the-middle attacks
         del params["channel_binding"]
@@ -249,8 +259,8 @@ def _check(params: dict[str, str]) -> None:
     for name, harmless in _NOT_SUPPORTED.items():
         if name in params and params.pop(name) not in harmless:
             hint = f", only {' and '.join(harmless)}" if harmless else ""
-            raise _wrong(f"{name} is not supported{hint}")
-    for name in sorted(_WITHOUT_EFFECT & params.keys()):
+            raise _invalid_url(f"{name} is not supported{hint}")
+    for name in sorted(_IGNORED_PARAMS & params.keys()):
         del params[name]
         _log.info("%s in the connection_url has no effect", name)
     if params.pop("ssl", "") == "true":  # as in Java
@@ -258,23 +268,23 @@ def _check(params: dict[str, str]) -> None:
     if params.get("sslmode") in VERIFIED and not os.path.exists(os.path.expanduser("~/.postgresql/root.crt")):
         params.setdefault("sslrootcert", "system")  # libpq would reject this, but Go's clients accept it
     if params.get("sslrootcert") == "system":
-        files = (ssl.get_default_verify_paths().cafile, *_AUTHORITIES)
+        files = (ssl.get_default_verify_paths().cafile, *_SYSTEM_CA_BUNDLES)
         params["sslrootcert"] = next((file for file in files if file and os.path.exists(file)), "system")
         params.setdefault("sslmode", "verify-full")
-    for name in _FILES:
+    for name in _FILE_PARAMS:
         if name in params:
             try:
                 Path(params[name]).open("rb").close()
             except OSError as error:
-                raise _wrong(f"{name}: {params[name]} cannot be read: {error.strerror}") from None
+                raise _invalid_url(f"{name}: {params[name]} cannot be read: {error.strerror}") from None
 
 
-def _number(name: str, value: str | int) -> int:
+def _parse_number(name: str, value: str | int) -> int:
     text = str(value)
     if not text.isascii() or not text.isdigit() or len(text) > 9:
-        raise _wrong(f"{name} must be a number, not {text!r}")
+        raise _invalid_url(f"{name} must be a number, not {text!r}")
     return int(text)
 
 
-def _wrong(reason: str) -> InvalidRequest:
+def _invalid_url(reason: str) -> InvalidRequest:
     return InvalidRequest(f"connection_url: {reason}")

@@ -8,15 +8,15 @@ from email.utils import parsedate_to_datetime
 from secrets import randbelow
 from typing import Any
 
-TIMEOUT, _TOO_MANY, _UNAVAILABLE = 408, 429, 503
-FAULTS = frozenset({500, 502, 503, 504})
+TIMEOUT, _TOO_MANY_REQUESTS, _UNAVAILABLE = 408, 429, 503
+TRANSIENT_STATUSES = frozenset({500, 502, 503, 504})
 """The statuses of transient server errors in cloud APIs."""
 
-_AWS_BUSY = (
+_AWS_TRANSIENT_CODES = (
     b"Throttl", b"RequestLimitExceeded", b"TooManyRequests", b"SlowDown", b"PriorRequestNotComplete", b"RequestTimeout",
     b"IDPCommunicationError",
 )  # fmt: skip
-_AWS_MISSING = (b"NoSuchEntity", b"InvalidInstanceID.NotFound")
+_AWS_NOT_FOUND_CODES = (b"NoSuchEntity", b"InvalidInstanceID.NotFound")
 
 
 class Retries:
@@ -30,42 +30,42 @@ class Retries:
 
         The backoff starts at ``first`` seconds and doubles up to ``longest``, unless the service sends ``Retry-After``.
         """
-        self._most, self._first, self._longest = most, first, longest
-        self._end = self._now() + seconds
-        self._done = 0
+        self._max_retries, self._initial_backoff, self._max_backoff = most, first, longest
+        self._deadline = self._now() + seconds
+        self._retry_count = 0
 
     @staticmethod
     def _now() -> float:
         return time.monotonic()
 
     @property
-    def left(self) -> float:
+    def remaining_seconds(self) -> float:
         """The seconds remaining until the overall timeout."""
-        return max(self._end - self._now(), 0.0)
+        return max(self._deadline - self._now(), 0.0)
 
     def is_temporary(self, status: int, body: bytes) -> bool:
         """Return whether a retry may succeed. ``status`` is 0 if there was no response.
 
         Subclasses override this for services that signal transient errors differently.
         """
-        return status == _TOO_MANY
+        return status == _TOO_MANY_REQUESTS
 
-    def pause(self, status: int, retry_after: str = "", body: bytes = b"") -> float | None:
+    def next_delay(self, status: int, retry_after: str = "", body: bytes = b"") -> float | None:
         """Return the seconds to wait before the next attempt, or None if the request must not be retried.
 
         ``retry_after`` is the response's ``Retry-After`` header (RFC 9110, section 10.2.3).
         """
         if (
             not (self.is_temporary(status, body) or (status == _UNAVAILABLE and retry_after))
-            or self._done >= self._most
+            or self._retry_count >= self._max_retries
         ):
             return None
-        wait = _seconds(retry_after)
+        wait = _parse_retry_after(retry_after)
         if wait is None:
-            wait = min(self._first * 2**self._done, self._longest)
+            wait = min(self._initial_backoff * 2**self._retry_count, self._max_backoff)
             wait *= 1 - randbelow(500) / 1000  # jitter, so that clients do not all retry together
-        self._done += 1
-        return wait if wait < self.left else None
+        self._retry_count += 1
+        return wait if wait < self.remaining_seconds else None
 
 
 class ApiRetries(Retries):
@@ -86,9 +86,9 @@ class ApiRetries(Retries):
         self._repeatable, self._temporary = repeatable, (b"ateLimitExceeded", *temporary)
 
     def is_temporary(self, status: int, body: bytes) -> bool:
-        if status == _TOO_MANY or (status >= 400 and any(code in body for code in self._temporary)):
+        if status == _TOO_MANY_REQUESTS or (status >= 400 and any(code in body for code in self._temporary)):
             return True
-        return self._repeatable and status in (0, TIMEOUT, *FAULTS)
+        return self._repeatable and status in (0, TIMEOUT, *TRANSIENT_STATUSES)
 
 
 class AwsRetries(ApiRetries):
@@ -101,10 +101,12 @@ class AwsRetries(ApiRetries):
 
     def __init__(self, seconds: float, *, awaits_new: bool = True, **options: Any) -> None:
         """``awaits_new`` also retries "not found" errors, because the object may have just been created."""
-        super().__init__(seconds, temporary=_AWS_BUSY + (_AWS_MISSING if awaits_new else ()), **options)
+        super().__init__(
+            seconds, temporary=_AWS_TRANSIENT_CODES + (_AWS_NOT_FOUND_CODES if awaits_new else ()), **options
+        )
 
 
-def _seconds(retry_after: str) -> float | None:
+def _parse_retry_after(retry_after: str) -> float | None:
     """Parse a ``Retry-After`` header into seconds from now, or return None if it is empty or invalid."""
     text = retry_after.strip()
     if text.isascii() and text.isdigit():

@@ -14,8 +14,8 @@ from .records import dataclass
 from .settings import Settings
 from .wire import SECONDS
 
-_SHORTEST_PERIOD = 5
-_SHORTEST_WINDOW = 3600
+_MIN_PERIOD_SECONDS = 5
+_MIN_WINDOW_SECONDS = 3600
 
 Period = Annotated[int, Field("Change the password this often.", SECONDS)]
 Expression = Annotated[
@@ -39,20 +39,20 @@ class Schedule(Settings):
             raise InvalidRequest("rotation_period and rotation_schedule are mutually exclusive: set one of them")
         if self.rotation_schedule:
             _check_expression(self.rotation_schedule)
-            if self.rotation_window and self.rotation_window < _SHORTEST_WINDOW:
+            if self.rotation_window and self.rotation_window < _MIN_WINDOW_SECONDS:
                 raise InvalidRequest("rotation_window must be 1 hour or more")
         elif self.rotation_window:
             raise InvalidRequest("rotation_window needs a rotation_schedule")
-        elif self.rotation_period and self.rotation_period < _SHORTEST_PERIOD:
-            raise InvalidRequest(f"rotation_period must be {_SHORTEST_PERIOD} seconds or more")
+        elif self.rotation_period and self.rotation_period < _MIN_PERIOD_SECONDS:
+            raise InvalidRequest(f"rotation_period must be {_MIN_PERIOD_SECONDS} seconds or more")
 
-    def following(self, after: float) -> float:
+    def next_rotation(self, after: float) -> float:
         """Return the time of the next rotation after one at ``after``. Both are seconds since the epoch."""
         if not self.rotation_schedule:
             return after + self.rotation_period
         return cron.next_time(self.rotation_schedule, after)
 
-    def missed(self, due: float, now: float) -> bool:
+    def missed_window(self, due: float, now: float) -> bool:
         """Return whether the window for the rotation that was scheduled at ``due`` has passed."""
         return bool(self.rotation_window) and now > due + self.rotation_window
 
@@ -71,7 +71,7 @@ class AutomatedRotation(Schedule):
     def due_after(self, last: float) -> float:
         """Return the time of the next automatic rotation after one at ``last``, or 0 if there is none."""
         automated = (self.rotation_period or self.rotation_schedule) and not self.disable_automated_rotation
-        return self.following(last) if automated else 0.0
+        return self.next_rotation(last) if automated else 0.0
 
     def schedule(self) -> dict[str, Any]:
         """Return the rotation settings that are in effect, for a response."""
@@ -80,14 +80,14 @@ class AutomatedRotation(Schedule):
             return {"rotation_period": self.rotation_period, **paused}
         return {"rotation_schedule": self.rotation_schedule, "rotation_window": self.rotation_window, **paused}
 
-    def scheduled(self, old: AutomatedRotation, now: float) -> Self:
+    def with_next_rotation(self, old: AutomatedRotation, now: float) -> Self:
         """Return these settings with ``due`` set. The time from ``old`` is kept if the schedule has not changed."""
         due = self.due_after(now)
         unchanged = all(getattr(self, name) == getattr(old, name) for name in Schedule.specs())
         return replace(self, due=old.due if due and old.due and unchanged else due)
 
 
-def given_schedule(changes: Mapping[str, Any]) -> dict[str, Any]:
+def normalize_schedule_changes(changes: Mapping[str, Any]) -> dict[str, Any]:
     """Complete the settings of a request, so that a new period clears the old cron expression, and vice versa."""
     if changes.get("rotation_schedule") and "rotation_period" not in changes:
         return {**changes, "rotation_period": 0}

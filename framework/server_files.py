@@ -12,56 +12,58 @@ from pathlib import PurePath
 from typing import Final
 
 from .errors import InvalidRequest
-from .files import decoded
-from .trust import certificates, certificates_in
+from .files import decode_file_text
+from .trust import certificates_in, read_certificates
 
 _log = logging.getLogger(__name__)
-_LONGEST = 1 << 20
+_MAX_FILE_BYTES = 1 << 20
 
 
 class ServerFiles:
     """The files that a mount may use: those below ``directory``. ``/`` allows all files, and an empty string none."""
 
-    def __init__(self, folder: str = "") -> None:
-        self._folder = folder
+    def __init__(self, directory: str = "") -> None:
+        self._directory = directory
 
     @property
-    def all(self) -> bool:
+    def allows_all(self) -> bool:
         """Whether the mount may use all files, including those that a library loads implicitly, such as the
         certificates in the server's home directory.
         """
-        return self._folder == "/"
+        return self._directory == "/"
 
     def path(self, setting: str) -> str:
         """Return the path of a file, directory or socket unchanged. Raises PermissionError if the mount may not use
         it.
         """
         path = PurePath(setting)
-        if not self.all and not (self._folder and ".." not in path.parts and path.is_relative_to(self._folder)):
+        if not self.allows_all and not (
+            self._directory and ".." not in path.parts and path.is_relative_to(self._directory)
+        ):
             raise PermissionError("this mount may not use the file")
         return setting
 
     def check(self, setting: str) -> None:
         """Raise PermissionError if a setting names a file that the mount may not use, without reading it."""
-        if not _is_text(setting):
+        if not _is_inline(setting):
             self.path(setting)
 
     def text(self, setting: str) -> str:
         """Return a setting that is PEM or JSON, or the text of the file that it names. Raises OSError."""
-        if _is_text(setting):
+        if _is_inline(setting):
             return setting
         with open(self.path(setting), "rb") as file:
-            raw = file.read(_LONGEST)
+            raw = file.read(_MAX_FILE_BYTES)
         try:
-            return decoded(raw)
+            return decode_file_text(raw)
         except UnicodeDecodeError:  # PEM can have comments in any encoding
             return raw.decode("latin-1")
 
     def certificates(self, setting: str) -> str:
         """Return the certificates in a setting that is PEM, or in the file or directory that it names. Raises OSError
         and ValueError."""
-        if not _is_text(setting):
-            return certificates(self.path(setting))
+        if not _is_inline(setting):
+            return read_certificates(self.path(setting))
         if not (pems := certificates_in(setting)):
             raise ValueError("no certificate")
         return "\n".join(pems)
@@ -79,13 +81,13 @@ class ServerFiles:
                 if "-----BEGIN" not in self.text(self.path(path)):
                     raise ValueError(f"{name} has no PEM")
         except (OSError, ValueError) as error:
-            raise unusable(f"connection_url: {', '.join(certificates) or 'host'}", error) from None
+            raise unusable_file_error(f"connection_url: {', '.join(certificates) or 'host'}", error) from None
 
 
 NO_FILES: Final = ServerFiles()
 
 
-def unusable(settings: str, error: Exception) -> InvalidRequest:
+def unusable_file_error(settings: str, error: Exception) -> InvalidRequest:
     """Log ``error``, and return the client's error for settings that have neither valid text nor a usable path.
 
     The message is the same whether a file is missing, forbidden or invalid, so that it reveals nothing.
@@ -97,6 +99,6 @@ def unusable(settings: str, error: Exception) -> InvalidRequest:
     )
 
 
-def _is_text(setting: str) -> bool:
+def _is_inline(setting: str) -> bool:
     """Return whether a setting has inline PEM or JSON rather than a path."""
     return "-----BEGIN" in setting or setting.lstrip().startswith("{")

@@ -15,7 +15,7 @@ from .settings import Settings
 from .storage import ReadView
 
 KEY = "config"
-_REMEMBERED = 100
+_CACHE_SIZE = 100
 
 C = TypeVar("C", bound=Settings)
 
@@ -29,14 +29,14 @@ class StoredConfig(Generic[C], Engine):
     def __init_subclass__(cls) -> None:
         super().__init_subclass__()
         if record := cls.__dict__.get("record"):
-            cls._configs = Memo(lambda key, raw: record.load(raw), _REMEMBERED)
+            cls._configs = Memo(lambda key, raw: record.load(raw), _CACHE_SIZE)
 
     async def config(self, storage: ReadView) -> C | None:
         raw = await storage.get(KEY)
         return None if raw is None else self._configs(self.context.uuid, raw)
 
 
-class ShownConfig(StoredConfig[C]):
+class ReadableConfig(StoredConfig[C]):
     """A stored configuration with a route to read it."""
 
     @read("config")
@@ -45,7 +45,7 @@ class ShownConfig(StoredConfig[C]):
         return existing(await self.config(req.storage)).wire()
 
 
-def still_sent(p: Params, address: str, secret: str) -> list[str]:
+def changed_address_warnings(p: Params, address: str, secret: str) -> list[str]:
     """Return a warning that the stored ``secret`` now goes to a changed ``address``, unless the request also sets it.
 
     Like Vault, Caveau accepts the change, because clients such as Terraform omit secrets that have not changed.

@@ -66,7 +66,7 @@ def to_stored(record: object) -> bytes:
 def stored_fields(record: Any) -> dict[str, Any]:
     """Return a record's fields by their stored names, omitting later fields that have their default value."""
     kind: Any = type(record)
-    first, later = _declared(kind)
+    first, later = _declared_fields(kind)
     values = {name: getattr(record, name) for name in first}
     for stored, (name, default) in later.items():
         if (value := getattr(record, name)) != default:
@@ -81,11 +81,11 @@ def from_stored(cls: type[T], values: Mapping[str, Any] | Sequence[Any]) -> T:
     """
     kind: Any = cls
     if not isinstance(values, Mapping):
-        values = _named(kind, values)
+        values = _list_to_fields(kind, values)
     try:
         return cls(**values)
     except TypeError:
-        first, later = _declared(kind)
+        first, later = _declared_fields(kind)
         names = {name: name for name in first} | {stored: name for stored, (name, _) in later.items()}
         check_known(values.keys() - names)
         return cls(**{names[stored]: value for stored, value in values.items() if stored in names})
@@ -102,9 +102,9 @@ def needed(fields: Iterable[str]) -> list[str]:
     return sorted(name for name in fields if not name.endswith(_IGNORABLE))
 
 
-def _named(cls: Any, values: Sequence[Any]) -> dict[str, Any]:
+def _list_to_fields(cls: Any, values: Sequence[Any]) -> dict[str, Any]:
     """Convert a record that was stored as a list to a mapping by field name."""
-    first, _ = _declared(cls)
+    first, _ = _declared_fields(cls)
     fields = dict(zip(first, values, strict=False))
     for later in values[len(first) :]:
         fields |= later
@@ -112,7 +112,7 @@ def _named(cls: Any, values: Sequence[Any]) -> dict[str, Any]:
 
 
 @cache
-def _declared(cls: Any) -> tuple[list[str], dict[str, tuple[str, Any]]]:
+def _declared_fields(cls: Any) -> tuple[list[str], dict[str, tuple[str, Any]]]:
     """Return the names of the original fields, and the name and default of each later field by its stored name."""
     first, later = [], {}
     for field in cls.specs.values() if issubclass(cls, Params) else dataclasses.fields(cls):

@@ -19,7 +19,7 @@ T = TypeVar("T")
 class Group(set[asyncio.Task[Any]]):
     """A set of running tasks. It keeps them alive, because asyncio holds only weak references."""
 
-    def begin(self, work: Coroutine[Any, Any, T], name: str | None = None) -> asyncio.Task[T]:
+    def spawn(self, work: Coroutine[Any, Any, T], name: str | None = None) -> asyncio.Task[T]:
         """Start a task, and keep it in the set until it finishes."""
         task = asyncio.create_task(work, name=name)
         self.add(task)
@@ -27,7 +27,7 @@ class Group(set[asyncio.Task[Any]]):
         return task
 
 
-async def end(*tasks: asyncio.Future[Any] | None) -> None:
+async def cancel_and_wait(*tasks: asyncio.Future[Any] | None) -> None:
     """Cancel the tasks and wait for them to finish. None stands for a task that was never started."""
     started = [task for task in tasks if task is not None]
     for task in started:
@@ -44,7 +44,9 @@ async def wait_at_most(seconds: float | None, event: asyncio.Event) -> None:
             await event.wait()
 
 
-async def until_done(work: Callable[[], Awaitable[object]], problem: str, pause: float, max_pause: float = 0.0) -> None:
+async def retry_until_success(
+    work: Callable[[], Awaitable[object]], problem: str, pause: float, max_pause: float = 0.0
+) -> None:
     """Retry ``work`` until it succeeds, whatever it raises. Each different error is logged, prefixed with ``problem``.
 
     The backoff starts at ``pause`` seconds, and doubles up to ``max_pause``.

@@ -19,7 +19,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Annotated, Any, ClassVar, Self
 
-from .cidr import address_in, check_cidrs, shown_cidrs
+from .cidr import address_in, check_cidrs, format_cidrs
 from .errors import InvalidRequest
 from .messages import NOTHING, Auth
 from .params import Field, Params
@@ -27,7 +27,7 @@ from .records import dataclass
 from .stored_record import from_stored, later_field, tuples
 from .wire import LIMITS, PAIRS, SECONDS
 
-_LONGEST_METADATA = 64 << 10  # every request of the entity reads it
+_MAX_METADATA_LENGTH = 64 << 10  # every request of the entity reads it
 _TYPES = ("default", "service", "batch")
 
 
@@ -101,12 +101,12 @@ class TokenSettings:
             raise InvalidRequest("'token_ttl' cannot be greater than 'token_max_ttl'")
         if self.token_num_uses < 0:
             raise InvalidRequest("'token_num_uses' cannot be negative")
-        if sum(len(name) + len(value) for name, value in self.alias_metadata.items()) > _LONGEST_METADATA:
-            raise InvalidRequest(f"'alias_metadata' has more than {_LONGEST_METADATA} characters")
+        if sum(len(name) + len(value) for name, value in self.alias_metadata.items()) > _MAX_METADATA_LENGTH:
+            raise InvalidRequest(f"'alias_metadata' has more than {_MAX_METADATA_LENGTH} characters")
 
     def wire(self) -> dict[str, Any]:
         data: dict[str, Any] = {name: getattr(self, name) for name in TokenParams.specs}
-        data["token_bound_cidrs"] = shown_cidrs(self.token_bound_cidrs)
+        data["token_bound_cidrs"] = format_cidrs(self.token_bound_cidrs)
         for name in self.old_names:
             if value := data[f"token_{name}"]:
                 data[name] = value

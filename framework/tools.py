@@ -19,10 +19,10 @@ HASHES = {f"sha{family}-{bits}": f"sha{bits}" if family == 2 else f"sha3_{bits}"
           for family in (2, 3) for bits in (224, 256, 384, 512)}  # fmt: skip
 """The names of the hash functions in ``hashlib`` (FIPS 180-4 and 202)."""
 
-OFF_LOOP = 1 << 16
+THREAD_THRESHOLD_BYTES = 1 << 16
 """Inputs of at least this size are hashed in a thread, because hashing then takes longer than the handoff."""
 
-MAX_RANDOM = 131_072
+MAX_RANDOM_BYTES = 131_072
 SOURCES = ("platform", "seal", "all")
 
 
@@ -45,14 +45,14 @@ class RandomParams(Params):
     )] = ""  # fmt: skip
 
 
-async def hashed(p: HashParams) -> dict[str, str]:
+async def hash_input(p: HashParams) -> dict[str, str]:
     """Hash the input of a request and return the response. Raises InvalidRequest."""
     data = decode_input(p.input)
     algorithm = p.urlalgorithm or p.algorithm
     if algorithm not in HASHES:
         raise InvalidRequest(f"unsupported algorithm {algorithm[:64]}")
     encode = _encoder(p.format)
-    if len(data) < OFF_LOOP:
+    if len(data) < THREAD_THRESHOLD_BYTES:
         return {"sum": encode(hashlib.new(HASHES[algorithm], data).digest())}
     return {"sum": encode(await asyncio.to_thread(lambda: hashlib.new(HASHES[algorithm], data).digest()))}
 
@@ -70,8 +70,8 @@ def random_bytes(p: RandomParams) -> Response:
         raise InvalidRequest(f'unsupported entropy source "{source[:64]}"; must be "platform" or "seal", or "all"')
     if count < 1:
         raise InvalidRequest("'bytes' cannot be less than 1")
-    if count > MAX_RANDOM:
-        raise InvalidRequest(f"'bytes' should be less than {MAX_RANDOM}")
+    if count > MAX_RANDOM_BYTES:
+        raise InvalidRequest(f"'bytes' should be less than {MAX_RANDOM_BYTES}")
     warnings = ["no seal/entropy augmentation available, using platform entropy source"] if source == "seal" else []
     if p.drbg not in ("", "auto", "hmacdrbg"):
         warnings.append(f'drbg "{p.drbg[:64]}" was ignored; Vault only accepts "auto" and "hmacdrbg"')

@@ -19,7 +19,7 @@ from .records import dataclass
 ALGORITHMS = ("SHA1", "SHA256", "SHA512")
 DIGITS = (6, 8)
 LARGEST_KEY, LARGEST_BARCODE = 128, 2000  # bytes; pixels
-_BETWEEN = re.compile(r"[\s=\u200b\u2010-\u2015-]")
+_SEPARATORS = re.compile(r"[\s=\u200b\u2010-\u2015-]")
 """What services put between groups of letters, and the padding, which apps do not need."""
 _KEY = re.compile(r"[A-Z2-7]+")
 _ALGORITHM = re.compile(r"(?:HMAC)?-?SHA-?(1|256|512)")
@@ -108,7 +108,7 @@ def barcode(text: str, pixels: int) -> str:
 def base32_key(text: str) -> str:
     """Return a key in base32 in its usual form: capital letters without spaces, hyphens and padding. Raises
     ValueError."""
-    key = _BETWEEN.sub("", text).upper()
+    key = _SEPARATORS.sub("", text).upper()
     if not _KEY.fullmatch(key):
         raise ValueError("base32 consists of letters and the digits 2 to 7")
     return key
@@ -134,7 +134,7 @@ def parse_url(url: str) -> dict[str, str]:
     parts = urlsplit(url.strip())
     parameters = {name.lower(): value.strip() for name, value in reversed(parse_qsl(parts.query))}
     if parts.scheme == "otpauth-migration":
-        return _only_account(parameters.get("data", ""))
+        return _parse_single_account_export(parameters.get("data", ""))
     if (parts.scheme, parts.netloc.lower()) != ("otpauth", "totp"):
         raise ValueError("it does not begin with otpauth://totp/")
     issuer, colon, account = unquote(parts.path.removeprefix("/")).partition(":")
@@ -157,7 +157,7 @@ class _MigrationPayload(Message):
     otp_parameters: Sequence[_OtpParameters] = field(1)
 
 
-def _only_account(data: str) -> dict[str, str]:
+def _parse_single_account_export(data: str) -> dict[str, str]:
     """Return the values of the only account in an export. Raises ValueError."""
     payload = base64.b64decode(data.replace(" ", "+"))
     try:

@@ -26,7 +26,7 @@ def certificates_in(text: str) -> list[str]:
     return [match[0] for match in _CERTIFICATE.finditer(text)]
 
 
-def pem_mistake(path: str, expected: str = "") -> str:
+def diagnose_pem_file(path: str, expected: str = "") -> str:
     """Describe a common mistake in a PEM file, or return an empty string if none is found.
 
     ``expected`` is what the file must contain: ``CERTIFICATE`` or ``PRIVATE KEY``.
@@ -42,7 +42,7 @@ def pem_mistake(path: str, expected: str = "") -> str:
     return ""
 
 
-def certificates(path: str) -> str:
+def read_certificates(path: str) -> str:
     """Read the PEM certificates in a file, or in all files of a directory. Other contents are ignored.
 
     Raises OSError if reading fails, and ValueError if there are no certificates.
@@ -115,23 +115,23 @@ def accept_short_wildcards(context: ssl.SSLContext, host: str) -> bool:
     if host.count(".") != 1 or not context.check_hostname:
         return False
     context.check_hostname = False  # _check_hostname does it instead
-    context.sslsocket_class, context.sslobject_class = _NamedSocket, _NamedObject
+    context.sslsocket_class, context.sslobject_class = _HostnameCheckingSocket, _HostnameCheckingObject
     return True
 
 
-class _NamedSocket(ssl.SSLSocket):
+class _HostnameCheckingSocket(ssl.SSLSocket):
     def do_handshake(self, block: bool = False) -> None:
         super().do_handshake(block)
-        _check_name(self)
+        _check_hostname(self)
 
 
-class _NamedObject(ssl.SSLObject):
+class _HostnameCheckingObject(ssl.SSLObject):
     def do_handshake(self) -> None:
         super().do_handshake()
-        _check_name(self)
+        _check_hostname(self)
 
 
-def _check_name(connection: ssl.SSLSocket | ssl.SSLObject) -> None:
+def _check_hostname(connection: ssl.SSLSocket | ssl.SSLObject) -> None:
     """Raise SSLCertVerificationError if the server's certificate does not match the host name."""
     host = (connection.server_hostname or "").lower()
     certificate: Any = connection.getpeercert() or {}
@@ -168,7 +168,7 @@ def without_certificate(context: ssl.SSLContext, trusted: str = "") -> ssl.SSLCo
     return anonymous
 
 
-def present(context: ssl.SSLContext, pem: bytes, password: str = "") -> None:
+def load_certificate_chain(context: ssl.SSLContext, pem: bytes, password: str = "") -> None:
     """Load the certificate chain and private key in ``pem`` into ``context``. ``password`` decrypts the key.
 
     Raises ssl.SSLError or ValueError if they are invalid.

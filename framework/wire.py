@@ -43,7 +43,7 @@ def parse_duration(raw: Any) -> float:
     """
     if isinstance(raw, bool) or not isinstance(raw, int | float | str):
         raise ValueError(f'expected a duration such as 30 or "1h", got {type_name(raw)}')
-    seconds = _duration_text(raw.strip()) if isinstance(raw, str) else raw
+    seconds = _parse_duration_text(raw.strip()) if isinstance(raw, str) else raw
     if not abs(seconds) <= _MAX_SECONDS:
         raise ValueError("duration is out of range: at most 292 years")
     return float(seconds)
@@ -57,7 +57,7 @@ def format_duration(seconds: int) -> str:
     return f"-{text}" if seconds < 0 else text
 
 
-def _duration_text(text: str) -> float:
+def _parse_duration_text(text: str) -> float:
     if not text:
         return 0.0
     body, sign = (text[1:], -1.0) if text[0] == "-" else (text.removeprefix("+"), 1.0)
@@ -74,14 +74,14 @@ def _duration_text(text: str) -> float:
     return sign * total
 
 
-def _seconds(raw: Any) -> int:
+def _parse_seconds(raw: Any) -> int:
     seconds = parse_duration(raw)
     if seconds < 0:
         raise ValueError("cannot provide negative value")
     return int(seconds)
 
 
-def _string(raw: Any) -> str:
+def _parse_string(raw: Any) -> str:
     if isinstance(raw, str):
         return raw
     if isinstance(raw, bool):
@@ -99,35 +99,35 @@ def parse_moment(raw: Any) -> float | None:
     """
     if raw is None:
         return None
-    seconds = _moment_text(raw.strip()) if isinstance(raw, str) else _number(raw)
+    seconds = _parse_time_text(raw.strip()) if isinstance(raw, str) else _parse_number(raw)
     if not _YEAR_1 <= seconds < _YEAR_10000:
         raise ValueError("time is out of range: the years 1 to 9999")
     return seconds
 
 
 _YEAR_1, _YEAR_10000 = -62_135_596_800, 253_402_300_800
-_MOMENT = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)", re.ASCII)
+_RFC3339 = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)", re.ASCII)
 
 
-def _moment_text(text: str) -> float:
+def _parse_time_text(text: str) -> float:
     if re.fullmatch(r"[+-]?[0-9]{1,18}", text):
         return float(text)
-    if not _MOMENT.fullmatch(text):
+    if not _RFC3339.fullmatch(text):
         raise ValueError("could not parse string as date and time")
     return parse_rfc3339(text)
 
 
-_LONGEST_NAME = 255
+_MAX_NAME_LENGTH = 255
 
 
-def _lower_name(raw: Any) -> str:
-    name = _string(raw).lower()
-    if len(name) > _LONGEST_NAME:
-        raise ValueError(f"a name has at most {_LONGEST_NAME} characters")
+def _parse_lower_name(raw: Any) -> str:
+    name = _parse_string(raw).lower()
+    if len(name) > _MAX_NAME_LENGTH:
+        raise ValueError(f"a name has at most {_MAX_NAME_LENGTH} characters")
     return name
 
 
-def _number(raw: Any) -> float:
+def _parse_number(raw: Any) -> float:
     if isinstance(raw, str):
         raw = float(raw.strip() or 0) if len(raw) <= 64 else math.nan
     if isinstance(raw, bool) or not isinstance(raw, int | float):
@@ -137,7 +137,7 @@ def _number(raw: Any) -> float:
     return value
 
 
-def _int(raw: Any) -> int:
+def _parse_int(raw: Any) -> int:
     if isinstance(raw, bool):
         return int(raw)
     if isinstance(raw, float) and raw.is_integer():
@@ -174,38 +174,38 @@ def parse_bool(raw: Any) -> bool:
     raise ValueError(f"cannot parse {description} as bool")
 
 
-def _comma_strings(raw: Any) -> list[str]:
-    items = raw.split(",") if isinstance(raw, str) else _strings(raw)
+def _parse_comma_strings(raw: Any) -> list[str]:
+    items = raw.split(",") if isinstance(raw, str) else _parse_strings(raw)
     return [text for item in items if (text := item.strip())]
 
 
-def _limits(raw: Any) -> list[str]:
+def _parse_restrictions(raw: Any) -> list[str]:
     """Parse a list of restrictions. Rejects one with only empty items, which would silently allow everything."""
-    items = _comma_strings(raw)
+    items = _parse_comma_strings(raw)
     if not items and raw not in ("", []):
         raise ValueError("it has only empty items, and an empty list allows everything; for that, send []")
     return items
 
 
-def _strings(raw: Any) -> list[str]:
+def _parse_strings(raw: Any) -> list[str]:
     """Parse a list of strings. A single string becomes one item, even if it contains commas."""
     if isinstance(raw, list):
-        return [_string(item) for item in raw]
-    return [_string(raw)] if raw != "" else []
+        return [_parse_string(item) for item in raw]
+    return [_parse_string(raw)] if raw != "" else []
 
 
-def _comma_ints(raw: Any) -> list[int]:
+def _parse_comma_ints(raw: Any) -> list[int]:
     if isinstance(raw, list):
-        return [_int(item) for item in raw]
+        return [_parse_int(item) for item in raw]
     if isinstance(raw, str):
-        return [_int(item) for item in raw.split(",") if item.strip()]
-    return [_int(raw)]
+        return [_parse_int(item) for item in raw.split(",") if item.strip()]
+    return [_parse_int(raw)]
 
 
 _JSON_MAP = re.compile(r"\s*(\[\s*)?\{")  # the beginning of a JSON object, or of a list of them
 
 
-def _map(raw: Any) -> dict[str, Any]:
+def _parse_map(raw: Any) -> dict[str, Any]:
     """Parse a map, or merge a list of maps.
 
     HCL produces such a list for a repeated block, and PHP and Lua encode an empty map as an empty list.
@@ -217,29 +217,29 @@ def _map(raw: Any) -> dict[str, Any]:
     raise ValueError(f"expected a map, got {type_name(raw)}")
 
 
-def _object(raw: Any) -> dict[str, Any]:
+def _parse_object(raw: Any) -> dict[str, Any]:
     """Parse a map that may also be given as JSON text."""
     if isinstance(raw, str) and _JSON_MAP.match(raw):
         try:
             raw = loads(raw.encode())
         except ValueError as error:
             raise ValueError("expected a map, got text that is not a JSON object") from error
-    return _map(raw)
+    return _parse_map(raw)
 
 
-def _pairs(raw: Any) -> dict[str, str]:
+def _parse_pairs(raw: Any) -> dict[str, str]:
     """Parse a map of strings from one or more objects, from ``["k=v", ...]``, from ``"k=v"``, or from JSON text."""
     if isinstance(raw, str) and not _JSON_MAP.match(raw):
         raw = [raw] if raw else []
     if isinstance(raw, list) and not any(isinstance(item, dict) for item in raw):
-        pairs = [_string(item).partition("=") for item in raw]
+        pairs = [_parse_string(item).partition("=") for item in raw]
         if not all(sep and key.strip() for key, sep, _ in pairs):
             raise ValueError("expected key=value pairs")
         return {key.strip(): value.strip() for key, _, value in pairs}
-    return {key: "" if value is None else _string(value) for key, value in _object(raw).items()}
+    return {key: "" if value is None else _parse_string(value) for key, value in _parse_object(raw).items()}
 
 
-def _list(raw: Any) -> list[Any]:
+def _parse_list(raw: Any) -> list[Any]:
     if isinstance(raw, str) and raw.lstrip().startswith("["):
         try:
             raw = loads(raw.encode())
@@ -263,48 +263,50 @@ def name_wire(normalize: Callable[[str], str], *, ignores_case: bool = False) ->
     Policies see the canonical name, and so does the handler. A handler that changed a name itself would act on an
     object other than the one that was authorized.
     """
-    return Wire("string", {"type": "string"}, lambda raw: normalize(_string(raw)), str, ignores_case, False, normalize)
+    return Wire(
+        "string", {"type": "string"}, lambda raw: normalize(_parse_string(raw)), str, ignores_case, False, normalize
+    )
 
 
-def _decimal(text: str) -> str:
+def _normalize_decimal(text: str) -> str:
     """Normalize an integer to plain decimal notation, and return any other text unchanged."""
     try:
-        return str(_int(text)) if text.strip() else text
+        return str(_parse_int(text)) if text.strip() else text
     except ValueError:
         return text
 
 
-STRING = Wire("string", {"type": "string"}, _string, str)
-LINE = Wire("string", {"type": "string"}, lambda raw: _string(raw).rstrip("\r\n"), str)
+STRING = Wire("string", {"type": "string"}, _parse_string, str)
+LINE = Wire("string", {"type": "string"}, lambda raw: _parse_string(raw).rstrip("\r\n"), str)
 """A secret of one line, without the line end of the file that it may have been read from."""
-COMMA_TEXT = Wire("string", {"type": "string"}, _string, str, splits=True)
+COMMA_TEXT = Wire("string", {"type": "string"}, _parse_string, str, splits=True)
 """A text with commas, which the engine splits."""
-ANY_CASE = Wire("string", {"type": "string"}, _string, str, ignores_case=True)
+ANY_CASE = Wire("string", {"type": "string"}, _parse_string, str, ignores_case=True)
 """A name that is not case-sensitive, but is displayed as it was written. The canonical path has it in lower case."""
-LOWER_NAME = Wire("string", {"type": "string"}, _lower_name, str, ignores_case=True)
+LOWER_NAME = Wire("string", {"type": "string"}, _parse_lower_name, str, ignores_case=True)
 """A name that is not case-sensitive, in lower case."""
 TRIMMED = name_wire(str.strip)
 """A name without surrounding white space."""
 PATH_NAME = name_wire(lambda text: text.strip("/"))
 """The path of a mount or a similar object, without leading and trailing slashes."""
-NUMBER_OR_WORD = name_wire(_decimal)
+NUMBER_OR_WORD = name_wire(_normalize_decimal)
 """A number in plain decimal notation, or any other text, such as ``latest``."""
-INT = Wire("int", {"type": "integer"}, _int, int, normalize=_decimal)
-NUMBER = Wire("float", {"type": "number", "format": "float"}, _number, float)
+INT = Wire("int", {"type": "integer"}, _parse_int, int, normalize=_normalize_decimal)
+NUMBER = Wire("float", {"type": "number", "format": "float"}, _parse_number, float)
 BOOL = Wire("bool", {"type": "boolean"}, parse_bool, bool)
-SECONDS = Wire("duration (sec)", {"type": "string", "format": "duration"}, _seconds, int)
+SECONDS = Wire("duration (sec)", {"type": "string", "format": "duration"}, _parse_seconds, int)
 SIGNED_SECONDS = Wire("signed duration (sec)", SECONDS.schema, lambda raw: int(parse_duration(raw)), int)
 MOMENT = Wire("time", {"type": "string", "format": "date-time"}, parse_moment, lambda: None)
-COMMA_STRINGS = Wire("slice", {"type": "array", "items": {"type": "string"}}, _comma_strings, list, splits=True)
-LIMITS = Wire("slice", COMMA_STRINGS.schema, _limits, list, splits=True)
+COMMA_STRINGS = Wire("slice", {"type": "array", "items": {"type": "string"}}, _parse_comma_strings, list, splits=True)
+LIMITS = Wire("slice", COMMA_STRINGS.schema, _parse_restrictions, list, splits=True)
 """Like COMMA_STRINGS, for settings that allow everything when they are empty. They must not become empty by accident,
 such as with ``allowed_names="$A,$B"`` when these variables are not set."""
-STRINGS = Wire("slice", {"type": "array", "items": {"type": "string"}}, _strings, list)
-COMMA_INTS = Wire("slice", {"type": "array", "items": {"type": "integer"}}, _comma_ints, list)
-MAP = Wire("map", {"type": "object"}, _map, dict)
-OBJECT = Wire("map", {"type": "object"}, _object, dict)
+STRINGS = Wire("slice", {"type": "array", "items": {"type": "string"}}, _parse_strings, list)
+COMMA_INTS = Wire("slice", {"type": "array", "items": {"type": "integer"}}, _parse_comma_ints, list)
+MAP = Wire("map", {"type": "object"}, _parse_map, dict)
+OBJECT = Wire("map", {"type": "object"}, _parse_object, dict)
 """A map, or its JSON text: the command line sends nothing but text."""
-PAIRS = Wire("keypair", {"type": "object"}, _pairs, dict)
-LIST = Wire("slice", {"type": "array", "items": {}}, _list, list)
+PAIRS = Wire("keypair", {"type": "object"}, _parse_pairs, dict)
+LIST = Wire("slice", {"type": "array", "items": {}}, _parse_list, list)
 """A list, or its JSON text, as for ``OBJECT``."""
 ANY = Wire("any", {}, lambda raw: raw, lambda: None)

@@ -10,26 +10,26 @@ from . import jsontext
 
 LOADER: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 """The C loader takes a tenth of the time, but needs libyaml."""
-_LONGEST = 1 << 16
-_DEEPEST = 100  # the parser recurses for each level
-_MOST_VALUES = 20_000
-_LONGEST_NUMBER = 64  # parsing "1:1:1:..." takes quadratic time
-_MOST_REPEATED = 200_000  # values that the aliases in a file may expand to
-_LONG = 50  # a string counts as one more value per this many characters
+_MAX_LENGTH = 1 << 16
+_MAX_DEPTH = 100  # the parser recurses for each level
+_MAX_VALUES = 20_000
+_MAX_NUMBER_LENGTH = 64  # parsing "1:1:1:..." takes quadratic time
+_MAX_ALIASED_VALUES = 200_000  # values that the aliases in a file may expand to
+_CHARS_PER_VALUE = 50  # a string counts as one more value per this many characters
 
 
 def loads(text: str) -> Any:
     """Return the value of the first document in a text. JSON is YAML, too. Call this in a thread: 10,000 characters
     take 10 ms. Raises ValueError."""
-    if len(text) > _LONGEST:
-        raise ValueError(f"it has more than {_LONGEST:,} characters")
+    if len(text) > _MAX_LENGTH:
+        raise ValueError(f"it has more than {_MAX_LENGTH:,} characters")
     if text.lstrip().startswith("{"):
         try:
             return jsontext.loads(text.encode())  # much faster
         except ValueError:
             pass
     try:
-        check(text, _MOST_VALUES, first=True)
+        check(text, _MAX_VALUES, first=True)
         loader = LOADER(text)
         try:
             node = loader.get_node() if loader.check_node() else None
@@ -45,7 +45,7 @@ def loads(text: str) -> Any:
         raise ValueError(f"{problem} in line {mark.line + 1}" if mark else str(problem)) from None
 
 
-def check(text: str, max_values: int = _MOST_REPEATED, *, first: bool = False, loader: Any = LOADER) -> None:
+def check(text: str, max_values: int = _MAX_ALIASED_VALUES, *, first: bool = False, loader: Any = LOADER) -> None:
     """Reject YAML that could crash the process or exhaust its memory, by raising yaml.YAMLError.
 
     That means deep nesting, or aliases that expand to more than ``max_values`` values. Call this before loading any
@@ -56,16 +56,16 @@ def check(text: str, max_values: int = _MOST_REPEATED, *, first: bool = False, l
     size = repeated = 0
     for event in yaml.parse(text, loader):
         if isinstance(event, yaml.ScalarEvent):
-            size += 1 + len(event.value) // _LONG
+            size += 1 + len(event.value) // _CHARS_PER_VALUE
             if event.anchor:
-                sizes[event.anchor] = 1 + len(event.value) // _LONG
+                sizes[event.anchor] = 1 + len(event.value) // _CHARS_PER_VALUE
         elif isinstance(event, yaml.CollectionStartEvent):
             open_collections.append((event.anchor, size))
             size += 1
             if event.anchor:
                 sizes[event.anchor] = max_values + 1  # a self-referencing alias expands forever
-            if len(open_collections) > _DEEPEST:
-                raise _refused(f"it has more than {_DEEPEST} levels", event)
+            if len(open_collections) > _MAX_DEPTH:
+                raise _limit_error(f"it has more than {_MAX_DEPTH} levels", event)
         elif isinstance(event, yaml.CollectionEndEvent):
             anchor, before = open_collections.pop()
             if anchor:
@@ -74,27 +74,27 @@ def check(text: str, max_values: int = _MOST_REPEATED, *, first: bool = False, l
             size += sizes.get(event.anchor, 0)
             repeated += sizes.get(event.anchor, 0)
             if repeated > max_values:
-                raise _refused(f"with its aliases, it has more than {max_values:,} values", event)
+                raise _limit_error(f"with its aliases, it has more than {max_values:,} values", event)
         elif first and isinstance(event, yaml.DocumentEndEvent):
             break
 
 
-def _refused(problem: str, event: Any) -> Exception:
+def _limit_error(problem: str, event: Any) -> Exception:
     return yaml.MarkedYAMLError(problem=problem, problem_mark=event.start_mark)
 
 
 def _check_size(root: Any) -> None:
     """Raise ValueError if there are too many values, once each alias is replaced by what it stands for."""
-    remaining, nodes = _MOST_VALUES, [root]
+    remaining, nodes = _MAX_VALUES, [root]
     while nodes:
         node = nodes.pop()
         value = node.value
         if isinstance(value, str):
-            if len(value) > _LONGEST_NUMBER and not node.tag.endswith(":str"):
+            if len(value) > _MAX_NUMBER_LENGTH and not node.tag.endswith(":str"):
                 raise ValueError("it has a number that is too long")
         else:  # a sequence, or the pairs of a mapping
             remaining -= len(value)
             if remaining < 0:
-                raise ValueError(f"it has more than {_MOST_VALUES:,} values")
+                raise ValueError(f"it has more than {_MAX_VALUES:,} values")
             for child in value:
                 nodes += child if isinstance(child, tuple) else (child,)

@@ -20,7 +20,7 @@ from .experiments.run import STAGES
 from .trace import Record
 
 _TIME = struct.Struct(">d")
-_AGAIN = 0.01
+_RETRY_INTERVAL_SECONDS = 0.01
 _STAGES = attrgetter(*STAGES)
 
 
@@ -49,21 +49,21 @@ class Clients:
 
     def __init__(self, node: str, engine: Driver, record: Record, clock: Callable[[], float]) -> None:
         self._node, self._engine, self._record, self._clock = node, engine, record, clock
-        self._leads = asyncio.Event()
-        self._turn = object()  # identifies the current set of clients; older ones stop
+        self._is_leader = asyncio.Event()
+        self._generation = object()  # identifies the current set of clients; older ones stop
         self._tasks: set[asyncio.Task[None]] = set()
         self._recorded = 0  # the last entry whose stages were recorded
         engine.subscribe(self)
 
-    def serve(self, writers: Sequence[Writers], readers: Sequence[Readers]) -> None:
+    def set_clients(self, writers: Sequence[Writers], readers: Sequence[Readers]) -> None:
         """Replace the running clients with these. The old ones finish their current request and stop."""
-        self._turn = object()
+        self._generation = object()
         for write in writers:
             for number in range(write.first, write.last + 1):
-                self._begin(self._write(number, bytes(max(write.size - _TIME.size, 0)), write.pause, self._turn))
+                self._spawn(self._write(number, bytes(max(write.size - _TIME.size, 0)), write.pause, self._generation))
         for read in readers:
             for number in range(read.first, read.last + 1):
-                self._begin(self._read(number, read, self._turn))
+                self._spawn(self._read(number, read, self._generation))
         self.record_stages()
 
     def value(self, writer: int) -> float:
@@ -71,7 +71,7 @@ class Clients:
         raw = self._engine.table.get(_key(writer))
         return float(_TIME.unpack_from(raw)[0]) if isinstance(raw, bytes) else -1.0
 
-    def _begin(self, client: Coroutine[None, None, None]) -> None:
+    def _spawn(self, client: Coroutine[None, None, None]) -> None:
         task = asyncio.create_task(client)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
@@ -80,8 +80,8 @@ class Clients:
         """Run one writer until its ``generation`` is replaced, and record each attempt."""
         clock, key = self._clock, _key(number)
         while True:
-            await self._leads.wait()
-            if generation is not self._turn:
+            await self._is_leader.wait()
+            if generation is not self._generation:
                 return
             began = clock()
             try:
@@ -92,12 +92,12 @@ class Clients:
             if index > self._recorded:
                 self.record_stages()
             if pause or not index:
-                await asyncio.sleep(pause if index else _AGAIN)
+                await asyncio.sleep(pause if index else _RETRY_INTERVAL_SECONDS)
 
     async def _read(self, number: int, readers: Readers, generation: object) -> None:
         """Run one reader until its ``generation`` is replaced, and record each linearizable read."""
         clock, count = self._clock, 0
-        while generation is self._turn:
+        while generation is self._generation:
             writer = readers.writers[(number + count) % len(readers.writers)]
             count += 1
             began = clock()
@@ -107,7 +107,7 @@ class Clients:
             except StoreError:
                 index, value = 0, -1.0
             self._record(("read", number, self._node, began, clock(), index, writer, value))
-            await asyncio.sleep(readers.pause if index else _AGAIN)
+            await asyncio.sleep(readers.pause if index else _RETRY_INTERVAL_SECONDS)
 
     def record_stages(self) -> None:
         """Record the stage timings of the entries committed since the last call."""
@@ -120,17 +120,17 @@ class Clients:
     # Listener
 
     def on_leader_ready(self, term: int) -> None:
-        self._leads.set()
+        self._is_leader.set()
 
     def on_follower(self, term: int, leader: Server | None) -> None:
-        self._leads.clear()
+        self._is_leader.clear()
 
     def on_applied(self, index: int, keys: Collection[str] | None) -> None: ...
 
     def on_configuration_change(self, configuration: Configuration) -> None: ...
 
     def on_failure(self, reason: str) -> None:
-        self._leads.clear()
+        self._is_leader.clear()
 
 
 def _key(writer: int) -> str:

@@ -8,12 +8,12 @@ from typing import Any, Protocol
 
 from .clients import Readers, Writers
 from .links import Network
-from .prediction import Parts
+from .prediction import Baseline
 from .shape import Link
 
-_LIMIT = 120.0
-_ATTEMPTS = 10
-_PAUSE = 0.05
+_RECOVERY_TIMEOUT_SECONDS = 120.0
+_MAX_ATTEMPTS = 10
+_POLL_INTERVAL_SECONDS = 0.05
 
 
 class Host(Protocol):
@@ -23,11 +23,11 @@ class Host(Protocol):
         """Start the process, with the data that the previous one left."""
         ...
 
-    async def ask(self, method: str, **arguments: Any) -> Any:
+    async def call(self, method: str, **arguments: Any) -> Any:
         """Call a method of the ``Node`` and return its result. Raises RuntimeError."""
         ...
 
-    async def slow(self, delay: float) -> None:
+    async def set_disk_delay(self, delay: float) -> None:
         """Add ``delay`` seconds to every later disk sync."""
         ...
 
@@ -37,7 +37,7 @@ class Host(Protocol):
 
     async def kill(self) -> None: ...
 
-    def rows(self) -> Iterable[Sequence[Any]]:
+    def drain_rows(self) -> Iterable[Sequence[Any]]:
         """Return the trace rows that the node has recorded since the last call (see ``trace``)."""
         ...
 
@@ -51,7 +51,7 @@ class Cluster:
         self._numbers = {name: number for number, name in enumerate(names)}
         self._network = network
         self._leader = names[0]
-        self._away: set[str] = set()  # killed or paused
+        self._unavailable: set[str] = set()  # killed or paused
         self._starting: dict[str, asyncio.Task[None]] = {}
         self._delays = dict.fromkeys(names, 0.0)
         self._clients: dict[str, tuple[Sequence[Writers], Sequence[Readers]]] = dict.fromkeys(names, ((), ()))
@@ -59,8 +59,8 @@ class Cluster:
     async def start(self) -> None:
         first, *others = self.nodes
         await asyncio.gather(*(host.launch() for host in self._hosts.values()))
-        await self._hosts[first].ask("bootstrap", address=self._address(first))
-        await asyncio.gather(*(host.ask("open") for host in self._hosts.values()))
+        await self._hosts[first].call("bootstrap", address=self._address(first))
+        await asyncio.gather(*(host.call("open") for host in self._hosts.values()))
         for node in others:
             await self._add(node)
         await self.recover()
@@ -73,8 +73,8 @@ class Cluster:
 
     async def leader(self) -> str:
         """Return the current leader, or the last known one."""
-        available = [node for node in self.nodes if node not in self._away]
-        states = await asyncio.gather(*(self._hosts[node].ask("state") for node in available), return_exceptions=True)
+        available = [node for node in self.nodes if node not in self._unavailable]
+        states = await asyncio.gather(*(self._hosts[node].call("state") for node in available), return_exceptions=True)
         leading = {
             state["term"]: node
             for node, state in zip(available, states, strict=True)
@@ -86,42 +86,44 @@ class Cluster:
 
     async def recover(self) -> None:
         """Wait until every node has caught up after the faults were removed, and make the first node the leader."""
-        await self._started(*self.nodes)
-        async with asyncio.timeout(_LIMIT):
+        await self._wait_for_restart(*self.nodes)
+        async with asyncio.timeout(_RECOVERY_TIMEOUT_SECONDS):
             while True:
                 leader = await self.leader()
                 try:
-                    state = await self._hosts[leader].ask("state")
+                    state = await self._hosts[leader].call("state")
                     if state["leading"] and len(state["current"]) == len(self.nodes) - 1:
                         if leader == self.nodes[0]:
                             return
-                        await self._hosts[leader].ask("transfer", node=self.nodes[0])
+                        await self._hosts[leader].call("transfer", node=self.nodes[0])
                 except RuntimeError:  # on a busy machine, the leader may have changed
                     pass
-                await asyncio.sleep(_PAUSE)
+                await asyncio.sleep(_POLL_INTERVAL_SECONDS)
 
     # Fault injection
 
-    async def link(self, links: Mapping[tuple[str, str], Link]) -> None:
+    async def set_links(self, links: Mapping[tuple[str, str], Link]) -> None:
         numbers = self._numbers
-        await self._network.change({(numbers[a], numbers[b]): link for (a, b), link in links.items()})
+        await self._network.set_links({(numbers[a], numbers[b]): link for (a, b), link in links.items()})
 
-    async def slow(self, delays: Mapping[str, float]) -> None:
+    async def set_disk_delays(self, delays: Mapping[str, float]) -> None:
         self._delays |= delays
-        await asyncio.gather(*(self._hosts[node].slow(delays[node]) for node in delays if node not in self._away))
+        await asyncio.gather(
+            *(self._hosts[node].set_disk_delay(delays[node]) for node in delays if node not in self._unavailable)
+        )
 
     async def pause(self, node: str) -> None:
-        await self._started(node)
-        self._away.add(node)
+        await self._wait_for_restart(node)
+        self._unavailable.add(node)
         self._hosts[node].pause()
 
     async def resume(self, node: str) -> None:
         self._hosts[node].resume()
-        await self._back(node)
+        await self._mark_available(node)
 
     async def kill(self, node: str) -> None:
-        await self._started(node)
-        self._away.add(node)
+        await self._wait_for_restart(node)
+        self._unavailable.add(node)
         await self._hosts[node].kill()
 
     async def restart(self, node: str) -> None:
@@ -130,43 +132,43 @@ class Cluster:
 
     async def _restart(self, node: str) -> None:
         await self._hosts[node].launch()
-        await self._hosts[node].ask("open")
-        await self._back(node)
+        await self._hosts[node].call("open")
+        await self._mark_available(node)
 
-    async def _started(self, *nodes: str) -> None:
+    async def _wait_for_restart(self, *nodes: str) -> None:
         """Wait for pending restarts of these nodes."""
         await asyncio.gather(*(self._starting.pop(node) for node in nodes if node in self._starting))
 
-    async def serve(self, writers: Sequence[Writers], readers: Mapping[str, Sequence[Readers]]) -> None:
+    async def set_clients(self, writers: Sequence[Writers], readers: Mapping[str, Sequence[Readers]]) -> None:
         """Replace the running clients. ``readers`` is keyed by node."""
         self._clients = {node: (writers, readers.get(node, ())) for node in self.nodes}
-        await asyncio.gather(*(self._serve(node) for node in self.nodes if node not in self._away))
+        await asyncio.gather(*(self._start_clients(node) for node in self.nodes if node not in self._unavailable))
 
-    async def _back(self, node: str) -> None:
+    async def _mark_available(self, node: str) -> None:
         """Mark a node as available again, and restore its disk delay and its clients."""
-        self._away.discard(node)
-        await self._hosts[node].slow(self._delays[node])
-        await self._serve(node)
+        self._unavailable.discard(node)
+        await self._hosts[node].set_disk_delay(self._delays[node])
+        await self._start_clients(node)
 
-    async def _serve(self, node: str) -> None:
+    async def _start_clients(self, node: str) -> None:
         writers, readers = self._clients[node]
-        await self._hosts[node].ask("serve", writers=writers, readers=readers)
+        await self._hosts[node].call("serve", writers=writers, readers=readers)
 
-    async def values(self, writers: Sequence[int]) -> list[float]:
+    async def read_values(self, writers: Sequence[int]) -> list[float]:
         """Return the start time of each writer's last write, from a linearizable read. It is negative if there is
         none.
         """
-        start_times: list[float] = await self._hosts[await self.leader()].ask("values", writers=writers)
+        start_times: list[float] = await self._hosts[await self.leader()].call("values", writers=writers)
         return start_times
 
-    def rows(self) -> Iterator[Sequence[Any]]:
+    def drain_rows(self) -> Iterator[Sequence[Any]]:
         """Yield the trace rows that all nodes have recorded since the last call."""
         for host in self._hosts.values():
-            yield from host.rows()
+            yield from host.drain_rows()
 
     # Baseline measurements
 
-    async def parts(self, size: int, count: int) -> Parts:
+    async def measure_baseline(self, size: int, count: int) -> Baseline:
         """Measure disk syncs and round trips separately on the idle cluster, at most ``count`` times each.
 
         All nodes write concurrently, as in a commit, because they may share a disk.
@@ -174,27 +176,27 @@ class Cluster:
         leader = await self.leader()
         followers = [node for node in self.nodes if node != leader]
         disks = await asyncio.gather(
-            *(self._hosts[node].ask("sync", size=size, count=count) for node in (leader, *followers))
+            *(self._hosts[node].call("sync", size=size, count=count) for node in (leader, *followers))
         )
         trips = []
         for node in followers:
-            host, port = self._network.reach(self._numbers[node], "echo", self._numbers[leader])
-            ping = self._hosts[leader].ask
+            host, port = self._network.peer_address(self._numbers[node], "echo", self._numbers[leader])
+            ping = self._hosts[leader].call
             trips.append(await ping("ping", host=host, port=port, size=size, count=count, seconds=count / 30))
-        return Parts(disks, trips)
+        return Baseline(disks, trips)
 
     async def _add(self, node: str) -> None:
         """Add a node as a member, with retries, because the leader may change several times on a slow machine."""
         failure = RuntimeError()
-        for _ in range(_ATTEMPTS):
+        for _ in range(_MAX_ATTEMPTS):
             try:
-                await self._hosts[await self.leader()].ask("add", node=node, address=self._address(node))
+                await self._hosts[await self.leader()].call("add", node=node, address=self._address(node))
             except RuntimeError as error:
                 failure = error
-                await asyncio.sleep(_PAUSE)
+                await asyncio.sleep(_POLL_INTERVAL_SECONDS)
             else:
                 return
         raise failure
 
     def _address(self, node: str) -> str:
-        return "{}:{}".format(*self._network.reach(self._numbers[node], "raft"))
+        return "{}:{}".format(*self._network.peer_address(self._numbers[node], "raft"))

@@ -18,9 +18,9 @@ from ..cli.invocation import Invocation
 if TYPE_CHECKING:
     from .study import Findings
 
-_MOST = 9
+_MAX_NODES = 9
 _FLAGS = (
-    Flag("nodes", "uint", f"Number of nodes, from 1 to {_MOST}.", default=3),
+    Flag("nodes", "uint", f"Number of nodes, from 1 to {_MAX_NODES}.", default=3),
     Flag("rtt", "duration", "Round trip time between two nodes, as ping shows it. The default is 1ms.",
          default=1_000_000),
     Flag("jitter", "duration", "How much the round trip time varies in both directions."),
@@ -49,83 +49,83 @@ def lab(run: Invocation) -> int:
     """Validate the flags, and run an experiment, a comparison or a latency study."""
     from ..framework.optional_packages import MissingExtra
 
-    if run.args and not run.flags.on("compare"):
+    if run.args and not run.flags.get_bool("compare"):
         if len(run.args) > 1:
             raise CommandError("There can be one experiment at a time", 1)
         for name in ("running", "quick", "pictures"):
-            if run.flags.given(name):
+            if run.flags.is_set(name):
                 raise CommandError(f"-{name} is not for experiments in a file", 1)
-    elif name := next((name for name in ("seed", "runs", "program", "page") if run.flags.given(name)), ""):
+    elif name := next((name for name in ("seed", "runs", "program", "page") if run.flags.is_set(name)), ""):
         raise CommandError(f"-{name} is for experiments. Name a file with one: caveau lab -{name}=... failover.txt", 1)
-    if run.flags.on("compare"):
+    if run.flags.get_bool("compare"):
         from .experiment_command import compare
 
         return compare(run)
-    directory = Path(run.flags.text("pictures")) if run.flags.text("pictures") else None
+    directory = Path(run.flags.get_string("pictures")) if run.flags.get_string("pictures") else None
     if directory:
         directory.mkdir(parents=True, exist_ok=True)  # before anything is measured
-    if run.flags.text("csv"):
-        Path(run.flags.text("csv")).touch()  # likewise, to fail early
+    if run.flags.get_string("csv"):
+        Path(run.flags.get_string("csv")).touch()  # likewise, to fail early
     try:
         if run.args:
-            from .experiment_command import experiment
+            from .experiment_command import run_experiment
 
-            return experiment(run, _place, _wait)
-        return _running(run, directory) if run.flags.on("running") else _study(run, directory)
+            return run_experiment(run, _disk_and_netem, _run_cancellable)
+        return _study_running_server(run, directory) if run.flags.get_bool("running") else _run_study(run, directory)
     except MissingExtra as error:
         raise CommandError(str(error), 1) from None
 
 
-def _study(run: Invocation, directory: Path | None) -> int:
+def _run_study(run: Invocation, directory: Path | None) -> int:
     """Run the latency study on a temporary cluster and print the results."""
     from . import table
-    from .words import describe
+    from .text_report import describe
 
     if directory:
         from .pictures import draw  # raises MissingExtra before anything is measured
     findings = _measure(run)
     text = describe(findings)
     page = draw(directory, findings, _prose(text)) if directory else None
-    if run.flags.text("csv"):
-        table.write(Path(run.flags.text("csv")), table.studied(findings))
-    if not run.table:
-        return run.data(asdict(findings))
-    run.say("\n\n".join(text))
+    if run.flags.get_string("csv"):
+        table.write(Path(run.flags.get_string("csv")), table.study_rows(findings))
+    if not run.is_table:
+        return run.print_data(asdict(findings))
+    run.echo("\n\n".join(text))
     if page:
-        run.say(f"\nThe pictures are in {page}.")
+        run.echo(f"\nThe pictures are in {page}.")
     return 0
 
 
-def _running(run: Invocation, directory: Path | None) -> int:
+def _study_running_server(run: Invocation, directory: Path | None) -> int:
     """Analyze the latest commits of a running server and print the results."""
     from ..cli.client import APIError
     from . import table
     from .commit import Commit
-    from .words import running
+    from .text_report import describe_running_server
 
-    with run.failing("Error reading the last commits"):
+    with run.on_error("Error reading the last commits"):
         try:
-            traces = run.client.answer("GET", "sys/storage/raft/commits")["commits"]
+            traces = run.client.request_data("GET", "sys/storage/raft/commits")["commits"]
         except APIError as error:
             if error.status != 404:
                 raise
             raise CommandError('This server has no commits to study, because it does not use storage "raft".') from None
     if not traces:
         raise CommandError("This server has not led any commits. Ask the active node of the cluster.")
-    commits = [Commit.of(trace) for trace in traces]
-    text = running(commits)
+    commits = [Commit.from_trace(trace) for trace in traces]
+    text = describe_running_server(commits)
     page = None
     if directory:
         from .pictures import draw_running
 
         page = draw_running(directory, commits, _prose(text))
-    if run.flags.text("csv"):
-        table.write(Path(run.flags.text("csv")), table.running(traces))
-    if not run.table:
-        return run.data(traces)
-    run.say("\n\n".join(text))
+    if run.flags.get_string("csv"):
+        table.write(Path(run.flags.get_string("csv")), table.trace_rows(traces))
+    if not run.is_table:
+        return run.print_data(traces)
+    run.echo("\n\n".join(text))
     if page:
-        run.say(f"\nThe picture is in {page}.")
+        run.echo(f"\nThe picture is in {page}.")
     return 0
 
 
@@ -136,35 +136,35 @@ def _prose(text: list[str]) -> list[str]:
 
 def _measure(run: Invocation) -> Findings:
     """Run the latency study with the settings from the flags, and return its findings."""
-    from .experiment_command import given
+    from .experiment_command import parse_with_flags
     from .study import FULL, QUICK, study
 
-    experiment = given(run)
-    disk, netem = _place(run)
+    experiment = parse_with_flags(run)
+    disk, netem = _disk_and_netem(run)
     results: list[Findings] = []
 
     async def work() -> None:
-        effort = QUICK if run.flags.on("quick") else FULL
-        results.append(await study(experiment, disk, _say, effort, netem=netem))
+        effort = QUICK if run.flags.get_bool("quick") else FULL
+        results.append(await study(experiment, disk, _print_progress, effort, netem=netem))
 
-    _wait(work())
+    _run_cancellable(work())
     return results[0]
 
 
-def _place(run: Invocation) -> tuple[Path, bool]:
+def _disk_and_netem(run: Invocation) -> tuple[Path, bool]:
     """Return the directory on the disk to measure, and whether netem shapes the links. Raises CommandError."""
     from . import namespaces
     from .shape import Link
 
-    disk, netem = Path(run.flags.text("disk")), run.flags.on("netem")
+    disk, netem = Path(run.flags.get_string("disk")), run.flags.get_bool("netem")
     if not disk.is_dir():
         raise CommandError(f"-disk: {disk} is not a directory", 1)
-    if netem and (reason := namespaces.missing(Link(0.001))):
+    if netem and (reason := namespaces.unsupported_reason(Link(0.001))):
         raise CommandError(f"-netem: {reason}", 1)
     return disk, netem
 
 
-def _wait(work: Coroutine[Any, Any, None]) -> None:
+def _run_cancellable(work: Coroutine[Any, Any, None]) -> None:
     """Run a measurement until it finishes or a signal cancels it. Raises CommandError if it fails or is cancelled."""
 
     async def cancellable() -> None:
@@ -181,7 +181,7 @@ def _wait(work: Coroutine[Any, Any, None]) -> None:
         raise CommandError(f"The cluster could not be measured: {error}") from None
 
 
-def _say(text: str) -> None:
+def _print_progress(text: str) -> None:
     print(f"{text} ...", file=sys.stderr, flush=True)
 
 

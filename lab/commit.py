@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, fields
 from typing import Any, Self
 
-_ROUNDING = 1e-6
+_ROUNDING_SECONDS = 1e-6
 """Seconds by which sums of the stages may differ from measured times."""
 
 
@@ -33,7 +33,7 @@ class Commit:
     follower_fsync: float = 0.0
 
     @classmethod
-    def of(cls, trace: Mapping[str, Any], latency: float | None = None) -> Self:
+    def from_trace(cls, trace: Mapping[str, Any], latency: float | None = None) -> Self:
         """Build a commit from a ``CommitTrace`` in map form. ``latency`` defaults to the total time that the leader
         measured.
         """
@@ -42,12 +42,14 @@ class Commit:
         # The response to a retransmitted message can arrive in less time than the fsync it reports, so the fsync is
         # capped at the round trip. Nodes that responded after the commit, such as non-voters, did not contribute to it.
         responses = [(follower["round_trip"], min(follower.values())) for follower in trace["followers"].values()]
-        decisive = max((response for response in responses if response[0] <= waited + _ROUNDING), default=(0.0, 0.0))
+        decisive = max(
+            (response for response in responses if response[0] <= waited + _ROUNDING_SECONDS), default=(0.0, 0.0)
+        )
         return cls(trace["total"] if latency is None else latency, queue, write, fsync, quorum, apply, *decisive)
 
 
 @dataclass(frozen=True, slots=True)
-class Shares:
+class LatencyBreakdown:
     """The latency of a commit by cause, in seconds. ``program`` is processing time, and ``waiting`` is time spent
     behind earlier commits.
     """
@@ -58,7 +60,7 @@ class Shares:
     waiting: float = 0.0
 
 
-def typical(commits: Sequence[Commit]) -> Commit:
+def typical_commit(commits: Sequence[Commit]) -> Commit:
     """Return the mean of the commits whose latency is near the median. Raises ValueError if there are no commits.
 
     Some commits wait for a follower and others for the leader's disk. Only the more frequent kind is averaged.
@@ -74,7 +76,7 @@ def typical(commits: Sequence[Commit]) -> Commit:
     return Commit(*(sum(getattr(sample, field.name) for sample in middle) / len(middle) for field in fields(Commit)))
 
 
-def shares(commit: Commit, ping: float | None = None, *, alone: bool = False) -> Shares:
+def latency_breakdown(commit: Commit, ping: float | None = None, *, single_writer: bool = False) -> LatencyBreakdown:
     """Split the latency of a commit into network, disk, processing and queueing time.
 
     ``ping`` is the network's round trip time. If it is unknown, the followers' processing time counts as network time.
@@ -87,11 +89,11 @@ def shares(commit: Commit, ping: float | None = None, *, alone: bool = False) ->
         network = network if ping is None else min(network, ping)
     else:
         disk, network = leader_disk, 0.0
-    waiting = 0.0 if alone else max(commit.latency - leader_disk - commit.quorum - commit.apply, 0.0)
-    return Shares(network, disk, max(commit.latency - waiting - disk - network, 0.0), waiting)
+    waiting = 0.0 if single_writer else max(commit.latency - leader_disk - commit.quorum - commit.apply, 0.0)
+    return LatencyBreakdown(network, disk, max(commit.latency - waiting - disk - network, 0.0), waiting)
 
 
-def saved(commit: Commit, ping: float | None = None, *, disk: float = 1.0, network: float = 1.0) -> float:
+def estimate_saving(commit: Commit, ping: float | None = None, *, disk: float = 1.0, network: float = 1.0) -> float:
     """Return how many seconds faster the commit would be if disk and network times were scaled by these factors."""
     leader_disk = commit.write + commit.fsync
     transit = commit.round_trip - commit.follower_fsync

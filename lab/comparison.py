@@ -12,14 +12,15 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-_MIXED = (999, 9999)
+_PERMUTATION_BOUNDS = (999, 9999)
 """The minimum and maximum number of random permutations."""
-CERTAIN = 0.05
+SIGNIFICANCE_LEVEL = 0.05
 """A difference with a lower p-value is significant."""
-ENOUGH = 8
+MIN_RUNS = 8
 """With fewer runs per group, the test can hardly reach significance after the correction."""
 METHOD = (
-    f"Mann-Whitney U test at {CERTAIN:.0%}, with Holm's correction for the number of measures. It assumes that the runs"
+    f"Mann-Whitney U test at {SIGNIFICANCE_LEVEL:.0%}, with Holm's correction for the number of measures. It assumes "
+    "that the runs"
     " are independent of each other."
 )
 
@@ -31,31 +32,31 @@ class Difference:
     """
 
     higher: float
-    chance: float
+    p_value: float
 
     @property
-    def real(self) -> bool:
-        return self.chance < CERTAIN
+    def is_significant(self) -> bool:
+        return self.p_value < SIGNIFICANCE_LEVEL
 
 
 def compare(first: Mapping[str, Sequence[float]], second: Mapping[str, Sequence[float]]) -> dict[str, Difference]:
     """Test each measure that both groups have, and return the results with Holm-corrected p-values."""
-    results = {name: differ(first[name], second[name]) for name in first if name in second}
+    results = {name: mann_whitney(first[name], second[name]) for name in first if name in second}
     adjusted, p_value = {}, 0.0
-    for rank, name in enumerate(sorted(results, key=lambda name: results[name].chance)):
-        p_value = min(max(p_value, results[name].chance * (len(results) - rank)), 1.0)
+    for rank, name in enumerate(sorted(results, key=lambda name: results[name].p_value)):
+        p_value = min(max(p_value, results[name].p_value * (len(results) - rank)), 1.0)
         adjusted[name] = Difference(results[name].higher, p_value)
     return {name: adjusted[name] for name in results}
 
 
-def differ(first: Sequence[float], second: Sequence[float]) -> Difference:
+def mann_whitney(first: Sequence[float], second: Sequence[float]) -> Difference:
     """Run a two-sided Mann-Whitney U test with a permutation p-value."""
     rng = random.Random(1)
     ordered = sorted([*first, *second])
     ranks = [(bisect_left(ordered, value) + bisect_right(ordered, value) + 1) / 2 for value in (*second, *first)]
     expected = len(second) * (len(ranks) + 1) / 2
     observed = sum(ranks[: len(second)]) - expected
-    permutations = min(max(1_000_000 // len(ranks), _MIXED[0]), _MIXED[1])
+    permutations = min(max(1_000_000 // len(ranks), _PERMUTATION_BOUNDS[0]), _PERMUTATION_BOUNDS[1])
     deviations = (sum(rng.sample(ranks, len(second))) - expected for _ in range(permutations))
     as_extreme = 1 + sum(abs(deviation) >= abs(observed) for deviation in deviations)
     return Difference(0.5 + observed / (len(first) * len(second)), as_extreme / (permutations + 1))

@@ -9,29 +9,31 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
-from ..server.cluster.certificates import Authority
+from ..server.cluster.certificates import ClusterCa
+from .child_process import CommandProcess, python_command
 from .links import Network
-from .program import Talker, python
 from .trace import read
 
 
-class ProcessHost(Talker):
+class ProcessHost(CommandProcess):
     """A ``Host`` that runs its node in a child process."""
 
-    def __init__(self, name: str, folder: Path, config: dict[str, Any], command_prefix: list[str]) -> None:
-        super().__init__(folder / f"{name}.log")
+    def __init__(self, name: str, directory: Path, config: dict[str, Any], command_prefix: list[str]) -> None:
+        super().__init__(directory / f"{name}.log")
         self._config = config
         self._traces: dict[Path, int] = {}  # one file per process, and the offset read so far
-        self._folder = folder
-        self._inside = command_prefix
+        self._directory = directory
+        self._command_prefix = command_prefix
 
     async def launch(self) -> None:
-        trace = self._folder / f"{self._config['node']}.{len(self._traces)}.trace"
-        await self.start([*self._inside, *python("process", json.dumps(self._config | {"trace": str(trace)}))])
+        trace = self._directory / f"{self._config['node']}.{len(self._traces)}.trace"
+        await self.start(
+            [*self._command_prefix, *python_command("process", json.dumps(self._config | {"trace": str(trace)}))]
+        )
         self._traces[trace] = 0
 
-    async def slow(self, delay: float) -> None:
-        await self.ask("slow", delay=delay)
+    async def set_disk_delay(self, delay: float) -> None:
+        await self.call("slow", delay=delay)
 
     def pause(self) -> None:
         self.signal(signal.SIGSTOP)
@@ -39,22 +41,22 @@ class ProcessHost(Talker):
     def resume(self) -> None:
         self.signal(signal.SIGCONT)
 
-    kill = Talker.stop
+    kill = CommandProcess.stop
 
-    def rows(self) -> Iterator[Sequence[Any]]:
+    def drain_rows(self) -> Iterator[Sequence[Any]]:
         for trace, offset in self._traces.items():
             if trace.exists():  # the process may have exited before creating it
                 rows, self._traces[trace] = read(trace, offset)
                 yield from rows
 
 
-def hosts(
+def create_hosts(
     names: Sequence[str], directory: Path, network: Network, election: float = 0.0, heartbeat: float = 0.0
 ) -> list[ProcessHost]:
     """Create a cluster CA and a host for each node. ``directory`` is on the disk that is measured."""
     authority = directory / "authority.pem"
     authority.touch(mode=0o600)
-    authority.write_bytes(Authority.make(time.time()).dump())
+    authority.write_bytes(ClusterCa.generate(time.time()).dump())
     return [
         ProcessHost(
             name,
@@ -63,17 +65,17 @@ def hosts(
                 "node": name,
                 "path": str(directory / name),
                 "authority": str(authority),
-                "listen": network.listen(number, "raft"),
-                "echo": network.listen(number, "echo"),
+                "listen": network.listen_address(number, "raft"),
+                "echo": network.listen_address(number, "echo"),
                 "reach": {
-                    other: "{}:{}".format(*network.reach(target, "raft", number))
+                    other: "{}:{}".format(*network.peer_address(target, "raft", number))
                     for target, other in enumerate(names)
                     if target != number
                 },
                 "election": election,
                 "heartbeat": heartbeat,
             },
-            network.inside(number),
+            network.command_prefix(number),
         )
         for number, name in enumerate(names)
     ]

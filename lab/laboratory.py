@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 
 from .cluster import Cluster
 from .experiments.experiment import Experiment
-from .hosts import hosts
-from .links import Network, Shim
+from .hosts import create_hosts
+from .links import Network, RelayNetwork
 from .namespaces import Namespaces
 from .shape import Link
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 @asynccontextmanager
-async def cluster(
+async def raft_cluster(
     experiment: Experiment, directory: Path, *, netem: bool = False, plain: bool = False
 ) -> AsyncIterator[Cluster]:
     """Run a cluster of bare Raft nodes for an experiment. Raises RuntimeError or OSError.
@@ -29,8 +29,11 @@ async def cluster(
     does.
     """
     names = experiment.nodes
-    async with _place(len(names), directory, ("raft", "echo"), netem=netem, plain=plain) as (work_dir, network):
-        node_hosts = hosts(names, work_dir, network, experiment.election, experiment.heartbeat)
+    async with _directory_and_network(len(names), directory, ("raft", "echo"), netem=netem, plain=plain) as (
+        work_dir,
+        network,
+    ):
+        node_hosts = create_hosts(names, work_dir, network, experiment.election, experiment.heartbeat)
         system = Cluster(names, node_hosts, network)
         try:
             await system.start()
@@ -40,19 +43,22 @@ async def cluster(
 
 
 @asynccontextmanager
-async def servers(
+async def server_cluster(
     program: str, experiment: Experiment, directory: Path, *, netem: bool = False
 ) -> AsyncIterator[Servers]:
     """Run a cluster of full servers of the product ``program`` for an experiment. Raises RuntimeError or OSError."""
     from aiohttp import ClientSession
 
-    from .programs.program import SERVICES, Place
-    from .programs.register import PROGRAMS
+    from .programs.program import SERVICES, Environment
+    from .programs.registry import PROGRAMS
     from .programs.servers import Servers
 
     nodes = len(experiment.nodes)
-    async with _place(nodes, directory, SERVICES, netem=netem) as (work_dir, network), ClientSession() as client:
-        environment = Place(experiment, work_dir, network, client)
+    async with (
+        _directory_and_network(nodes, directory, SERVICES, netem=netem) as (work_dir, network),
+        ClientSession() as client,
+    ):
+        environment = Environment(experiment, work_dir, network, client)
         system = Servers(experiment, PROGRAMS[program](environment), network, work_dir)
         try:
             await system.start()
@@ -62,12 +68,12 @@ async def servers(
 
 
 @asynccontextmanager
-async def _place(
+async def _directory_and_network(
     nodes: int, directory: Path, services: Sequence[str], *, netem: bool, plain: bool = False
 ) -> AsyncIterator[tuple[Path, Network]]:
     """Provide a temporary directory and a running network for a cluster."""
     with TemporaryDirectory(prefix="caveau-lab-", dir=directory) as work_dir:
-        network = Namespaces(nodes, Link()) if netem else Shim(nodes, Link(), tuple(services), plain=plain)
+        network = Namespaces(nodes, Link()) if netem else RelayNetwork(nodes, Link(), tuple(services), plain=plain)
         try:
             await network.start()
             yield Path(work_dir), network

@@ -12,11 +12,11 @@ from itertools import permutations
 from typing import Protocol
 
 from . import namespaces
-from .relay import changes
+from .relay import encode_link_changes
 from .shape import Link, Pair
 
 PORTS = (23000, 31999)  # below the ephemeral port range
-ANYBODY = -1
+ANY_SOURCE = -1
 
 
 class Network(Protocol):
@@ -24,32 +24,32 @@ class Network(Protocol):
     of a node.
     """
 
-    def inside(self, node: int) -> list[str]:
+    def command_prefix(self, node: int) -> list[str]:
         """Return the command prefix that runs a process in the node's network."""
         ...
 
-    def listen(self, node: int, service: str) -> tuple[str, int]:
+    def listen_address(self, node: int, service: str) -> tuple[str, int]:
         """Return the address on which a node listens for other nodes."""
         ...
 
-    def reach(self, node: int, service: str, source: int = ANYBODY) -> tuple[str, int]:
+    def peer_address(self, node: int, service: str, source: int = ANY_SOURCE) -> tuple[str, int]:
         """Return the address at which the node ``source`` reaches ``node`` over their link.
 
         Without ``source``, any node can use the address, once ``register_process`` has identified its process.
         """
         ...
 
-    def direct(self, node: int, service: str) -> tuple[str, int]:
+    def direct_address(self, node: int, service: str) -> tuple[str, int]:
         """Return the address at which the lab reaches a node directly, bypassing the links."""
         ...
 
     async def start(self) -> None: ...
 
-    async def change(self, links: Mapping[Pair, Link]) -> None:
+    async def set_links(self, links: Mapping[Pair, Link]) -> None:
         """Apply new properties to these links."""
         ...
 
-    async def started(self, node: int, process: int) -> None:
+    async def register_process(self, node: int, process: int) -> None:
         """Record the process ID of a node."""
         ...
 
@@ -58,12 +58,12 @@ class Network(Protocol):
 
 def network(nodes: int, link: Link, services: tuple[str, ...], *, shim: bool) -> Network:
     """Return a network of namespaces if they are available and ``shim`` is false, and otherwise one of relays."""
-    if shim or namespaces.missing(link):
-        return Shim(nodes, link, services)
+    if shim or namespaces.unsupported_reason(link):
+        return RelayNetwork(nodes, link, services)
     return namespaces.Namespaces(nodes, link)
 
 
-class Shim:
+class RelayNetwork:
     """A ``Network`` on loopback, in which nodes reach each other through relays. With ``plain`` there are no relays,
     and the links cannot change.
     """
@@ -71,26 +71,26 @@ class Shim:
     def __init__(self, nodes: int, link: Link, services: tuple[str, ...], *, plain: bool = False) -> None:
         self._link = link
         self._ports = {(node, service): free_port() for node in range(nodes) for service in services}
-        pairs = [*permutations(range(nodes), 2), *((ANYBODY, node) for node in range(nodes))]
+        pairs = [*permutations(range(nodes), 2), *((ANY_SOURCE, node) for node in range(nodes))]
         self._relayed = {(*pair, service): free_port() for pair in pairs for service in services if not plain}
         self._process: asyncio.subprocess.Process | None = None
 
-    def inside(self, node: int) -> list[str]:
+    def command_prefix(self, node: int) -> list[str]:
         return []
 
-    def listen(self, node: int, service: str) -> tuple[str, int]:
+    def listen_address(self, node: int, service: str) -> tuple[str, int]:
         return "127.0.0.1", self._ports[node, service]
 
-    direct = listen
+    direct_address = listen_address
 
-    def reach(self, node: int, service: str, source: int = ANYBODY) -> tuple[str, int]:
+    def peer_address(self, node: int, service: str, source: int = ANY_SOURCE) -> tuple[str, int]:
         return "127.0.0.1", self._relayed.get((source, node, service)) or self._ports[node, service]
 
     async def start(self) -> None:
         if not self._relayed:
             return
         routes = [
-            ("127.0.0.1", port, *self.listen(target, service), source, target)
+            ("127.0.0.1", port, *self.listen_address(target, service), source, target)
             for (source, target, service), port in self._relayed.items()
         ]
         self._process = await asyncio.create_subprocess_exec(
@@ -103,16 +103,16 @@ class Shim:
         if await self._process.stdout.readline() != b"ready\n":
             raise RuntimeError("the relays did not start")
         pairs = {pair for source, target, _ in self._relayed for pair in ((source, target), (target, source))}
-        await self.change(dict.fromkeys(pairs, self._link))
+        await self.set_links(dict.fromkeys(pairs, self._link))
 
-    async def change(self, links: Mapping[Pair, Link]) -> None:
+    async def set_links(self, links: Mapping[Pair, Link]) -> None:
         assert self._process is not None or not any(link.shaped for link in links.values())
-        await self._order(changes(links))
+        await self._send_command(encode_link_changes(links))
 
-    async def started(self, node: int, process: int) -> None:
-        await self._order(json.dumps({process: node}) + "\n")
+    async def register_process(self, node: int, process: int) -> None:
+        await self._send_command(json.dumps({process: node}) + "\n")
 
-    async def _order(self, line: str) -> None:
+    async def _send_command(self, line: str) -> None:
         """Send a line to the relay process, if there is one."""
         if self._process is not None and self._process.stdin is not None:
             self._process.stdin.write(line.encode())
@@ -124,7 +124,7 @@ class Shim:
             await self._process.wait()
 
 
-_given: set[int] = set()
+_allocated_ports: set[int] = set()
 
 
 def free_port() -> int:
@@ -136,6 +136,6 @@ def free_port() -> int:
                 probe.bind(("127.0.0.1", port))
             except OSError:
                 continue
-        if port not in _given:
-            _given.add(port)
+        if port not in _allocated_ports:
+            _allocated_ports.add(port)
             return port

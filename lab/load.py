@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from .commit import Commit
 from .experiments.run import Run
 
-_KEPT = 5000  # larger runs are sampled evenly
+_MAX_SAMPLES = 5000  # larger runs are sampled evenly
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,14 +26,14 @@ class Load:
     shared: float = 1.0
 
     @classmethod
-    def of(cls, run: Run) -> Load:
+    def from_run(cls, run: Run) -> Load:
         """Summarize the acknowledged writes of a run. Raises ValueError if there were none."""
         acknowledged = [write for write in run.writes if write.entry]
         traces = {(stages.node, stages.trace["index"]): stages.trace for stages in run.stages}
-        sampled = acknowledged[:: -(-len(acknowledged) // _KEPT) or 1]
+        sampled = acknowledged[:: -(-len(acknowledged) // _MAX_SAMPLES) or 1]
         latencies = [write.ended - write.began for write in sampled]
         commits = [
-            Commit.of(traces[write.node, write.entry], latency)
+            Commit.from_trace(traces[write.node, write.entry], latency)
             for write, latency in zip(sampled, latencies, strict=True)
             if (write.node, write.entry) in traces
         ]

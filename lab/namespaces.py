@@ -24,24 +24,24 @@ _PEERS = "10.216.0"
 _LABS = [f"10.217.{n}" for n in range(256)]  # each running lab gives the host an address in one of these subnets
 
 
-def missing(link: Link) -> str:
+def unsupported_reason(link: Link) -> str:
     """Return why network namespaces cannot provide this link here, or "" if they can."""
     if not (shutil.which("ip") and shutil.which("tc")):
         return "no iproute2"
-    if _firewalled():
+    if _is_firewalled():
         return "a firewall that drops what goes over bridges, as Docker sets it up"
     probe = f"caveau-probe-{os.getpid()}"
     try:
-        if _quietly("ip", "netns", "add", probe):
+        if _command_fails("ip", "netns", "add", probe):
             return "no right to make network namespaces"
-        if link.shaped and _quietly(*_netem(probe, "lo", link)):
+        if link.shaped and _command_fails(*_netem_command(probe, "lo", link)):
             return "the kernel has no netem"
     finally:
-        _quietly("ip", "netns", "del", probe)
+        _command_fails("ip", "netns", "del", probe)
     return ""
 
 
-def _firewalled() -> bool:
+def _is_firewalled() -> bool:
     """Return whether iptables drops bridged traffic, as it does on a Docker host."""
     with contextlib.suppress(OSError):  # bridge filtering is not loaded, or there is no iptables
         if _BRIDGED.read_text().strip() == "1":
@@ -50,12 +50,12 @@ def _firewalled() -> bool:
     return False
 
 
-def _quietly(*command: str) -> bool:
+def _command_fails(*command: str) -> bool:
     """Run a command without output, and return whether it failed."""
     return subprocess.run(command, capture_output=True).returncode != 0
 
 
-async def _done(*command: str) -> str:
+async def _run(*command: str) -> str:
     """Run a command and return its output. Raises RuntimeError if it fails."""
     process = await asyncio.to_thread(subprocess.run, command, capture_output=True, text=True)
     if process.returncode:
@@ -63,7 +63,7 @@ async def _done(*command: str) -> str:
     return process.stdout
 
 
-def _netem(namespace: str, interface: str, link: Link) -> tuple[str, ...]:
+def _netem_command(namespace: str, interface: str, link: Link) -> tuple[str, ...]:
     """Return the ``tc`` command that shapes an interface. The queue limit is larger than any load here needs."""
     shape = ["delay", f"{link.delay * 1e6:.0f}us", f"{link.jitter * 1e6:.0f}us"] if link.delay else []
     loss = ["loss", f"{link.loss:.4%}"] if link.loss else []
@@ -84,16 +84,16 @@ class Namespaces:
     def _name(self, node: int) -> str:
         return f"{self._tag}-n{node}"
 
-    def inside(self, node: int) -> list[str]:
+    def command_prefix(self, node: int) -> list[str]:
         return ["ip", "netns", "exec", self._name(node)]
 
-    def listen(self, node: int, service: str) -> tuple[str, int]:
+    def listen_address(self, node: int, service: str) -> tuple[str, int]:
         return f"{self._nets['peers']}.{node + 1}", PORT[service]
 
-    def reach(self, node: int, service: str, source: int = -1) -> tuple[str, int]:
-        return self.listen(node, service)
+    def peer_address(self, node: int, service: str, source: int = -1) -> tuple[str, int]:
+        return self.listen_address(node, service)
 
-    def direct(self, node: int, service: str) -> tuple[str, int]:
+    def direct_address(self, node: int, service: str) -> tuple[str, int]:
         return f"{self._nets['lab']}.{node + 1}", PORT[service]
 
     def commands(self) -> Iterator[tuple[str, ...]]:
@@ -115,7 +115,7 @@ class Namespaces:
                 yield ("ip", "-n", name, "address", "add", f"{net}.{node + 1}/24", "dev", kind)
                 yield ("ip", "-n", name, "link", "set", kind, "up")
             if self._link.shaped:
-                yield _netem(name, "peers", self._link)
+                yield _netem_command(name, "peers", self._link)
 
     async def cut(self, source: int, target: int) -> None:
         """Drop all packets from ``source`` to ``target``, without resetting connections."""
@@ -128,26 +128,26 @@ class Namespaces:
 
     async def _route(self, action: str, source: int, target: int) -> None:
         """Add or delete (``action``) the blackhole route from ``source`` to ``target``."""
-        host, _ = self.listen(target, "raft")
-        await _done("ip", "-n", self._name(source), "route", action, "blackhole", f"{host}/32")
+        host, _ = self.listen_address(target, "raft")
+        await _run("ip", "-n", self._name(source), "route", action, "blackhole", f"{host}/32")
 
     async def start(self) -> None:
-        used = await _done("ip", "-4", "-brief", "address")
+        used = await _run("ip", "-4", "-brief", "address")
         self._nets["lab"] = random.choice([net for net in _LABS if f"{net}." not in used])
         for command in self.commands():
-            await _done(*command)
+            await _run(*command)
 
-    async def started(self, node: int, process: int) -> None:
+    async def register_process(self, node: int, process: int) -> None:
         """Do nothing, because a node's namespace already identifies it."""
 
-    async def change(self, links: Mapping[Pair, Link]) -> None:
+    async def set_links(self, links: Mapping[Pair, Link]) -> None:
         """Apply new properties to the links. Raises RuntimeError if they differ in anything but being cut."""
         shapes = {replace(link, cut=False) for link in links.values()}
         if len(shapes) > 1:
             raise RuntimeError("with -netem, all links are alike. Without it, each can have its own delay and loss")
         for link in shapes - {self._link}:
             for node in range(self._nodes):
-                await _done(*_netem(self._name(node), "peers", link))
+                await _run(*_netem_command(self._name(node), "peers", link))
             self._link = link
         for pair, link in links.items():
             if link.cut and pair not in self._cuts:
@@ -165,7 +165,7 @@ class Namespaces:
     def _remove(self) -> None:
         for kind in self._nets:
             for node in range(self._nodes):
-                _quietly("ip", "link", "del", f"{self._tag}{kind[1]}{node}")
-            _quietly("ip", "link", "del", f"{self._tag}{kind}")
+                _command_fails("ip", "link", "del", f"{self._tag}{kind[1]}{node}")
+            _command_fails("ip", "link", "del", f"{self._tag}{kind}")
         for node in range(self._nodes):
-            _quietly("ip", "netns", "del", self._name(node))
+            _command_fails("ip", "netns", "del", self._name(node))

@@ -47,7 +47,7 @@ class Node:
 
     async def serve(self, writers: Sequence[Sequence[Any]], readers: Sequence[Sequence[Any]]) -> None:
         """Replace the running clients with these ``Writers`` and ``Readers``, given as plain sequences."""
-        self._clients.serve([Writers(*fields) for fields in writers], [Readers(*fields) for fields in readers])
+        self._clients.set_clients([Writers(*fields) for fields in writers], [Readers(*fields) for fields in readers])
 
     async def values(self, writers: Sequence[int]) -> list[float]:
         """Return the start time of each writer's last write, from a linearizable read."""

@@ -9,7 +9,7 @@ import sys
 _END_WITH_PARENT = 1  # PR_SET_PDEATHSIG
 
 
-def end_with_parent() -> None:
+def exit_with_parent() -> None:
     """Have the kernel kill this process when its parent exits, even if it is paused and cannot notice EOF. Linux
     only.
     """

@@ -10,13 +10,13 @@ from typing import Any, Protocol
 
 from .clients import Readers, Writers
 from .experiments.collecting import collect
-from .experiments.conditions import Conditions, Holding
+from .experiments.conditions import ActiveStatement, Conditions
 from .experiments.experiment import Clients, Experiment
 from .experiments.run import Fault, Period, Run
 from .shape import Link
 
-_SETTLES = 1.0  # for a cluster to adapt to its links and disks
-_READERS = 1_000_000
+_SETTLE_SECONDS = 1.0  # for a cluster to adapt to its links and disks
+_FIRST_READER_ID = 1_000_000
 
 
 class System(Protocol):
@@ -32,11 +32,11 @@ class System(Protocol):
         """Wait until all nodes have caught up after the faults were removed, and the first one is the leader."""
         ...
 
-    async def link(self, links: Mapping[tuple[str, str], Link]) -> None:
+    async def set_links(self, links: Mapping[tuple[str, str], Link]) -> None:
         """Apply new properties to the links, keyed by sender and receiver."""
         ...
 
-    async def slow(self, delays: Mapping[str, float]) -> None:
+    async def set_disk_delays(self, delays: Mapping[str, float]) -> None:
         """Add a delay in seconds to every later disk sync of these nodes."""
         ...
 
@@ -48,27 +48,27 @@ class System(Protocol):
 
     async def restart(self, node: str) -> None: ...
 
-    async def serve(self, writers: Sequence[Writers], readers: Mapping[str, Sequence[Readers]]) -> None:
+    async def set_clients(self, writers: Sequence[Writers], readers: Mapping[str, Sequence[Readers]]) -> None:
         """Replace the running clients. ``readers`` is keyed by the node that they query."""
         ...
 
-    async def values(self, writers: Sequence[int]) -> Sequence[float]:
+    async def read_values(self, writers: Sequence[int]) -> Sequence[float]:
         """Return the start time of each writer's last write, from a linearizable read. It is negative if there is
         none.
         """
         ...
 
-    def rows(self) -> Iterable[Sequence[Any]]:
+    def drain_rows(self) -> Iterable[Sequence[Any]]:
         """Return the trace rows recorded since the last call (see ``collecting``)."""
         ...
 
 
-async def perform(experiment: Experiment, system: System, settles: float = _SETTLES) -> Run:
+async def perform(experiment: Experiment, system: System, settle_seconds: float = _SETTLE_SECONDS) -> Run:
     """Run an experiment after ``settle_seconds`` of warm-up, remove all faults, and return the record of the run."""
-    return await _Performance(experiment, system, Run(experiment)).perform(settles)
+    return await _ExperimentRunner(experiment, system, Run(experiment)).perform(settle_seconds)
 
 
-class _Performance:
+class _ExperimentRunner:
     """The state of one running experiment."""
 
     def __init__(self, experiment: Experiment, system: System, run: Run) -> None:
@@ -81,45 +81,45 @@ class _Performance:
         self._links, self._disks = self._conditions.links, self._conditions.disks
         self._killed: set[str] = set()
         self._paused: set[str] = set()
-        self._since: dict[Holding, float] = {}
+        self._since: dict[ActiveStatement, float] = {}
         self._size = next(int(setting.value) for setting in experiment.settings if setting.about == "size")
 
-    async def perform(self, settles: float) -> Run:
+    async def perform(self, settle_seconds: float) -> Run:
         experiment, conditions, system = self._experiment, self._conditions, self._system
-        await system.link(self._links)
-        await system.slow(self._disks)
-        await asyncio.sleep(settles)
-        for _ in system.rows():
+        await system.set_links(self._links)
+        await system.set_disk_delays(self._disks)
+        await asyncio.sleep(settle_seconds)
+        for _ in system.drain_rows():
             """From before the experiment."""
         self._began = self._time()
-        self._since = dict.fromkeys(conditions.holding, -inf)
+        self._since = dict.fromkeys(conditions.active, -inf)
         await self._apply()
         steps = [(event.at, 1, event.statement) for event in experiment.events]
         steps += [(event.until, 0, event.statement) for event in experiment.events if event.until < experiment.end]
         for at, is_start, statement in sorted(steps, key=lambda step: step[:2]):
-            await self._until(at)
+            await self._sleep_until(at)
             if is_start:
                 conditions.begin(statement, await system.leader())
             else:
                 conditions.end(statement)
             await self._apply()
-        await self._until(experiment.end)
+        await self._sleep_until(experiment.end)
         return await self._finish()
 
-    async def _until(self, at: float) -> None:
+    async def _sleep_until(self, at: float) -> None:
         """Sleep until ``at`` seconds after the start of the experiment."""
         await asyncio.sleep(self._began + at - self._time())
 
     async def _apply(self) -> None:
         """Bring the cluster's links, disks, nodes and clients in line with the current conditions."""
         system, conditions = self._system, self._conditions
-        self._note()
+        self._record_faults()
         if conditions.links != self._links:
             self._links = conditions.links
-            await system.link(self._links)
+            await system.set_links(self._links)
         if conditions.disks != self._disks:
             self._disks = conditions.disks
-            await system.slow(self._disks)
+            await system.set_disk_delays(self._disks)
         paused = conditions.paused - conditions.killed
         for node in sorted(self._paused - paused):
             await system.resume(node)
@@ -132,19 +132,19 @@ class _Performance:
         self._paused, self._killed = paused, conditions.killed
         if (conditions.writers, conditions.readers) != self._clients:
             self._clients = conditions.writers, conditions.readers
-            await self._serve()
+            await self._update_clients()
 
-    def _note(self) -> None:
+    def _record_faults(self) -> None:
         """Note the start time of newly active statements, and record those that have ended as faults."""
         now = self._time() - self._began
-        active = self._conditions.holding
+        active = self._conditions.active
         for statement in [statement for statement in self._since if statement not in active]:
             if (since := self._since.pop(statement)) >= 0:
                 self._run.faults.append(Fault(since, now, statement.text))
         for statement in active:
             self._since.setdefault(statement, now)
 
-    async def _serve(self) -> None:
+    async def _update_clients(self) -> None:
         """Replace the cluster's clients with the currently configured ones, and record their periods."""
         run, now = self._run, self._time() - self._began
         run.writing, run.reading = (
@@ -163,27 +163,27 @@ class _Performance:
             (nodes,) = self._conditions.resolve((clients.on,), leader)
             for number in range(clients.count):
                 node = nodes[number % len(nodes)]
-                reader_id = _READERS + self._readers
+                reader_id = _FIRST_READER_ID + self._readers
                 readers[node].append(Readers(reader_id, reader_id, clients.pause, written))
                 run.reading.append(Period(now, self._experiment.end, reader_id, reader_id, 0, clients.pause))
                 self._readers += 1
-        await self._system.serve(writers, readers)
+        await self._system.set_clients(writers, readers)
 
     async def _finish(self) -> Run:
         """Remove all faults, wait for recovery, read the final values, and collect the run."""
         system, run = self._system, self._run
         ended = self._time() - self._began
-        await system.serve((), {})
+        await system.set_clients((), {})
         for node in sorted(self._paused):
             await system.resume(node)
-        self._conditions.holding.clear()
-        self._note()
+        self._conditions.active.clear()
+        self._record_faults()
         run.faults = sorted(fault._replace(until=min(fault.until, ended)) for fault in run.faults)
-        await system.link({pair: Link() for pair in self._conditions.links})
-        await system.slow(dict.fromkeys(system.nodes, 0.0))
+        await system.set_links({pair: Link() for pair in self._conditions.links})
+        await system.set_disk_delays(dict.fromkeys(system.nodes, 0.0))
         for node in sorted(self._killed):
             await system.restart(node)
         await system.recover()
-        values = await system.values(list(range(self._writers)))
-        collect(run, system.rows(), self._began, values)
+        values = await system.read_values(list(range(self._writers)))
+        collect(run, system.drain_rows(), self._began, values)
         return run

@@ -18,11 +18,11 @@ with extra("lab", "a picture"):
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
-from .commit import Commit, shares, typical
+from .commit import Commit, latency_breakdown, typical_commit
 from .prediction import quantile
 from .study import Findings, Forecast
+from .text_report import format_breakdown
 from .units import duration
-from .words import split
 
 _INK = "#1f2328"
 _THEME = f"<style>:root{{--ink:{_INK}}}@media(prefers-color-scheme:dark){{:root{{--ink:#e6edf3}}}}</style>"
@@ -50,29 +50,29 @@ def draw(directory: Path, findings: Findings, text: Sequence[str]) -> Path:
     """Write the charts to a directory, along with an HTML page that shows them and ``text``. Returns the page's
     path.
     """
-    commit = typical(findings.loads[0].commits)
+    commit = typical_commit(findings.loads[0].commits)
     with _figure(directory / "commit.svg", 2.6) as axes:
-        _timeline(axes, commit, findings.ping, alone=True)
+        _draw_timeline(axes, commit, findings.ping, single_writer=True)
     with _figure(directory / "load.svg", 2.8) as axes:
-        _loads(axes, findings)
+        _draw_loads(axes, findings)
     names = ["commit", "load", "prediction"]
     if len(findings.waits) > 1:
         names.insert(2, "faults")
         with _figure(directory / "faults.svg", 1.2 + 0.4 * len(findings.waits)) as axes:
-            _faults(axes, findings)
+            _draw_faults(axes, findings)
     with _figure(directory / "prediction.svg", 3.2) as axes:
-        _prediction(axes, findings.forecasts[-1])
-    return _page(directory, text, names)
+        _draw_prediction(axes, findings.forecasts[-1])
+    return _write_page(directory, text, names)
 
 
 def draw_running(directory: Path, commits: Sequence[Commit], text: Sequence[str]) -> Path:
     """Write the chart and the page for the latest commits of a running server. Returns the page's path."""
     with _figure(directory / "commit.svg", 2.6) as axes:
-        _timeline(axes, typical(commits), None, alone=False)
-    return _page(directory, text, ["commit"])
+        _draw_timeline(axes, typical_commit(commits), None, single_writer=False)
+    return _write_page(directory, text, ["commit"])
 
 
-def _page(directory: Path, text: Sequence[str], names: Sequence[str]) -> Path:
+def _write_page(directory: Path, text: Sequence[str], names: Sequence[str]) -> Path:
     page = directory / "index.html"
     paragraphs = "".join(f"<p>{html.escape(paragraph)}</p>\n" for paragraph in text)
     page.write_text(_PAGE + paragraphs + "".join(f'<img src="{name}.svg" alt="{_ALT[name]}">\n' for name in names))
@@ -100,16 +100,16 @@ def _legend(axes: Axes, names: Sequence[str]) -> None:
     )  # fmt: skip
 
 
-def _timeline(axes: Axes, commit: Commit, ping: float | None, *, alone: bool) -> None:
+def _draw_timeline(axes: Axes, commit: Commit, ping: float | None, *, single_writer: bool) -> None:
     """Draw what the leader and the decisive follower do during a commit."""
-    parts = shares(commit, ping, alone=alone)
+    parts = latency_breakdown(commit, ping, single_writer=single_writer)
     leader_disk = commit.write + commit.fsync
     sent = commit.latency - leader_disk - commit.quorum - commit.apply
     committed = commit.latency - commit.apply
     noticed = sent + max(leader_disk, commit.round_trip)
     rows = {
         "leader": [
-            ("program" if alone else "waiting", 0.0, sent), ("disk", sent, leader_disk),
+            ("program" if single_writer else "waiting", 0.0, sent), ("disk", sent, leader_disk),
             ("program", noticed, commit.latency - noticed),
         ]
     }  # fmt: skip
@@ -134,15 +134,15 @@ def _timeline(axes: Axes, commit: Commit, ping: float | None, *, alone: bool) ->
     axes.set_yticks(range(len(rows)), list(rows))
     axes.set_ylim(len(rows) - 0.6, -0.7)
     axes.set_xlabel("milliseconds")
-    axes.set_title(f"A commit takes {split(commit.latency, parts)}")
+    axes.set_title(f"A commit takes {format_breakdown(commit.latency, parts)}")
     _legend(axes, [name for name in _COLOURS if getattr(parts, name) > 0])
 
 
-def _loads(axes: Axes, findings: Findings) -> None:
+def _draw_loads(axes: Axes, findings: Findings) -> None:
     """Draw the latency breakdown for each number of writers."""
     for y, load in enumerate(findings.loads):
-        commit = typical(load.commits)
-        parts, left = shares(commit, findings.ping, alone=load.writers == 1), 0.0
+        commit = typical_commit(load.commits)
+        parts, left = latency_breakdown(commit, findings.ping, single_writer=load.writers == 1), 0.0
         for name, colour in _COLOURS.items():
             width = getattr(parts, name) * 1000
             axes.barh(y, width, left=left, height=0.6, color=colour)
@@ -160,7 +160,7 @@ def _loads(axes: Axes, findings: Findings) -> None:
     _legend(axes, list(_COLOURS))
 
 
-def _faults(axes: Axes, findings: Findings) -> None:
+def _draw_faults(axes: Axes, findings: Findings) -> None:
     """Draw the longest write outage for each fault."""
     for y, wait in enumerate(findings.waits.values()):
         axes.barh(y, wait * 1000, height=0.6, color=_COLOURS["waiting"])
@@ -172,7 +172,7 @@ def _faults(axes: Axes, findings: Findings) -> None:
     axes.set_title("The longest time that a writer waits", pad=8)
 
 
-def _prediction(axes: Axes, forecast: Forecast) -> None:
+def _draw_prediction(axes: Axes, forecast: Forecast) -> None:
     """Draw the measured and the predicted latency distribution."""
     percent = range(101)
     for name, values, colour in (

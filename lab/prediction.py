@@ -17,7 +17,7 @@ DRAWS = 5000
 
 
 @dataclass(frozen=True, slots=True)
-class Parts:
+class Baseline:
     """Disk and network timings in seconds, measured without consensus.
 
     ``disks`` holds the times of a write and sync on each node, the leader first. ``trips`` holds the round trips to
@@ -31,13 +31,13 @@ class Parts:
         if len(self.disks) != len(self.trips) + 1 or not all((*self.disks, *self.trips)):
             raise ValueError("a prediction needs the leader's disk, and each follower's disk and link")
 
-    def __add__(self, other: Parts) -> Parts:
+    def __add__(self, other: Baseline) -> Baseline:
         """Combine the samples of two measurements."""
         disks = [[*a, *b] for a, b in zip(self.disks, other.disks, strict=True)]
-        return Parts(disks, [[*a, *b] for a, b in zip(self.trips, other.trips, strict=True)])
+        return Baseline(disks, [[*a, *b] for a, b in zip(self.trips, other.trips, strict=True)])
 
 
-def predict(baseline: Parts, draws: int = DRAWS, seed: int = 1) -> list[float]:
+def predict(baseline: Baseline, draws: int = DRAWS, seed: int = 1) -> list[float]:
     """Return ``draws`` predicted latencies in seconds, by Monte Carlo sampling."""
     rng = random.Random(seed)
     leader, *others = baseline.disks

@@ -20,18 +20,18 @@ from typing import Any, Self
 import uvloop
 
 from ..framework.errors import StoreError
-from ..server.cluster.certificates import Authority, TlsContexts
+from ..server.cluster.certificates import ClusterCa, TlsContexts
 from ..storage.raft.consensus.timeouts import Timeouts
 from ..storage.raft.driver import Driver
 from ..storage.raft.interface import MembershipRefused
 from ..storage.raft.log.disk import Directory, File
 from ..storage.raft.transport.tls import ALPN, TlsTransport
 from .node import Node
-from .parent import end_with_parent
-from .trace import Mapped, TraceFile, Watched
+from .parent import exit_with_parent
+from .trace import AddressMappingTransport, TraceFile, TracingTransport
 
-_HEAD = 4
-_ANSWER = b"." * 64  # about as long as an acknowledgement
+_LENGTH_PREFIX_BYTES = 4
+_ECHO_RESPONSE = b"." * 64  # about as long as an acknowledgement
 
 
 class SlowFile:
@@ -67,7 +67,7 @@ class SlowDirectory(Directory):
         return SlowFile(super().create(name, size), self._delay)
 
 
-class Process(Node):
+class NodeProcess(Node):
     """A node in a process of its own, with a real disk."""
 
     def __init__(self, config: dict[str, Any], tls: TlsContexts) -> None:
@@ -76,7 +76,9 @@ class Process(Node):
         self._delay = 0.0
         transport = TlsTransport(tls.client(ALPN), tls.server, tuple(config["listen"]))
         record = TraceFile(Path(config["trace"]))
-        watched = Watched(config["node"], Mapped(transport, config["reach"]), record, time.monotonic)
+        watched = TracingTransport(
+            config["node"], AddressMappingTransport(transport, config["reach"]), record, time.monotonic
+        )
         engine = Driver(
             config["node"],
             self._path / "raft",
@@ -88,11 +90,11 @@ class Process(Node):
         super().__init__(config["node"], engine, record)
 
     @classmethod
-    async def make(cls, config: dict[str, Any]) -> Self:
+    async def create(cls, config: dict[str, Any]) -> Self:
         """Create a node with a certificate from the cluster CA named in ``config``."""
-        authority = Authority.load(await asyncio.to_thread(Path(config["authority"]).read_bytes))
+        authority = ClusterCa.load(await asyncio.to_thread(Path(config["authority"]).read_bytes))
         tls = TlsContexts((ALPN,))
-        await tls.use(authority.credentials(config["node"], time.time()))
+        await tls.set_credentials(authority.issue_credentials(config["node"], time.time()))
         return cls(config, tls)
 
     async def open(self) -> None:
@@ -108,12 +110,12 @@ class Process(Node):
         requests or ``seconds``.
         """
         reader, writer = await asyncio.open_connection(host, port)
-        message = size.to_bytes(_HEAD, "big") + os.urandom(size)
+        message = size.to_bytes(_LENGTH_PREFIX_BYTES, "big") + os.urandom(size)
         trips: list[float] = []
         until = time.monotonic() + seconds
         while len(trips) < count and (began := time.monotonic()) < until:
             writer.write(message)
-            await reader.readexactly(len(_ANSWER))
+            await reader.readexactly(len(_ECHO_RESPONSE))
             trips.append(time.monotonic() - began)
         writer.close()
         return trips
@@ -145,14 +147,14 @@ async def _echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> N
     """Acknowledge each length-prefixed message with a short response."""
     try:
         while True:
-            await reader.readexactly(int.from_bytes(await reader.readexactly(_HEAD), "big"))
-            writer.write(_ANSWER)
+            await reader.readexactly(int.from_bytes(await reader.readexactly(_LENGTH_PREFIX_BYTES), "big"))
+            writer.write(_ECHO_RESPONSE)
     except (asyncio.IncompleteReadError, ConnectionError):
         writer.close()
 
 
 async def main(config: str) -> None:
-    node = await Process.make(json.loads(config))
+    node = await NodeProcess.create(json.loads(config))
     loop = asyncio.get_running_loop()
     while line := await loop.run_in_executor(None, sys.stdin.readline):
         command = json.loads(line)
@@ -165,5 +167,5 @@ async def main(config: str) -> None:
 
 
 if __name__ == "__main__":
-    end_with_parent()
+    exit_with_parent()
     uvloop.run(main(sys.argv[1]))

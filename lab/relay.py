@@ -25,35 +25,35 @@ from collections.abc import Mapping
 from functools import partial
 from math import inf
 
-from .line import UNANSWERED, Line
 from .shape import Link, Pair
-from .sockets import Receiver, owner
+from .sockets import Receiver, find_owner
+from .tcp_model import ACK_TIMEOUT_SECONDS, TcpModel
 
 Route = tuple[str, int, str, int, int, int]
 
-_FULL = 4 << 20  # buffered on a cut link before the sender is blocked
+_MAX_BUFFERED_BYTES = 4 << 20  # buffered on a cut link before the sender is blocked
 
 
-class End(Receiver):
+class Endpoint(Receiver):
     """One side of a relayed connection. It is in the set ``open`` for as long as it is open."""
 
-    def __init__(self, line: Line, open: set[End]) -> None:
+    def __init__(self, line: TcpModel, open: set[Endpoint]) -> None:
         super().__init__()
         self.line = line
         self._open = open
         self._loop = asyncio.get_running_loop()
         self._transport: asyncio.Transport | None = None
-        self._held: deque[bytes] = deque()  # data sent while the link is cut
-        self._other: End | None = None
+        self._buffered: deque[bytes] = deque()  # data sent while the link is cut
+        self._other: Endpoint | None = None
         self.port: asyncio.Future[int] = self._loop.create_future()
         """The port of the process connected to this side."""
 
-    def wait(self) -> None:
+    def pause_reading(self) -> None:
         """Stop reading until ``join`` connects the other side."""
         if self._transport is not None:
             self._transport.pause_reading()
 
-    def join(self, other: End) -> None:
+    def join(self, other: Endpoint) -> None:
         """Connect the other side and resume reading."""
         self._other = other
         if self._transport is not None:
@@ -66,7 +66,7 @@ class End(Receiver):
         self.port.set_result(transport.get_extra_info("peername")[1])
         self._open.add(self)
 
-    def move(self, link: Link, acks_blocked: bool, open: set[End]) -> None:
+    def move(self, link: Link, acks_blocked: bool, open: set[Endpoint]) -> None:
         """Reassign this side to another link, before any data has been sent."""
         self.line.change(link, acks_blocked, self._loop.time())
         self._open.discard(self)
@@ -75,27 +75,27 @@ class End(Receiver):
 
     def arrived(self, data: bytes, waited: float = 0.0) -> None:
         """Schedule the delivery of received data, or buffer it while the link is cut. Empty data means EOF."""
-        at = self.line.leaves(self._loop.time() - waited, len(data))
+        at = self.line.delivery_time(self._loop.time() - waited, len(data))
         if at < inf:
-            self._loop.call_at(at, self._over, data)
+            self._loop.call_at(at, self._deliver, data)
             return
-        if not self._held:
-            self._loop.call_at(self.line.stuck + UNANSWERED, self._give_up, self.line.stuck)
-        self._held.append(data)
-        if self._transport is not None and sum(map(len, self._held)) > _FULL:
+        if not self._buffered:
+            self._loop.call_at(self.line.blocked_since + ACK_TIMEOUT_SECONDS, self._time_out, self.line.blocked_since)
+        self._buffered.append(data)
+        if self._transport is not None and sum(map(len, self._buffered)) > _MAX_BUFFERED_BYTES:
             self._transport.pause_reading()
 
     def connection_lost(self, error: Exception | None) -> None:
         super().connection_lost(error)
         self.arrived(b"")
-        if not self._held:
+        if not self._buffered:
             self._open.discard(self)
 
-    def changed(self, link: Link, acks_blocked: bool) -> None:
+    def update_link(self, link: Link, acks_blocked: bool) -> None:
         """Apply new link properties, and resend the buffered data if the link works again."""
         if not self.line.change(link, acks_blocked, self._loop.time()):
             return
-        buffered, self._held = self._held, deque()
+        buffered, self._buffered = self._buffered, deque()
         for data in buffered:
             self.arrived(data)
         if self._transport is None or self._transport.is_closing():
@@ -103,9 +103,9 @@ class End(Receiver):
         else:
             self._transport.resume_reading()
 
-    def _give_up(self, since: float) -> None:
+    def _time_out(self, since: float) -> None:
         """Abort both sides if the link has been blocked continuously from ``since`` until now."""
-        if self.line.stuck == since:
+        if self.line.blocked_since == since:
             for end in (self, self._other):
                 if end is not None:
                     end.abort()
@@ -114,11 +114,11 @@ class End(Receiver):
         if self._transport is not None:
             self._transport.abort()
 
-    def _over(self, data: bytes) -> None:
+    def _deliver(self, data: bytes) -> None:
         if self._other is not None:
-            self._other.put(data)
+            self._other.write(data)
 
-    def put(self, data: bytes) -> None:
+    def write(self, data: bytes) -> None:
         """Write data to this side's socket, or close it if ``data`` is empty."""
         if self._transport is None or self._transport.is_closing():
             return
@@ -133,9 +133,9 @@ class Relays:
 
     def __init__(self, routes: list[Route], rng: random.Random) -> None:
         self._routes = routes
-        self._chance = rng
+        self._rng = rng
         self._links: defaultdict[Pair, Link] = defaultdict(Link)
-        self._ends: defaultdict[Pair, set[End]] = defaultdict(set)
+        self._ends: defaultdict[Pair, set[Endpoint]] = defaultdict(set)
         self._processes: dict[int, int] = {}
         self._dialing: set[asyncio.Task[None]] = set()
         self._listening: list[asyncio.Server] = []
@@ -158,35 +158,37 @@ class Relays:
         self._links |= links
         for source, target in {*links, *((target, source) for source, target in links)}:
             for end in set(self._ends[source, target]):
-                end.changed(self._links[source, target], self._links[target, source].cut)
+                end.update_link(self._links[source, target], self._links[target, source].cut)
 
-    def recognize(self, processes: Mapping[int, int]) -> None:
+    def register_processes(self, processes: Mapping[int, int]) -> None:
         """Register which node each process ID belongs to."""
         self._processes |= processes
 
-    def _end(self, pair: Pair) -> End:
+    def _create_endpoint(self, pair: Pair) -> Endpoint:
         acks_blocked = self._links[pair[::-1]].cut
-        return End(Line(self._links[pair], self._chance, acks_blocked), self._ends[pair])
+        return Endpoint(TcpModel(self._links[pair], self._rng, acks_blocked), self._ends[pair])
 
-    def _accept(self, host: str, port: int, pair: Pair, relay_port: int) -> End:
+    def _accept(self, host: str, port: int, pair: Pair, relay_port: int) -> Endpoint:
         """Accept a connection on ``relay_port`` and start connecting to the upstream address."""
-        near = self._end(pair)
+        near = self._create_endpoint(pair)
         task = asyncio.create_task(self._dial(near, host, port, pair, relay_port))
         self._dialing.add(task)
         task.add_done_callback(self._dialing.discard)
         return near
 
-    async def _dial(self, near: End, host: str, port: int, pair: Pair, relay_port: int) -> None:
+    async def _dial(self, near: Endpoint, host: str, port: int, pair: Pair, relay_port: int) -> None:
         """Connect upstream and join both sides. If the route has no fixed source, find it from the client's process."""
         client = await near.port
-        near.wait()
+        near.pause_reading()
         try:
-            _, far = await asyncio.get_running_loop().create_connection(lambda: self._end(pair[::-1]), host, port)
+            _, far = await asyncio.get_running_loop().create_connection(
+                lambda: self._create_endpoint(pair[::-1]), host, port
+            )
         except OSError:
-            near.put(b"")
+            near.write(b"")
             return
         if pair[0] < 0 and self._processes:
-            process = owner(client, relay_port, self._processes)
+            process = find_owner(client, relay_port, self._processes)
             if process is None:  # it has exited or is not registered yet, and will reconnect
                 near.abort()
                 far.abort()
@@ -199,7 +201,7 @@ class Relays:
         near.join(far)
 
 
-def changes(links: Mapping[Pair, Link]) -> str:
+def encode_link_changes(links: Mapping[Pair, Link]) -> str:
     """Encode link changes as a line of input for the relay process."""
     return json.dumps([[*pair, link.delay, link.jitter, link.loss, link.cut] for pair, link in links.items()]) + "\n"
 
@@ -211,7 +213,7 @@ async def main(routes: str) -> None:
     while line := await asyncio.to_thread(sys.stdin.readline):
         command = json.loads(line)
         if isinstance(command, dict):
-            relays.recognize({int(process): node for process, node in command.items()})
+            relays.register_processes({int(process): node for process, node in command.items()})
         else:
             relays.change({(source, target): Link(*link) for source, target, *link in command})
     relays.close()

@@ -14,12 +14,12 @@ from contextlib import suppress
 _STAMPS = 35  # SO_TIMESTAMPNS
 _STAMP = struct.Struct("@ll")  # struct timespec
 _BUFFER = memoryview(bytearray(256 << 10))  # shared by all connections, which each empty it immediately
-_DIAGNOSIS = 4  # NETLINK_SOCK_DIAG
+_SOCK_DIAG = 4  # NETLINK_SOCK_DIAG
 _BY_FAMILY, _REQUEST = 20, 1  # SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST
 _HEAD = struct.Struct("=IHHII")  # struct nlmsghdr
-_ANYONE = 0xFFFFFFFF
+_WILDCARD = 0xFFFFFFFF
 _INODE = 68  # offset in struct inet_diag_msg
-_HERE = socket.inet_aton("127.0.0.1") + bytes(12)
+_LOOPBACK = socket.inet_aton("127.0.0.1") + bytes(12)
 
 
 class Receiver(asyncio.BufferedProtocol):
@@ -64,10 +64,12 @@ class Receiver(asyncio.BufferedProtocol):
         self.arrived(bytes(_BUFFER[:nbytes]), max(time.time() - self._arrival, 0.0) if self._arrival else 0.0)
 
 
-def owner(port: int, to: int, processes: Iterable[int]) -> int | None:
+def find_owner(port: int, to: int, processes: Iterable[int]) -> int | None:
     """Return which of ``processes`` has a connection from ``port`` to the port ``to`` on 127.0.0.1, or None."""
     inode = _inode(port, to)
-    return next((process for process in processes if f"socket:[{inode}]" in _open(process)), None) if inode else None
+    return (
+        next((process for process in processes if f"socket:[{inode}]" in _open_files(process)), None) if inode else None
+    )
 
 
 def _inode(port: int, to: int) -> int:
@@ -77,9 +79,9 @@ def _inode(port: int, to: int) -> int:
     connections.
     """
     ports = struct.pack("!HH", port, to)
-    connection = ports + _HERE + _HERE + struct.pack("=III", 0, _ANYONE, _ANYONE)
-    request = struct.pack("=BBBxI", socket.AF_INET, socket.IPPROTO_TCP, 0, _ANYONE) + connection
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _DIAGNOSIS) as kernel:
+    connection = ports + _LOOPBACK + _LOOPBACK + struct.pack("=III", 0, _WILDCARD, _WILDCARD)
+    request = struct.pack("=BBBxI", socket.AF_INET, socket.IPPROTO_TCP, 0, _WILDCARD) + connection
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _SOCK_DIAG) as kernel:
         kernel.send(_HEAD.pack(_HEAD.size + len(request), _BY_FAMILY, _REQUEST, 0, 0) + request)
         response = kernel.recv(4096)
     if _HEAD.unpack_from(response)[1] != _BY_FAMILY:
@@ -87,7 +89,7 @@ def _inode(port: int, to: int) -> int:
     return int.from_bytes(response[_HEAD.size + _INODE :][:4], sys.byteorder)
 
 
-def _open(process: int) -> set[str]:
+def _open_files(process: int) -> set[str]:
     """Return the targets of a process's open file descriptors."""
     targets = set()
     with suppress(OSError):  # the process has exited

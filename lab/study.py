@@ -12,22 +12,22 @@ from pathlib import Path
 from .cluster import Cluster
 from .experiments.conditions import Conditions
 from .experiments.experiment import Experiment
-from .experiments.language import read
+from .experiments.language import parse_experiment
 from .experiments.measures import MEASURES
 from .experiments.run import Run
-from .laboratory import cluster
+from .laboratory import raft_cluster
 from .load import Load
 from .perform import perform
-from .prediction import Parts, predict, quantile
+from .prediction import Baseline, predict, quantile
 from .shape import Link, Site
 
 WRITERS = (1, 8, 64)
 LOSS = 0.01
 """The packet loss that is studied in addition if the links have none."""
-SLOW = 0.02
+SLOW_DISK_SECONDS = 0.02
 """The extra sync delay of the single slow disk."""
-_ELECTION = 3.0  # length of a run in which the leader is killed, including the time before
-_ATTEMPTS = 5
+_ELECTION_RUN_SECONDS = 3.0  # length of a run in which the leader is killed, including the time before
+_MAX_ATTEMPTS = 5
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,33 +84,38 @@ async def study(
     busy = os.getloadavg()[0] > (os.cpu_count() or 1) / 2
     site = _site(base)
     progress(f"starting {site.nodes} {'nodes' if site.nodes > 1 else 'node'}")
-    async with cluster(base, directory, netem=netem, plain=not site.link.shaped) as running:
-        trials = _Tries(base, running, site)
+    async with raft_cluster(base, directory, netem=netem, plain=not site.link.shaped) as running:
+        trials = _Trials(base, running, site)
         progress("measuring commits")
-        single, parts = await trials.sequential(effort)
-        loads = [single, *[await trials.load(effort.seconds, f"writers = {writers}") for writers in WRITERS[1:]]]
+        single, parts = await trials.measure_single_writer(effort)
+        loads = [
+            single,
+            *[await trials.measure_load(effort.seconds, f"writers = {writers}") for writers in WRITERS[1:]],
+        ]
         forecasts = [Forecast(site.link.loss, single.latencies, predict(parts))]
-        waits = {_name(site.link.loss): single.longest}
+        waits = {_loss_label(site.link.loss): single.longest}
         if site.nodes > 1 and site.link.shaped and not site.link.loss:
             progress("losing packets")
-            load, lossy = await trials.sequential(replace(effort, seconds=2 * effort.seconds), f"loss = {LOSS:%}")
+            load, lossy = await trials.measure_single_writer(
+                replace(effort, seconds=2 * effort.seconds), f"loss = {LOSS:%}"
+            )
             forecasts.append(Forecast(LOSS, load.latencies, predict(lossy)))
-            waits[_name(LOSS)] = load.longest
+            waits[_loss_label(LOSS)] = load.longest
         slow: dict[str, Load] = {}
         if site.nodes > 2:
             progress("slowing disks")
             for role in ("follower", "leader"):
-                delay = f"disk-delay {role} = {(site.disk_delay + SLOW) * 1000:g}ms"
-                slow[role] = await trials.load(effort.seconds / 2, delay)
+                delay = f"disk-delay {role} = {(site.disk_delay + SLOW_DISK_SECONDS) * 1000:g}ms"
+                slow[role] = await trials.measure_load(effort.seconds / 2, delay)
             progress("killing nodes")
-            waits["a follower dies"] = await trials.kill("follower", effort.seconds)
-            outages = [await trials.kill("leader", _ELECTION) for _ in range(effort.deaths)]
+            waits["a follower dies"] = await trials.measure_outage("follower", effort.seconds)
+            outages = [await trials.measure_outage("leader", _ELECTION_RUN_SECONDS) for _ in range(effort.deaths)]
             waits["the leader dies"] = quantile(outages, 0.5)
     trips = [trip for follower in parts.trips for trip in follower]
     return Findings(site, busy, quantile(trips, 0.5) if trips else 0.0, loads, forecasts, waits, slow)
 
 
-def _name(loss: float) -> str:
+def _loss_label(loss: float) -> str:
     """Return the label for a packet loss rate."""
     return f"{loss * 100:g} % of the packets are lost" if loss else "nothing fails"
 
@@ -123,7 +128,7 @@ def _site(base: Experiment) -> Site:
     return Site(len(base.nodes), link, conditions.disks[base.nodes[0]], size)
 
 
-class _Tries:
+class _Trials:
     """Runs experiments on the same cluster, one after another."""
 
     def __init__(self, base: Experiment, running: Cluster, site: Site) -> None:
@@ -131,46 +136,46 @@ class _Tries:
         self._site = site
         self._lines = [f"nodes = {' '.join(base.nodes)}", *(setting.text for setting in base.settings), "writers = 1"]
 
-    def _read(self, seconds: float, *lines: str) -> Experiment:
+    def _build_experiment(self, seconds: float, *lines: str) -> Experiment:
         """Build an experiment of ``seconds`` from the base settings and ``lines``."""
-        return read("\n".join([*self._lines, *lines, f"at {seconds:.6f}s: end"]))
+        return parse_experiment("\n".join([*self._lines, *lines, f"at {seconds:.6f}s: end"]))
 
     async def _run(self, seconds: float, *lines: str) -> Run:
-        return await perform(self._read(seconds, *lines), self._running, settles=0.1)
+        return await perform(self._build_experiment(seconds, *lines), self._running, settle_seconds=0.1)
 
-    async def load(self, seconds: float, *lines: str) -> Load:
+    async def measure_load(self, seconds: float, *lines: str) -> Load:
         """Measure a steady load, of one writer unless ``lines`` say otherwise. Retries if the leader changes or nothing
         is written.
         """
-        for _ in range(_ATTEMPTS):
+        for _ in range(_MAX_ATTEMPTS):
             run = await self._run(seconds, *lines)
             nodes = {write.node for write in run.writes if write.entry}
             if nodes == {self._running.nodes[0]}:
-                return Load.of(run)
+                return Load.from_run(run)
             if not nodes:
                 seconds *= 2  # too short for a single write
         raise RuntimeError("this machine is too busy: it stands still for so long that the leader changes")
 
-    async def sequential(self, effort: Effort, *lines: str) -> tuple[Load, Parts]:
+    async def measure_single_writer(self, effort: Effort, *lines: str) -> tuple[Load, Baseline]:
         """Measure one writer, and the disk and network baseline.
 
         The baseline is measured before and after the load, because other processes may slow the machine down.
         """
-        await self.load(effort.seconds / 10, *lines)
-        before = await self._parts(effort, *lines)
-        load = await self.load(effort.seconds, *lines)
-        return load, before + await self._parts(effort, *lines)
+        await self.measure_load(effort.seconds / 10, *lines)
+        before = await self._measure_baseline(effort, *lines)
+        load = await self.measure_load(effort.seconds, *lines)
+        return load, before + await self._measure_baseline(effort, *lines)
 
-    async def _parts(self, effort: Effort, *lines: str) -> Parts:
-        conditions = Conditions(self._read(1.0, *lines))
-        await self._running.link(conditions.links)
-        await self._running.slow(conditions.disks)
-        return await self._running.parts(self._site.size, effort.probes // 2)
+    async def _measure_baseline(self, effort: Effort, *lines: str) -> Baseline:
+        conditions = Conditions(self._build_experiment(1.0, *lines))
+        await self._running.set_links(conditions.links)
+        await self._running.set_disk_delays(conditions.disks)
+        return await self._running.measure_baseline(self._site.size, effort.probes // 2)
 
-    async def kill(self, role: str, seconds: float) -> float:
+    async def measure_outage(self, role: str, seconds: float) -> float:
         """Kill the node with this role, and return the longest time that a writer waited."""
         while True:
             run = await self._run(seconds, f"at {seconds / 3:.6f}s: kill {role}")
             if any(write.entry and write.ended > run.faults[-1].since for write in run.writes):
-                return MEASURES["wait"].of(run)
+                return MEASURES["wait"].evaluate(run)
             seconds *= 2  # no leader has been elected yet

@@ -8,7 +8,7 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-from .commit import Commit, shares
+from .commit import Commit, latency_breakdown
 from .experiments.outcomes import Outcome
 from .experiments.run import Run
 from .study import Findings
@@ -16,15 +16,19 @@ from .study import Findings
 Row = dict[str, str | int | float]
 
 
-def studied(findings: Findings) -> Iterator[Row]:
+def study_rows(findings: Findings) -> Iterator[Row]:
     """Yield a row for each commit of a study."""
     loads = [("", load) for load in findings.loads] + [(role, load) for role, load in findings.slow.items()]
     for slow, load in loads:
         for commit in load.commits:
-            yield {"writers": load.writers, "slow_disk": slow, **_row(commit, findings.ping, alone=load.writers == 1)}
+            yield {
+                "writers": load.writers,
+                "slow_disk": slow,
+                **_row(commit, findings.ping, single_writer=load.writers == 1),
+            }
 
 
-def performed(run: Run) -> Iterator[Row]:
+def run_rows(run: Run) -> Iterator[Row]:
     """Yield a row for each commit of an experiment. ``at_ms`` is when the write started. Other products do not report
     stages.
     """
@@ -32,12 +36,12 @@ def performed(run: Run) -> Iterator[Row]:
     for write in run.writes:
         row: Row = {"writer": write.client, "leader": write.node, "at_ms": round(write.began * 1000, 4)}
         if trace := traces.get((write.node, write.entry)):
-            yield row | {"index": write.entry} | _row(Commit.of(trace, write.ended - write.began))
+            yield row | {"index": write.entry} | _row(Commit.from_trace(trace, write.ended - write.began))
         elif write.entry and not traces:
             yield row | {"latency_ms": round((write.ended - write.began) * 1000, 4)}
 
 
-def outcomes(results: Iterable[Outcome]) -> Iterator[Row]:
+def outcome_rows(results: Iterable[Outcome]) -> Iterator[Row]:
     """Yield a row with the measures of each run. Times are in seconds."""
     for outcome in results:
         row: Row = {"run": outcome.number}
@@ -46,15 +50,19 @@ def outcomes(results: Iterable[Outcome]) -> Iterator[Row]:
         yield row
 
 
-def running(traces: Iterable[Mapping[str, Any]]) -> Iterator[Row]:
+def trace_rows(traces: Iterable[Mapping[str, Any]]) -> Iterator[Row]:
     """Yield a row for each commit trace from a running server."""
     for trace in traces:
-        yield {"index": trace["index"], "bytes": trace["size"], **_row(Commit.of(trace))}
+        yield {"index": trace["index"], "bytes": trace["size"], **_row(Commit.from_trace(trace))}
 
 
-def _row(commit: Commit, ping: float | None = None, *, alone: bool = False) -> Row:
+def _row(commit: Commit, ping: float | None = None, *, single_writer: bool = False) -> Row:
     """Return the columns of a commit: its latency, the components that add up to it, and its stages."""
-    times = {"latency": commit.latency} | asdict(shares(commit, ping, alone=alone)) | asdict(commit)
+    times = (
+        {"latency": commit.latency}
+        | asdict(latency_breakdown(commit, ping, single_writer=single_writer))
+        | asdict(commit)
+    )
     return {f"{name}_ms": round(seconds * 1000, 4) for name, seconds in times.items()}
 
 

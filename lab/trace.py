@@ -16,12 +16,12 @@ import msgpack
 from ..storage.raft.interface import Configuration, Server
 from ..storage.raft.transport.base import Receiver, Transport
 from ..storage.raft.transport.messages import Message
-from .experiments.witness import seen
+from .experiments.message_summary import summarize_message
 
 Record = Callable[[tuple[Any, ...]], object]
 """A function that records a trace row, whose first value is its kind."""
 
-_LATER = 0.001
+_FLUSH_DELAY_SECONDS = 0.001
 
 
 class TraceFile:
@@ -35,7 +35,7 @@ class TraceFile:
 
     def __call__(self, row: tuple[Any, ...]) -> None:
         if not self._rows:
-            asyncio.get_running_loop().call_later(_LATER, self._write)
+            asyncio.get_running_loop().call_later(_FLUSH_DELAY_SECONDS, self._write)
         self._rows.append(row)
 
     def _write(self) -> None:
@@ -52,7 +52,7 @@ def read(path: Path, offset: int) -> tuple[list[Sequence[Any]], int]:
     return list(rows), offset + rows.tell()
 
 
-class Watched:
+class TracingTransport:
     """A ``Transport`` wrapper that records messages, and a ``Listener`` that records leader changes."""
 
     def __init__(self, node: str, transport: Transport, record: Record, clock: Callable[[], float]) -> None:
@@ -67,12 +67,12 @@ class Watched:
         await self._transport.start(self)
 
     def send(self, node: str, message: Message) -> None:
-        if row := seen(message, self._node, node, self._clock()):
+        if row := summarize_message(message, self._node, node, self._clock()):
             self._record(("sent", *row))
         self._transport.send(node, message)
 
     def on_message(self, node: str, message: Message) -> None:
-        if row := seen(message, node, self._node, 0.0, self._clock()):
+        if row := summarize_message(message, node, self._node, 0.0, self._clock()):
             self._record(("received", *row))
         self._receiver.on_message(node, message)
 
@@ -95,7 +95,7 @@ class Watched:
         self._record(("failed", self._clock(), self._node, reason))
 
 
-class Mapped:
+class AddressMappingTransport:
     """A ``Transport`` wrapper that replaces each peer's address with that of the link to it."""
 
     def __init__(self, transport: Transport, addresses: dict[str, str]) -> None:

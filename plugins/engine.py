@@ -18,7 +18,7 @@ from ..framework.params import Field, Params
 from ..framework.protobuf import Empty
 from ..framework.routes import Route, delete, head, list_, patch, read, update
 from ..framework.storage import View
-from ..framework.tasks import Group, end, wait_at_most
+from ..framework.tasks import Group, cancel_and_wait, wait_at_most
 from .cancellation import cancel_on_disconnect
 from .errors import MethodNotImplemented, PluginNotStarted
 from .instance import PluginInstance
@@ -82,13 +82,13 @@ class PluginEngine(HostedEngine):
                 await self._instance.start()
             except PluginNotStarted as error:
                 raise InvalidRequest(str(error)) from None  # clients would retry a 503
-            self._tasks.begin(self._run_periodic_tasks())
+            self._tasks.spawn(self._run_periodic_tasks())
 
     async def resume(self, storage: View) -> None:
         if self.context.active:  # a plugin that does not start must not hold up the other mounts for long
             self._start_in_background()
             await wait_at_most(_UNSEAL_WAIT_SECONDS, self._start_attempted)
-            self._tasks.begin(self._run_periodic_tasks())
+            self._tasks.spawn(self._run_periodic_tasks())
 
     def reload(self) -> None:
         self._instance.stop_sharing_process()
@@ -97,7 +97,7 @@ class PluginEngine(HostedEngine):
         await self._roll_back(immediate=True)
 
     async def cleanup(self) -> None:
-        await end(*self._tasks)
+        await cancel_and_wait(*self._tasks)
         await self._stop_instance()
 
     async def describe(self, path: str) -> Mapping[str, Any]:
@@ -213,7 +213,7 @@ class PluginEngine(HostedEngine):
     def _start_in_background(self) -> None:
         """Try to start the plugin for the first time since the unseal, unless an attempt is in progress."""
         if self._background_start is None or self._background_start.done():
-            self._background_start = self._tasks.begin(self._try_to_start(), "start a plugin after the unseal")
+            self._background_start = self._tasks.spawn(self._try_to_start(), "start a plugin after the unseal")
 
     async def _try_to_start(self) -> None:
         try:

@@ -21,7 +21,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from .. import VAULT_VERSION
 from ..framework.certificates import alternative_names, builder, common_name, key_pem, new_key
 from ..framework.records import dataclass
-from ..framework.trust import present
+from ..framework.trust import load_certificate_chain
 from .errors import PluginNotStarted
 from .spec import Kind, PluginSpec
 
@@ -73,7 +73,7 @@ class Credentials:
         context.minimum_version = ssl.TLSVersion.TLSv1_2
         context.verify_mode = ssl.CERT_REQUIRED
         context.load_verify_locations(cadata=plugin_certificate)
-        present(context, self.certificate + self.key)
+        load_certificate_chain(context, self.certificate + self.key)
         context.set_alpn_protocols(["h2"])
         return context
 

@@ -245,7 +245,7 @@ class Connection(asyncio.Protocol):
             return
         stream = self._streams[event.stream_id] = Stream(self, event.stream_id)
         stream.headers.update(cast(Headers, event.headers))
-        stream._handler = self._handlers.begin(self._handler(stream))
+        stream._handler = self._handlers.spawn(self._handler(stream))
         stream._handler.add_done_callback(lambda _: stream.close())  # also if it is cancelled before it starts
 
     def _handle_goaway(self, event: events.ConnectionTerminated) -> None:

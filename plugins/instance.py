@@ -9,7 +9,7 @@ from uuid import uuid4
 
 from ..framework.errors import CaveauError, Unavailable
 from ..framework.protobuf import Empty
-from ..framework.tasks import Group, end
+from ..framework.tasks import Group, cancel_and_wait
 from . import rpc
 from .errors import MethodNotImplemented, PluginFailed
 from .process import PluginProcess, ProcessPool
@@ -55,7 +55,7 @@ class PluginInstance:
             if self._stopped:
                 raise self._stopped_error()
             if self._starting is None:
-                self._starting = self._tasks.begin(self._start(), f"start the plugin {self.spec.name}")
+                self._starting = self._tasks.spawn(self._start(), f"start the plugin {self.spec.name}")
             await asyncio.shield(self._starting)
 
     async def call(self, method: Method[RequestT, ResponseT], request: RequestT, *, call_id: str = "") -> ResponseT:
@@ -120,7 +120,7 @@ class PluginInstance:
     async def stop(self) -> None:
         """Stop the instance for good. The process exits unless other instances use it."""
         self._stopped = True
-        await end(self._starting)
+        await cancel_and_wait(self._starting)
         await self._release_process()
 
     async def _start(self) -> None:

@@ -17,7 +17,7 @@ from pathlib import Path
 import psutil
 
 from ..framework.protobuf import Empty
-from ..framework.tasks import Group, NamedLocks, end
+from ..framework.tasks import Group, NamedLocks, cancel_and_wait
 from . import logs, rpc
 from .errors import PluginNotStarted
 from .executable import VerifiedExecutable
@@ -122,7 +122,7 @@ class PluginProcess:
         for service_id in [*self._services]:
             self.remove_service(service_id)
         await self._wait_for_exit()
-        await end(*self._tasks)
+        await cancel_and_wait(*self._tasks)
         await asyncio.to_thread(shutil.rmtree, self._directory, ignore_errors=True)
 
     async def _wait_for_exit(self) -> None:
@@ -135,13 +135,13 @@ class PluginProcess:
         stdout, stderr, name = self._process.stdout, self._process.stderr, self.spec.name
         assert stdout is not None
         assert stderr is not None
-        stderr_logged = self._tasks.begin(self._log_output(stderr))
+        stderr_logged = self._tasks.spawn(self._log_output(stderr))
         try:
             line = await stdout.readline()
         except ValueError:  # the line is too long to be a handshake
             line = b"?"
         if line:
-            self._tasks.begin(self._log_output(stdout))
+            self._tasks.spawn(self._log_output(stdout))
             return Handshake.parse(line, self.spec)
         await asyncio.wait([stderr_logged], timeout=_STOP_TIMEOUT_SECONDS)
         if self._tls_provider_failed:
@@ -172,7 +172,7 @@ class PluginProcess:
         self._broker = await rpc.start_streaming_call(connection, go_plugin.START_BROKER_STREAM)
         stdio = await rpc.start_streaming_call(connection, go_plugin.STREAM_STDIO)
         await rpc.send_message(stdio, Empty(), end_stream=True)
-        self._tasks.begin(self._log_stdio(stdio))
+        self._tasks.spawn(self._log_stdio(stdio))
         try:
             multiplexing = await rpc.call(connection, go_plugin.MULTIPLEXING_SUPPORT, Empty(), START_TIMEOUT_SECONDS)
             self.multiplexed = multiplexing.supported

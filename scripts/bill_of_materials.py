@@ -17,12 +17,15 @@ PIN = re.compile(r"^(\w.*?) *\\\n(?: +--hash.*\n)*((?: +#.*\n)*)", re.MULTILINE)
 
 def bill_of_materials(source: Path, version: str) -> dict[str, Any]:
     """Return the CycloneDX document for a version. ``source`` is the directory with the lock files."""
-    ui_components = list(web_page(source))
-    needed = {name for name, _, _ in locked(source / "requirements-server.lock")}  # the others are optional extras
-    libraries = list(locked(source / "requirements-runtime.lock"))
-    caveau = described("application", "caveau", f"pkg:pypi/caveau@{version}", "Apache-2.0")
+    ui_components = list(read_ui_components(source))
+    # the others are optional extras
+    needed = {name for name, _, _ in read_lock_file(source / "requirements-server.lock")}
+    libraries = list(read_lock_file(source / "requirements-runtime.lock"))
+    caveau = build_component("application", "caveau", f"pkg:pypi/caveau@{version}", "Apache-2.0")
     components = [
-        described("library", name, f"pkg:pypi/{name}@{pinned}", metadata.metadata(name).json.get("license_expression"))
+        build_component(
+            "library", name, f"pkg:pypi/{name}@{pinned}", metadata.metadata(name).json.get("license_expression")
+        )
         | {"scope": "required" if name in needed else "optional"}
         for name, pinned, _ in libraries
     ]
@@ -43,13 +46,13 @@ def bill_of_materials(source: Path, version: str) -> dict[str, Any]:
     }
 
 
-def described(kind: str, name: str, purl: str, expression: object) -> dict[str, Any]:
+def build_component(kind: str, name: str, purl: str, expression: object) -> dict[str, Any]:
     """Return a CycloneDX component. ``expression`` is its SPDX licence expression, if it declares one."""
     component = {"type": kind, "bom-ref": purl, "name": name, "version": purl.rpartition("@")[2], "purl": purl}
     return component | ({"licenses": [{"expression": expression}]} if expression else {})
 
 
-def locked(file: Path) -> Iterator[tuple[str, str, list[str]]]:
+def read_lock_file(file: Path) -> Iterator[tuple[str, str, list[str]]]:
     """Yield the name, version and dependents of each library in a lock file, except those for other platforms or Python
     versions.
     """
@@ -60,11 +63,11 @@ def locked(file: Path) -> Iterator[tuple[str, str, list[str]]]:
             yield requirement.name, str(requirement.specifier).removeprefix("=="), words
 
 
-def web_page(source: Path) -> Iterator[dict[str, Any]]:
+def read_ui_components(source: Path) -> Iterator[dict[str, Any]]:
     """Yield a component for each npm library that is bundled into the web UI."""
     packages = json.loads((source / "ui" / "package-lock.json").read_text())["packages"]
     for path, package in packages.items():
         if path and not package.get("dev"):
             name = path.rpartition("node_modules/")[2]
             purl = f"pkg:npm/{name.replace('@', '%40')}@{package['version']}"
-            yield described("library", name, purl, package.get("license"))
+            yield build_component("library", name, purl, package.get("license"))

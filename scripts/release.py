@@ -41,8 +41,8 @@ def release(source: Path, version: str) -> Path:
     with TemporaryDirectory() as directory:
         staging = Path(directory, f"caveau-{version}")
         staging.mkdir()
-        packages(source, staging)
-        image(source, version, staging / f"{staging.name}-image.tar")
+        build_packages(source, staging)
+        build_image(source, version, staging / f"{staging.name}-image.tar")
         contents = json.dumps(bill_of_materials(source, version), indent=2)
         (staging / f"{staging.name}.cdx.json").write_text(f"{contents}\n")
         (staging / "upgrading.md").write_text(LINK.sub(r"\1", (source / "docs" / "upgrading.md").read_text()))
@@ -53,16 +53,16 @@ def release(source: Path, version: str) -> Path:
         return shutil.copytree(staging, destination)
 
 
-def packages(source: Path, target: Path) -> None:
+def build_packages(source: Path, target: Path) -> None:
     """Build the source distribution, and the wheel from it."""
     command = [sys.executable, "-m", "uv", "build", "--quiet", "--no-build-isolation", "--no-create-gitignore"]
     command += ["--python", sys.executable, "--out-dir", str(target), str(source)]
     subprocess.run(command, env=os.environ | {"PYTHONWARNINGS": "ignore"}, check=True)
 
 
-def image(source: Path, version: str, file: Path) -> None:
+def build_image(source: Path, version: str, file: Path) -> None:
     """Build the container image and save it to ``file``, if an image builder is available."""
-    builder = next((candidate for candidate in BUILDERS if works(candidate)), None)
+    builder = next((candidate for candidate in BUILDERS if is_usable(candidate)), None)
     if builder is None:
         print("There is no container image, because neither buildah, podman nor docker works here.\n"
               "To get it, install one, such as with apt-get install buildah, and run this again.\n")  # fmt: skip
@@ -77,7 +77,7 @@ def image(source: Path, version: str, file: Path) -> None:
     subprocess.run([builder, *save], stdout=sys.stderr, check=True)
 
 
-def works(builder: str) -> bool:
+def is_usable(builder: str) -> bool:
     """Return whether an image builder is installed and usable."""
     return bool(shutil.which(builder)) and not subprocess.run([builder, "info"], capture_output=True).returncode
 

@@ -34,7 +34,7 @@ from ..storage.barrier import Barrier
 from ..storage.seals.group import SealGroup, ServerSeal
 from ..storage.store import Store, Transaction
 from .anomalies.detector import Finding
-from .anomalies.watcher import Watcher
+from .anomalies.watcher import AnomalyWatcher
 from .audit import Broker
 from .clients.config import CONFIG_KEY, ClientCounting
 from .cluster.role import Role
@@ -43,12 +43,12 @@ from .http.cors import Cors
 from .logins.lockout import Lockout
 from .namespaces.server import IntentHolder, ServerHooks
 from .requests.quotas import QUOTA_KEYS, Quotas
-from .requests.request import Incoming, UnderWay, new_request_id
+from .requests.request import InFlightRequest, LogicalRequest, new_request_id
 from .seal.generate_root import GenerateRoot
 from .seal.rekey import Rekey
 from .seal.rotation import maintain
 from .seal.unseal import Hooks, SealCore
-from .settings import Setting, declared
+from .settings import Setting, declared_settings
 from .snapshots.schedule import Schedules
 from .snapshots.server_snapshots import ServerSnapshots
 from .sys import gauges
@@ -58,7 +58,7 @@ from .sys.sealed_api import SealedApi
 from .sys.ui_headers import UI_HEADERS_KEY, load_sent_headers
 
 if TYPE_CHECKING:
-    from .apply.status import FolderStatus
+    from .apply.status import WatchStatus
     from .audit.record import Record
     from .clients.counter import ClientCounter
     from .cluster.cluster import Cluster
@@ -77,9 +77,10 @@ BUILD_DATE = rfc3339(int(Path(__file__).stat().st_mtime))
 """When this version was built or installed."""
 CLUSTER_KEY = "core/cluster"
 _NO_CLUSTER: Final[Mapping[str, str]] = {"cluster_name": "", "cluster_id": ""}
-_MAINTENANCE_SECONDS = 60.0
-_ENDED_BY_SEALING = (400, 500)  # statuses of errors that occur when sealing closes a connection to another server
-_FOLD_AFTER = 500  # number of requests after which the recorded durations are processed
+_MAINTENANCE_INTERVAL_SECONDS = 60.0
+# statuses of errors that occur when sealing closes a connection to another server
+_SEAL_INTERRUPTED_STATUSES = (400, 500)
+_REQUESTS_PER_AGGREGATION = 500  # number of requests after which the recorded durations are processed
 
 
 async def _load_cluster(view: ReadView, before: Mapping[str, str]) -> Mapping[str, str]:
@@ -120,8 +121,8 @@ class Core:
         is Raft storage. The ``role`` and ``audit`` factories are overridden in worker processes.
         """
         hooks = Hooks(
-            on_unseal=self._open,
-            on_seal=self._close,
+            on_unseal=self._post_unseal,
+            on_seal=self._pre_seal,
             create_root_token=lambda: self.unsealed().create_root_token(),
             revoke_root_token=self.revoke_root_token,
             cluster=lambda: self.cluster,
@@ -135,9 +136,9 @@ class Core:
             version=VAULT_VERSION,
             build_date=BUILD_DATE,
             storage_type=config.storage.type if config.storage else "inmem",
-            leaving=leaving,
+            disabled_seals=leaving,
         )
-        self.settings = declared(type(self))
+        self.settings = declared_settings(type(self))
         self.config = config
         self.physical = physical
         self.raft = raft
@@ -149,46 +150,46 @@ class Core:
         self.webhooks: Webhooks | None = None  # on the active node
         self.lockout = Lockout(config.user_lockout, self.clock)
         self.bodies = BodyBudgets(config)
-        self.anomalies: Watcher | None = None
+        self.anomalies: AnomalyWatcher | None = None
         if not config.anomaly_detection.disabled:
-            self.anomalies = Watcher(config.anomaly_detection, self.clock, self.metrics, self._found)
+            self.anomalies = AnomalyWatcher(config.anomaly_detection, self.clock, self.metrics, self._publish_anomaly)
         self.audit: Broker = audit(
-            config, self.clock, self.metrics, self.anomalies.tally.note if self.anomalies is not None else None
+            config, self.clock, self.metrics, self.anomalies.tally.record if self.anomalies is not None else None
         )
         self.rekey = Rekey(self.seal, "barrier")
         self.rekey_recovery = Rekey(self.seal, "recovery")
         self.generate_root = GenerateRoot(self.seal)
         self.stopping = False  # whether streaming responses must close now
-        self.watched_folders: list[FolderStatus] = []  # directories with declarative configuration
+        self.watched_directories: list[WatchStatus] = []  # directories with declarative configuration
         self.listeners = listeners
         self.tracing = tracing
         self.on_role = on_role
         """Called with the namespaces when this server becomes active or a standby; with None before it is sealed."""
         if raft is not None:
-            raft.attach(self.seal, self.metrics, self._record_opening)
-        self.snapshots = ServerSnapshots(self, self.seal, lambda: self.role.leads)
+            raft.attach(self.seal, self.metrics, self._audit_peer_unseal)
+        self.snapshots = ServerSnapshots(self, self.seal, lambda: self.role.is_leader)
         self.schedules = Schedules(self.snapshots, self.seal, self.metrics)
         self._requests = self.metrics.timing("core.handle_request")
         self._logins = self.metrics.timing("core.handle_login_request")
         self._observed = 0  # requests since the metrics were last aggregated
-        self.own_engines: dict[str, Callable[[Context], Engine]] = {}  # by type; the others are plugins
+        self.core_engines: dict[str, Callable[[Context], Engine]] = {}  # by type; the others are plugins
         self.sealed_api = SealedApi(self, self.clock)
         self._maintenance: asyncio.Task[None] | None = None
         if (engine := getattr(physical, "engine", None)) is not None and role is Role:  # several nodes share this store
-            from .cluster.following import Following
             from .cluster.leadership import Leadership
+            from .cluster.standby_reloader import StandbyReloader
 
             self.role: Role = Leadership(
                 self,
                 engine,
-                Following(self, self.seal, self.audit),
+                StandbyReloader(self, self.seal, self.audit),
                 seal=self.seal,
                 audit=self.audit,
                 setup_failures=self.metrics.timing("core.leadership_setup_failed"),
                 standby_reads=not config.disable_standby_reads,
             )
             if raft is not None:
-                self.role.join(raft)
+                self.role.start_forwarding(raft)
         else:
             self.role = role(self)
         holder_id = self.role.node or (str(uuid.uuid4()) if isinstance(physical, ExclusiveStore) else "")
@@ -209,41 +210,41 @@ class Core:
     def client_counter(self) -> ClientCounter | None:
         return None if self.pipeline is None else self.pipeline.clients
 
-    async def check_sender(self, incoming: Incoming) -> str:
+    async def check_sender(self, incoming: LogicalRequest) -> str:
         """Run ``Pipeline.check_sender`` with the current tokens and policies. Raises Sealed, among other errors."""
         if self.pipeline is None:
             raise Sealed
         return await self.pipeline.check_sender(incoming)
 
-    def _found(self, finding: Finding) -> None:
+    def _publish_anomaly(self, finding: Finding) -> None:
         """Publish an anomaly event, if the server is unsealed."""
         if self.namespaces is not None:
-            self.namespaces.events.found(finding.kind, finding.shown())
+            self.namespaces.events.publish_anomaly(finding.kind, finding.to_dict())
 
     async def start(self) -> None:
         """Start Raft and try to auto-unseal. If the server remains sealed, start unsealing from peers if that is
         configured.
         """
         if self.raft is not None:
-            await self.raft.begin()
+            await self.raft.start()
         try:
             await self.seal.auto_unseal()
         finally:
             if self.seal.sealed and self.raft is not None and self.raft.peer_unseal is not None:
-                await self.raft.peer_unseal.begin()
+                await self.raft.peer_unseal.start()
 
-    def end_streams(self) -> None:
+    def close_streams(self) -> None:
         """Close all streaming responses, such as event subscriptions."""
         self.stopping = True
         if self.namespaces is not None:
-            self.namespaces.events.end()
+            self.namespaces.events.close_subscriptions()
 
     async def stop(self) -> None:
         """Leave the cluster role and seal the server. In-flight requests must have finished, except forwarded ones."""
-        await self.role.leave()
+        await self.role.retire()
         await self.seal.seal()
 
-    def check_open(self, op: str, path: str) -> None:
+    def check_available(self, op: str, path: str) -> None:
         """Check that ``path`` can be served in the current seal state.
 
         Raises Sealed or Unavailable if it cannot. On a path that is available while sealed, any other operation raises
@@ -252,15 +253,15 @@ class Core:
         ops = self.sealed_api.operations.get(path.rstrip("/") if op in ("list", "scan") else path)
         if ops is not None and op not in ops and op != "help":
             raise UnsupportedOperation("", ops)
-        if self.tenant is None and (ops is None or op == "help") and not self.role.follows:
-            raise Unavailable(self.role.out) if self.role.out else Sealed
+        if self.tenant is None and (ops is None or op == "help") and not self.role.is_standby:
+            raise Unavailable(self.role.failure) if self.role.failure else Sealed
 
-    async def handle(self, incoming: Incoming) -> Response:
+    async def handle(self, incoming: LogicalRequest) -> Response:
         """Handle a request in this process, without forwarding it. Raises CaveauError."""
         if self.tracing is not None and incoming.outcome.span is None:
-            return await self._traced(self.tracing, incoming)
+            return await self._handle_traced(self.tracing, incoming)
         if self.pipeline is None:
-            self.check_open(incoming.op, incoming.path)
+            self.check_available(incoming.op, incoming.path)
             return await self.sealed_api.handle(incoming)
         began = perf_counter()
         try:
@@ -268,21 +269,21 @@ class Core:
         except (Exception, asyncio.CancelledError) as error:
             task = asyncio.current_task()
             cancelled = task is not None and task.cancelling()
-            if self.tenant is not None or cancelled or getattr(error, "status", 500) not in _ENDED_BY_SEALING:
+            if self.tenant is not None or cancelled or getattr(error, "status", 500) not in _SEAL_INTERRUPTED_STATUSES:
                 raise
             raise Sealed from error  # sealing closed a resource that this request needed
         finally:
-            self.answered(perf_counter() - began, login=incoming.outcome.login)
+            self.record_duration(perf_counter() - began, login=incoming.outcome.login)
 
-    def answered(self, seconds: float, *, login: bool = False) -> None:
+    def record_duration(self, seconds: float, *, login: bool = False) -> None:
         """Record the duration of a request in the metrics."""
         (self._logins if login else self._requests).observe(seconds)
         self._observed += 1
-        if self._observed == _FOLD_AFTER:
+        if self._observed == _REQUESTS_PER_AGGREGATION:
             self._observed = 0
-            self.metrics.fold()
+            self.metrics.flush()
 
-    async def _traced(self, tracing: Tracing, incoming: Incoming) -> Response:
+    async def _handle_traced(self, tracing: Tracing, incoming: LogicalRequest) -> Response:
         """Handle a request inside a tracing span."""
         span = incoming.outcome.span = tracing.begin(incoming.id, incoming.op, incoming.headers)
         failure: BaseException | None = None
@@ -294,13 +295,13 @@ class Core:
         finally:
             span.end(failure)
 
-    def is_public_status(self, incoming: Incoming) -> bool:
+    def is_public_status(self, incoming: LogicalRequest) -> bool:
         """Return whether the request reads a public path that is available while sealed, as monitoring does
         constantly.
         """
         return incoming.op == "read" and self.sealed_api.is_public(incoming.path)
 
-    def path_of(self, incoming: Incoming) -> str:
+    def normalized_path(self, incoming: LogicalRequest) -> str:
         """Return the request path, without the namespace prefix if it is a ``sys/`` path.
 
         Trailing slashes are removed too, except for a list, because ``sys/`` can be tuned to ignore them.
@@ -311,9 +312,9 @@ class Core:
                 path = self.namespaces.of_request(incoming)[1]
         return path if incoming.op in ("list", "scan") else path.rstrip("/")
 
-    def is_about_this_node(self, incoming: Incoming) -> bool:
+    def is_node_local(self, incoming: LogicalRequest) -> bool:
         """Return whether the receiving node must handle the request itself, regardless of its role in the cluster."""
-        path = self.path_of(incoming)
+        path = self.normalized_path(incoming)
         if not path.startswith("sys/"):
             return False
         from .sys.system import System  # not loaded yet if the server was never unsealed
@@ -324,17 +325,17 @@ class Core:
             return False
         return route.node == "this"
 
-    def under_way(self) -> list[UnderWay]:
+    def in_flight_requests(self) -> list[InFlightRequest]:
         """Return the in-flight requests of all listeners."""
-        return [request for listener in self.listeners for request in listener.under_way(self.clock.time())]
+        return [request for listener in self.listeners for request in listener.in_flight_requests(self.clock.time())]
 
     # Seal hooks
 
-    async def _open(self, barrier: Barrier) -> None:
+    async def _post_unseal(self, barrier: Barrier) -> None:
         """Start serving after the barrier has been unsealed."""
         began = perf_counter()
         if self.raft is not None:
-            await self.raft.unsealed(barrier)
+            await self.raft.post_unseal(barrier)
         await self.resume()
         self.metrics.observe("core.post_unseal", perf_counter() - began)
         _log.info("unsealed; cluster %s", self.cluster["cluster_name"])
@@ -351,9 +352,9 @@ class Core:
         await asyncio.to_thread(import_module, ".unsealed", __package__)  # the import is slow
         from .unsealed import ClientCounter, IdentityEngine, Namespaces, Pipeline, TokenAuth, Webhooks, system
 
-        self.own_engines.setdefault("identity", IdentityEngine)
-        self.own_engines.setdefault("system", lambda context: system.build(context, self))
-        self.own_engines.setdefault("token", TokenAuth)
+        self.core_engines.setdefault("identity", IdentityEngine)
+        self.core_engines.setdefault("system", lambda context: system.build(context, self))
+        self.core_engines.setdefault("token", TokenAuth)
         cache = 0 if self.config.disable_cache else self.config.cache_size * 128  # 16 MiB by default
         store = Store(self.physical, self.seal.barrier, cache, self.metrics, follows=not active)
         namespaces = Namespaces(
@@ -368,19 +369,19 @@ class Core:
             intent_holder=self._intent_holder,
         )
         webhooks = Webhooks(namespaces) if active else None
-        self.role.tell(store)
-        if self.role.forwards:
+        self.role.track_store(store)
+        if self.role.can_forward:
             await self.seal.barrier.reload()  # changes since the last read are not reported again
         self.lockout = Lockout(self.config.user_lockout, self.clock)
         try:
             await namespaces.open()
             if active:
                 await _upgrade(store, namespaces)  # first, so that it runs again if it is interrupted
-                await store.run(self._identify)
+                await store.run(self._store_cluster_info)
             for setting in self.settings:
                 await setting.load(self, store)
-            self.quotas.on_end = namespaces.leases.unwatch
-            await (self.audit.open if self.namespaces is None else self.audit.follow)(store, active=active)
+            self.quotas.on_remove = namespaces.leases.unwatch
+            await (self.audit.open if self.namespaces is None else self.audit.sync)(store, active=active)
             await self._stop_background()
             if active:
                 await self.schedules.load(store)
@@ -405,7 +406,7 @@ class Core:
             self.schedules.start()
         self._maintenance = asyncio.create_task(self._maintain(active), name="barrier maintenance")
         if self.anomalies is not None:
-            self.anomalies.begin(store, active=active)
+            self.anomalies.start(store, active=active)
         if old is not None:
             await old.close(NotActive)
 
@@ -416,17 +417,17 @@ class Core:
         change cannot use the discarded ones.
         """
 
-        async def handle(incoming: Incoming) -> Response:
+        async def handle(incoming: LogicalRequest) -> Response:
             return await self.handle(incoming)
 
-        def handle_subrequest(incoming: Incoming) -> Awaitable[Response]:
+        def handle_subrequest(incoming: LogicalRequest) -> Awaitable[Response]:
             if self.pipeline is None:
                 raise Sealed
             return self.pipeline.handle(incoming)
 
         def count_certificate_client(namespace: Namespace, accessor: str, names: Iterable[str]) -> None:
-            if self.client_counting.on and self.pipeline is not None:
-                self.pipeline.clients.note_certificate(namespace, accessor, names)
+            if self.client_counting.is_enabled and self.pipeline is not None:
+                self.pipeline.clients.count_acme_client(namespace, accessor, names)
 
         def webhooks_owned_by(namespace: Namespace, entity_ids: set[str]) -> list[str]:
             assert self.webhooks is not None  # only the active node writes
@@ -434,11 +435,11 @@ class Core:
 
         async def delete_webhooks(namespace: Namespace) -> None:
             if self.webhooks is not None:  # otherwise they are deleted when they are loaded
-                await self.webhooks.end_with(namespace)
+                await self.webhooks.delete_for_namespace(namespace)
 
         def request_client_certificates() -> None:
             for listener in self.listeners:
-                listener.ask_for_certificates()
+                listener.request_client_certificates()
 
         return ServerHooks(
             handle=handle,
@@ -447,17 +448,17 @@ class Core:
             webhooks_owned_by=webhooks_owned_by,
             delete_webhooks=delete_webhooks,
             request_client_certificates=request_client_certificates,
-            own_engines=self.own_engines,
+            core_engines=self.core_engines,
         )
 
-    async def _close(self) -> None:
+    async def _pre_seal(self) -> None:
         """Release the unsealed state before the barrier is sealed."""
         was_open = self.namespaces is not None
         await self.suspend()
         if was_open:
             _log.info("sealed")
         if self.raft is not None:
-            await self.raft.sealing()
+            await self.raft.pre_seal()
 
     async def suspend(self) -> None:
         """Stop serving requests, as if sealed, and release all loaded state. The caller must hold the seal lock."""
@@ -480,12 +481,12 @@ class Core:
 
     async def _stop_background(self) -> None:
         await self.schedules.close()
-        await tasks.end(self._maintenance)
+        await tasks.cancel_and_wait(self._maintenance)
         self._maintenance = None
         if self.anomalies is not None:
-            await self.anomalies.end()
+            await self.anomalies.stop()
 
-    async def _identify(self, txn: Transaction) -> None:
+    async def _store_cluster_info(self, txn: Transaction) -> None:
         """Store the cluster name and ID if they are missing, and add this version to the version history."""
         if not await txn.get(CLUSTER_KEY):
             name = self.config.cluster_name or f"vault-cluster-{secrets.token_hex(4)}"
@@ -498,13 +499,13 @@ class Core:
         tenant = self.unsealed()
         await tenant.store.run(lambda txn: tenant.tokens.trees.revoke(txn, tenant.tokens.hash(token)))
 
-    async def _record_opening(self, node: str) -> None:
+    async def _audit_peer_unseal(self, node: str) -> None:
         """Write an audit entry for sending the root key to ``node``. Raises AuditFailed."""
         if not self.audit.devices:
             return
-        incoming = Incoming(new_request_id(), "update", "sys/storage/raft/open-member", data={"server_id": node})
+        incoming = LogicalRequest(new_request_id(), "update", "sys/storage/raft/open-member", data={"server_id": node})
 
-        async def empty_handler(incoming: Incoming) -> Response:
+        async def empty_handler(incoming: LogicalRequest) -> Response:
             return Response()
 
         await self.audit.record(empty_handler, self.unsealed(), incoming)
@@ -518,7 +519,7 @@ class Core:
                 await work()
             except Exception:
                 _log.exception("maintenance of the seal and the encryption keys failed and will be tried again")
-            await asyncio.sleep(_MAINTENANCE_SECONDS)
+            await asyncio.sleep(_MAINTENANCE_INTERVAL_SECONDS)
             work = partial(maintain, self.seal) if active else maintain_seal
 
 
@@ -526,7 +527,7 @@ async def _upgrade(store: Store, namespaces: Namespaces) -> None:
     """Upgrade data that other versions have written since this version was last active."""
     from .policy.upgrade import report_ambiguous_policies, upgrade_policies  # a sealed server does not need it
 
-    all_namespaces = [namespaces.root.namespace, *namespaces.below(namespaces.root.namespace, deep=True)]
+    all_namespaces = [namespaces.root.namespace, *namespaces.children(namespaces.root.namespace, deep=True)]
     if history := previous_versions(await store.get(VERSIONS_KEY)):
         await upgrade_policies(store, all_namespaces, history)
     await report_ambiguous_policies(store, all_namespaces)

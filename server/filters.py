@@ -22,7 +22,7 @@ from ..framework.records import dataclass
 from ..framework.regex import DEFAULT_MAX_MEMORY_BYTES, Regex, RegexError, compile_legacy
 
 Entry = Mapping[str, Any]
-Test = Callable[[Entry], bool]
+Predicate = Callable[[Entry], bool]
 LegacyPatternHandler = Callable[[RegexError], None]
 
 FIELDS: Final = {
@@ -32,8 +32,8 @@ FIELDS: Final = {
     "operation": "/request/operation",
     "path": "/request/path",
 }
-_LONGEST: Final = 4096
-_DEEPEST: Final = 50
+_MAX_EXPRESSION_LENGTH: Final = 4096
+_MAX_NESTING_DEPTH: Final = 50
 _UNTRUSTED_REGEX_MEMORY_BYTES: Final = 256 << 10  # for each pattern
 # These two are for all patterns of an expression together. The length bounds the time to parse them, which RE2's memory
 # limit does not: a case-insensitive Unicode class takes almost a millisecond. The instructions bound the time to match.
@@ -41,16 +41,16 @@ _UNTRUSTED_REGEX_LENGTH: Final = 256
 _UNTRUSTED_REGEX_INSTRUCTIONS: Final = 300
 _REGEX_TOO_LARGE: Final = "invalid regular expression: the patterns of this filter are too large"
 _TOKEN: Final = re.compile(r'\s*(?:(==|!=|\(|\))|"((?:[^"\\]|\\.)*)"|`([^`]*)`|([\w./*+@:$-]+))')
-_WORDS: Final = frozenset({"and", "or", "not", "in", "contains", "matches", "is", "empty"})
+_KEYWORDS: Final = frozenset({"and", "or", "not", "in", "contains", "matches", "is", "empty"})
 
 
-def condition(
+def compile_filter(
     text: str,
     fields: Mapping[str, str] = FIELDS,
     *,
     untrusted: bool = False,
     on_legacy_pattern: LegacyPatternHandler | None = None,
-) -> Test:
+) -> Predicate:
     """Compile an expression to a predicate. ``fields`` maps selector names to JSON pointers. Raises InvalidRequest.
 
     The regular expressions of an ``untrusted`` expression must be small, because they run on the event loop.
@@ -59,12 +59,12 @@ def condition(
     pattern that is valid only in Python's syntax. Such a pattern is not evaluated: the predicate accepts every entry
     that it could have accepted with the pattern.
     """
-    if len(text) > _LONGEST:
-        raise InvalidRequest(f"the expression is longer than {_LONGEST} characters")
+    if len(text) > _MAX_EXPRESSION_LENGTH:
+        raise InvalidRequest(f"the expression is longer than {_MAX_EXPRESSION_LENGTH} characters")
     parser = _Parser(text, fields, untrusted, on_legacy_pattern)
-    test = parser.either()
+    test = parser.parse_or()
     if parser.peek() is not None:
-        raise parser.problem("the end")
+        raise parser.syntax_error("the end")
     return test
 
 
@@ -72,11 +72,11 @@ def condition(
 class Exclusion:
     """Fields, as JSON pointers, that are removed from entries that pass ``test``."""
 
-    test: Test
+    test: Predicate
     fields: tuple[tuple[str, ...], ...]
 
 
-def exclusions(text: str, on_legacy_pattern: LegacyPatternHandler | None = None) -> tuple[Exclusion, ...]:
+def parse_exclusions(text: str, on_legacy_pattern: LegacyPatternHandler | None = None) -> tuple[Exclusion, ...]:
     """Parse the ``exclude`` option: a JSON list of ``{"condition": ..., "fields": [...]}``. Raises InvalidRequest.
 
     See ``compile_filter`` for ``on_legacy_pattern``.
@@ -84,12 +84,16 @@ def exclusions(text: str, on_legacy_pattern: LegacyPatternHandler | None = None)
     try:
         items: Any = orjson.loads(text)
         pairs = [(item.get("condition") or "", list(item["fields"])) for item in items]
-        if not pairs or any(not isinstance(c, str) or not f for c, f in pairs) or len(text) > 4 * _LONGEST:
+        if (
+            not pairs
+            or any(not isinstance(c, str) or not f for c, f in pairs)
+            or len(text) > 4 * _MAX_EXPRESSION_LENGTH
+        ):
             raise ValueError
         return tuple(
             Exclusion(
-                condition(test, on_legacy_pattern=on_legacy_pattern) if test else lambda _: True,
-                tuple(_pointer(field) for field in fields),
+                compile_filter(test, on_legacy_pattern=on_legacy_pattern) if test else lambda _: True,
+                tuple(_parse_pointer(field) for field in fields),
             )
             for test, fields in pairs
         )
@@ -99,25 +103,25 @@ def exclusions(text: str, on_legacy_pattern: LegacyPatternHandler | None = None)
         ) from None
 
 
-def without(entry: dict[str, Any], excluded: tuple[Exclusion, ...]) -> dict[str, Any]:
+def apply_exclusions(entry: dict[str, Any], excluded: tuple[Exclusion, ...]) -> dict[str, Any]:
     """Remove the excluded fields from ``entry``, which is modified. All conditions are tested on the complete entry."""
     for fields in [exclusion.fields for exclusion in excluded if exclusion.test(entry)]:
         for *parent_pointer, last in fields:
-            parent = _at(entry, parent_pointer)
+            parent = _resolve_pointer(entry, parent_pointer)
             if isinstance(parent, dict):
                 parent.pop(last, None)
-            elif isinstance(parent, list) and _at(entry, (*parent_pointer, last)) is not None:
+            elif isinstance(parent, list) and _resolve_pointer(entry, (*parent_pointer, last)) is not None:
                 parent[int(last)] = None  # keep the other indexes stable, because later pointers may refer to them
     return entry
 
 
-def _pointer(text: object) -> tuple[str, ...]:
+def _parse_pointer(text: object) -> tuple[str, ...]:
     if not isinstance(text, str) or not text.startswith("/"):
         raise ValueError("not a JSON pointer")
     return tuple(part.replace("~1", "/").replace("~0", "~") for part in text[1:].split("/"))
 
 
-def _at(entry: Entry, pointer: Iterable[str]) -> Any:
+def _resolve_pointer(entry: Entry, pointer: Iterable[str]) -> Any:
     """Return the value at a parsed JSON pointer, or None if there is none."""
     value: Any = entry
     for part in pointer:
@@ -130,7 +134,7 @@ def _at(entry: Entry, pointer: Iterable[str]) -> Any:
     return value
 
 
-def _text(value: Any) -> str:
+def _to_text(value: Any) -> str:
     """Convert a value to the text that filters compare: empty for None, and JSON for anything but a string."""
     if value is None:
         return ""
@@ -167,11 +171,11 @@ class _Parser:
         text, quoted = self._tokens[self._next]
         return "" if quoted else text
 
-    def problem(self, expected: str) -> InvalidRequest:
+    def syntax_error(self, expected: str) -> InvalidRequest:
         actual = repr(self._tokens[self._next][0][:64]) if self._next < len(self._tokens) else "the end"
         return InvalidRequest(f"the expression must have {expected} instead of {actual}")
 
-    def take(self, *words: str) -> str | None:
+    def accept(self, *words: str) -> str | None:
         """Consume and return the next token if it is one of ``words``. Otherwise return None."""
         word = self.peek()
         if word in words:
@@ -179,71 +183,75 @@ class _Parser:
             return word
         return None
 
-    def value(self, expected: str) -> str:
+    def parse_value(self, expected: str) -> str:
         """Consume and return a literal or selector. ``expected`` describes it in the error if there is none."""
         word = self.peek()
-        if word is None or word in _WORDS or word in ("==", "!=", "(", ")"):
-            raise self.problem(expected)
+        if word is None or word in _KEYWORDS or word in ("==", "!=", "(", ")"):
+            raise self.syntax_error(expected)
         self._next += 1
         return self._tokens[self._next - 1][0]
 
-    def either(self) -> Test:
-        return self._joined("or", self.both, any)
+    def parse_or(self) -> Predicate:
+        return self._parse_operands("or", self.parse_and, any)
 
-    def both(self) -> Test:
-        return self._joined("and", self.one, all)
+    def parse_and(self) -> Predicate:
+        return self._parse_operands("and", self.parse_unary, all)
 
-    def _joined(self, word: str, parse_operand: Callable[[], Test], join: Callable[[Iterable[bool]], bool]) -> Test:
+    def _parse_operands(
+        self, word: str, parse_operand: Callable[[], Predicate], join: Callable[[Iterable[bool]], bool]
+    ) -> Predicate:
         """Parse operands with ``parse_operand``, separated by the operator ``word``, and combine them with ``join``."""
         tests = [parse_operand()]
-        while self.take(word):
+        while self.accept(word):
             tests.append(parse_operand())
         return tests[0] if len(tests) == 1 else lambda entry: join(test(entry) for test in tests)
 
-    def one(self) -> Test:
+    def parse_unary(self) -> Predicate:
         """Parse a negation, a parenthesized expression or a comparison."""
         self._depth += 1
-        if self._depth > _DEEPEST:
+        if self._depth > _MAX_NESTING_DEPTH:
             raise InvalidRequest("the expression nests too deeply")
         try:
-            if self.take("not"):
+            if self.accept("not"):
                 self._is_negated = not self._is_negated
-                inner = self.one()
+                inner = self.parse_unary()
                 self._is_negated = not self._is_negated
                 return lambda entry: not inner(entry)
-            if self.take("("):
-                test = self.either()
-                if not self.take(")"):
-                    raise self.problem("')'")
+            if self.accept("("):
+                test = self.parse_or()
+                if not self.accept(")"):
+                    raise self.syntax_error("')'")
                 return test
-            return self.comparison()
+            return self.parse_comparison()
         finally:
             self._depth -= 1
 
-    def comparison(self) -> Test:
-        first = self.value("a selector")
-        negated = bool(self.take("not"))
-        if self.take("in"):  # VALUE in SELECTOR
-            test = _holds(self.selector(self.value("a selector")), first)
-        elif not negated and self.take("is"):
-            negated = bool(self.take("not"))
-            if not self.take("empty"):
-                raise self.problem("'empty'")
-            pointer = self.selector(first)
-            test = lambda entry: not _at(entry, pointer)  # noqa: E731
-        elif self.take("contains"):
-            test = _holds(self.selector(first), self.value("a value"))
-        elif self.take("matches"):
-            test = self._regex_test(self.selector(first), self.value("a regular expression"), negated)
-        elif not negated and (operator := self.take("==", "!=")):
+    def parse_comparison(self) -> Predicate:
+        first = self.parse_value("a selector")
+        negated = bool(self.accept("not"))
+        if self.accept("in"):  # VALUE in SELECTOR
+            test = _contains_predicate(self.resolve_selector(self.parse_value("a selector")), first)
+        elif not negated and self.accept("is"):
+            negated = bool(self.accept("not"))
+            if not self.accept("empty"):
+                raise self.syntax_error("'empty'")
+            pointer = self.resolve_selector(first)
+            test = lambda entry: not _resolve_pointer(entry, pointer)  # noqa: E731
+        elif self.accept("contains"):
+            test = _contains_predicate(self.resolve_selector(first), self.parse_value("a value"))
+        elif self.accept("matches"):
+            test = self._regex_predicate(
+                self.resolve_selector(first), self.parse_value("a regular expression"), negated
+            )
+        elif not negated and (operator := self.accept("==", "!=")):
             negated = operator == "!="
-            pointer, value = self.selector(first), self.value("a value")
-            test = lambda entry: _text(_at(entry, pointer)) == value  # noqa: E731
+            pointer, value = self.resolve_selector(first), self.parse_value("a value")
+            test = lambda entry: _to_text(_resolve_pointer(entry, pointer)) == value  # noqa: E731
         else:
-            raise self.problem("==, !=, in, contains, matches or is")
+            raise self.syntax_error("==, !=, in, contains, matches or is")
         return (lambda entry: not test(entry)) if negated else test
 
-    def _regex_test(self, pointer: tuple[str, ...], pattern: str, negated: bool) -> Test:
+    def _regex_predicate(self, pointer: tuple[str, ...], pattern: str, negated: bool) -> Predicate:
         """Compile the test for ``matches``. ``negated`` is true for ``not matches``; the caller inverts the result."""
         self._regex_length += len(pattern)
         if self._untrusted and self._regex_length > _UNTRUSTED_REGEX_LENGTH:
@@ -261,23 +269,23 @@ class _Parser:
         self._regex_instructions += regex.program_size
         if self._untrusted and self._regex_instructions > _UNTRUSTED_REGEX_INSTRUCTIONS:
             raise InvalidRequest(_REGEX_TOO_LARGE)
-        return lambda entry: regex.matches(_text(_at(entry, pointer)))
+        return lambda entry: regex.matches(_to_text(_resolve_pointer(entry, pointer)))
 
-    def selector(self, text: str) -> tuple[str, ...]:
+    def resolve_selector(self, text: str) -> tuple[str, ...]:
         """Resolve a selector name or JSON pointer to pointer segments. Raises InvalidRequest."""
         pointer = self._fields.get(text, text)
         if not pointer.startswith("/"):
             raise InvalidRequest(f"{text[:64]!r} is not a selector; use {', '.join(self._fields)} or a JSON pointer")
-        return _pointer(pointer)
+        return _parse_pointer(pointer)
 
 
-def _holds(pointer: tuple[str, ...], value: str) -> Test:
+def _contains_predicate(pointer: tuple[str, ...], value: str) -> Predicate:
     """Build a predicate for ``contains``: ``value`` is a key, an element or a substring of the selected field."""
 
     def test(entry: Entry) -> bool:
-        selected = _at(entry, pointer)
+        selected = _resolve_pointer(entry, pointer)
         if isinstance(selected, list | Mapping):
-            return value in (selected if isinstance(selected, Mapping) else [_text(item) for item in selected])
-        return value in _text(selected)
+            return value in (selected if isinstance(selected, Mapping) else [_to_text(item) for item in selected])
+        return value in _to_text(selected)
 
     return test

@@ -34,7 +34,7 @@ class Setting(Generic[T]):
         known_while_sealed: bool = False,
     ) -> None:
         self._new, self._load = new, load
-        self.places = frozenset(map(place_of, keys))
+        self.prefixes = frozenset(map(setting_prefix_of, keys))
         self._known_while_sealed = known_while_sealed
         self._name = ""
 
@@ -66,7 +66,7 @@ class Setting(Generic[T]):
             vars(server).pop(self._name, None)
 
 
-def place_of(key: str) -> str:
+def setting_prefix_of(key: str) -> str:
     """Return the first two segments of a key under ``core/``, by which changes are tracked. Raises ValueError
     otherwise.
     """
@@ -76,6 +76,6 @@ def place_of(key: str) -> str:
     return f"core/{rest.partition('/')[0]}"
 
 
-def declared(server: type) -> tuple[Setting[Any], ...]:
+def declared_settings(server: type) -> tuple[Setting[Any], ...]:
     """Return the settings that a class declares."""
     return tuple(attribute for attribute in vars(server).values() if isinstance(attribute, Setting))

@@ -34,8 +34,8 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from ..framework.errors import Sealed, StoreError
 from ..framework.storage import Batch, Physical
-from .certain import commit_for_certain
 from .keyring import Keyring, RotationConfig
+from .verified_commit import commit_and_verify
 
 KEYRING = "core/keyring"
 ROOT = "core/root"
@@ -43,7 +43,7 @@ ROOT = "core/root"
 _VERSION = b"\x01"
 _NONCE_SIZE = 12
 _MAX_COPY_BYTES = 1 << 20
-_NOTHING: Mapping[str, bytes] = MappingProxyType({})
+_EMPTY: Mapping[str, bytes] = MappingProxyType({})
 
 
 class CorruptEntry(StoreError):
@@ -108,7 +108,7 @@ class Barrier:
         self._active: AESGCM | None = None
         self._active_header = b""
         self._encryptions = 0
-        self._changing = asyncio.Lock()
+        self._keyring_lock = asyncio.Lock()
         self.on_change: Callable[[Collection[str]], None] | None = None
         """Called with the keys that were written without a ``Store``, before the change takes effect."""
 
@@ -165,16 +165,16 @@ class Barrier:
         return await self.physical.get(KEYRING) is not None
 
     async def initialize(
-        self, root_key: bytes, now: float, raw: Batch = _NOTHING, entries: Mapping[str, bytes] = _NOTHING
+        self, root_key: bytes, now: float, raw: Batch = _EMPTY, entries: Mapping[str, bytes] = _EMPTY
     ) -> None:
         """Store the first keyring, and unseal. The store must not have one yet."""
         assert not await self.initialized(), "a keyring is made once"
-        await self._store(Keyring.generate(root_key, now), raw, entries)
+        await self._store_keyring(Keyring.generate(root_key, now), raw, entries)
 
     async def unseal(self, root_key: bytes) -> None:
         """Unseal with the root key. If it is the wrong one, raises WrongRootKey and changes nothing."""
-        async with self._changing:
-            self._install(await self._read(root_key))
+        async with self._keyring_lock:
+            self._install(await self._read_keyring(root_key))
 
     def seal(self) -> None:
         """Seal the barrier by dropping all keys."""
@@ -189,9 +189,9 @@ class Barrier:
         Raises WrongRootKey if the root key was replaced more than once, or under a term that this node does not know.
         The node must then be sealed and unsealed again.
         """
-        async with self._changing:
+        async with self._keyring_lock:
             try:
-                keyring = await self._read(self.keyring.root_key)
+                keyring = await self._read_keyring(self.keyring.root_key)
             except WrongRootKey:
                 stored = await self.physical.get(ROOT)
                 if stored is None:
@@ -200,30 +200,30 @@ class Barrier:
                     root_key = self.decrypt(ROOT, stored)
                 except CorruptEntry:
                     raise WrongRootKey from None
-                keyring = await self._read(root_key)
+                keyring = await self._read_keyring(root_key)
             if not self.sealed:  # it may have been sealed while the store was read
                 self._install(keyring)
 
     async def rotate(self, now: float) -> int:
         """Install a new encryption key as the active term, and return the term's number."""
-        return (await self._change(lambda keyring: keyring.rotate(now))).active
+        return (await self._update_keyring(lambda keyring: keyring.rotate(now))).active
 
-    async def rekey(self, root_key: bytes, raw: Batch = _NOTHING, entries: Mapping[str, bytes] = _NOTHING) -> None:
+    async def rekey(self, root_key: bytes, raw: Batch = _EMPTY, entries: Mapping[str, bytes] = _EMPTY) -> None:
         """Replace the root key. ``raw`` must contain the new one, wrapped by the seal."""
-        await self._change(lambda keyring: replace(keyring, root_key=root_key), raw, entries)
+        await self._update_keyring(lambda keyring: replace(keyring, root_key=root_key), raw, entries)
 
     async def configure_rotation(self, rotation: RotationConfig) -> None:
-        await self._change(lambda keyring: replace(keyring, rotation=rotation))
+        await self._update_keyring(lambda keyring: replace(keyring, rotation=rotation))
 
     async def store_encryptions(self) -> None:
         """Store the count of encryptions, if it has grown."""
         if self._encryptions != self.keyring.active_term.encryptions:
-            await self._change(lambda keyring: keyring)
+            await self._update_keyring(lambda keyring: keyring)
 
     def rotation_due(self, now: float) -> bool:
         return self.keyring.rotation_due(now, self._encryptions)
 
-    async def _read(self, root_key: bytes) -> Keyring:
+    async def _read_keyring(self, root_key: bytes) -> Keyring:
         """Read and decrypt the stored keyring. Raises WrongRootKey, or StoreError if there is none."""
         entry = await self.physical.get(KEYRING)
         if entry is None:
@@ -233,11 +233,11 @@ class Barrier:
         except CorruptEntry:
             raise WrongRootKey from None
 
-    async def _change(
+    async def _update_keyring(
         self,
         change: Callable[[Keyring], Keyring],
-        raw: Batch = _NOTHING,
-        entries: Mapping[str, bytes] = _NOTHING,
+        raw: Batch = _EMPTY,
+        entries: Mapping[str, bytes] = _EMPTY,
     ) -> Keyring:
         """Apply ``change`` to the keyring, store the result and return it.
 
@@ -246,17 +246,17 @@ class Barrier:
         """
 
         async def run() -> Keyring:
-            async with self._changing:
-                current = await self._read(self.keyring.root_key)
+            async with self._keyring_lock:
+                current = await self._read_keyring(self.keyring.root_key)
                 if current.active == self.keyring.active:
                     current = current.with_encryptions(max(current.active_term.encryptions, self._encryptions))
                 keyring = change(current)
-                await self._store(keyring, raw, entries)
+                await self._store_keyring(keyring, raw, entries)
                 return keyring
 
         return await asyncio.shield(run())
 
-    async def _store(self, keyring: Keyring, raw: Batch, entries: Mapping[str, bytes]) -> None:
+    async def _store_keyring(self, keyring: Keyring, raw: Batch, entries: Mapping[str, bytes]) -> None:
         """Store ``keyring`` before using it, so that nothing is encrypted under a term that could be lost."""
         previous = self._keyring
         batch = {**raw, **encrypt_entries(AESGCM(keyring.root_key), _header(0), {KEYRING: keyring.dump()})}
@@ -264,7 +264,7 @@ class Barrier:
             entries = {**entries, ROOT: keyring.root_key}
         batch |= encrypt_entries(AESGCM(keyring.active_term.key), _header(keyring.active), entries)
         if ROOT in batch:  # new key shares are issued, so the outcome must be known
-            await commit_for_certain(self.physical, batch, ROOT)
+            await commit_and_verify(self.physical, batch, ROOT)
         else:
             await self.physical.commit(batch)
         if self.on_change is not None:

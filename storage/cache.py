@@ -19,8 +19,8 @@ value it read is still current.
 Watch = list[tuple[Cell, bytes | None]]
 """Cells with the values that were read from them: see ``unchanged``."""
 
-_OVERHEAD = 250  # bytes that an entry takes in addition to its key and value, measured on CPython 3.11
-_CHANCES = 32  # entries one eviction may skip, so that it never blocks the event loop for long
+_ENTRY_OVERHEAD_BYTES = 250  # bytes that an entry takes in addition to its key and value, measured on CPython 3.11
+_MAX_SECOND_CHANCES = 32  # entries one eviction may skip, so that it never blocks the event loop for long
 
 
 class Cache:
@@ -65,7 +65,7 @@ class Cache:
     def put(self, key: str, value: bytes | None) -> None:
         """Cache ``value``, unless it would take more than an eighth of the cache."""
         recently_read = self.discard(key)
-        cost = _OVERHEAD + getsizeof(key) + (0 if value is None else len(value))
+        cost = _ENTRY_OVERHEAD_BYTES + getsizeof(key) + (0 if value is None else len(value))
         if cost > self._capacity >> 3:
             return
         self.writes += 1
@@ -74,7 +74,7 @@ class Cache:
         if self.size > self._capacity:
             self._evict()
 
-    def renew(self, key: str, value: bytes) -> None:
+    def update_if_cached(self, key: str, value: bytes) -> None:
         """Replace the value of ``key`` if it is cached."""
         entry = self._entries.get(key)
         if entry is None:
@@ -91,7 +91,7 @@ class Cache:
 
     def _evict(self) -> None:
         """Evict the oldest entries until the cache fits, giving recently read ones a second chance."""
-        chances = _CHANCES
+        chances = _MAX_SECOND_CHANCES
         while self.size > self._capacity:
             oldest, entry = self._entries.popitem(last=False)
             if entry[1] and chances:

@@ -12,7 +12,7 @@ from ..framework.metrics import Metrics
 from ..framework.storage import Batch, Physical
 from .cache import MISSING
 from .history import History
-from .pending_commit import Pending, PendingCommit
+from .pending_commit import PendingCommit, PendingKey
 from .reading import Cipher, DurableView
 from .transaction import Transaction
 
@@ -40,15 +40,15 @@ class Commits(DurableView):
             self.on_change(keys)
         if keys is None:
             self.cache.clear()
-            self._history.forget_all(self._sequence)
+            self._history.invalidate_all(self._sequence)
             stale = list(self._loads)
         else:
             stale = list(keys)
             for key in stale:
                 self.cache.discard(key)
-            self._record(stale, stale)
+            self._record_change(stale, stale)
         for key in stale:
-            self._spoil(key)
+            self._invalidate_read(key)
         for scan in self._scans:
             scan.stale = scan.stale or keys is None or any(key.startswith(scan.prefix) for key in stale)
 
@@ -81,7 +81,7 @@ class Commits(DurableView):
                 before = txn._reads.get(key, MISSING)
                 if before is MISSING:
                     before = self.cache.get(key)
-                pending[key] = Pending(before, value, pending_commit)
+                pending[key] = PendingKey(before, value, pending_commit)
                 for scan in scans:
                     if key.startswith(scan.prefix):
                         scan.stale = scan.stale or before is MISSING
@@ -89,7 +89,7 @@ class Commits(DurableView):
             if created_or_deleted is not None and (before is MISSING or (before is None) != (value is None)):
                 created_or_deleted.append(key)
             if loads:
-                self._spoil(key)
+                self._invalidate_read(key)
         if created_or_deleted is not None:
             self._history.record(self._sequence, writes, created_or_deleted)
         shares_future = bool(self._pending_commits) and self._pending_commits[-1].done is done
@@ -97,12 +97,12 @@ class Commits(DurableView):
         if done.done():
             self._settle()
         if not pending_commit.settled and not shares_future:
-            done.add_done_callback(self._landed)
+            done.add_done_callback(self._on_commit_done)
         return pending_commit
 
-    def _landed(self, done: asyncio.Future[None]) -> None:
+    def _on_commit_done(self, done: asyncio.Future[None]) -> None:
         """Handle the completion of a commit in the physical store."""
-        _error(done)  # mark the error as retrieved, even if an earlier failure has aborted this commit
+        _commit_error(done)  # mark the error as retrieved, even if an earlier failure has aborted this commit
         self._settle()
 
     def _settle(self) -> None:
@@ -112,7 +112,7 @@ class Commits(DurableView):
         pending, cache, scans = self._pending, self.cache, self._scans
         while self._pending_commits and self._pending_commits[0].done.done():
             pending_commit = self._pending_commits[0]
-            error = _error(pending_commit.done)
+            error = _commit_error(pending_commit.done)
             if error is not None:
                 self._abort(error)
                 return
@@ -130,11 +130,11 @@ class Commits(DurableView):
                     deleted += 1
                     cache.discard(key)  # deleted keys are rarely read, and there are many of them
                 else:
-                    cache.renew(key, value)  # a value that nobody has read yet need not be cached
+                    cache.update_if_cached(key, value)  # a value that nobody has read yet need not be cached
                 for scan in scans:
                     if key.startswith(scan.prefix):
                         scan.present[key] = value is not None
-            elapsed = perf_counter() - pending_commit.began
+            elapsed = perf_counter() - pending_commit.started_at
             self._puts.observe_equal(elapsed, len(pending_commit.writes) - deleted)
             if deleted:
                 self._deletes.observe_equal(elapsed, deleted)
@@ -163,11 +163,11 @@ class Commits(DurableView):
             scan.stale = True
         for key in lost_keys:
             self.cache.discard(key)  # the outcome may be unknown, so read it again
-        self._record(lost_keys, lost_keys)
+        self._record_change(lost_keys, lost_keys)
         for pending_commit in failed:
             pending_commit.settle(error)
 
-    async def _confirm(self, txn: Transaction) -> None:
+    async def _await_dependencies(self, txn: Transaction) -> None:
         """Wait until everything that ``txn`` has read is durable. Raises Conflict if some of it failed to commit."""
         pending_commit = txn._depends
         if pending_commit is None:
@@ -177,12 +177,12 @@ class Commits(DurableView):
         if pending_commit.error is not None:
             raise Conflict("what this request has read was never stored") from pending_commit.error
 
-    def _record(self, keys: Collection[str], created_or_deleted: Collection[str]) -> None:
+    def _record_change(self, keys: Collection[str], created_or_deleted: Collection[str]) -> None:
         """Record changed keys for conflict detection, if any transaction is active."""
         if self._active:
             self._history.record(self._sequence, keys, created_or_deleted)
 
 
-def _error(done: asyncio.Future[None]) -> BaseException | None:
+def _commit_error(done: asyncio.Future[None]) -> BaseException | None:
     """Return the exception of a completed commit future, a StoreError if it was cancelled, or None."""
     return StoreError("the commit was cancelled") if done.cancelled() else done.exception()

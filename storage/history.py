@@ -6,14 +6,14 @@ from collections import deque
 from collections.abc import Collection, Iterable
 
 from ..framework.records import dataclass
-from .listing import child
+from .listing import child_name
 
-LIMIT = 65_536
+MAX_COMMITS = 65_536
 """Maximum number of commits to keep, however old the oldest transaction is."""
 
 
 @dataclass(slots=True)
-class Window:
+class ListingWindow:
     """The part of a listing that a transaction has seen: the children of ``prefix`` after ``after``, up to ``last``
     (None: to the end)."""
 
@@ -21,11 +21,11 @@ class Window:
     after: str
     last: str | None
 
-    def shows(self, key: str) -> bool:
+    def covers(self, key: str) -> bool:
         """Return whether creating or deleting ``key`` could change this part of the listing."""
         if not key.startswith(self.prefix):
             return False
-        name = child(self.prefix, key)
+        name = child_name(self.prefix, key)
         return name > self.after and (self.last is None or name <= self.last)
 
 
@@ -33,7 +33,7 @@ class Window:
 class _Change:
     sequence: int
     keys: Collection[str]
-    members: Collection[str]
+    created_or_deleted: Collection[str]
 
 
 class History:
@@ -64,9 +64,9 @@ class History:
         self._changes.append(_Change(sequence, keys, created_or_deleted))
         for key in keys:
             self._last[key] = sequence
-        if len(self._changes) > LIMIT:
+        if len(self._changes) > MAX_COMMITS:
             self._floor = self._changes[0].sequence
-            self._forget()
+            self._drop_oldest()
 
     def last(self, key: str) -> int:
         """Return the sequence number of the last change of ``key``, or an upper bound for it."""
@@ -80,7 +80,7 @@ class History:
                 return True
         return False
 
-    def touched(self, windows: Collection[Window], since: int) -> bool:
+    def listings_changed(self, windows: Collection[ListingWindow], since: int) -> bool:
         """Return whether a key in any of ``windows`` was created or deleted after sequence number ``since``."""
         if not windows:
             return False
@@ -89,7 +89,7 @@ class History:
         for change in reversed(self._changes):
             if change.sequence <= since:
                 break
-            if any(window.shows(key) for key in change.members for window in windows):
+            if any(window.covers(key) for key in change.created_or_deleted for window in windows):
                 return True
         return False
 
@@ -100,14 +100,14 @@ class History:
             self._last.clear()
             return
         while self._changes and self._changes[0].sequence <= oldest:
-            self._forget()
+            self._drop_oldest()
 
-    def forget_all(self, sequence: int) -> None:
+    def invalidate_all(self, sequence: int) -> None:
         """Treat everything as changed at ``sequence``."""
         self.trim(None)
         self._floor = sequence
 
-    def _forget(self) -> None:
+    def _drop_oldest(self) -> None:
         change = self._changes.popleft()
         for key in change.keys:
             if self._last.get(key) == change.sequence:

@@ -9,8 +9,8 @@ from typing import Self
 
 from ..framework.errors import StoreError
 from ..framework.storage import Batch
-from .listing import bounds, child, past
-from .unknown import warn_of_unknown
+from .listing import child_name, key_range, prefix_end
+from .unknown_settings import warn_of_unknown
 
 
 class InmemStore:
@@ -46,19 +46,19 @@ class InmemStore:
 
     async def list(self, prefix: str, after: str = "", limit: int = 0) -> list[str]:
         keys = self._keys
-        low, high = bounds(prefix, after)
+        low, high = key_range(prefix, after)
         position = bisect_left(keys, low)
         end = len(keys) if high is None else bisect_left(keys, high, position)
         names: list[str] = []
         while position < end and (not limit or len(names) < limit):
-            name = child(prefix, keys[position])
+            name = child_name(prefix, keys[position])
             names.append(name)
-            position = bisect_left(keys, past(prefix + name), position) if name.endswith("/") else position + 1
+            position = bisect_left(keys, prefix_end(prefix + name), position) if name.endswith("/") else position + 1
         return names
 
     async def keys(self, prefix: str, after: str, limit: int) -> Sequence[str]:
         position = max(bisect_left(self._keys, prefix), bisect_right(self._keys, after))
-        end = bisect_left(self._keys, past(prefix), position) if prefix else len(self._keys)
+        end = bisect_left(self._keys, prefix_end(prefix), position) if prefix else len(self._keys)
         return self._keys[position : min(end, position + limit)]
 
     def commit(self, batch: Batch) -> Awaitable[None]:
@@ -70,7 +70,7 @@ class InmemStore:
         for key, value in batch.items():
             if value is None and self._values.pop(key, None) is not None:
                 removed.append(bisect_left(self._keys, key))
-        for run in _runs(removed):  # each deletion shifts all later keys
+        for run in _contiguous_slices(removed):  # each deletion shifts all later keys
             del self._keys[run]
         for key, value in batch.items():
             if value is not None:
@@ -81,7 +81,7 @@ class InmemStore:
         return done
 
 
-def _runs(indexes: Iterable[int]) -> Iterator[slice]:
+def _contiguous_slices(indexes: Iterable[int]) -> Iterator[slice]:
     """Merge adjacent indexes into slices, and yield them from last to first."""
     start = end = -1
     for index in sorted(indexes, reverse=True):

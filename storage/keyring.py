@@ -25,7 +25,7 @@ KEY_SIZE = 32
 MIN_OPERATIONS = 1_000_000
 MAX_OPERATIONS = 3_865_470_566
 """90 % of 2^32, the limit in NIST SP 800-38D section 8.3 for one AES-GCM key with random nonces."""
-MIN_INTERVAL = 24 * 3600
+MIN_INTERVAL_SECONDS = 24 * 3600
 
 _VERSION = 1
 
@@ -51,7 +51,7 @@ class RotationConfig:
     def __post_init__(self) -> None:
         if not MIN_OPERATIONS <= self.max_operations <= MAX_OPERATIONS:
             raise InvalidRequest(f"max_operations must be in the range [{MIN_OPERATIONS},{MAX_OPERATIONS}]")
-        if self.interval and self.interval < MIN_INTERVAL:
+        if self.interval and self.interval < MIN_INTERVAL_SECONDS:
             raise InvalidRequest("interval must be greater or equal to 24h0m0s")
 
 

@@ -9,32 +9,32 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 
 
-def bounds(prefix: str, after: str) -> tuple[str, str | None]:
+def key_range(prefix: str, after: str) -> tuple[str, str | None]:
     """Return the range ``low <= key < high`` of the keys whose name in a listing of ``prefix`` sorts after ``after``.
 
     ``high`` is None if the prefix is empty.
     """
-    high = past(prefix) if prefix else None
+    high = prefix_end(prefix) if prefix else None
     folder, slash, _ = after.partition("/")
     # The only name between "b/anything" and "b0" is the folder "b/", which does not sort after "b/...".
-    return (past(prefix + folder + slash) if slash else prefix + after + "\0"), high
+    return (prefix_end(prefix + folder + slash) if slash else prefix + after + "\0"), high
 
 
-def past(folder: str) -> str:
+def prefix_end(folder: str) -> str:
     """Return the smallest key after everything in ``folder``, which ends in ``/``. (``0`` is the character after
     ``/``.)
     """
     return folder[:-1] + "0"
 
 
-def child(prefix: str, key: str) -> str:
+def child_name(prefix: str, key: str) -> str:
     """Return the name of ``key`` in a listing of ``prefix``: its own name, or that of its subfolder with a ``/``."""
     start = len(prefix)
     slash = key.find("/", start)
     return key[start:] if slash < 0 else key[start : slash + 1]
 
 
-async def amended(
+async def merge_changes(
     names: list[str],
     changed: Mapping[str, bool],
     prefix: str,
@@ -51,7 +51,7 @@ async def amended(
         return names
     exists_by_name: dict[str, bool] = {}
     for key, exists in changed.items():
-        name = child(prefix, key)
+        name = child_name(prefix, key)
         if name > after:
             exists_by_name[name] = exists or exists_by_name.get(name, False)
     visible = set(names)

@@ -23,7 +23,7 @@ class PendingCommit:
     waiters: list[asyncio.Future[None]] = field(default_factory=list)
     settled: bool = False
     error: BaseException | None = None
-    began: float = field(default_factory=perf_counter)
+    started_at: float = field(default_factory=perf_counter)
 
     def finished(self) -> asyncio.Future[None]:
         """Return a future for one caller that completes when the batch is settled."""
@@ -41,7 +41,7 @@ class PendingCommit:
 
 
 @dataclass(slots=True, eq=False)
-class Pending:
+class PendingKey:
     """A key that batches in progress change: the durable value, and the value after the last of these batches."""
 
     old: Any  # ``MISSING`` if the old value was not read; the key's value is then known only after the commit
@@ -50,7 +50,7 @@ class Pending:
 
 
 @dataclass(slots=True, eq=False)
-class Load:
+class PendingRead:
     """A value that is being read from the physical store. It becomes stale if a commit changes its key."""
 
     readers: int = 0
@@ -58,7 +58,7 @@ class Load:
 
 
 @dataclass(slots=True, eq=False)
-class Scan:
+class PendingListing:
     """A listing in progress. ``present`` contains the keys under its prefix that commits change before it completes,
     and whether they exist in the durable state."""
 
@@ -67,7 +67,7 @@ class Scan:
     stale: bool = False
 
 
-def failure(error: BaseException) -> CaveauError:
+def error_for_waiter(error: BaseException) -> CaveauError:
     """Return the error of a failed batch as a StoreError that can be raised to one of its waiters."""
     if isinstance(error, StoreError):
         return error.with_traceback(None)

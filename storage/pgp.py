@@ -15,7 +15,7 @@ from ..framework.optional_packages import extra
 if TYPE_CHECKING:
     from pysequoia import Cert
 
-_MAX_KEY = 1 << 20
+_MAX_KEY_BYTES = 1 << 20
 
 
 class PgpKey:
@@ -33,7 +33,7 @@ class PgpKey:
             )
         with extra("pgp", "a PGP key"):
             from pysequoia import Cert
-        if len(text) > _MAX_KEY:
+        if len(text) > _MAX_KEY_BYTES:
             raise InvalidRequest("error parsing given PGP key: larger than 1 MiB")
         raw = text.encode() if "-----BEGIN PGP" in text else decode_input(text, "error decoding given PGP key")
         try:

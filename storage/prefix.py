@@ -20,7 +20,7 @@ class PrefixView:
         self._prefix = prefix
 
     @property
-    def whole(self) -> View:
+    def parent(self) -> View:
         """The underlying view, without the prefix."""
         return self._view
 

@@ -8,15 +8,15 @@ from functools import partial
 from time import perf_counter
 from typing import TYPE_CHECKING, Protocol
 
+from ..framework.cooperative_yield import LoopIterationBudget
 from ..framework.errors import ReadOnlyStorage
-from ..framework.listing import leaves
+from ..framework.listing import list_recursive
 from ..framework.metrics import Metrics
-from ..framework.slices import Turn
 from ..framework.storage import Batch, ListsKeys, Physical, ReadsAhead
 from .cache import MISSING, Cache, Watch
-from .listing import amended
-from .pending_commit import Load, Pending, Scan
-from .transaction import LARGE, Names, check
+from .listing import merge_changes
+from .pending_commit import PendingKey, PendingListing, PendingRead
+from .transaction import LARGE_VALUE_BYTES, Names, validate_key
 
 if TYPE_CHECKING:
     from .transaction import Transaction
@@ -40,10 +40,10 @@ class DurableView:
         self._physical = physical
         self._cipher = cipher
         self.cache = Cache(cache_bytes)
-        self._pending: dict[str, Pending] = {}
-        self._loads: dict[str, Load] = {}
-        self._scans: set[Scan] = set()
-        self._turn = Turn()
+        self._pending: dict[str, PendingKey] = {}
+        self._loads: dict[str, PendingRead] = {}
+        self._scans: set[PendingListing] = set()
+        self._turn = LoopIterationBudget()
 
     async def get(self, key: str) -> bytes | None:
         """Return the durable value of ``key``, or None. Does not suspend if the value is cached."""
@@ -58,17 +58,18 @@ class DurableView:
                     continue
                 old: bytes | None = entry.old
                 return old
-            if self._turn.is_over():  # embedded stores never suspend, so a loop of reads would starve the event loop
+            # embedded stores never suspend, so a loop of reads would starve the event loop
+            if self._turn.is_exhausted():
                 await asyncio.sleep(0)
                 continue
             load = self._loads.get(key)
             if load is None:
-                load = self._loads[key] = Load()
+                load = self._loads[key] = PendingRead()
             load.readers += 1
             started = perf_counter()
             try:
                 ciphertext = await self._fetch(key)
-                if ciphertext is not None and len(ciphertext) > LARGE:
+                if ciphertext is not None and len(ciphertext) > LARGE_VALUE_BYTES:
                     await asyncio.sleep(0)  # yield between the slow read and the slow decryption
             finally:
                 load.readers -= 1
@@ -80,7 +81,7 @@ class DurableView:
                 self._gets.observe(perf_counter() - started)
                 return value
 
-    async def stored(self, key: str) -> bytes | None:
+    async def get_encrypted(self, key: str) -> bytes | None:
         """Return the durable entry as it is in the physical store, still encrypted."""
         while True:
             if (entry := self._pending.get(key)) is None:
@@ -99,7 +100,7 @@ class DurableView:
         if not isinstance(self._physical, ReadsAhead):
             return
         loads = {
-            key: self._loads.setdefault(key, Load())
+            key: self._loads.setdefault(key, PendingRead())
             for key in keys
             if key not in self.cache and key not in self._pending
         }
@@ -129,7 +130,7 @@ class DurableView:
         """
         if isinstance(self._physical, ListsKeys):
             return await self._physical.keys(prefix, after, limit)
-        return await leaves(self, prefix, limit)
+        return await list_recursive(self, prefix, limit)
 
     def put(self, key: str, value: bytes, *, new: bool = False) -> None:
         """Raise ReadOnlyStorage, because only transactions can write."""
@@ -142,7 +143,7 @@ class DurableView:
     async def _fetch(self, key: str) -> bytes | None:
         """Read an encrypted entry from the physical store, after validating a non-ASCII key."""
         if not key.isascii():
-            check(key)
+            validate_key(key)
         return await self._physical.get(key)
 
     async def _list(self, prefix: str, after: str, limit: int, txn: Transaction | None) -> Names:
@@ -152,16 +153,16 @@ class DurableView:
         durable data.
         """
         if not prefix.isascii() or not after.isascii():
-            check(prefix + after)
+            validate_key(prefix + after)
         while True:
-            if self._turn.is_over():
+            if self._turn.is_exhausted():
                 await asyncio.sleep(0)
             pending = {k: e for k, e in self._pending.items() if k.startswith(prefix)}
             unknown = next((e for e in pending.values() if e.old is MISSING), None) if txn is None else None
             if unknown is not None:
                 await unknown.pending_commit.finished()
                 continue
-            scan = Scan(prefix, {k: e.old is not None for k, e in pending.items()})
+            scan = PendingListing(prefix, {k: e.old is not None for k, e in pending.items()})
             txn_writes = {} if txn is None else {k: v for k, v in txn._writes.items() if k.startswith(prefix)}
             # Each changed key can remove at most one name. With that many extra names, enough remain.
             extra = len(scan.present) + len(txn_writes)
@@ -182,9 +183,9 @@ class DurableView:
                     txn._depends_on(entry.pending_commit)
             for key, value in txn_writes.items():
                 present[key] = value is not None
-        return await amended(names, present, prefix, after, limit, partial(self._list, txn=txn))
+        return await merge_changes(names, present, prefix, after, limit, partial(self._list, txn=txn))
 
-    def _spoil(self, key: str) -> None:
+    def _invalidate_read(self, key: str) -> None:
         """Mark a read of ``key`` that is in flight as stale, so that its result is discarded."""
         load = self._loads.pop(key, None)
         if load is not None:

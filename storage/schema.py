@@ -23,7 +23,7 @@ ENTRIES = (
     " CASE typeof(v) WHEN 'integer' THEN (SELECT v FROM large WHERE id = kv.v) ELSE v END AS v FROM kv"
 )
 
-_WRITING = (
+_TRIGGERS = (
     # A row with the value NULL deletes its key. This way, one statement can contain all the writes and deletions of a
     # group.
     "CREATE TRIGGER remove INSTEAD OF INSERT ON entries WHEN new.v IS NULL BEGIN DELETE FROM kv WHERE k = new.k; END",
@@ -38,7 +38,7 @@ _WRITING = (
     "CREATE TRIGGER removed AFTER DELETE ON kv WHEN typeof(old.v) = 'integer' BEGIN"
     " DELETE FROM large WHERE id = old.v; END",
 )
-CREATE = (KV, LARGE, ENTRIES, *_WRITING, f"PRAGMA user_version = {FORMAT}")
+CREATE = (KV, LARGE, ENTRIES, *_TRIGGERS, f"PRAGMA user_version = {FORMAT}")
 REMOVE = ("DROP VIEW entries", "DROP TABLE kv", "DROP TABLE large")
 """Dropping the tables is much faster than deleting all rows, which runs a trigger for each."""
 
@@ -46,12 +46,12 @@ _CONVERT = (
     "DROP VIEW IF EXISTS batch",  # the view for writing in format 1
     LARGE,
     ENTRIES,
-    *_WRITING,
+    *_TRIGGERS,
     # A list of the rows that must still be moved. Shorter ones can stay: they delay a search by less than 0.5 ms.
     "CREATE INDEX unmoved ON kv (k) WHERE length(v) > 1000000",
     f"PRAGMA user_version = {FORMAT}",
 )
-_UNMOVED = "SELECT k, v FROM kv INDEXED BY unmoved WHERE length(v) > 1000000 LIMIT 1"
+_NEXT_UNMOVED_ROW = "SELECT k, v FROM kv INDEXED BY unmoved WHERE length(v) > 1000000 LIMIT 1"
 
 
 def version(connection: sqlite3.Connection) -> int:
@@ -67,16 +67,16 @@ def convert(connection: sqlite3.Connection) -> None:
     little additional space is needed. The others are moved when they are next written.
     """
     if version(connection) < FORMAT:
-        run(connection, _CONVERT)
+        run_in_transaction(connection, _CONVERT)
     if not connection.execute("SELECT 1 FROM sqlite_schema WHERE name = 'unmoved'").fetchone():
         return
-    while row := connection.execute(_UNMOVED).fetchone():
+    while row := connection.execute(_NEXT_UNMOVED_ROW).fetchone():
         connection.execute("INSERT INTO entries VALUES (?, ?)", row)
         connection.execute("PRAGMA wal_checkpoint").fetchall()  # otherwise the WAL would grow with each row
     connection.execute("DROP INDEX unmoved")
 
 
-def run(connection: sqlite3.Connection, statements: tuple[str, ...]) -> None:
+def run_in_transaction(connection: sqlite3.Connection, statements: tuple[str, ...]) -> None:
     """Run all statements in one transaction."""
     connection.execute("BEGIN IMMEDIATE")
     try:

@@ -28,15 +28,26 @@ from ..framework.errors import InvalidRequest, StoreError, StoreInUse
 from ..framework.files import sync_path
 from ..framework.metrics import Key, Timing
 from ..framework.storage import Batch
-from .checkpoint import Checkpoints
-from .copying import copy
-from .groups import GROUP, Group, Groups, refused
-from .schema import CREATE, FORMAT, REMOVE, convert, run, version
-from .table import BYTES, ERASE, FILE, PAGES, PUT, ROWS, Table, connect, explain, insert
-from .unknown import warn_of_unknown
+from .checkpoint_scheduler import CheckpointScheduler
+from .group_commit import MAX_GROUP_BYTES, CommitGroup, GroupCommitter, failed_commit
+from .large_files import copy_database
+from .schema import CREATE, FORMAT, REMOVE, convert, run_in_transaction, version
+from .table import (
+    CACHE_SIZE_PRAGMA,
+    DATABASE_FILE_NAME,
+    MAX_STATEMENT_BYTES,
+    MAX_STATEMENT_ROWS,
+    PUT_SQL,
+    SECURE_DELETE_PRAGMA,
+    Table,
+    build_insert,
+    connect,
+    sqlite_store_error,
+)
+from .unknown_settings import warn_of_unknown
 
-_APPLICATION = 0x43415645  # "CAVE", for SQLite's application_id
-_GET_SOME = "SELECT k, v FROM entries WHERE k IN (SELECT value FROM json_each(?))"
+_APPLICATION_ID = 0x43415645  # "CAVE", for SQLite's application_id
+_GET_MANY_SQL = "SELECT k, v FROM entries WHERE k IN (SELECT value FROM json_each(?))"
 
 
 class SqliteStore:
@@ -50,17 +61,17 @@ class SqliteStore:
         owner only.
         """
         location = Path(path)
-        self._path = location if location.suffix in {".db", ".sqlite", ".sqlite3"} else location / FILE
+        self._path = location if location.suffix in {".db", ".sqlite", ".sqlite3"} else location / DATABASE_FILE_NAME
         self._lock: int | None = None
         self._table: Table | None = None
         self._writer: aiosqlite.Connection | None = None
-        self._checkpoints: Checkpoints | None = None
-        self._ahead: aiosqlite.Connection | None = None  # opened when it is first needed
-        self._opening_ahead = asyncio.Lock()
-        self._groups = Groups(self._write_group, lambda error: explain(self._path, error))
+        self._checkpoints: CheckpointScheduler | None = None
+        self._prefetch_reader: aiosqlite.Connection | None = None  # opened when it is first needed
+        self._prefetch_open_lock = asyncio.Lock()
+        self._groups = GroupCommitter(self._write_group, lambda error: sqlite_store_error(self._path, error))
         self._commits, self._rows = Timing(Key("sqlite.commit")), Timing(Key("sqlite.commit_entries"), scale=1.0)
-        self._moves = Timing(Key("sqlite.checkpoint"))
-        self.timings = (self._commits, self._rows, self._moves)
+        self._checkpoint_timing = Timing(Key("sqlite.checkpoint"))
+        self.timings = (self._commits, self._rows, self._checkpoint_timing)
 
     @classmethod
     def from_config(cls, config: Mapping[str, object]) -> Self:
@@ -79,39 +90,41 @@ class SqliteStore:
     async def open(self) -> None:
         """Lock and open the file, creating it if necessary. Raises StoreError."""
         try:
-            await asyncio.to_thread(self._claim)
-            await asyncio.to_thread(self._prepare)
-            writer = await asyncio.to_thread(_connection, self._path)
+            await asyncio.to_thread(self._create_and_lock)
+            await asyncio.to_thread(self._prepare_schema)
+            writer = await asyncio.to_thread(_daemon_connection, self._path)
             self._writer = await writer
             for pragma in (
                 "PRAGMA synchronous = FULL",  # syncs the WAL in each commit
                 "PRAGMA fullfsync = ON",
                 "PRAGMA checkpoint_fullfsync = ON",
-                f"PRAGMA journal_size_limit = {GROUP}",
-                PAGES,
-                ERASE,
+                f"PRAGMA journal_size_limit = {MAX_GROUP_BYTES}",
+                CACHE_SIZE_PRAGMA,
+                SECURE_DELETE_PRAGMA,
             ):
                 await writer.execute(pragma)
-            self._checkpoints = await Checkpoints.open(self._path, writer, self._moves)
+            self._checkpoints = await CheckpointScheduler.open(self._path, writer, self._checkpoint_timing)
             self._table = await asyncio.to_thread(self._connect_reader)
         except BaseException as error:
             await self._release()
-            raise explain(self._path, error) if isinstance(error, OSError | sqlite3.Error) else error from None
+            raise (
+                sqlite_store_error(self._path, error) if isinstance(error, OSError | sqlite3.Error) else error
+            ) from None
 
     async def close(self) -> None:
         await self._groups.drain()
         await self._release()
 
     async def get(self, key: str) -> bytes | None:
-        value = self._opened().get(key)
+        value = self._require_table().get(key)
         return (await self.read_ahead([key])).get(key) if isinstance(value, int) else value
 
     async def list(self, prefix: str, after: str = "", limit: int = 0) -> list[str]:
         """List the children of ``prefix``. A long listing yields to other tasks, and may include what they commit."""
-        return await self._opened().list(prefix, after, limit)
+        return await self._require_table().list(prefix, after, limit)
 
     async def keys(self, prefix: str, after: str, limit: int) -> Sequence[str]:
-        return self._opened().keys(prefix, after, limit)
+        return self._require_table().keys(prefix, after, limit)
 
     async def read_ahead(self, keys: Sequence[str]) -> dict[str, bytes]:
         """Read several keys in a worker thread, and return the values of those that exist.
@@ -119,28 +132,28 @@ class SqliteStore:
         Reading a page takes milliseconds if it is not in memory or the disk is busy writing it.
         """
         try:
-            if (prefetch_reader := self._ahead) is None:
-                prefetch_reader = await self._open_ahead()
-            rows = await prefetch_reader.execute_fetchall(_GET_SOME, (orjson.dumps(keys).decode(),))
+            if (prefetch_reader := self._prefetch_reader) is None:
+                prefetch_reader = await self._open_prefetch_reader()
+            rows = await prefetch_reader.execute_fetchall(_GET_MANY_SQL, (orjson.dumps(keys).decode(),))
         except (sqlite3.Error, ValueError) as error:  # ValueError: it was closed in the meantime
-            raise explain(self._path, error) from error
+            raise sqlite_store_error(self._path, error) from error
         return dict(cast("Iterable[tuple[str, bytes]]", rows))
 
-    async def _open_ahead(self) -> aiosqlite.Connection:
+    async def _open_prefetch_reader(self) -> aiosqlite.Connection:
         """Open the connection for reads in a worker thread, unless it is already open."""
-        async with self._opening_ahead:
-            if self._ahead is None:
-                self._opened()
-                prefetch_reader = await asyncio.to_thread(_connection, self._path)
+        async with self._prefetch_open_lock:
+            if self._prefetch_reader is None:
+                self._require_table()
+                prefetch_reader = await asyncio.to_thread(_daemon_connection, self._path)
                 await prefetch_reader
                 await prefetch_reader.execute("PRAGMA query_only = ON")
-                await prefetch_reader.execute(PAGES)
-                self._ahead = prefetch_reader
-            return self._ahead
+                await prefetch_reader.execute(CACHE_SIZE_PRAGMA)
+                self._prefetch_reader = prefetch_reader
+            return self._prefetch_reader
 
     def commit(self, batch: Batch) -> Awaitable[None]:
         if self._table is None:
-            return refused(StoreError(f"{self._path}: the store is not open"))
+            return failed_commit(StoreError(f"{self._path}: the store is not open"))
         return self._groups.commit(batch)
 
     @property
@@ -152,25 +165,25 @@ class SqliteStore:
         """Copy the store to a new file at ``path`` while commits continue. Return 0, as this store has no commit
         index.
         """
-        self._opened()
+        self._require_table()
 
         def write() -> int:
             os.close(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600))
-            copy(self._path, Path(path))
+            copy_database(self._path, Path(path))
             return 0
 
         try:
             return await asyncio.to_thread(write)
         except (OSError, sqlite3.Error) as error:
-            raise explain(Path(path), error) from error
+            raise sqlite_store_error(Path(path), error) from error
 
     @asynccontextmanager
     async def restoring(self, path: str) -> AsyncIterator[Callable[[], Awaitable[int]]]:
         """Yield a function that replaces all data with that of the state file at ``path``, in a single commit."""
 
         async def switch() -> int:
-            self._opened()
-            await self._groups.alone(lambda: self._replace(path))
+            self._require_table()
+            await self._groups.run_exclusively(lambda: self._replace(path))
             return 0
 
         yield switch
@@ -199,9 +212,9 @@ class SqliteStore:
                 await writer.execute("DETACH other")
             await checkpoints.after_commit(0, await asyncio.to_thread(os.path.getsize, path))
         except sqlite3.Error as error:
-            raise explain(self._path, error) from error
+            raise sqlite_store_error(self._path, error) from error
 
-    async def _write_group(self, group: Group) -> None:
+    async def _write_group(self, group: CommitGroup) -> None:
         """Write a group, complete its future, and start a checkpoint if one is due."""
         started = perf_counter()
         await self._write(group)
@@ -211,23 +224,23 @@ class SqliteStore:
         assert self._checkpoints is not None
         await self._checkpoints.after_commit(len(group.rows), group.size)
 
-    async def _write(self, group: Group) -> None:
+    async def _write(self, group: CommitGroup) -> None:
         """Write a group atomically: in one statement if it is small, otherwise in an explicit transaction."""
         writer, rows = self._writer, group.rows.items()
         assert writer is not None
-        if len(rows) <= ROWS and group.size <= BYTES:
+        if len(rows) <= MAX_STATEMENT_ROWS and group.size <= MAX_STATEMENT_BYTES:
             if rows:
-                await writer.execute(*insert(list(rows)))
+                await writer.execute(*build_insert(list(rows)))
             return
         await writer.execute("BEGIN IMMEDIATE")
         try:
-            await writer.executemany(PUT, rows)
+            await writer.executemany(PUT_SQL, rows)
             await writer.execute("COMMIT")
         except BaseException:
             await writer.rollback()  # has no effect if SQLite has already rolled back
             raise
 
-    def _claim(self) -> None:
+    def _create_and_lock(self) -> None:
         """Create missing files, and take the lock that keeps out other processes."""
         self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         # The lock is on a separate file: closing the database file would drop the POSIX locks that SQLite has on it.
@@ -240,7 +253,11 @@ class SqliteStore:
                 raise StoreInUse(f"{self._path} is in use by another process: stop that one first") from None
             raise
         self._lock = lock
-        if self._path.name == FILE and not self._path.exists() and any(self._path.parent.glob("state-*.sqlite3")):
+        if (
+            self._path.name == DATABASE_FILE_NAME
+            and not self._path.exists()
+            and any(self._path.parent.glob("state-*.sqlite3"))
+        ):
             raise StoreError(
                 f'{self._path.parent} has the data of a storage "raft", and this storage "sqlite" is new: nothing of it'
                 ' would be there. Configure storage "raft", or another path and copy with "caveau operator migrate"'
@@ -248,23 +265,23 @@ class SqliteStore:
         os.close(os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600))
         self._path.chmod(0o600)  # its -wal and -shm files get the same mode
 
-    def _prepare(self) -> None:
+    def _prepare_schema(self) -> None:
         """Create the tables in a new file, and convert an old one."""
         with closing(sqlite3.connect(self._path, isolation_level=None)) as connection:
             ((application,),) = connection.execute("PRAGMA application_id")
             ((tables,),) = connection.execute("SELECT count(*) FROM sqlite_schema")
-            if application != _APPLICATION and (application or version(connection) or tables):
+            if application != _APPLICATION_ID and (application or version(connection) or tables):
                 raise StoreError(f"{self._path} is a database of another program")
             if version(connection) > FORMAT:
                 raise StoreError(
                     f"{self._path} was written by a newer Caveau (schema {version(connection)}): upgrade this one"
                 )
-            for pragma in ("PRAGMA journal_mode = WAL", "PRAGMA fullfsync = ON", ERASE):
+            for pragma in ("PRAGMA journal_mode = WAL", "PRAGMA fullfsync = ON", SECURE_DELETE_PRAGMA):
                 connection.execute(pragma)
             if application:
                 convert(connection)
             else:
-                run(connection, (*CREATE, f"PRAGMA application_id = {_APPLICATION}"))
+                run_in_transaction(connection, (*CREATE, f"PRAGMA application_id = {_APPLICATION_ID}"))
 
     def _connect_reader(self) -> Table:
         """Open the read connection, and sync the database's directory."""
@@ -278,7 +295,7 @@ class SqliteStore:
         table, self._table = self._table, None
         writer, self._writer = self._writer, None
         checkpoints, self._checkpoints = self._checkpoints, None
-        prefetch_reader, self._ahead = self._ahead, None
+        prefetch_reader, self._prefetch_reader = self._prefetch_reader, None
         lock, self._lock = self._lock, None
         try:
             if table is not None:
@@ -290,19 +307,19 @@ class SqliteStore:
             if writer is not None:
                 await writer.close()  # closing the last connection checkpoints the WAL
         except sqlite3.Error as error:
-            raise explain(self._path, error) from error
+            raise sqlite_store_error(self._path, error) from error
         finally:
             if lock is not None:
                 os.close(lock)
 
-    def _opened(self) -> Table:
+    def _require_table(self) -> Table:
         """Return the table reader. Raises StoreError if the store is not open."""
         if self._table is None:
             raise StoreError(f"{self._path}: the store is not open")
         return self._table
 
 
-def _connection(path: Path) -> aiosqlite.Connection:
+def _daemon_connection(path: Path) -> aiosqlite.Connection:
     """Create an aiosqlite connection with a daemon thread, so that the process can exit without ``close``.
 
     A new thread is a daemon if the thread that creates it is one.

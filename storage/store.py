@@ -26,18 +26,18 @@ from ..framework.storage import Physical
 from .cache import Watch, unchanged
 from .commits import Commits
 from .conflict_queue import ConflictQueue
-from .pending_commit import failure
+from .pending_commit import error_for_waiter
 from .reading import Cipher
-from .transaction import LARGE, Transaction
+from .transaction import LARGE_VALUE_BYTES, Transaction
 
-__all__ = ["ATTEMPTS", "Cipher", "Store", "Transaction", "Watch", "unchanged"]
+__all__ = ["MAX_ATTEMPTS", "Cipher", "Store", "Transaction", "Watch", "unchanged"]
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
 
-ATTEMPTS = 50
+MAX_ATTEMPTS = 50
 """The number of times that ``Store.run`` attempts a transaction that keeps conflicting."""
-_AT_ONCE = 3
+_UNQUEUED_ATTEMPTS = 3
 """The number of attempts that start immediately. Later ones wait in the conflict queue."""
 
 
@@ -61,7 +61,7 @@ class Store(Commits):
         super().__init__(physical, cipher, cache_bytes, metrics or Metrics())
         self._key_limit: int = getattr(physical, "key_limit", 0)
         self._admit: Callable[[], None] | None = getattr(physical, "admit", None)
-        self._follows = follows
+        self._is_standby = follows
         self._closed: type[Unavailable] | None = None
         self._conflict_queue = ConflictQueue()
 
@@ -70,7 +70,7 @@ class Store(Commits):
 
         Raises NeedsLeader on a node that is not active.
         """
-        if self._follows:
+        if self._is_standby:
             raise NeedsLeader
         txn = Transaction(self, self._sequence)
         self._active[txn] = None
@@ -83,7 +83,9 @@ class Store(Commits):
         if self._history:
             self._history.trim(next(iter(self._active))._start if self._active else None)
 
-    async def run(self, handler: Callable[[Transaction, *Ts], Awaitable[T]], attempts: int = ATTEMPTS, *args: *Ts) -> T:
+    async def run(
+        self, handler: Callable[[Transaction, *Ts], Awaitable[T]], attempts: int = MAX_ATTEMPTS, *args: *Ts
+    ) -> T:
         """Run ``handler(txn, *args)`` in a transaction and commit it. After a Conflict, run it again in a new one.
 
         If the handler raises an error, nothing is stored, and the error is raised as soon as everything that the
@@ -92,8 +94,8 @@ class Store(Commits):
         release: Callable[[], None] | None = None
         try:
             for attempt in range(attempts):
-                if attempt == _AT_ONCE:
-                    release = await self._conflict_queue.take()
+                if attempt == _UNQUEUED_ATTEMPTS:
+                    release = await self._conflict_queue.acquire()
                 txn = self.begin()
                 try:
                     try:
@@ -146,7 +148,7 @@ class Store(Commits):
             raise RuntimeError("this transaction has already ended")
         if not txn.writes:
             self.end(txn)
-            await self._confirm(txn)
+            await self._await_dependencies(txn)
             return
         try:
             encrypted = await self._encrypt_large(txn) if txn._large else {}
@@ -155,10 +157,10 @@ class Store(Commits):
             # Nothing may suspend between here and the physical store's commit().
             if self._closed is not None:
                 raise self._closed
-            if not self._valid(txn):
+            if not self._reads_are_current(txn):
                 raise Conflict("another request changed what this one has read")
             if self._key_limit:
-                self._measure(txn._writes)
+                self._check_key_lengths(txn._writes)
             if self._admit is not None:
                 self._admit()
             pending_commit = self._start_commit(txn, encrypted)
@@ -167,14 +169,14 @@ class Store(Commits):
         if not pending_commit.settled:
             await pending_commit.finished()
         if pending_commit.error is not None:
-            raise failure(pending_commit.error)
+            raise error_for_waiter(pending_commit.error)
 
     async def _encrypt_large(self, txn: Transaction) -> dict[str, bytes]:
         """Encrypt the large values of ``txn`` in a worker thread, and return their ciphertexts by key."""
         return {
             key: await self._cipher.encrypt_large(key, value)
             for key, value in txn._writes.items()
-            if value is not None and len(value) > LARGE
+            if value is not None and len(value) > LARGE_VALUE_BYTES
         }
 
     def close(self, reason: type[Unavailable] = Sealed) -> None:
@@ -185,7 +187,7 @@ class Store(Commits):
         """
         self._closed = self._closed or reason
 
-    def _measure(self, keys: Iterable[str]) -> None:
+    def _check_key_lengths(self, keys: Iterable[str]) -> None:
         """Raise InvalidRequest if a key is longer than the physical store allows."""
         for key in keys:
             if len(key) * 4 > self._key_limit and len(key.encode()) > self._key_limit:
@@ -193,18 +195,18 @@ class Store(Commits):
                     f"the path is too long: the store allows {self._key_limit} bytes, including what the server adds"
                 )
 
-    def _valid(self, txn: Transaction) -> bool:
+    def _reads_are_current(self, txn: Transaction) -> bool:
         """Return whether everything that ``txn`` has read is unchanged in the current state."""
         history, start = self._history, txn._start
         return start == self._sequence or not (
-            history.changed(txn._reads, start) or history.touched(txn._windows, start)
+            history.changed(txn._reads, start) or history.listings_changed(txn._windows, start)
         )
 
     def _extend(self, txn: Transaction) -> None:
         """Advance the snapshot of ``txn`` to the current state. Raises Conflict if something it has read has
         changed.
         """
-        if not self._valid(txn):
+        if not self._reads_are_current(txn):
             raise Conflict("another request changed what this one has read")
         txn._start = self._sequence
         if txn in self._active:

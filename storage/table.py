@@ -9,35 +9,35 @@ from itertools import chain
 from pathlib import Path
 
 from ..framework.errors import StoreError
-from .listing import bounds, child, past
+from .listing import child_name, key_range, prefix_end
 
-ROWS, BYTES = 1000, 64 << 10
+MAX_STATEMENT_ROWS, MAX_STATEMENT_BYTES = 1000, 64 << 10
 """Limits for a single statement. Larger groups are written in a transaction, because SQLite creates a journal file to
 be able to undo a larger statement."""
-PUT = "INSERT INTO entries VALUES (?, ?)"
+PUT_SQL = "INSERT INTO entries VALUES (?, ?)"
 """Writes or deletes one entry."""
-FILE = "caveau.sqlite3"
+DATABASE_FILE_NAME = "caveau.sqlite3"
 """Name of the file in the directory of a ``storage "sqlite"``."""
-PAGES = "PRAGMA cache_size = -256"
+CACHE_SIZE_PRAGMA = "PRAGMA cache_size = -256"
 """Cache size of each connection in KiB. It is small because there is a cache of decrypted entries above it, and the
 system's cache below."""
-ERASE = "PRAGMA secure_delete = FAST"
+SECURE_DELETE_PRAGMA = "PRAGMA secure_delete = FAST"
 """Deleted data is overwritten only in pages that are written anyway. Otherwise (the default in Debian's SQLite) pages
 would be written twice more, just to erase ciphertext."""
 
 sqlite3.register_adapter(bytes, bytes)  # otherwise sqlite3 looks up an adapter per value, doubling the time
 _GET = "SELECT v FROM entries WHERE k = ?"
-_GET_QUICKLY = (  # the length instead of a long value
+_GET_OR_LENGTH = (  # the length instead of a long value
     "SELECT CASE typeof(v) WHEN 'integer' THEN"
     " (SELECT CASE WHEN length(v) > 1000000 THEN length(v) ELSE v END FROM large WHERE id = kv.v)"
     " ELSE v END FROM kv WHERE k = ?"
 )
 _RANGE = "SELECT k FROM kv WHERE k >= ? AND k < ? ORDER BY k"
 _KEYS = "SELECT k FROM kv WHERE k > ? AND k >= ? AND k < ? ORDER BY k LIMIT ?"
-_END = b""  # SQLite sorts every blob after every text
-_TURN = 500  # names listed before yielding to other tasks
+_MAX_KEY = b""  # SQLite sorts every blob after every text
+_NAMES_PER_YIELD = 500  # names listed before yielding to other tasks
 
-_CAUSES = {
+_MESSAGES_BY_ERROR = {
     "SQLITE_FULL": "the disk is full",
     "SQLITE_READONLY": "the file or its directory is read-only",
     "SQLITE_IOERR": "the disk reports an I/O error",
@@ -57,12 +57,12 @@ def connect(path: Path) -> sqlite3.Connection:
     uri = f"{path.absolute().as_uri()}?mode=rw"  # a missing file must not be created
     reader = sqlite3.connect(uri, uri=True, isolation_level=None, check_same_thread=False)
     reader.execute("PRAGMA query_only = ON")
-    reader.execute(PAGES)
+    reader.execute(CACHE_SIZE_PRAGMA)
     reader.execute(_GET, ("",)).fetchall()
     return reader
 
 
-def insert(rows: Sequence[tuple[str, bytes | None]]) -> tuple[str, list[str | bytes | None]]:
+def build_insert(rows: Sequence[tuple[str, bytes | None]]) -> tuple[str, list[str | bytes | None]]:
     """Return a single INSERT statement for all rows, and its parameters.
 
     Beyond eight rows, the last one is repeated up to a multiple of eight. SQLite then caches only a few prepared
@@ -80,7 +80,7 @@ class Table:
         """Wrap the connection ``reader`` to the database file at ``path``."""
         self.path = path
         self.reader = reader
-        self._other: sqlite3.Connection | None = None
+        self._thread_reader: sqlite3.Connection | None = None
 
     @classmethod
     def open(cls, path: Path) -> Table:
@@ -88,7 +88,7 @@ class Table:
         try:
             return cls(path, connect(path))
         except sqlite3.Error as error:
-            raise explain(path, error) from error
+            raise sqlite_store_error(path, error) from error
 
     def get(self, key: str) -> bytes | int | None:
         """Return the value at ``key``, or only its length if it exceeds 1 MB. Raises StoreError on failure.
@@ -96,9 +96,9 @@ class Table:
         Reading such a value would block the event loop for too long, so call ``get_in_thread`` for it.
         """
         try:
-            row = self.reader.execute(_GET_QUICKLY, (key,)).fetchone()
+            row = self.reader.execute(_GET_OR_LENGTH, (key,)).fetchone()
         except sqlite3.Error as error:
-            raise explain(self.path, error) from error
+            raise sqlite_store_error(self.path, error) from error
         return None if row is None else row[0]
 
     def get_in_thread(self, key: str) -> bytes | None:
@@ -107,60 +107,60 @@ class Table:
         It uses a separate connection, so that the event loop does not have to wait for the main one.
         """
         try:
-            if self._other is None:
-                self._other = connect(self.path)
-            row = self._other.execute(_GET, (key,)).fetchone()
+            if self._thread_reader is None:
+                self._thread_reader = connect(self.path)
+            row = self._thread_reader.execute(_GET, (key,)).fetchone()
         except sqlite3.Error as error:
-            raise explain(self.path, error) from error
+            raise sqlite_store_error(self.path, error) from error
         return None if row is None else row[0]
 
     def close(self) -> None:
-        for connection in (self._other, self.reader):
+        for connection in (self._thread_reader, self.reader):
             if connection is not None:
                 connection.close()
 
     def keys(self, prefix: str, after: str, limit: int) -> Sequence[str]:
         """Return up to ``limit`` full keys under ``prefix`` that sort after ``after``, at any depth."""
-        values = (after, prefix, past(prefix) if prefix else _END, limit)
+        values = (after, prefix, prefix_end(prefix) if prefix else _MAX_KEY, limit)
         try:
             return [key for (key,) in self.reader.execute(_KEYS, values)]
         except sqlite3.Error as error:
-            raise explain(self.path, error) from error
+            raise sqlite_store_error(self.path, error) from error
 
     async def list(self, prefix: str, after: str = "", limit: int = 0) -> list[str]:
         """List the children of ``prefix``. A long listing yields to other tasks, and may include what they commit."""
-        low, high = bounds(prefix, after)
+        low, high = key_range(prefix, after)
         names: list[str] = []
         since_yield = 0
         while True:
             try:
-                rows = self.reader.execute(_RANGE, (low, _END if high is None else high))
+                rows = self.reader.execute(_RANGE, (low, _MAX_KEY if high is None else high))
                 for (key,) in rows:
-                    name = child(prefix, key)
-                    if since_yield == _TURN or (names and name == names[-1]):
+                    name = child_name(prefix, key)
+                    if since_yield == _NAMES_PER_YIELD or (names and name == names[-1]):
                         break  # skip the other keys of a folder
                     names.append(name)
                     if len(names) == limit:
                         break
-                    low = past(prefix + name) if name.endswith("/") else key + "\0"
+                    low = prefix_end(prefix + name) if name.endswith("/") else key + "\0"
                     since_yield += 1
                 else:
                     return names
                 rows.close()  # an open cursor would keep its snapshot
             except sqlite3.Error as error:
-                raise explain(self.path, error) from error
+                raise sqlite_store_error(self.path, error) from error
             if len(names) == limit:
                 return names
-            if since_yield == _TURN:
+            if since_yield == _NAMES_PER_YIELD:
                 since_yield = 0
                 await asyncio.sleep(0)
 
 
-def explain(path: Path, error: BaseException) -> StoreError:
+def sqlite_store_error(path: Path, error: BaseException) -> StoreError:
     """Convert an SQLite or OS error to a StoreError that names the file and suggests a remedy."""
     if isinstance(error, OSError):
         return StoreError(f"{path}: {error.strerror}")
     name = getattr(error, "sqlite_errorname", "")
-    general = _CAUSES.get("_".join(name.split("_")[:2]), str(error) or type(error).__name__)
-    cause = _CAUSES.get(name, general)
+    general = _MESSAGES_BY_ERROR.get("_".join(name.split("_")[:2]), str(error) or type(error).__name__)
+    cause = _MESSAGES_BY_ERROR.get(name, general)
     return StoreError(f"{path}: {cause} ({name})" if name else f"{path}: {cause}")

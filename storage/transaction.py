@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Protocol
 
 from ..framework.errors import InvalidRequest
 from .cache import MISSING, Cache
-from .history import History, Window
-from .pending_commit import Pending, PendingCommit
+from .history import History, ListingWindow
+from .pending_commit import PendingCommit, PendingKey
 
 if TYPE_CHECKING:
     from ..framework.storage import View
@@ -17,16 +17,16 @@ if TYPE_CHECKING:
 Names = list[str]  # the class below has a method named list
 
 
-LARGE = 1 << 20
+LARGE_VALUE_BYTES = 1 << 20
 """Values larger than this many bytes are encrypted in a worker thread."""
-_SLACK = 4096
+_COPY_THRESHOLD_BYTES = 4096
 
 
 class TransactionSource(Protocol):
     """The internals of ``Store`` that a transaction reads from. They are private to this package."""
 
     cache: Cache
-    _pending: dict[str, Pending]
+    _pending: dict[str, PendingKey]
     _history: History
     _sequence: int
 
@@ -47,7 +47,7 @@ class Transaction:
         self._store = store
         self._start = start
         self._reads: dict[str, bytes | None] = {}
-        self._windows: list[Window] = []
+        self._windows: list[ListingWindow] = []
         self._writes: dict[str, bytes | None] = {}
         self._callbacks: list[Callable[[], object]] = []
         self._large = False  # whether it has written a large value
@@ -84,8 +84,8 @@ class Transaction:
         store = self._store
         while True:
             names = await store._list(prefix, after, limit, self)
-            window = Window(prefix, after, names[-1] if limit and len(names) == limit else None)
-            if not store._history.touched([window], self._start):
+            window = ListingWindow(prefix, after, names[-1] if limit and len(names) == limit else None)
+            if not store._history.listings_changed([window], self._start):
                 self._windows.append(window)
                 return names
             store._extend(self)
@@ -96,20 +96,20 @@ class Transaction:
         With ``new``, the caller asserts that the key does not exist, so it counts as having been read as absent.
         """
         if not key.isascii():
-            check(key)
+            validate_key(key)
         if new and key not in self._writes:
             self._reads.setdefault(key, None)  # as if it had been read
-        if len(value) < _SLACK:
+        if len(value) < _COPY_THRESHOLD_BYTES:
             # Copy small values: an encoder's output can hold a much larger buffer (orjson: 4 KiB), and may be cached
             # for a long time.
             value = bytes(memoryview(value))
-        elif len(value) > LARGE:
+        elif len(value) > LARGE_VALUE_BYTES:
             self._large = True
         self._writes[key] = value
 
     def delete(self, key: str) -> None:
         if not key.isascii():
-            check(key)
+            validate_key(key)
         self._writes[key] = None
 
     def on_commit(self, callback: Callable[[], object]) -> None:
@@ -140,7 +140,7 @@ def on_commit(view: View, callback: Callable[[], object]) -> None:
         view.on_commit(callback)
 
 
-def check(key: str) -> None:
+def validate_key(key: str) -> None:
     """Raise InvalidRequest if ``key`` cannot be written as UTF-8. A lone surrogate would make a whole group fail."""
     try:
         key.encode()

@@ -19,8 +19,8 @@ from urllib.parse import quote
 if TYPE_CHECKING:
     import hvac
 
-_START_SECONDS = 60.0
-_END_SECONDS = 20.0  # longer than the server waits for in-flight requests
+_START_TIMEOUT_SECONDS = 60.0
+_STOP_TIMEOUT_SECONDS = 20.0  # longer than the server waits for in-flight requests
 
 
 class Server:
@@ -58,7 +58,7 @@ class Server:
                 stderr=self._log,
                 process_group=0,  # Ctrl-C is for the tests, which may continue in a debugger
             )
-            deadline = time.monotonic() + _START_SECONDS
+            deadline = time.monotonic() + _START_TIMEOUT_SECONDS
             while not cluster_file.exists():
                 if self._process.poll() is not None or time.monotonic() > deadline:
                     text = self.log
@@ -69,7 +69,7 @@ class Server:
         self.address: str = cluster["nodes"][0]["api_address"]
         self.token: str = cluster["root_token"]
         self._ca_file: str = cluster["ca_cert_path"]  # of -dev-tls
-        self._faults = 0
+        self._fault_depth = 0
 
     def __enter__(self) -> Self:
         return self
@@ -80,7 +80,7 @@ class Server:
     def close(self) -> None:
         self._process.terminate()
         try:
-            self._process.wait(_END_SECONDS)
+            self._process.wait(_STOP_TIMEOUT_SECONDS)
         except subprocess.TimeoutExpired:
             self._process.kill()
             self._process.wait()
@@ -187,25 +187,25 @@ class Server:
     def failing(self, status: int = 503, path: str = "*", times: int | None = None) -> Iterator[None]:
         """Make requests fail with ``status``, or only the first ``times`` of them. ``path`` is the path below ``/v1/``,
         where ``*`` stands for any text."""
-        with self._faulty({"status": status, "path": path}, times):
+        with self._inject_fault({"status": status, "path": path}, times):
             yield
 
     @contextlib.contextmanager
     def slow(self, seconds: float, path: str = "*", times: int | None = None) -> Iterator[None]:
         """Delay responses by ``seconds``. ``path`` and ``times`` are the same as for ``failing``."""
-        with self._faulty({"delay": seconds, "path": path}, times):
+        with self._inject_fault({"delay": seconds, "path": path}, times):
             yield
 
     @contextlib.contextmanager
-    def _faulty(self, fault: dict[str, Any], times: int | None) -> Iterator[None]:
+    def _inject_fault(self, fault: dict[str, Any], times: int | None) -> Iterator[None]:
         """Inject a fault for the duration of the block. Faults can be nested, and then all apply."""
         if times is not None:
             fault["times"] = times
-        outer: list[Any] = [None] * self._faults  # None leaves an outer fault unchanged
+        outer: list[Any] = [None] * self._fault_depth  # None leaves an outer fault unchanged
         self.write("sys/dev/fail", [*outer, fault])
-        self._faults += 1
+        self._fault_depth += 1
         try:
             yield
         finally:
-            self._faults -= 1
+            self._fault_depth -= 1
             self.write("sys/dev/fail", outer)

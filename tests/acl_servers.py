@@ -33,7 +33,7 @@ class AclServer:
         self.service, self.address = service, address
         self.token = ""
 
-    def ask(self, method: str, path: str, body: Any = None, token: str = "") -> Any:
+    def request(self, method: str, path: str, body: Any = None, token: str = "") -> Any:
         """Send a request and return the decoded JSON response. Raises HTTPError on an error status."""
         headers = {f"X-{self.service}-Token": token or self.token}
         data = None if body is None else json.dumps(body).encode()
@@ -42,16 +42,16 @@ class AclServer:
             return json.loads(response.read() or b"null")
 
     def bootstrap(self) -> None:
-        self.token = self.ask("PUT", "acl/bootstrap")["SecretID"]
+        self.token = self.request("PUT", "acl/bootstrap")["SecretID"]
 
     def tokens(self) -> dict[str, dict[str, Any]]:
         """Return all tokens, keyed by accessor."""
-        return {token["AccessorID"]: token for token in self.ask("GET", "acl/tokens")}
+        return {token["AccessorID"]: token for token in self.request("GET", "acl/tokens")}
 
     def accepts(self, secret: str) -> bool:
         """Return whether the server accepts ``secret`` as a valid token."""
         try:
-            self.ask("GET", "acl/token/self", token=secret)
+            self.request("GET", "acl/token/self", token=secret)
         except HTTPError as error:
             if error.code not in (403, 404):
                 raise
@@ -59,7 +59,7 @@ class AclServer:
         return True
 
 
-def _consul(home: Path, ports: list[int]) -> dict[str, Any]:
+def _consul_config(home: Path, ports: list[int]) -> dict[str, Any]:
     return {
         "server": True, "bootstrap_expect": 1, "data_dir": str(home / "data"), "disable_update_check": True,
         "bind_addr": "127.0.0.1", "client_addr": "127.0.0.1", "performance": {"raft_multiplier": 1},
@@ -69,7 +69,7 @@ def _consul(home: Path, ports: list[int]) -> dict[str, Any]:
     }  # fmt: skip
 
 
-def _nomad(home: Path, ports: list[int]) -> dict[str, Any]:
+def _nomad_config(home: Path, ports: list[int]) -> dict[str, Any]:
     names = ("http", "rpc", "serf")
     return {
         "server": {"enabled": True, "bootstrap_expect": 1, "raft_multiplier": 1}, "data_dir": str(home / "data"),
@@ -79,7 +79,7 @@ def _nomad(home: Path, ports: list[int]) -> dict[str, Any]:
 
 
 @contextlib.contextmanager
-def real(service: str, home: Path) -> Iterator[AclServer]:
+def run_real_server(service: str, home: Path) -> Iterator[AclServer]:
     """Run a real Consul or Nomad with bootstrapped ACLs. Raises FileNotFoundError if the binary is not installed."""
     with contextlib.ExitStack() as stack:
         sockets = [stack.enter_context(socket.socket()) for _ in range(3)]
@@ -87,7 +87,7 @@ def real(service: str, home: Path) -> Iterator[AclServer]:
             sock.bind(("127.0.0.1", 0))
         ports = [sock.getsockname()[1] for sock in sockets]
     config, log = home / "server.json", home / "log"
-    settings, option = {"Consul": (_consul, "-config-file"), "Nomad": (_nomad, "-config")}[service]
+    settings, option = {"Consul": (_consul_config, "-config-file"), "Nomad": (_nomad_config, "-config")}[service]
     config.write_text(json.dumps(settings(home, ports)))
     server = AclServer(service, f"127.0.0.1:{ports[0]}")
 
@@ -111,11 +111,11 @@ def real(service: str, home: Path) -> Iterator[AclServer]:
             process.wait(60)
 
 
-class Problem(Exception):
+class ApiError(Exception):
     """An HTTP error response. The arguments are the status and the text."""
 
 
-class DescribedServer(AclServer):
+class FakeAclServer(AclServer):
     """Base class of the fake Consul and Nomad servers.
 
     ``busy`` is the number of upcoming requests to reject with 429. ``requests`` records the method and path of each
@@ -130,52 +130,52 @@ class DescribedServer(AclServer):
         self.requests = list[str]()
         self.interrupt = lambda: None
 
-    def answer(self, method: str, path: str, query: dict[str, list[str]], secret: str, body: Any) -> Any:
+    def handle(self, method: str, path: str, query: dict[str, list[str]], secret: str, body: Any) -> Any:
         """Handle a request and return the JSON body of the response. Raises ApiError for an error response."""
         self.requests.append(f"{method} {path}")
         if self.busy:
             self.busy -= 1
-            raise Problem(429, "rate limit exceeded, try again later or against a different server")
+            raise ApiError(429, "rate limit exceeded, try again later or against a different server")
         if (method, path) == ("PUT", "/v1/acl/bootstrap"):
-            return self.first_token(body or {})
+            return self.create_bootstrap_token(body or {})
         caller_token = next((token for token in self.stored.values() if token["SecretID"] == secret), None)
         if (method, path) == ("GET", "/v1/acl/token/self"):
-            return caller_token or self.unknown(secret)
+            return caller_token or self.reject_unknown_token(secret)
         self.check_management(caller_token)
         if (method, path) == ("GET", "/v1/acl/tokens"):
             return [{k: v for k, v in token.items() if k != "SecretID"} for token in self.stored.values()]
         if (method, path) == ("PUT", "/v1/acl/token"):
-            return self.new_token(body)
+            return self.create_token(body)
         accessor = path.removeprefix("/v1/acl/token/")
         if method == "DELETE" and accessor != path:
             return self.delete(accessor, query)
-        raise Problem(404, f"Invalid URL path: not a recognized HTTP API endpoint: {path}")
+        raise ApiError(404, f"Invalid URL path: not a recognized HTTP API endpoint: {path}")
 
     def add(self, token: dict[str, Any]) -> dict[str, Any]:
         self.stored[token["AccessorID"]] = token
         self.interrupt()
         return token
 
-    def new(self, **fields: Any) -> dict[str, Any]:
+    def build_token(self, **fields: Any) -> dict[str, Any]:
         return {"AccessorID": str(uuid.uuid4()), "SecretID": str(uuid.uuid4()), **fields}
 
-    def first_token(self, body: dict[str, str]) -> Any:
+    def create_bootstrap_token(self, body: dict[str, str]) -> Any:
         raise NotImplementedError
 
-    def unknown(self, secret: str) -> Any:
+    def reject_unknown_token(self, secret: str) -> Any:
         raise NotImplementedError
 
     def check_management(self, caller_token: dict[str, Any] | None) -> None:
         raise NotImplementedError
 
-    def new_token(self, body: dict[str, Any]) -> Any:
+    def create_token(self, body: dict[str, Any]) -> Any:
         raise NotImplementedError
 
     def delete(self, accessor: str, query: dict[str, list[str]]) -> Any:
         raise NotImplementedError
 
 
-class DescribedConsul(DescribedServer):
+class FakeConsul(FakeAclServer):
     """A fake Consul. ``enterprise`` enables namespaces and partitions. ``old`` emulates Consul 1.10 or earlier, where
     tokens can have inline rules.
     """
@@ -184,26 +184,26 @@ class DescribedConsul(DescribedServer):
     policies = {"global-management", "reader", "shop"}
     fields = {"AccessorID", "Description", "Policies", "Roles", "ServiceIdentities", "NodeIdentities", "Local"}
 
-    def first_token(self, body: dict[str, str]) -> Any:
+    def create_bootstrap_token(self, body: dict[str, str]) -> Any:
         if self.is_bootstrapped:
-            raise Problem(403, "Permission denied: ACL bootstrap no longer allowed (reset index: 8)")
+            raise ApiError(403, "Permission denied: ACL bootstrap no longer allowed (reset index: 8)")
         self.is_bootstrapped = True
         secret = body.get("BootstrapSecret") or str(uuid.uuid4())
-        return self.add(self.new(SecretID=str(uuid.UUID(secret)), Policies=[MANAGEMENT], Local=False))
+        return self.add(self.build_token(SecretID=str(uuid.UUID(secret)), Policies=[MANAGEMENT], Local=False))
 
-    def unknown(self, secret: str) -> Any:
-        raise Problem(403, "token does not exist: ACL not found")
+    def reject_unknown_token(self, secret: str) -> Any:
+        raise ApiError(403, "token does not exist: ACL not found")
 
     def check_management(self, caller_token: dict[str, Any] | None) -> None:
         if caller_token is None:
-            raise Problem(403, "ACL not found")
+            raise ApiError(403, "ACL not found")
         if MANAGEMENT not in caller_token["Policies"]:
-            raise Problem(403, "Permission denied: token lacks permission 'acl:write'")
+            raise ApiError(403, "Permission denied: token lacks permission 'acl:write'")
 
-    def answer(self, method: str, path: str, query: dict[str, list[str]], secret: str, body: Any) -> Any:
+    def handle(self, method: str, path: str, query: dict[str, list[str]], secret: str, body: Any) -> Any:
         if path.startswith(("/v1/acl/create", "/v1/acl/destroy/")):
             if not self.old:
-                raise Problem(410, f"Endpoint {path} for the legacy ACL system was removed in Consul 1.11.")
+                raise ApiError(410, f"Endpoint {path} for the legacy ACL system was removed in Consul 1.11.")
             self.check_management(next((token for token in self.stored.values() if token["SecretID"] == secret), None))
             id_ = body["ID"] if body else path.rpartition("/")[2]
             if body:
@@ -211,57 +211,57 @@ class DescribedConsul(DescribedServer):
             else:
                 self.stored.pop(id_, None)
             return {"ID": id_} if body else True
-        return super().answer(method, path, query, secret, body)
+        return super().handle(method, path, query, secret, body)
 
-    def new_token(self, body: dict[str, Any]) -> Any:
+    def create_token(self, body: dict[str, Any]) -> Any:
         enterprise_fields = {"Namespace", "Partition"}
         if unknown := body.keys() - self.fields - (enterprise_fields if self.enterprise else set()):
-            raise Problem(400, f'Token decoding failed: json: unknown field "{min(unknown)}"')
+            raise ApiError(400, f'Token decoding failed: json: unknown field "{min(unknown)}"')
         if str(uuid.UUID(body["AccessorID"])) in self.stored:
-            raise Problem(500, "Invalid Token: AccessorID is already in use")
+            raise ApiError(500, "Invalid Token: AccessorID is already in use")
         policies = [MANAGEMENT if link.get("ID") == MANAGEMENT["ID"] else link for link in body.get("Policies", [])]
         for link in policies:
             if link["Name"] not in self.policies:
-                raise Problem(500, f'No such ACL policy with name "{link["Name"]}"')
+                raise ApiError(500, f'No such ACL policy with name "{link["Name"]}"')
         if any(not link.get("Datacenter") for link in body.get("NodeIdentities", [])):
-            raise Problem(500, "Node identity is missing the datacenter field on this token")
-        return self.add(self.new(**body | {"Policies": policies}))
+            raise ApiError(500, "Node identity is missing the datacenter field on this token")
+        return self.add(self.build_token(**body | {"Policies": policies}))
 
     def delete(self, accessor: str, query: dict[str, list[str]]) -> Any:
         if query.keys() - ({"ns", "partition"} if self.enterprise else set()):
-            raise Problem(400, 'Invalid query parameter: "ns" - Namespaces is a Consul Enterprise feature')
+            raise ApiError(400, 'Invalid query parameter: "ns" - Namespaces is a Consul Enterprise feature')
         token = self.stored.get(accessor)
         scope = {"Namespace": query.get("ns", [""])[0], "Partition": query.get("partition", [""])[0]}
         if token is None or any(token.get(name, "") != value for name, value in scope.items()):
-            raise Problem(403, "token does not exist: ACL not found")
+            raise ApiError(403, "token does not exist: ACL not found")
         del self.stored[accessor]
         return True
 
 
-class DescribedNomad(DescribedServer):
+class FakeNomad(FakeAclServer):
     """A fake Nomad. ``test_nomad.py`` compares its responses with those of a real one."""
 
-    def first_token(self, body: dict[str, str]) -> Any:
+    def create_bootstrap_token(self, body: dict[str, str]) -> Any:
         if self.is_bootstrapped:
-            raise Problem(400, "ACL bootstrap already done (reset index: 7)")
+            raise ApiError(400, "ACL bootstrap already done (reset index: 7)")
         self.is_bootstrapped = True
         secret = body.get("BootstrapSecret") or str(uuid.uuid4())
-        return self.add(self.new(SecretID=str(uuid.UUID(secret)), Name="Bootstrap Token", Type="management"))
+        return self.add(self.build_token(SecretID=str(uuid.UUID(secret)), Name="Bootstrap Token", Type="management"))
 
-    def unknown(self, secret: str) -> Any:
+    def reject_unknown_token(self, secret: str) -> Any:
         if len(secret) != 36:  # Nomad treats anything other than a UUID as a JWT.
-            raise Problem(
+            raise ApiError(
                 500, "failed to parse signed token: go-jose/go-jose: compact JWS format must have three parts"
             )
-        raise Problem(403, "Permission denied")
+        raise ApiError(403, "Permission denied")
 
     def check_management(self, caller_token: dict[str, Any] | None) -> None:
         if caller_token is None or caller_token["Type"] != "management":
-            raise Problem(403, "Permission denied")
+            raise ApiError(403, "Permission denied")
 
-    def new_token(self, body: dict[str, Any]) -> Any:
+    def create_token(self, body: dict[str, Any]) -> Any:
         if accessor := body.get("AccessorID"):
-            raise Problem(400, f"cannot find token {accessor}")
+            raise ApiError(400, f"cannot find token {accessor}")
         errors = []
         if len(body["Name"].encode()) > 256:
             errors.append("token name too long")
@@ -270,30 +270,30 @@ class DescribedNomad(DescribedServer):
         if body["Type"] == "management" and body["Policies"]:
             errors.append("management token cannot be associated with policies or roles")
         if errors:
-            raise Problem(400, f"token 0 invalid: {len(errors)} error occurred:\n\t* {errors[0]}\n\n")
-        return self.add(self.new(**body))
+            raise ApiError(400, f"token 0 invalid: {len(errors)} error occurred:\n\t* {errors[0]}\n\n")
+        return self.add(self.build_token(**body))
 
     def delete(self, accessor: str, query: dict[str, list[str]]) -> Any:
         if accessor not in self.stored:
-            raise Problem(400, f"Cannot delete nonexistent tokens: {accessor}")
+            raise ApiError(400, f"Cannot delete nonexistent tokens: {accessor}")
         del self.stored[accessor]
         return None
 
 
 class _Handler(http.server.BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
-    described: DescribedServer
+    described: FakeAclServer
 
-    def _answer(self) -> None:
+    def _respond(self) -> None:
         body = self.rfile.read(int(self.headers.get("Content-Length") or 0))
         url = urlsplit(self.path)
         secret = self.headers.get(f"X-{self.described.service}-Token", "")
         try:
-            value = self.described.answer(
+            value = self.described.handle(
                 self.command, url.path, parse_qs(url.query), secret, json.loads(body) if body else None
             )
             status, content_type, text = 200, "application/json", b"" if value is None else json.dumps(value).encode()
-        except Problem as error:
+        except ApiError as error:
             status, content_type, text = error.args[0], "text/plain; charset=utf-8", error.args[1].encode()
         self.send_response(status)
         self.send_header("Content-Type", content_type)
@@ -301,19 +301,19 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(text)
 
-    do_GET = do_PUT = do_DELETE = _answer
+    do_GET = do_PUT = do_DELETE = _respond
 
     def log_message(self, *_: Any) -> None:
         """Print nothing."""
 
 
 @contextlib.contextmanager
-def described(kind: type[DescribedServer], port: int = 0) -> Iterator[Any]:
+def run_fake_server(kind: type[FakeAclServer], port: int = 0) -> Iterator[Any]:
     """Run a fake server of class ``kind`` that has no tokens yet."""
     handler = type("Handler", (_Handler,), {})
     with http.server.ThreadingHTTPServer(("127.0.0.1", port), handler) as listener:
         listener.daemon_threads = True
-        service = "Consul" if kind is DescribedConsul else "Nomad"
+        service = "Consul" if kind is FakeConsul else "Nomad"
         handler.described = kind(service, f"127.0.0.1:{listener.server_port}")  # type: ignore[attr-defined]
         threading.Thread(target=listener.serve_forever, args=(0.02,), daemon=True).start()
         yield handler.described  # type: ignore[attr-defined]
@@ -321,6 +321,6 @@ def described(kind: type[DescribedServer], port: int = 0) -> Iterator[Any]:
 
 
 if __name__ == "__main__":  # for docs/consul.md: python -m caveau.tests.acl_servers Consul 127.0.0.1:8500
-    _kind = {"Consul": DescribedConsul, "Nomad": DescribedNomad}[sys.argv[1]]
-    with described(_kind, int(sys.argv[2].rpartition(":")[2])):
+    _kind = {"Consul": FakeConsul, "Nomad": FakeNomad}[sys.argv[1]]
+    with run_fake_server(_kind, int(sys.argv[2].rpartition(":")[2])):
         threading.Event().wait()

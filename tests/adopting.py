@@ -6,10 +6,10 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from caveau.server.adoption.migration import migrate_server
 from caveau.server.adoption.old_server import OldServer
 from caveau.server.adoption.report import Report
-from caveau.server.adoption.takeover import take_over
-from caveau.storage.vault_data import Copy, OldBarrier
+from caveau.storage.vault_data import EntryCopy, OldBarrier
 from caveau.tests.server.harness import Server
 
 AWARE_UUID = "aware-uuid"
@@ -17,7 +17,7 @@ BATCH_KEY = bytes(range(32))
 """The key (term 1) that encrypts the old server's batch tokens."""
 
 
-class Entries(Copy):
+class InMemoryCopy(EntryCopy):
     """An in-memory storage copy. Reading a file would block the event loop."""
 
     def __init__(self, entries: Mapping[str, bytes]) -> None:
@@ -37,7 +37,7 @@ class Entries(Copy):
 class PlainBarrier(OldBarrier):
     """A barrier whose entries are not encrypted."""
 
-    def __init__(self, copy: Copy) -> None:
+    def __init__(self, copy: EntryCopy) -> None:
         self._copy = copy
         self.keys = {1: BATCH_KEY}
 
@@ -47,7 +47,7 @@ class PlainBarrier(OldBarrier):
 
 async def adopt(server: Server, entries: Mapping[str, Any], *, server_version: str = "2.5.0") -> Report:
     """Migrate the entries of an old server into ``server``. See ``old_server`` for their format."""
-    return await take_over(old_server(entries, server_version), server.tenant)
+    return await migrate_server(old_server(entries, server_version), server.tenant)
 
 
 def old_server(entries: Mapping[str, Any], server_version: str = "2.5.0") -> OldServer:
@@ -56,7 +56,7 @@ def old_server(entries: Mapping[str, Any], server_version: str = "2.5.0") -> Old
     Values other than bytes are encoded as JSON. Version 1.x is Vault, and 2.x is OpenBao.
     """
     stored = {key: value if isinstance(value, bytes) else json.dumps(value).encode() for key, value in entries.items()}
-    copy = Entries({f"core/versions/{server_version}": b"{}", **stored})
+    copy = InMemoryCopy({f"core/versions/{server_version}": b"{}", **stored})
     return OldServer(copy, PlainBarrier(copy))
 
 
@@ -86,13 +86,13 @@ def protobuf(fields: Mapping[int, Value]) -> bytes:
     Fixtures give field numbers instead of using the server's definitions, so that a wrong number there fails a test.
     """
     return b"".join(
-        _field(number, item)
+        _encode_field(number, item)
         for number, value in fields.items()
         for item in (value if isinstance(value, list) else [value])
     )
 
 
-def _field(number: int, value: Value) -> bytes:
+def _encode_field(number: int, value: Value) -> bytes:
     if isinstance(value, int):
         return varint(number << 3) + varint(value % (1 << 64))
     raw = value.encode() if isinstance(value, str) else value if isinstance(value, bytes) else protobuf(value)

@@ -14,7 +14,7 @@ import pytest
 from _pytest.assertion.rewrite import PYC_TAIL, _rewrite_test, _write_pyc, assertstate_key, get_cache_dir
 
 
-def compile_from_the_last(config: pytest.Config, folder: Path) -> None:
+def compile_in_reverse_order(config: pytest.Config, folder: Path) -> None:
     """Compile the tests in a directory that have no cached bytecode, last file first.
 
     The collecting process starts at the first file, so the two share the work.

@@ -24,21 +24,21 @@ from typing import Any
 import yaml
 
 ROOT = Path(__file__).parents[1]
-_DOCKERS = (
+_DOCKER_CAPABILITIES = (
     ",+chown,+dac_override,+fowner,+fsetid,+kill,+setgid,+setuid,+setpcap,+net_bind_service,+net_raw,+sys_chroot"
     ",+mknod,+audit_write,+setfcap"
 )
 """Docker's default capabilities for a container."""
-_HIDDEN = [name for name in ("home", "root") if Path(sys.executable).resolve().parts[1] != name]
+_HIDDEN_DIRECTORIES = [name for name in ("home", "root") if Path(sys.executable).resolve().parts[1] != name]
 """Host directories that the image lacks. They are hidden with overlayfs whiteouts (character devices 0:0)."""
-_NEEDED = ("ip", "unshare", "nsenter", "setpriv", "mount")
+_REQUIRED_COMMANDS = ("ip", "unshare", "nsenter", "setpriv", "mount")
 
 
-def missing() -> str:
+def unsupported_reason() -> str:
     """Return the reason why this machine cannot run the containers, or an empty string if it can."""
     if os.geteuid():
         return "needs root, to create network namespaces"
-    if absent := [name for name in _NEEDED if shutil.which(name) is None]:
+    if absent := [name for name in _REQUIRED_COMMANDS if shutil.which(name) is None]:
         return ", ".join(f"{name} is not installed" for name in absent)
     probe = f"caveau-probe-{os.getpid()}"
     if subprocess.run(["ip", "netns", "add", probe], capture_output=True).returncode:
@@ -73,9 +73,9 @@ class Service:
     """One container."""
 
     def __init__(self, composition: Composition, name: str, spec: dict[str, Any], address: str) -> None:
-        self.name, self.said, self.address = name, spec, address
+        self.name, self.spec, self.address = name, spec, address
         self.namespace = f"{composition.prefix}-{name}"
-        self.place = composition.folder / name
+        self.directory = composition.folder / name
         self.image = composition.image
         self.user = spec.get("user", self.image.user)
         home = self.image.homes.get(self.user.split(":")[0], "/")
@@ -88,7 +88,7 @@ class Service:
         entrypoint, command = spec.get("entrypoint"), spec.get("command")
         if command is None:  # Overriding the entry point also discards the image's command.
             command = self.image.command if entrypoint is None else []
-        self.command = [*_words(entrypoint or self.image.entrypoint), *_words(command)]
+        self.command = [*_split_command(entrypoint or self.image.entrypoint), *_split_command(command)]
         for source, *_ in self.mounts:
             volume_dir = composition.volumes / source
             if "/" not in source and not volume_dir.exists():  # A new named volume gets the owner that the image sets.
@@ -96,32 +96,32 @@ class Service:
                 os.chown(volume_dir, 65532, 65532)
 
     @property
-    def _confined(self) -> list[str]:
+    def _setpriv_command(self) -> list[str]:
         """The ``setpriv`` command prefix that applies the user and capabilities of the service."""
         user, group = self.user.split(":")
         flags = [f"--reuid={user}", f"--regid={group}", "--clear-groups"]
-        dropped = self.said.get("cap_drop") == ["ALL"]
-        flags += [f"--bounding-set=-all{'' if dropped else _DOCKERS}", "--inh-caps=-all"]
-        if "no-new-privileges:true" in self.said.get("security_opt", ()):
+        dropped = self.spec.get("cap_drop") == ["ALL"]
+        flags += [f"--bounding-set=-all{'' if dropped else _DOCKER_CAPABILITIES}", "--inh-caps=-all"]
+        if "no-new-privileges:true" in self.spec.get("security_opt", ()):
             flags.append("--no-new-privs")
         return ["setpriv", *flags]
 
-    def _script(self, volumes: Path) -> str:
+    def _startup_script(self, volumes: Path) -> str:
         """Return a shell script that builds the root file system and executes the service in it."""
-        directory, root = shlex.quote(str(self.place)), shlex.quote(str(self.place / "root"))
+        directory, root = shlex.quote(str(self.directory)), shlex.quote(str(self.directory / "root"))
         repository = shlex.quote(str(ROOT))
         lines = [
             "set -e",
             f"mkdir -p {directory} && mount -t tmpfs tmpfs {directory} && mkdir {directory}/upper {directory}/work "
             f"{root}",
-            *(f"mknod {directory}/upper/{name} c 0 0" for name in _HIDDEN),
+            *(f"mknod {directory}/upper/{name} c 0 0" for name in _HIDDEN_DIRECTORIES),
             f"mount -t overlay overlay -o lowerdir=/,upperdir={directory}/upper,workdir={directory}/work {root}",
             f"mkdir -p {root}/opt/caveau/bin {root}{self.image.directory} {root}{repository}",
             f"ln -s {shlex.quote(str(Path(sys.executable).parent / 'caveau'))} {root}/opt/caveau/bin/caveau",
             *(f"cp {repository}/{source} {root}{target}" for source, target in self.image.files),
             *(f"chroot {root} sh -ec {shlex.quote(step)}" for step in self.image.steps),
         ]
-        for path in self.said.get("tmpfs", ()):
+        for path in self.spec.get("tmpfs", ()):
             target, _, options = path.partition(":")
             lines.append(f"mount -t tmpfs -o {options} tmpfs {root}{target}")
         lines += [f"mkdir -p {root}{repository}", f"mount --bind -o ro {repository} {root}{repository}"]
@@ -137,14 +137,20 @@ class Service:
         for file in ("hosts", "host.conf", "resolv.conf"):
             lines.append(f"if [ -e {root}/etc/{file} ]; then mount --bind /etc/{file} {root}/etc/{file}; fi")
         lines += [f"mount --rbind /dev {root}/dev", f"mount -t proc proc {root}/proc"]
-        if self.said.get("read_only"):
+        if self.spec.get("read_only"):
             lines.append(f"mount -o remount,ro {root}")
-        if limits := self.said.get("ulimits"):
+        if limits := self.spec.get("ulimits"):
             files = min(limits["nofile"], resource.getrlimit(resource.RLIMIT_NOFILE)[1])  # cannot exceed the hard limit
             lines += [f"ulimit -c {limits['core']}", f"ulimit -n {files}"]
         lines.append(f"cd {root}{self.image.directory}")
-        command = ["chroot", str(self.place / "root"), "env", f"--chdir={self.image.directory}", *self._confined,
-                   *self.command]  # fmt: skip
+        command = [
+            "chroot",
+            str(self.directory / "root"),
+            "env",
+            f"--chdir={self.image.directory}",
+            *self._setpriv_command,
+            *self.command,
+        ]
         lines.append(f"exec {shlex.join(command)}")
         return "\n".join(lines)
 
@@ -152,9 +158,23 @@ class Service:
         """Start the service. ``volumes`` is the directory that contains the named volumes."""
         with log_file.open("ab") as log:
             self.process = subprocess.Popen(
-                ["ip", "netns", "exec", self.namespace, "unshare", "--mount", "sh", "-c", self._script(volumes)],
-                env=self.environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True,
-            )  # fmt: skip
+                [
+                    "ip",
+                    "netns",
+                    "exec",
+                    self.namespace,
+                    "unshare",
+                    "--mount",
+                    "sh",
+                    "-c",
+                    self._startup_script(volumes),
+                ],
+                env=self.environment,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                start_new_session=True,
+            )
 
     def run(self, volumes: Path, log_file: Path) -> int:
         """Run a one-shot service to completion and return its exit code."""
@@ -169,7 +189,7 @@ class Service:
             return 0
         process.send_signal(signal.SIGTERM)
         try:
-            return process.wait(int(str(self.said.get("stop_grace_period", "10s")).removesuffix("s")))
+            return process.wait(int(str(self.spec.get("stop_grace_period", "10s")).removesuffix("s")))
         except subprocess.TimeoutExpired:
             process.kill()
             return process.wait()
@@ -181,13 +201,13 @@ class Service:
         """Run a command like ``docker compose exec``, and return its exit code and output."""
         assert self.process is not None
         result = subprocess.run(
-            ["nsenter", f"--target={self.process.pid}", "--mount", "--net", "--root", *self._confined, *command],
+            ["nsenter", f"--target={self.process.pid}", "--mount", "--net", "--root", *self._setpriv_command, *command],
             env=self.environment, capture_output=True, text=True,
         )  # fmt: skip
         return result.returncode, result.stdout + result.stderr
 
 
-def _words(command: str | list[str]) -> list[str]:
+def _split_command(command: str | list[str]) -> list[str]:
     """Split a compose command into arguments and unescape ``$$``."""
     return [word.replace("$$", "$") for word in (shlex.split(command) if isinstance(command, str) else command)]
 
@@ -212,10 +232,10 @@ class Composition:
         self._hosts = "127.0.0.1 localhost\n" + "".join(
             f"{service.address} {name}\n"
             for service in self.services.values()
-            for name in (service.name, *service.said.get("networks", {}).get("default", {}).get("aliases", ()))
+            for name in (service.name, *service.spec.get("networks", {}).get("default", {}).get("aliases", ()))
         )
 
-    def network(self) -> None:
+    def create_network(self) -> None:
         """Connect the services to a bridge in a separate network namespace, leaving the host's network unchanged."""
         bridge = f"{self.prefix}-bridge"
         _ip("netns", "add", bridge)

@@ -16,9 +16,9 @@ from urllib.parse import urlencode
 from urllib.request import urlopen
 
 import pymongo
-from caveau.tests.peers import START_SECONDS, clean_environment, free_port
+from caveau.tests.peers import START_TIMEOUT_SECONDS, clean_environment, free_port
 from caveau.tests.postgresql import Cluster
-from caveau.tests.server.conftest import Authority
+from caveau.tests.server.conftest import CertificateAuthority
 
 _PASSWORD = "secret-of-the-database"
 
@@ -32,7 +32,7 @@ class Database:
 
 
 @contextlib.contextmanager
-def running(argv: list[str], home: Path, port: int) -> Iterator[None]:
+def run_process(argv: list[str], home: Path, port: int) -> Iterator[None]:
     """Start a process, wait until it listens on ``port``, and kill it on exit."""
     log = home / "log"
     with log.open("wb") as out:
@@ -40,7 +40,7 @@ def running(argv: list[str], home: Path, port: int) -> Iterator[None]:
             argv, stdout=out, stderr=out, stdin=subprocess.DEVNULL, cwd=home, env=clean_environment(home)
         )
     try:
-        deadline = time.monotonic() + START_SECONDS
+        deadline = time.monotonic() + START_TIMEOUT_SECONDS
         while True:
             with contextlib.suppress(OSError):
                 socket.create_connection(("127.0.0.1", port)).close()
@@ -55,7 +55,7 @@ def running(argv: list[str], home: Path, port: int) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def _home(program: str, package: str) -> Iterator[tuple[str, Path, int]]:
+def _prepare_server(program: str, package: str) -> Iterator[tuple[str, Path, int]]:
     """Yield the path of the binary ``program``, a temporary directory and a free port.
 
     Raises FileNotFoundError if the binary is not installed.
@@ -70,9 +70,9 @@ def _home(program: str, package: str) -> Iterator[tuple[str, Path, int]]:
 @contextlib.contextmanager
 def redis_server(*, cluster: bool = False) -> Iterator[Database]:
     """Run Redis with the ACL file ``users.acl``. The next port serves TLS, with a certificate signed by ``ca.pem``."""
-    with _home("redis-server", "redis-server") as (program, home, port):
+    with _prepare_server("redis-server", "redis-server") as (program, home, port):
         (home / "users.acl").write_text(f"user default on >{_PASSWORD} ~* &* +@all\n")
-        pair = Authority(home).issue("server")
+        pair = CertificateAuthority(home).issue("server")
         options = {
             "bind": "127.0.0.1", "port": port, "save": "", "aclfile": home / "users.acl", "tls-port": port + 1,
             "tls-cert-file": pair.cert, "tls-key-file": pair.key, "tls-ca-cert-file": home / "ca.pem",
@@ -80,11 +80,11 @@ def redis_server(*, cluster: bool = False) -> Iterator[Database]:
             **({"cluster-enabled": "yes", "cluster-port": free_port()} if cluster else {}),
         }  # fmt: skip
         argv = [program, *(text for name, value in options.items() for text in (f"--{name}", str(value)))]
-        with running(argv, home, port):
+        with run_process(argv, home, port):
             yield Database(home, {"host": "127.0.0.1", "port": port, "username": "default", "password": _PASSWORD})
 
 
-_PGBOUNCER = """
+_PGBOUNCER_CONFIG = """
 [databases]
 * = host=127.0.0.1 port={server} auth_user=pooler
 [pgbouncer]
@@ -97,7 +97,7 @@ auth_file = {home}/users.txt
 pool_mode = transaction
 server_login_retry = 1
 """
-_QUERY = "auth_query = SELECT usename, passwd FROM pg_shadow WHERE usename = $1"
+_AUTH_QUERY = "auth_query = SELECT usename, passwd FROM pg_shadow WHERE usename = $1"
 
 
 @contextlib.contextmanager
@@ -107,21 +107,23 @@ def pgbouncer(cluster: Cluster, users: dict[str, str] | None = None) -> Iterator
     ``users`` maps the only accepted user names to their passwords. If it is None, PgBouncer looks users up on the
     server.
     """
-    with _home("pgbouncer", "pgbouncer") as (program, home, port):
+    with _prepare_server("pgbouncer", "pgbouncer") as (program, home, port):
         if not cluster.psql("SELECT 1 FROM pg_roles WHERE rolname = 'pooler'"):
             cluster.psql(f"CREATE ROLE pooler LOGIN SUPERUSER PASSWORD '{_PASSWORD}'")
         passwords = {"pooler": _PASSWORD} if users is None else users
         (home / "users.txt").write_text("".join(f'"{name}" "{password}"\n' for name, password in passwords.items()))
-        query = _QUERY if users is None else ""
-        (home / "pgbouncer.ini").write_text(_PGBOUNCER.format(server=cluster.port, port=port, home=home, query=query))
+        query = _AUTH_QUERY if users is None else ""
+        (home / "pgbouncer.ini").write_text(
+            _PGBOUNCER_CONFIG.format(server=cluster.port, port=port, home=home, query=query)
+        )
         owner = cluster.directory.owner()  # PgBouncer refuses to run as root, too
         for path in (home, *home.iterdir()):
             shutil.chown(path, owner)
-        with running([program, "-u", owner, str(home / "pgbouncer.ini")], home, port):
+        with run_process([program, "-u", owner, str(home / "pgbouncer.ini")], home, port):
             yield port
 
 
-_INFLUXDB = """
+_INFLUXDB_CONFIG = """
 reporting-disabled = true
 bind-address = "127.0.0.1:{admin}"
 [meta]
@@ -139,9 +141,9 @@ bind-address = "127.0.0.1:{admin}"
 
 @contextlib.contextmanager
 def influxdb() -> Iterator[Database]:
-    with _home("influxd", "influxdb") as (program, home, port):
-        (home / "influxdb.conf").write_text(_INFLUXDB.format(home=home, port=port, admin=port + 1))
-        with running([program, "-config", f"{home}/influxdb.conf"], home, port):
+    with _prepare_server("influxd", "influxdb") as (program, home, port):
+        (home / "influxdb.conf").write_text(_INFLUXDB_CONFIG.format(home=home, port=port, admin=port + 1))
+        with run_process([program, "-config", f"{home}/influxdb.conf"], home, port):
             create_admin = f"CREATE USER caveau WITH PASSWORD '{_PASSWORD}' WITH ALL PRIVILEGES"
             urlopen(f"http://127.0.0.1:{port}/query", urlencode({"q": create_admin}).encode()).close()
             yield Database(
@@ -151,9 +153,11 @@ def influxdb() -> Iterator[Database]:
 
 @contextlib.contextmanager
 def mongodb() -> Iterator[Database]:
-    with _home("mongod", "mongodb, from conda-forge") as (program, home, port):
+    with _prepare_server("mongod", "mongodb, from conda-forge") as (program, home, port):
         (home / "data").mkdir()
-        with running([program, "--auth", "--bind_ip=127.0.0.1", f"--port={port}", f"--dbpath={home}/data"], home, port):
+        with run_process(
+            [program, "--auth", "--bind_ip=127.0.0.1", f"--port={port}", f"--dbpath={home}/data"], home, port
+        ):
             with pymongo.MongoClient("127.0.0.1", port) as client:  # The localhost exception allows the first user.
                 client.admin.command("createUser", "caveau", pwd=_PASSWORD, roles=["userAdminAnyDatabase"])
             url = f"mongodb://{{{{username}}}}:{{{{password}}}}@127.0.0.1:{port}/"

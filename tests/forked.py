@@ -18,21 +18,21 @@ from subprocess import TimeoutExpired
 from types import ModuleType
 from unittest.mock import patch
 
-_FORKING = get_context("forkserver")
-_FORKING.set_forkserver_preload([
+_FORK_CONTEXT = get_context("forkserver")
+_FORK_CONTEXT.set_forkserver_preload([
     __name__, "caveau.tests.quick_passwords", "uvloop", "idna", "encodings.idna", "encodings.utf_8_sig",
     "caveau.cli.help", "caveau.cli.main", "caveau.cli.server", "caveau.cli.token_store", "caveau.cli.tree",
     "caveau.engines.cubbyhole", "caveau.engines.kv",
     "caveau.server.cluster.cluster", "caveau.server.cluster.leadership", "caveau.server.cluster.request_forwarder",
     "caveau.server.cluster.store", "caveau.server.core", "caveau.server.edge.access_log", "caveau.server.edge.edge",
     "caveau.server.http.listeners", "caveau.server.process.migration", "caveau.server.process.process",
-    "caveau.server.sys.usage", "caveau.server.unsealed", "caveau.server.workers.team", "caveau.server.workers.worker",
+    "caveau.server.sys.usage", "caveau.server.unsealed", "caveau.server.workers.pool", "caveau.server.workers.worker",
     "caveau.storage.inmem", "caveau.storage.sqlite", "caveau.storage.raft.repair", "caveau.storage.raft.store",
     "caveau.storage.raft.transport.tls",
 ])  # fmt: skip
 
 
-def start_for_all() -> None:
+def start_fork_server() -> None:
     """Start the fork server, to be shared by this process and the processes forked from it."""
     server = forkserver._forkserver
     server.ensure_running()
@@ -41,7 +41,7 @@ def start_for_all() -> None:
 
 def forked(function: Callable[..., object], *arguments: object) -> BaseProcess:
     """Call ``function`` in a new process. The function must be defined in an importable module."""
-    process = _FORKING.Process(target=function, args=arguments)
+    process = _FORK_CONTEXT.Process(target=function, args=arguments)
     with patch.dict(sys.modules, __main__=ModuleType("__main__")):  # Otherwise the child imports __main__ again.
         process.start()
     return process

@@ -26,7 +26,7 @@ import aiohttp
 from caveau.tests.peers import CAVEAU, CAVEAU_CONFIG, server_at
 from caveau.tests.waiting import until
 
-_AT_ONCE = 32
+_MAX_CONNECTIONS = 32
 
 
 class Caveau:
@@ -56,7 +56,7 @@ class Caveau:
         with urllib.request.urlopen(request, timeout=60) as response:
             return json.loads(response.read() or b"{}")
 
-    def names(self, path: str) -> list[str]:
+    def list_keys(self, path: str) -> list[str]:
         """Return the keys of a LIST request, or an empty list on 404."""
         try:
             keys: list[str] = self("LIST", path)["data"]["keys"]
@@ -70,7 +70,7 @@ class Caveau:
         os.kill(self.pid, signal.SIGKILL)
 
 
-def killed_amid(caveau: Caveau, path: str, count: int, method: str = "GET") -> list[str]:
+def kill_during_requests(caveau: Caveau, path: str, count: int, method: str = "GET") -> list[str]:
     """Request ``count`` credentials concurrently, and kill the server after half of the responses.
 
     Returns the lease IDs that were received.
@@ -98,21 +98,21 @@ def killed_amid(caveau: Caveau, path: str, count: int, method: str = "GET") -> l
     return leases
 
 
-def give_back(caveau: Caveau, path: str, leases: Iterable[str]) -> int:
+def revoke_all_leases(caveau: Caveau, path: str, leases: Iterable[str]) -> int:
     """Revoke ``leases``, and wait until the server has rolled back all unfinished operations.
 
     Leases whose responses were lost are revoked too, since no client has their credentials. Returns the number of those
     leases.
     """
     asyncio.run(_revoke(caveau, leases))
-    lost = [f"{path}/{name}" for name in caveau.names(f"sys/leases/lookup/{path}")]
+    lost = [f"{path}/{name}" for name in caveau.list_keys(f"sys/leases/lookup/{path}")]
     asyncio.run(_revoke(caveau, lost))
-    until(lambda: not caveau.names("sys/intents"), problem=lambda: caveau("LIST", "sys/intents"))
+    until(lambda: not caveau.list_keys("sys/intents"), problem=lambda: caveau("LIST", "sys/intents"))
     return len(lost)
 
 
 async def _revoke(caveau: Caveau, leases: Iterable[str]) -> None:
-    async with _client(caveau, _AT_ONCE) as session, asyncio.TaskGroup() as group:
+    async with _client(caveau, _MAX_CONNECTIONS) as session, asyncio.TaskGroup() as group:
 
         async def revoke(lease: str) -> None:
             async with session.put(f"{caveau.address}/v1/sys/leases/revoke", json={"lease_id": lease}) as response:

@@ -18,17 +18,17 @@ from typing import Any
 from urllib.error import HTTPError, URLError
 
 import caveau
-from caveau.tests.databases import running
+from caveau.tests.databases import run_process
 from caveau.tests.docs.test_manifests import manifests
 from caveau.tests.peers import free_port
 from caveau.tests.rsa_keys import RSA
-from caveau.tests.server.conftest import Authority
+from caveau.tests.server.conftest import CertificateAuthority
 from caveau.tests.waiting import until
 from cryptography.hazmat.primitives import serialization
 
-_ADMIN = "token-of-the-administrator"
-_PAGE = Path(caveau.__file__).parent / "docs" / "kubernetes-secrets.md"
-_PROGRAMS = ("etcd", "kube-apiserver", "kube-controller-manager")
+_ADMIN_TOKEN = "token-of-the-administrator"
+_DOCS_PAGE = Path(caveau.__file__).parent / "docs" / "kubernetes-secrets.md"
+_BINARIES = ("etcd", "kube-apiserver", "kube-controller-manager")
 
 
 class Cluster:
@@ -38,11 +38,11 @@ class Cluster:
         self.address, self.ca = address, ca
         self._context = ssl.create_default_context(cadata=ca)
 
-    def __call__(self, method: str, path: str, body: dict[str, Any] | None = None, *, token: str = _ADMIN) -> Any:
+    def __call__(self, method: str, path: str, body: dict[str, Any] | None = None, *, token: str = _ADMIN_TOKEN) -> Any:
         """Send a request, as the administrator unless there is another ``token``. Raises HTTPError."""
-        return json.loads(self._answer(method, path, body, token))
+        return json.loads(self._request(method, path, body, token))
 
-    def _answer(self, method: str, path: str, body: dict[str, Any] | None, token: str) -> bytes:
+    def _request(self, method: str, path: str, body: dict[str, Any] | None, token: str) -> bytes:
         headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
         data = None if body is None else json.dumps(body).encode()
         request = urllib.request.Request(self.address + path, data, headers, method=method)
@@ -66,7 +66,7 @@ class Cluster:
 
     def is_ready(self) -> bool:
         try:
-            return self._answer("GET", "/readyz", None, _ADMIN) == b"ok"
+            return self._request("GET", "/readyz", None, _ADMIN_TOKEN) == b"ok"
         except URLError:
             return False
 
@@ -74,20 +74,20 @@ class Cluster:
 @contextlib.contextmanager
 def kube_apiserver() -> Iterator[Cluster]:
     """Run the control plane. Raises FileNotFoundError if one of its binaries is not installed."""
-    if missing := [program for program in _PROGRAMS if shutil.which(program) is None]:
+    if missing := [program for program in _BINARIES if shutil.which(program) is None]:
         raise FileNotFoundError(", ".join(f"{program} is not installed" for program in missing))
     with tempfile.TemporaryDirectory(prefix="caveau-kubernetes-") as name, contextlib.ExitStack() as stack:
         home, store, port = Path(name), free_port(), free_port()
-        pair, account_key = Authority(home).issue("server"), home / "accounts.key"
+        pair, account_key = CertificateAuthority(home).issue("server"), home / "accounts.key"
         account_key.write_bytes(RSA.private_bytes(
             serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
         ))  # fmt: skip
-        (home / "tokens.csv").write_text(f"{_ADMIN},admin,1,system:masters\n")
+        (home / "tokens.csv").write_text(f"{_ADMIN_TOKEN},admin,1,system:masters\n")
 
         def start(program: str, port: int, **flags: object) -> None:
             argv = [program, *(f"--{name.replace('_', '-')}={value}" for name, value in flags.items())]
             (home / program).mkdir()
-            stack.enter_context(running(argv, home / program, port))
+            stack.enter_context(run_process(argv, home / program, port))
 
         client, peer = f"http://127.0.0.1:{store}", f"http://127.0.0.1:{store + 1}"
         start("etcd", store, data_dir=home / "data", unsafe_no_fsync="true", listen_client_urls=client,
@@ -105,7 +105,7 @@ def kube_apiserver() -> Iterator[Cluster]:
             "clusters": [
                 {"name": "x", "cluster": {"server": cluster.address, "certificate-authority": f"{home}/ca.pem"}}
             ],
-            "users": [{"name": "x", "user": {"token": _ADMIN}}],
+            "users": [{"name": "x", "user": {"token": _ADMIN_TOKEN}}],
             "contexts": [{"name": "x", "context": {"cluster": "x", "user": "x"}}],
             "current-context": "x",
         }))  # fmt: skip
@@ -114,11 +114,11 @@ def kube_apiserver() -> Iterator[Cluster]:
             "kube-controller-manager", port, secure_port=port, bind_address="127.0.0.1", cert_dir=home / "certificates",
             kubeconfig=home / "kubeconfig", controllers="garbage-collector-controller", leader_elect="false",
         )  # fmt: skip
-        _furnish(cluster)
+        _create_resources(cluster)
         yield cluster
 
 
-def _furnish(cluster: Cluster) -> None:
+def _create_resources(cluster: Cluster) -> None:
     """Create the namespaces, service accounts and roles that the tests use."""
     core, rbac = "/api/v1/namespaces", "/apis/rbac.authorization.k8s.io/v1"
     for name, labels in {"caveau": {}, "shop": {"team": "shop"}, "test": {}}.items():
@@ -127,6 +127,6 @@ def _furnish(cluster: Cluster) -> None:
         cluster("POST", f"{core}/{namespace}/serviceaccounts", {"metadata": {"name": name}})
     rules = [{"apiGroups": [""], "resources": ["pods"], "verbs": ["list"]}]
     cluster("POST", f"{rbac}/namespaces/shop/roles", {"metadata": {"name": "list-pods"}, "rules": rules})
-    for manifest in manifests(_PAGE):
+    for manifest in manifests(_DOCS_PAGE):
         if manifest["kind"].startswith("Cluster"):
             cluster("POST", f"{rbac}/{manifest['kind'].lower()}s", manifest)

@@ -8,7 +8,7 @@ from functools import cache
 from importlib.resources import files
 from typing import Any
 
-NEWEST = 3  # how many minor versions of Kubernetes a chart is checked against
+VERSION_COUNT = 3  # how many minor versions of Kubernetes a chart is checked against
 
 
 @cache
@@ -16,7 +16,7 @@ def versions() -> tuple[str, ...]:
     """Return the newest Kubernetes versions, such as 1.37.0."""
     from kubernetes_validate.utils import all_versions
 
-    return tuple(dict.fromkeys(all_versions()))[-NEWEST:]
+    return tuple(dict.fromkeys(all_versions()))[-VERSION_COUNT:]
 
 
 @cache
@@ -50,7 +50,7 @@ def _validator(version: str, name: str) -> Any:
     return jsonschema_rs.validator_for({"$schema": schema, "$defs": used, "$ref": f"#/$defs/{name}"})
 
 
-def problems(manifest: dict[str, Any], version: str) -> list[str]:
+def validation_errors(manifest: dict[str, Any], version: str) -> list[str]:
     """Return the validation errors of a built-in Kubernetes object under this Kubernetes version."""
     name = _definitions(version)[1].get((manifest["apiVersion"], manifest["kind"]))
     if name is None:

@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import Any
 
 import pymysql
-from caveau.tests.peers import START_SECONDS, free_port
-from caveau.tests.server.conftest import Authority
+from caveau.tests.peers import START_TIMEOUT_SECONDS, free_port
+from caveau.tests.server.conftest import CertificateAuthority
 
 _PASSWORD = "secret-of-the-database"
 
@@ -26,7 +26,7 @@ class MariaDb:
     """A running server. ``authority`` is the CA that issues the server and client certificates."""
 
     port: int
-    authority: Authority
+    authority: CertificateAuthority
     is_mysql: bool
 
     @property
@@ -55,7 +55,7 @@ def mariadb() -> Iterator[MariaDb]:
     if not binary or not install or not shutil.which("my_print_defaults"):  # It is in a separate package.
         raise FileNotFoundError("mariadb-install-db is not installed, or my_print_defaults is not installed")
     with tempfile.TemporaryDirectory(prefix="caveau-mariadb-") as name:
-        home, server = Path(name), MariaDb(free_port(), Authority(Path(name)), is_mysql)
+        home, server = Path(name), MariaDb(free_port(), CertificateAuthority(Path(name)), is_mysql)
         server_cert = server.authority.issue("server")
         # A server that starts deletes the temporary tables in its tmpdir, including those of another server.
         options = ["--user=root", f"--datadir={home}/data", f"--tmpdir={home}"]
@@ -79,15 +79,15 @@ def mariadb() -> Iterator[MariaDb]:
                 stdout=out, stderr=out, stdin=subprocess.DEVNULL,
             )  # fmt: skip
         try:
-            _await(server, process, log)
+            _wait_until_ready(server, process, log)
             yield server
         finally:
             process.kill()
             process.wait()
 
 
-def _await(server: MariaDb, process: subprocess.Popen[bytes], log: Path) -> None:
-    deadline = time.monotonic() + START_SECONDS
+def _wait_until_ready(server: MariaDb, process: subprocess.Popen[bytes], log: Path) -> None:
+    deadline = time.monotonic() + START_TIMEOUT_SECONDS
     while time.monotonic() < deadline and process.poll() is None:
         with contextlib.suppress(pymysql.Error):
             return server.login()

@@ -23,12 +23,12 @@ from pathlib import Path
 
 import pytest
 
-FOLDER = Path(__file__).parent
+TESTS_DIR = Path(__file__).parent
 PRODUCTS = ("caveau", pytest.param("bao", marks=(pytest.mark.peer, pytest.mark.openbao)))
 AND_VAULT = (*PRODUCTS, pytest.param("vault", marks=(pytest.mark.peer, pytest.mark.vault)))
 
 
-class Proven:
+class PassedTestCache:
     """A pytest plugin that deselects tests that already passed with this release, and records new passes.
 
     ``marker`` is "openbao" or "vault".
@@ -36,7 +36,7 @@ class Proven:
 
     def __init__(self, marker: str, release: str) -> None:
         self.marker, self.release = marker, release
-        self.record = FOLDER / f"{marker}.json"
+        self.record = TESTS_DIR / f"{marker}.json"
         self.recording = f"{marker.upper()}_RECORD" in os.environ
         self.proven: dict[str, dict[str, str]] = json.loads(self.record.read_text())
         self.tests: dict[Path, set[str]] = {}
@@ -52,7 +52,7 @@ class Proven:
                 else:
                     self.tests.setdefault(item.path, set()).add(item.nodeid)
         digests = {} if self.recording else self.proven.get(self.release, {})
-        proven = {path for path in self.tests if digests.get(_name(path)) == digest(path)}
+        proven = {path for path in self.tests if digests.get(_relative_name(path)) == digest(path)}
         names |= {name for path in proven for name in self.tests[path]}
         if deselected := [item for item in items if item.nodeid in names]:
             config.hook.pytest_deselected(items=deselected)
@@ -66,8 +66,8 @@ class Proven:
         if not self.recording or any("::" in argument for argument in session.config.args):
             return
         files = self.proven.get(self.release, {})
-        files |= {_name(path): digest(path) for path, tests in self.tests.items() if tests <= self.passed}
-        existing = {name: file_digest for name, file_digest in sorted(files.items()) if (FOLDER / name).exists()}
+        files |= {_relative_name(path): digest(path) for path, tests in self.tests.items() if tests <= self.passed}
+        existing = {name: file_digest for name, file_digest in sorted(files.items()) if (TESTS_DIR / name).exists()}
         self.record.write_text(json.dumps({self.release: existing}, indent=2) + "\n")
 
 
@@ -76,8 +76,8 @@ def _has_own_client(item: pytest.Item) -> bool:
     return bool(item.get_closest_marker("own_client")) or "caveau" in parameters
 
 
-def _name(path: Path) -> str:
-    return path.relative_to(FOLDER).as_posix()
+def _relative_name(path: Path) -> str:
+    return path.relative_to(TESTS_DIR).as_posix()
 
 
 @cache

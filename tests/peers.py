@@ -24,7 +24,7 @@ from pathlib import Path
 from caveau.tests.forked import Forked
 from caveau.tests.tools import require
 
-START_SECONDS = 240  # Only a hanging server takes this long. An exit is noticed immediately.
+START_TIMEOUT_SECONDS = 240  # Only a hanging server takes this long. An exit is noticed immediately.
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,10 +48,10 @@ def bao_binary() -> str:
     return str(get_binary_path())
 
 
-_taken = socket.socket()
-_taken.bind(("127.0.0.1", 0))
-atexit.register(_taken.close)
-NOWHERE = f"127.0.0.1:{_taken.getsockname()[1]}"
+_reserved_socket = socket.socket()
+_reserved_socket.bind(("127.0.0.1", 0))
+atexit.register(_reserved_socket.close)
+REFUSING_ADDRESS = f"127.0.0.1:{_reserved_socket.getsockname()[1]}"
 """An address that refuses connections, because its port is bound but not listening."""
 
 
@@ -89,10 +89,10 @@ def clean_environment(home: Path) -> dict[str, str]:
     return environment | {"HOME": str(home)}
 
 
-def _await(address: str, token: str, process: subprocess.Popen[bytes] | Forked, log: Path) -> None:
+def _wait_until_ready(address: str, token: str, process: subprocess.Popen[bytes] | Forked, log: Path) -> None:
     """Wait until the server responds or, if ``token`` is given, until it accepts that token."""
     path = "/v1/auth/token/lookup-self" if token else "/v1/sys/seal-status"
-    deadline = time.monotonic() + START_SECONDS
+    deadline = time.monotonic() + START_TIMEOUT_SECONDS
     while time.monotonic() < deadline and process.poll() is None:
         connection = http.client.HTTPConnection(address.removeprefix("http://"), timeout=5)
         with contextlib.closing(connection), contextlib.suppress(OSError, http.client.HTTPException):
@@ -105,12 +105,12 @@ def _await(address: str, token: str, process: subprocess.Popen[bytes] | Forked, 
 
 
 @contextlib.contextmanager
-def _running(argv: list[str], address: str, token: str, home: Path) -> Iterator[Server]:
+def _run_server(argv: list[str], address: str, token: str, home: Path) -> Iterator[Server]:
     """Start a server process, wait until it is ready, and stop it on exit."""
     log = home / "server.log"
-    process = _start(argv, log, home)
+    process = _start_process(argv, log, home)
     try:
-        _await(address, token, process, log)
+        _wait_until_ready(address, token, process, log)
         yield Server(address, token, process.pid, log)
     finally:
         process.terminate()
@@ -121,7 +121,7 @@ def _running(argv: list[str], address: str, token: str, home: Path) -> Iterator[
             process.wait()
 
 
-def _start(argv: list[str], log: Path, home: Path) -> subprocess.Popen[bytes] | Forked:
+def _start_process(argv: list[str], log: Path, home: Path) -> subprocess.Popen[bytes] | Forked:
     log.write_bytes(b"")
     if argv[: len(CAVEAU)] == CAVEAU:
         return Forked(argv[len(CAVEAU) :], log, log, home, clean_environment(home))
@@ -132,13 +132,13 @@ def _start(argv: list[str], log: Path, home: Path) -> subprocess.Popen[bytes] | 
 
 
 @contextlib.contextmanager
-def _home() -> Iterator[Path]:
+def _temp_home() -> Iterator[Path]:
     with tempfile.TemporaryDirectory(prefix="caveau-peer-") as name:
         yield Path(name)
 
 
 @contextlib.contextmanager
-def _dev(argv: list[str], *extra_args: str) -> Iterator[Server]:
+def _run_dev_server(argv: list[str], *extra_args: str) -> Iterator[Server]:
     port = free_port()
     flags = [
         "server",
@@ -148,7 +148,7 @@ def _dev(argv: list[str], *extra_args: str) -> Iterator[Server]:
         f"-dev-listen-address=127.0.0.1:{port}",
         *extra_args,
     ]
-    with _home() as home, _running([*argv, *flags], f"http://127.0.0.1:{port}", "root", home) as server:
+    with _temp_home() as home, _run_server([*argv, *flags], f"http://127.0.0.1:{port}", "root", home) as server:
         yield server
 
 
@@ -158,13 +158,13 @@ def server_at(home: Path, argv: list[str], config: str, port: int = 0) -> Iterat
     port = port or free_port()
     path = home / "server.hcl"
     path.write_text(config.replace("$PORT", str(port)).replace("$HOME", str(home)))
-    with _running([*argv, "server", f"-config={path}"], f"http://127.0.0.1:{port}", "", home) as server:
+    with _run_server([*argv, "server", f"-config={path}"], f"http://127.0.0.1:{port}", "", home) as server:
         yield server
 
 
 @contextlib.contextmanager
-def _from_config(argv: list[str], config: str) -> Iterator[Server]:
-    with _home() as home, server_at(home, argv, config) as server:
+def _run_from_config(argv: list[str], config: str) -> Iterator[Server]:
+    with _temp_home() as home, server_at(home, argv, config) as server:
         yield server
 
 
@@ -189,11 +189,11 @@ api_addr = "http://127.0.0.1:$PORT"
 VAULT = shutil.which("vault") or "/opt/vault/bin/vault"
 """The Vault binary, as installed by ``micromamba create -p /opt/vault -c conda-forge vault``."""
 VAULT_RELEASE = "2.0.1"
-_OPEN_TO_KEY_SHARES = """
+_UNAUTHENTICATED_ACCESS_CONFIG = """
 enable_unauthenticated_access = ["rekey", "generate-root"]
 """
 VAULT_CONFIG = f"""
-{_OPEN_TO_KEY_SHARES}
+{_UNAUTHENTICATED_ACCESS_CONFIG}
 storage "inmem" {{}}
 listener "tcp" {{
   address = "127.0.0.1:$PORT"
@@ -218,7 +218,7 @@ disable_mlock = true
 
 def bao_server(*extra_args: str, binary: str = "") -> contextlib.AbstractContextManager[Server]:
     """Run ``bao server -dev`` with the root token ``root``. ``binary`` selects another version of OpenBao."""
-    return _dev([binary or bao_binary()], *extra_args)
+    return _run_dev_server([binary or bao_binary()], *extra_args)
 
 
 @contextlib.contextmanager
@@ -228,7 +228,7 @@ def bao_server_like_vault() -> Iterator[Server]:
     This is a listener setting that the ``-dev`` listener lacks, so the address is that of a second listener.
     """
     port = free_port()
-    with _home() as home:
+    with _temp_home() as home:
         path = home / "listener.hcl"
         path.write_text(_LISTENER_LIKE_VAULT.replace("$PORT", str(port)))
         with bao_server(f"-config={path}") as server:
@@ -237,33 +237,33 @@ def bao_server_like_vault() -> Iterator[Server]:
 
 def caveau_server(*extra_args: str, program: Sequence[str] = CAVEAU) -> contextlib.AbstractContextManager[Server]:
     """Run ``caveau server -dev`` with the root token ``root``."""
-    return _dev([*program], *extra_args)
+    return _run_dev_server([*program], *extra_args)
 
 
 @contextlib.contextmanager
 def vault_server(*extra_args: str) -> Iterator[Server]:
     """Run ``vault server -dev`` with the root token ``root``."""
     require(VAULT)
-    with _home() as home:
+    with _temp_home() as home:
         path = home / "open.hcl"
-        path.write_text(_OPEN_TO_KEY_SHARES)
-        with _dev([VAULT], f"-config={path}", *extra_args) as server:
+        path.write_text(_UNAUTHENTICATED_ACCESS_CONFIG)
+        with _run_dev_server([VAULT], f"-config={path}", *extra_args) as server:
             yield server
 
 
 def vault_server_sealed() -> contextlib.AbstractContextManager[Server]:
     """Run an uninitialized Vault server."""
     require(VAULT)
-    return _from_config([VAULT], VAULT_CONFIG)
+    return _run_from_config([VAULT], VAULT_CONFIG)
 
 
 def bao_server_sealed(config: str = BAO_CONFIG) -> contextlib.AbstractContextManager[Server]:
     """Run an uninitialized OpenBao server. ``$PORT`` and ``$HOME`` in ``config`` are substituted."""
-    return _from_config([bao_binary()], config)
+    return _run_from_config([bao_binary()], config)
 
 
 def caveau_server_sealed(
     config: str = CAVEAU_CONFIG, *, program: Sequence[str] = CAVEAU
 ) -> contextlib.AbstractContextManager[Server]:
     """Run an uninitialized Caveau server. ``$PORT`` and ``$HOME`` in ``config`` are substituted."""
-    return _from_config([*program], config)
+    return _run_from_config([*program], config)

@@ -19,7 +19,7 @@ _PASSWORD = "secret-of-the-database"
 _numbers = count()
 
 
-def programs() -> Path | None:
+def find_bin_directory() -> Path | None:
     """Return the directory of ``initdb`` and ``pg_ctl``, or None. Debian does not put them on the PATH."""
     if initdb := shutil.which("initdb"):
         return Path(initdb).resolve().parent
@@ -37,7 +37,7 @@ class Cluster:
         self.namespace = ""  # the network namespace, if it differs from this process's
         self._user = None  # PostgreSQL refuses to run as root
         if os.geteuid() == 0:
-            self._user = next(name for name in ("postgres", "nobody") if _there(name))
+            self._user = next(name for name in ("postgres", "nobody") if _user_exists(name))
             shutil.chown(directory, self._user)
 
     def run(self, program: str, *arguments: str, check: bool = True) -> str:
@@ -83,25 +83,25 @@ class Cluster:
 
     def psql(self, sql: str, database: str = "postgres") -> str:
         """Run ``sql`` and return the unformatted output."""
-        return self.run("psql", *self._address(database), "-v", "ON_ERROR_STOP=1", "-XAtc", sql).strip()
+        return self.run("psql", *self._connection_args(database), "-v", "ON_ERROR_STOP=1", "-XAtc", sql).strip()
 
     def dump(self, database: str) -> str:
         """Return an SQL dump of a database, in the form that ``load`` accepts."""
-        lines = self.run("pg_dump", *self._address(database), "--no-owner").splitlines(keepends=True)
+        lines = self.run("pg_dump", *self._connection_args(database), "--no-owner").splitlines(keepends=True)
         return "".join(line for line in lines if not re.match(r"\\(un)?restrict ", line))  # unknown to older psql
 
     def load(self, database: str, dump: str) -> None:
         file = self.directory / f"{database}.sql"
         file.write_text(dump)
-        self.run("psql", *self._address(database), "-v", "ON_ERROR_STOP=1", "-Xqf", str(file))
+        self.run("psql", *self._connection_args(database), "-v", "ON_ERROR_STOP=1", "-Xqf", str(file))
 
-    def _address(self, database: str) -> tuple[str, ...]:
+    def _connection_args(self, database: str) -> tuple[str, ...]:
         return ("-h", "127.0.0.1", "-p", str(self.port), "-U", "caveau", "-d", database)
 
     def url(self, database: str, user: str = "caveau", password: str = _PASSWORD, *, host: str = "127.0.0.1") -> str:
         return f"postgres://{user}:{password}@{host}:{self.port}/{database}"
 
-    def database(self) -> str:
+    def create_database(self) -> str:
         """Create a database and return its name."""
         name = f"d{next(_numbers)}"
         self.psql(f"CREATE DATABASE {name}")
@@ -114,7 +114,7 @@ def cluster(place: str | None = None) -> Iterator[Cluster]:
 
     Raises FileNotFoundError if PostgreSQL is not installed.
     """
-    binaries = programs()
+    binaries = find_bin_directory()
     if binaries is None:
         raise FileNotFoundError("postgres is not installed")
     directory = Path(tempfile.mkdtemp(prefix="caveau-postgresql-", dir=place))
@@ -130,7 +130,7 @@ def cluster(place: str | None = None) -> Iterator[Cluster]:
         shutil.rmtree(directory, ignore_errors=True)
 
 
-def _there(name: str) -> bool:
+def _user_exists(name: str) -> bool:
     try:
         pwd.getpwnam(name)
     except KeyError:

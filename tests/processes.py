@@ -19,15 +19,15 @@ from typing import Any
 
 import pytest
 from _pytest.runner import pytest_sessionfinish as end_fixtures
-from caveau.tests.compiling import compile_from_the_last
-from caveau.tests.forked import start_for_all
+from caveau.tests.compiling import compile_in_reverse_order
+from caveau.tests.forked import start_fork_server
 
-_COPYING = get_context("fork")
-_FREE, _ENDED = "free", "ended"
+_FORK_CONTEXT = get_context("fork")
+_IDLE, _EXITED = "free", "ended"
 
 
 @dataclass
-class _Copy:
+class _Worker:
     """A worker process. ``group`` holds the indexes of the tests that it still has to run."""
 
     number: int
@@ -35,7 +35,7 @@ class _Copy:
     group: deque[int] = field(default_factory=deque)
 
 
-class Processes:
+class ParallelRunner:
     """A pytest plugin for the controller process, which runs no tests itself.
 
     It hands each of ``count`` workers a group of tests, and another group when that is finished. ``grouped`` returns
@@ -45,13 +45,13 @@ class Processes:
     def __init__(self, count: int, grouped: Callable[[list[pytest.Item]], list[list[int]]]) -> None:
         self._count, self._grouped = count, grouped
         self._groups: deque[list[int]] = deque()
-        self._copies: dict[Connection, _Copy] = {}
+        self._workers: dict[Connection, _Worker] = {}
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_collection(self, session: pytest.Session) -> None:
         """Start the fork server and precompile the tests on other cores, since collection uses only one."""
-        start_for_all()
-        _COPYING.Process(target=compile_from_the_last, args=(session.config, Path(__file__).parent)).start()
+        start_fork_server()
+        _FORK_CONTEXT.Process(target=compile_in_reverse_order, args=(session.config, Path(__file__).parent)).start()
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtestloop(self, session: pytest.Session) -> bool | None:
@@ -61,51 +61,51 @@ class Processes:
         self._groups.extend(self._grouped(session.items))
         try:
             for number in range(min(self._count, len(self._groups))):
-                self._start(session, number)
-            while self._copies:
-                for pipe in wait(list(self._copies)):
+                self._start_worker(session, number)
+            while self._workers:
+                for pipe in wait(list(self._workers)):
                     assert isinstance(pipe, Connection)
                     self._receive(session, pipe)
         finally:
-            for pipe in self._copies:
+            for pipe in self._workers:
                 pipe.close()  # The worker exits after its current test.
-            for worker in self._copies.values():
+            for worker in self._workers.values():
                 worker.process.join()
         return True
 
-    def _start(self, session: pytest.Session, number: int) -> None:
-        ours, theirs = _COPYING.Pipe()
-        inherited = [ours, *self._copies]
-        process = _COPYING.Process(target=_run, args=(session, theirs, inherited, number, self._count))
+    def _start_worker(self, session: pytest.Session, number: int) -> None:
+        ours, theirs = _FORK_CONTEXT.Pipe()
+        inherited = [ours, *self._workers]
+        process = _FORK_CONTEXT.Process(target=_run_worker, args=(session, theirs, inherited, number, self._count))
         process.start()
         theirs.close()
-        self._copies[ours] = _Copy(number, process)
+        self._workers[ours] = _Worker(number, process)
 
     def _receive(self, session: pytest.Session, pipe: Connection) -> None:
         """Handle a message from a worker: the reports of a test, a request for another group, or EOF."""
-        worker, hook = self._copies[pipe], session.config.hook
+        worker, hook = self._workers[pipe], session.config.hook
         try:
             message = pipe.recv()
         except (EOFError, ConnectionResetError):
-            message = _ENDED
-        if message == _ENDED:
-            self._ended(session, pipe)
-        elif message == _FREE:
+            message = _EXITED
+        if message == _EXITED:
+            self._handle_exit(session, pipe)
+        elif message == _IDLE:
             worker.group.extend(self._groups.popleft() if self._groups else [])
             pipe.send(list(worker.group))
         else:
             worker.group.popleft()
             for data in message:
-                self._log(session, hook.pytest_report_from_serializable(config=session.config, data=data))
+                self._log_report(session, hook.pytest_report_from_serializable(config=session.config, data=data))
 
-    def _log(self, session: pytest.Session, report: pytest.TestReport) -> None:
+    def _log_report(self, session: pytest.Session, report: pytest.TestReport) -> None:
         session.config.hook.pytest_runtest_logreport(report=report)
         if session.shouldfail:
             raise session.Failed(session.shouldfail)
 
-    def _ended(self, session: pytest.Session, pipe: Connection) -> None:
+    def _handle_exit(self, session: pytest.Session, pipe: Connection) -> None:
         """Clean up after a worker exits. If it crashed, fail its current test and start a new worker for the rest."""
-        worker = self._copies.pop(pipe)
+        worker = self._workers.pop(pipe)
         pipe.close()
         worker.process.join()
         if not (worker.group or worker.process.exitcode):
@@ -117,11 +117,13 @@ class Processes:
             nodeid, location = item.nodeid, item.location
             if worker.group:
                 self._groups.appendleft(list(worker.group))
-            self._start(session, worker.number)
-        self._log(session, pytest.TestReport(nodeid, location, {}, "failed", problem, "call"))
+            self._start_worker(session, worker.number)
+        self._log_report(session, pytest.TestReport(nodeid, location, {}, "failed", problem, "call"))
 
 
-def _run(session: pytest.Session, pipe: Connection, inherited: list[Connection], number: int, count: int) -> None:
+def _run_worker(
+    session: pytest.Session, pipe: Connection, inherited: list[Connection], number: int, count: int
+) -> None:
     """Run groups of tests until the controller has none left. This runs in each worker process."""
     for other in inherited:
         other.close()  # Otherwise the other workers would never see EOF.
@@ -146,7 +148,7 @@ def _run(session: pytest.Session, pipe: Connection, inherited: list[Connection],
 
 
 def _next_group(pipe: Connection) -> list[int]:
-    pipe.send(_FREE)
+    pipe.send(_IDLE)
     group: list[int] = pipe.recv()
     return group
 

@@ -7,6 +7,6 @@ from __future__ import annotations
 
 from caveau.auth import userpass
 
-REAL = userpass._COST, userpass._NOBODY[:7]
-userpass._COST = 5
-userpass._NOBODY = b"$2b$05$" + userpass._NOBODY[7:]
+REAL = userpass._BCRYPT_COST, userpass._DUMMY_HASH[:7]
+userpass._BCRYPT_COST = 5
+userpass._DUMMY_HASH = b"$2b$05$" + userpass._DUMMY_HASH[7:]

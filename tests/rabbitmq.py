@@ -17,7 +17,7 @@ from typing import Any
 from urllib.error import HTTPError, URLError
 from urllib.parse import quote
 
-from caveau.tests.peers import START_SECONDS, clean_environment, free_port
+from caveau.tests.peers import START_TIMEOUT_SECONDS, clean_environment, free_port
 
 ROOT, PASSWORD = "admin", "first"
 
@@ -42,8 +42,8 @@ class RabbitMq:
         names = [user["name"] for user in self("GET", "users?columns=name")]
         return sorted(name for name in names if not name.startswith("admin"))
 
-    def admin(self, name: str, password: str = PASSWORD, tags: str = "administrator") -> None:
-        """Create an administrator. ``name`` must start with ``admin``."""
+    def create_admin(self, name: str, password: str = PASSWORD, tags: str = "administrator") -> None:
+        """Create an administrator. ``name`` must start with ``create_admin``."""
         self("PUT", f"users/{quote(name, safe='')}", {"password": password, "tags": tags})
 
     def login(self, user: str, password: str) -> bool:
@@ -55,7 +55,7 @@ class RabbitMq:
         return True
 
 
-def _program() -> Path:
+def _find_server_script() -> Path:
     """Return the script that starts a node, avoiding Debian's wrapper in sbin, which drops the environment."""
     script = Path(shutil.which("rabbitmq-server") or "/usr/sbin/rabbitmq-server")
     return Path("/usr/lib/rabbitmq/bin/rabbitmq-server") if "sbin" in script.parts else script
@@ -64,7 +64,7 @@ def _program() -> Path:
 @contextlib.contextmanager
 def rabbitmq_node() -> Iterator[RabbitMq]:
     """Run a node. Raises FileNotFoundError if RabbitMQ is not installed."""
-    epmd, program = shutil.which("epmd"), _program()
+    epmd, program = shutil.which("epmd"), _find_server_script()
     if not epmd or not program.exists():
         raise FileNotFoundError("rabbitmq-server is not installed")
     with tempfile.TemporaryDirectory(prefix="caveau-rabbitmq-") as name, contextlib.ExitStack() as stack:
@@ -92,15 +92,15 @@ def rabbitmq_node() -> Iterator[RabbitMq]:
             "detached": "true",  # The script then execs the server instead of waiting for it.
         }
         log = home / "out"
-        stack.enter_context(_running([epmd, "-address", "127.0.0.1", "-port", str(internal)], log, environment))
-        process = stack.enter_context(_running([str(program)], log, environment))
+        stack.enter_context(_run_process([epmd, "-address", "127.0.0.1", "-port", str(internal)], log, environment))
+        process = stack.enter_context(_run_process([str(program)], log, environment))
         node = RabbitMq(f"http://127.0.0.1:{api}")
-        _await(node, process, log)
+        _wait_until_ready(node, process, log)
         yield node
 
 
 @contextlib.contextmanager
-def _running(argv: list[str], log: Path, environment: dict[str, str]) -> Iterator[subprocess.Popen[bytes]]:
+def _run_process(argv: list[str], log: Path, environment: dict[str, str]) -> Iterator[subprocess.Popen[bytes]]:
     with log.open("ab") as out:
         process = subprocess.Popen(argv, stdout=out, stderr=out, stdin=subprocess.DEVNULL, env=environment)
     try:
@@ -110,8 +110,8 @@ def _running(argv: list[str], log: Path, environment: dict[str, str]) -> Iterato
         process.wait()
 
 
-def _await(node: RabbitMq, process: subprocess.Popen[bytes], log: Path) -> None:
-    deadline = time.monotonic() + START_SECONDS
+def _wait_until_ready(node: RabbitMq, process: subprocess.Popen[bytes], log: Path) -> None:
+    deadline = time.monotonic() + START_TIMEOUT_SECONDS
     while time.monotonic() < deadline and process.poll() is None:
         with contextlib.suppress(URLError, OSError):
             node("GET", "whoami")

@@ -14,15 +14,15 @@ class Steps:
 
     def __init__(self) -> None:
         self.longest = 0.0
-        self.what = ""
+        self.longest_handle = ""
 
-    def note(self, seconds: float, handle: asyncio.Handle) -> None:
+    def record(self, seconds: float, handle: asyncio.Handle) -> None:
         if seconds > self.longest:
-            self.longest, self.what = seconds, repr(handle)
+            self.longest, self.longest_handle = seconds, repr(handle)
 
     def check(self, seconds: float = 0.05) -> None:
         """Fail if a step took longer than ``seconds``. One request may delay another by at most 50 ms."""
-        assert self.longest < seconds, f"{self.longest * 1000:.0f} ms in {self.what}"
+        assert self.longest < seconds, f"{self.longest * 1000:.0f} ms in {self.longest_handle}"
 
 
 @contextmanager
@@ -45,7 +45,7 @@ async def watched_steps() -> AsyncIterator[Steps]:
         try:
             run(handle)
         finally:
-            steps.note(time.thread_time() - began, handle)
+            steps.record(time.thread_time() - began, handle)
 
     asyncio.Handle._run = timed  # type: ignore[method-assign]
     try:

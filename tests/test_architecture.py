@@ -36,7 +36,7 @@ USERS_OF_PRIVATE_PARTS = {
 
 
 @pytest.fixture(scope="module", autouse=True)
-def _no_search_for_garbage() -> Iterator[None]:
+def _no_garbage_collection() -> Iterator[None]:
     """Disable garbage collection, which would repeatedly scan all AST nodes while they are created."""
     gc.disable()
     yield
@@ -81,7 +81,7 @@ def test_no_format_that_runs_code_is_read_or_written(nodes):
     assert [location for location, call in calls(nodes) if attribute(call) in UNSAFE] == []
 
 
-def test_whatever_waits_can_be_cancelled(nodes):
+def test_wait_for_is_not_used(nodes):
     """``asyncio.wait_for`` can swallow a cancellation before Python 3.12. ``asyncio.timeout`` does not."""
     assert [location for location, call in calls(nodes) if attribute(call) == ("asyncio", "wait_for")] == []
 
@@ -142,7 +142,7 @@ def test_sql_is_written_in_stores_only(nodes):
     assert {user.partition("/")[0] for user in users} == {"storage"}
 
 
-def test_the_packages_of_the_server_import_one_way_as_the_manual_shows():
+def test_server_package_dependencies_match_the_documentation():
     spec = importlib.util.spec_from_file_location("packages", ROOT / "scripts" / "packages.py")
     packages = importlib.util.module_from_spec(spec)
     spec.loader.exec_module(packages)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from .containers import Composition, missing, until
+from .containers import Composition, unsupported_reason, until
 
 pytestmark = pytest.mark.slow
 
@@ -21,18 +21,18 @@ def profile() -> str:
 
 @pytest.fixture
 def nodes(tmp_path: Path, profile: str) -> Iterator[Composition]:
-    if reason := missing():
+    if reason := unsupported_reason():
         pytest.skip(reason)
     composition = Composition(tmp_path, profile)
     try:
-        composition.network()
+        composition.create_network()
         yield composition
     finally:
         composition.down()
         print(composition.logs())  # shown if the test fails
 
 
-def test_three_services_are_a_cluster_after_the_steps_that_are_written_down(nodes: Composition) -> None:
+def test_the_documented_steps_form_a_three_node_cluster(nodes: Composition) -> None:
     node1, node2, node3 = (nodes.services[name] for name in ("node1", "node2", "node3"))
     nodes.up("node1", "node2", "node3")
     until(lambda: all(node.exec("caveau", "status")[0] == 2 for node in (node1, node2, node3)), nodes)
@@ -69,7 +69,7 @@ def test_three_services_are_a_cluster_after_the_steps_that_are_written_down(node
 
 
 @pytest.mark.parametrize("profile", [""])
-def test_one_service_serves_without_anybody_at_the_first_and_at_every_start(nodes: Composition) -> None:
+def test_the_single_service_starts_and_restarts_unattended(nodes: Composition) -> None:
     server = nodes.services["caveau"]
 
     def up() -> None:

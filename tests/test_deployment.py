@@ -37,15 +37,15 @@ def dockerfile() -> list[tuple[str, str]]:
     return [tuple(line.split(maxsplit=1)) for line in text.splitlines() if line]
 
 
-def last(dockerfile: list[tuple[str, str]], name: str) -> str:
+def last_argument(dockerfile: list[tuple[str, str]], name: str) -> str:
     """Return the argument of the last instruction called ``name``."""
     return [argument for instruction, argument in dockerfile if instruction == name][-1]
 
 
 def test_the_image_keeps_its_data_in_a_volume(dockerfile):
-    assert last(dockerfile, "VOLUME") == DATA
-    assert last(dockerfile, "EXPOSE") == str(PORT)
-    assert last(dockerfile, "STOPSIGNAL") == "SIGTERM"
+    assert last_argument(dockerfile, "VOLUME") == DATA
+    assert last_argument(dockerfile, "EXPOSE") == str(PORT)
+    assert last_argument(dockerfile, "STOPSIGNAL") == "SIGTERM"
 
 
 def test_the_image_has_a_supported_python(dockerfile):
@@ -60,9 +60,9 @@ def test_the_image_installs_the_pinned_runtime(dockerfile):
     assert "--require-hashes -r requirements-runtime.lock" in text
 
 
-def test_a_server_is_healthy_if_it_answers(dockerfile, monkeypatch):
+def test_a_server_is_healthy_if_it_responds(dockerfile, monkeypatch):
     """The health check works with TLS, on any port, and while the server is sealed."""
-    (script,) = json.loads(last(dockerfile, "HEALTHCHECK").partition("CMD ")[2])
+    (script,) = json.loads(last_argument(dockerfile, "HEALTHCHECK").partition("CMD ")[2])
     spec = spec_from_file_location("healthy", ROOT / "docker" / Path(script).name)
     check = module_from_spec(spec)
     spec.loader.exec_module(check)
@@ -81,7 +81,7 @@ def test_a_server_is_healthy_if_it_answers(dockerfile, monkeypatch):
     assert not check.answers(*addresses[0])
 
 
-def test_the_build_sees_all_it_needs_and_no_more():
+def test_the_build_context_has_exactly_the_needed_files():
     allowed = {line[1:] for line in (ROOT / ".dockerignore").read_text().splitlines() if line.startswith("!")}
     folders = {file.parent.name for file in ROOT.glob("*/__init__.py")} - {"tests", "benchmarks"}
     files = {
@@ -144,7 +144,7 @@ def test_the_composed_nodes_find_each_other_and_keep_their_data_apart(compose, t
     volumes = [service["volumes"][0] for service in nodes.values()]
     assert len(set(volumes)) == len(nodes) == 3
     server_config = config((ROOT / "docker" / "cluster.hcl").read_text(), tmp_path)
-    (target,) = Settings.of(server_config.storage.options).retry_join
+    (target,) = Settings.from_options(server_config.storage.options).retry_join
     for name, service in nodes.items():
         assert service["profiles"] == ["cluster"]
         assert target.auto_join in service["networks"]["default"]["aliases"]
@@ -154,7 +154,7 @@ def test_the_composed_nodes_find_each_other_and_keep_their_data_apart(compose, t
         assert service["read_only"] is True
 
 
-def test_the_composed_service_is_confined_and_may_end_in_peace(compose):
+def test_the_composed_service_is_confined_and_can_stop_gracefully(compose):
     service = compose["services"]["caveau"]
     assert service["read_only"] is True
     assert service["cap_drop"] == ["ALL"]

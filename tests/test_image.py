@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from .containers import ROOT, Composition, missing, until
+from .containers import ROOT, Composition, unsupported_reason, until
 
 pytestmark = pytest.mark.slow
 
@@ -73,7 +73,7 @@ def text() -> str:
 @pytest.fixture
 def running(tmp_path: Path, text: str) -> Iterator[Composition]:
     """The running services of a compose file. The directories belong to root, as if Docker had created them."""
-    if reason := missing():
+    if reason := unsupported_reason():
         pytest.skip(reason)
     for name in ("config", "named", "entrypoint", "unprivileged", "pod"):
         (tmp_path / name).mkdir()
@@ -82,7 +82,7 @@ def running(tmp_path: Path, text: str) -> Iterator[Composition]:
     (tmp_path / "config" / "vault.hcl").write_text(CONFIG)
     composition = Composition(tmp_path, "", text.replace("FOLDER", str(tmp_path)))
     try:
-        composition.network()
+        composition.create_network()
         composition.up(*composition.services)
         yield composition
     finally:
@@ -102,11 +102,11 @@ def test_all_usual_commands_start_a_server(running: Composition) -> None:
             assert service.exec("vault", "token", "lookup", f"-address={address}")[0] == 0
 
 
-MANUAL = (ROOT / "docs" / "server.md").read_text()
+SERVER_DOCS = (ROOT / "docs" / "server.md").read_text()
 
 
-@pytest.mark.parametrize("text", re.findall(r"(?s)```yaml\n(services:.*?)```", MANUAL), ids=["server.md"])
-def test_the_service_of_the_manual_keeps_its_data(running: Composition) -> None:
+@pytest.mark.parametrize("text", re.findall(r"(?s)```yaml\n(services:.*?)```", SERVER_DOCS), ids=["server.md"])
+def test_the_documented_service_keeps_its_data(running: Composition) -> None:
     vault = running.services["vault"]
     until(lambda: vault.exec("vault", "status")[0] == 2, running)
     code, out = vault.exec("vault", "operator", "init", "-key-shares=1", "-key-threshold=1", "-format=json")

@@ -7,7 +7,7 @@ from pathlib import Path
 from caveau.tests import openbao
 
 
-def test_what_a_file_with_tests_consists_of(tmp_path: Path) -> None:
+def test_the_digest_covers_imported_sibling_modules(tmp_path: Path) -> None:
     def changed(name: str, text: str) -> bool:
         openbao.digest.cache_clear()
         before = openbao.digest(file)

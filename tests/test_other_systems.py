@@ -64,7 +64,7 @@ load(ROOT)
 """
 
 
-def names(module: str, platform: str) -> set[str]:
+def stub_names(module: str, platform: str) -> set[str]:
     """Return the names that a standard library module has on ``platform``, according to its type stub."""
     defined = set()
     namespace = {"sys": SimpleNamespace(platform=platform, version_info=sys.version_info, maxsize=sys.maxsize)}
@@ -86,9 +86,9 @@ def names(module: str, platform: str) -> set[str]:
     return defined
 
 
-def taken(platform: str) -> str:
+def simulation_code(platform: str) -> str:
     """Return code that removes the Linux-only names and sets ``sys.platform`` to ``platform``."""
-    lacks = {module: sorted(names(module, "linux") - names(module, platform)) for module in MODULES}
+    lacks = {module: sorted(stub_names(module, "linux") - stub_names(module, platform)) for module in MODULES}
     return f"""
 for module, lacking in {lacks}.items():
     for name in lacking:
@@ -102,7 +102,7 @@ def macos(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """Make new processes simulate macOS, and return a marker file that is created on the first F_FULLFSYNC."""
     script = tmp_path / "macos" / "sitecustomize.py"  # which Python imports when it starts
     script.parent.mkdir()
-    script.write_text(MACOS + taken("darwin"))
+    script.write_text(MACOS + simulation_code("darwin"))
     monkeypatch.setenv("PYTHONPATH", str(script.parent))
     return script.with_suffix(".py.synced")
 
@@ -139,12 +139,12 @@ def test_a_server_for_tests_runs_on_macos(macos: Path) -> None:
 
 def on_windows(home: Path, code: str, **environment: str) -> subprocess.CompletedProcess[str]:
     """Run ``code`` in a Python process that simulates Windows."""
-    code = WINDOWS + taken("win32") + WITHOUT_MODULES + code
+    code = WINDOWS + simulation_code("win32") + WITHOUT_MODULES + code
     environment = os.environ | {"HOME": str(home)} | environment
     return subprocess.run([sys.executable, "-c", code], capture_output=True, env=environment, text=True)
 
 
-def test_commands_for_a_server_elsewhere_run_on_windows(tmp_path: Path) -> None:
+def test_client_commands_run_on_windows(tmp_path: Path) -> None:
     assert on_windows(tmp_path, EVERY_COMMAND).stdout.split("\n") == ["run", "setup", ""]
     policy = tmp_path / "app.hcl"
     policy.write_text('path "secret/*" {capabilities=["read"]}')

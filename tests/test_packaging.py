@@ -38,11 +38,11 @@ def canonical(requirement: str) -> str:
     return re.sub(r"[-_.]+", "-", NAME.match(requirement)[0]).lower()
 
 
-def locked(file: str) -> set[str]:
+def locked_names(file: str) -> set[str]:
     return {canonical(line) for line in (ROOT / file).read_text().splitlines() if NAME.match(line)}
 
 
-def isolated(code: str) -> str:
+def run_isolated(code: str) -> str:
     """Run ``code`` in a fresh interpreter and return its output."""
     run = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
     assert run.returncode == 0, run.stderr
@@ -68,15 +68,15 @@ def needs_git() -> None:
         pytest.skip("git is not installed")
 
 
-def commit(folder: Path) -> str:
+def head_commit(folder: Path) -> str:
     return subprocess.run(
         ["git", "rev-parse", "HEAD"], cwd=folder, capture_output=True, text=True, check=True
     ).stdout.strip()
 
 
-def test_a_checkout_tells_the_commit_that_is_checked_out(tmp_path):
+def test_the_version_of_a_checkout_includes_its_commit(tmp_path):
     needs_git()
-    assert isolated("import caveau; print(caveau.__version__)") == f"{RELEASE}+g{commit(ROOT)[:8]}"
+    assert run_isolated("import caveau; print(caveau.__version__)") == f"{RELEASE}+g{head_commit(ROOT)[:8]}"
     clone, tree = tmp_path / "clone", tmp_path / "tree"
     git = ["git", "-c", "user.name=a", "-c", "user.email=a@a", "-C", clone]
     subprocess.run(["git", "init", "-q", clone], check=True)
@@ -86,8 +86,8 @@ def test_a_checkout_tells_the_commit_that_is_checked_out(tmp_path):
                    ["commit", "-qm", "b", "--allow-empty"], ["checkout", "-q", "--detach"]):  # fmt: skip
         subprocess.run([*git, *change], check=True)
         if change[0] != "add":
-            assert isolated(print_version) == f"{RELEASE}+g{commit(clone)[:8]}", change
-    assert isolated(print_version.replace(str(clone), str(tree))) == f"{RELEASE}+g{commit(tree)[:8]}"
+            assert run_isolated(print_version) == f"{RELEASE}+g{head_commit(clone)[:8]}", change
+    assert run_isolated(print_version.replace(str(clone), str(tree))) == f"{RELEASE}+g{head_commit(tree)[:8]}"
 
 
 @pytest.mark.parametrize(("what", "absent"), [
@@ -97,7 +97,7 @@ def test_a_checkout_tells_the_commit_that_is_checked_out(tmp_path):
      {"aiohttp", "cryptography", "asyncio", "orjson", "sqlalchemy", "subprocess", "yaml"}),
 ])  # fmt: skip
 def test_an_import_brings_no_more_than_it_needs(what, absent):
-    loaded = isolated(f"{what}; import sys; print(*sys.modules)").splitlines()[-1].split()
+    loaded = run_isolated(f"{what}; import sys; print(*sys.modules)").splitlines()[-1].split()
     assert not absent & set(loaded)
 
 
@@ -114,7 +114,7 @@ def test_a_server_starts_with_few_libraries():
                 server.terminate()
     assert server.returncode == 0, "".join(report)
     loaded = {line.rpartition("|")[2].strip().partition(".")[0] for line in report if line.startswith("import time:")}
-    always = set(isolated("import sys; print(*sys.modules)").split())
+    always = set(run_isolated("import sys; print(*sys.modules)").split())
     libraries = loaded & packages_distributions().keys() - always - {"caveau"}
     assert libraries <= {
         "aiohttp", "attr", "idna", "multidict", "propcache", "yarl",  # the HTTP server
@@ -124,11 +124,11 @@ def test_a_server_starts_with_few_libraries():
 
 def test_the_development_lock_holds_every_requirement():
     required = [*RUNTIME, *PROJECT["dependency-groups"]["dev"]]
-    assert {canonical(requirement) for requirement in required} <= locked("requirements.lock")
+    assert {canonical(requirement) for requirement in required} <= locked_names("requirements.lock")
 
 
 def test_the_runtime_lock_holds_the_runtime_and_no_more():
-    runtime = locked("requirements-runtime.lock")
+    runtime = locked_names("requirements-runtime.lock")
     required = {canonical(requirement) for requirement in RUNTIME}
     assert required <= runtime
     assert not {canonical(requirement) for requirement in PROJECT["dependency-groups"]["dev"]} - required & runtime
@@ -136,7 +136,7 @@ def test_the_runtime_lock_holds_the_runtime_and_no_more():
 
 def test_the_lock_for_a_plain_server_holds_no_extras():
     required = {canonical(requirement) for requirement in PROJECT["project"]["dependencies"]}
-    pinned = locked("requirements-server.lock")
+    pinned = locked_names("requirements-server.lock")
     assert required <= pinned
     assert not {canonical(requirement) for group in EXTRAS.values() for requirement in group} - required & pinned
 
@@ -193,7 +193,7 @@ def release(tmp_path_factory: pytest.TempPathFactory) -> Release:
     run = subprocess.run([sys.executable, source / "scripts" / "release.py"], env=os.environ | environment,
                          capture_output=True, text=True)  # fmt: skip
     assert run.returncode == 0, run.stderr
-    version = f"{RELEASE}+g{commit(source)[:8]}"
+    version = f"{RELEASE}+g{head_commit(source)[:8]}"
     return Release(source, source / "dist" / f"caveau-{version}", version, run.stdout)
 
 
@@ -219,7 +219,7 @@ def test_the_wheel_has_the_packages_and_nothing_else(release):
 
 @GROUP
 @pytest.mark.slow
-def test_a_release_says_what_is_in_it(release):
+def test_a_release_has_checksums_and_an_sbom(release):
     lines = (release.files / "SHA256SUMS").read_text().splitlines()
     sums = {name: checksum for checksum, name in (line.split("  ") for line in lines)}
     assert sums.keys() | {"SHA256SUMS"} == {file.name for file in release.files.iterdir()}
@@ -287,7 +287,7 @@ def test_shop(caveau):
         assert expected in run.stdout, run.stdout + run.stderr
 
 
-def test_an_older_build_in_the_same_folder_gets_into_no_wheel(tmp_path):
+def test_stale_build_files_are_not_included_in_the_wheel(tmp_path):
     (tmp_path / "pyproject.toml").write_text('[project]\nname = "a"\nversion = "1"\n[tool.setuptools]\npy-modules = []')
     (tmp_path / "build" / "lib").mkdir(parents=True)
     (tmp_path / "build" / "lib" / "old.py").touch()

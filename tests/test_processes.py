@@ -11,7 +11,7 @@ import pytest
 
 CONFTEST = """
 import pytest
-from caveau.tests.processes import Processes
+from caveau.tests.processes import ParallelRunner as Processes
 
 def pytest_configure(config):
     config.pluginmanager.register(Processes(2, lambda items: [[0, 1, 2, 3], [4, 5]]))
@@ -35,7 +35,7 @@ def test_shares(lasting): pass
 
 
 @pytest.mark.slow
-def test_what_is_reported(tmp_path):
+def test_failures_timeouts_and_crashes_are_reported(tmp_path):
     (tmp_path / "conftest.py").write_text(CONFTEST)
     (tmp_path / "test_all.py").write_text(TESTS)
     without = [argument for name in ("xdist", "schemathesis") for argument in ("-p", f"no:{name}")]

@@ -15,7 +15,7 @@ from typing import Any
 import hvac
 from caveau.tests.waiting import until
 
-from .peers import CAVEAU, Server, _running, bao_binary, clean_environment, free_port
+from .peers import CAVEAU, Server, _run_server, bao_binary, clean_environment, free_port
 
 _CONFIG = """
 storage "raft" {{
@@ -57,7 +57,7 @@ class Node:
 
     def start(self) -> None:
         argv = [*self.argv, "server", f"-config={self.home / 'server.hcl'}"]
-        self.server = self._stack.enter_context(_running(argv, self.address, "", self.home))
+        self.server = self._stack.enter_context(_run_server(argv, self.address, "", self.home))
 
     def stop(self) -> None:
         self._stack.close()
@@ -67,7 +67,7 @@ class Node:
         shutil.rmtree(self.home / "data")
         (self.home / "data").mkdir()
 
-    def ask(self, path: str, token: str = "") -> tuple[int, Any]:
+    def get(self, path: str, token: str = "") -> tuple[int, Any]:
         """Send a GET request, and return the status and the decoded body."""
         with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=60)) as connection:
             connection.request("GET", f"/v1/{path}", headers={"X-Vault-Token": token} if token else {})
@@ -79,7 +79,7 @@ class Node:
         self.stop()
 
 
-class Three:
+class ThreeNodeCluster:
     """Three voters: ``a``, which is initialized and is the first leader, ``b`` and ``c``."""
 
     def __init__(self, folder: Path, product: str = "caveau") -> None:
@@ -97,7 +97,7 @@ class Three:
         for node in self.nodes.values():
             node.client.token = self.token
         a.client.sys.submit_unseal_key(self.key)
-        until(lambda: a.ask("sys/health")[0] == 200)
+        until(lambda: a.get("sys/health")[0] == 200)
         self.run("a", "operator raft autopilot set-config", "-server-stabilization-time=1s")
         for name in "bc":
             self.unseal(name)
@@ -126,7 +126,7 @@ class Three:
         active: list[str] = []
 
         def has_leader() -> bool:
-            active[:] = [name for name in among or self.nodes if self.nodes[name].ask("sys/health")[0] == 200]
+            active[:] = [name for name in among or self.nodes if self.nodes[name].get("sys/health")[0] == 200]
             return bool(active)
 
         until(has_leader)
@@ -145,8 +145,8 @@ class Three:
 
 
 @contextlib.contextmanager
-def three(folder: Path, product: str = "caveau") -> Iterator[Three]:
-    cluster = Three(folder, product)
+def three_node_cluster(folder: Path, product: str = "caveau") -> Iterator[ThreeNodeCluster]:
+    cluster = ThreeNodeCluster(folder, product)
     try:
         cluster.form()
         yield cluster

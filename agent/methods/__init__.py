@@ -5,7 +5,7 @@ from .clouds import Azure, Gcp
 from .files import AppRole, Certificate, Jwt, Kubernetes, Password, TokenFile
 from .method import Method, NoCredentials
 
-__all__ = ["METHODS", "MISSING", "Method", "NoCredentials"]
+__all__ = ["METHODS", "UNSUPPORTED_METHODS", "Method", "NoCredentials"]
 
 METHODS: dict[str, type[Method]] = {
     "approle": AppRole,
@@ -20,5 +20,5 @@ METHODS: dict[str, type[Method]] = {
     "token_file": TokenFile,
     "userpass": Password,
 }
-MISSING = dict.fromkeys(("alicloud", "cf", "kerberos", "oci"), "the server has no such auth method")
+UNSUPPORTED_METHODS = dict.fromkeys(("alicloud", "cf", "kerberos", "oci"), "the server has no such auth method")
 """Methods of Vault's agent that are not supported, and why."""

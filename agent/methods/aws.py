@@ -13,17 +13,17 @@ from ...cli.client import Client
 from ...framework.records import dataclass
 from ...server.config.directives import directive
 from ...server.config.values import SECONDS, TEXT, choice
-from .clouds import Machine
+from .clouds import CloudMethod
 from .method import NoCredentials
 
 if TYPE_CHECKING:
-    from ...clouds.aws.identity import OwnCredentials
+    from ...clouds.aws.identity import AmbientCredentials
 
 _KEYS = ("aws_access_key_id", "aws_secret_access_key", "aws_security_token")
 
 
 @dataclass(slots=True, kw_only=True)
-class Aws(Machine):
+class Aws(CloudMethod):
     type: str = directive(choice("iam", "ec2"), "iam")
     role: str = directive(TEXT, "")
     access_key: str = directive(TEXT, "")
@@ -35,7 +35,7 @@ class Aws(Machine):
     metadata_address: str = directive(TEXT, "")
     check_seconds: float = directive(SECONDS, 60.0, "credential_poll_interval")
     used: dict[str, str] = field(default_factory=dict, repr=False)
-    own: OwnCredentials | None = field(default=None, repr=False)
+    own: AmbientCredentials | None = field(default=None, repr=False)
     required = ("role",)
     variable = "AWS_EC2_METADATA_SERVICE_ENDPOINT"
 
@@ -48,26 +48,26 @@ class Aws(Machine):
 
         if self.type == "ec2":
             self.nonce = self.nonce or str(uuid4())  # later logins must use the same nonce
-            document = "".join(self._document().split())
+            document = "".join(self._fetch_identity_document().split())
             return "login", {"role": self.role, "pkcs7": document, "nonce": self.nonce}
         self.used = self._credentials()
         params = {**self.used, "header_value": self.header_value, "region": self.region, "role": self.role}
         try:
-            return "login", dict(aws_login.parameters(params, time.time()))
+            return "login", dict(aws_login.build_login_body(params, time.time()))
         except ValueError as error:
             raise NoCredentials(str(error)) from None
 
-    def _document(self) -> str:
+    def _fetch_identity_document(self) -> str:
         """Return the identity document of this instance. Raises NoCredentials."""
-        from ...clouds.aws.identity import from_metadata
+        from ...clouds.aws.identity import read_metadata
         from ...framework.stdlib_http_client import StdlibHttpClient
 
         try:
-            return asyncio.run(from_metadata(StdlibHttpClient(), self.address, "dynamic/instance-identity/pkcs7"))
+            return asyncio.run(read_metadata(StdlibHttpClient(), self.address, "dynamic/instance-identity/pkcs7"))
         except ValueError as error:
             raise NoCredentials(str(error)) from None
 
-    def has_news(self) -> bool:
+    def has_new_credentials(self) -> bool:
         return self.type == "iam" and self._credentials() != self.used
 
     def _credentials(self) -> dict[str, str]:
@@ -75,14 +75,14 @@ class Aws(Machine):
 
         The values are empty if the environment has credentials, which the signer then reads itself.
         """
-        from ...clouds.aws.identity import OwnCredentials
+        from ...clouds.aws.identity import AmbientCredentials
         from ...framework.clock import SystemClock
         from ...framework.stdlib_http_client import StdlibHttpClient
 
         configured = dict(zip(_KEYS, (self.access_key, self.secret_key, self.session_token), strict=True))
         if any(configured.values()) or os.environ.get("AWS_ACCESS_KEY_ID"):
             return configured
-        self.own = self.own or OwnCredentials(region=self.region, metadata=self.address)
+        self.own = self.own or AmbientCredentials(region=self.region, metadata=self.address)
         try:
             role_credentials = asyncio.run(self.own.get(SystemClock(), StdlibHttpClient()))
         except ValueError as error:

@@ -20,10 +20,10 @@ from ...server.config.directives import directive
 from ...server.config.values import FLAG, INTEGER, TEXT, choice
 from .method import Method, NoCredentials
 
-_SECONDS = 10.0
+_REQUEST_TIMEOUT_SECONDS = 10.0
 
 
-def ask(
+def fetch_identity(
     address: str, path: str, headers: Mapping[str, str], method: str = "GET", form: Mapping[str, str] | None = None
 ) -> str:
     """Send a request to a cloud metadata or identity service, and return the response body.
@@ -34,7 +34,9 @@ def ask(
         endpoint = parse_address(address if "://" in address else f"http://{address}")
         request_headers = dict(headers) | ({"Content-Type": "application/x-www-form-urlencoded"} if form else {})
         body = urlencode(form).encode() if form else None
-        response = exchange(endpoint, TLS(), method, endpoint.prefix + path, request_headers, body, _SECONDS)
+        response = exchange(
+            endpoint, TLS(), method, endpoint.prefix + path, request_headers, body, _REQUEST_TIMEOUT_SECONDS
+        )
     except TransportError as error:
         raise NoCredentials(f"{address} cannot be asked for an identity: {error}") from None
     text = response.body.decode(errors="replace")
@@ -54,7 +56,7 @@ def json_object(text: str, *names: str) -> dict[str, Any]:
     return parsed
 
 
-class Machine(Method):
+class CloudMethod(Method):
     """An auth method that uses a cloud's metadata service. ``variable`` is the environment variable from which the
     cloud's own tools read that service's address.
     """
@@ -80,7 +82,7 @@ class Machine(Method):
 
 
 @dataclass(slots=True, kw_only=True)
-class Azure(Machine):
+class Azure(CloudMethod):
     role: str = directive(TEXT, "")
     resource: str = directive(TEXT, "")
     scope: str = directive(TEXT, "")
@@ -96,7 +98,7 @@ class Azure(Machine):
         return not self.authenticate_from_environment
 
     def problems(self) -> Iterator[str]:
-        yield from Machine.problems(self)  # a class with slots cannot call super() without arguments
+        yield from CloudMethod.problems(self)  # a class with slots cannot call super() without arguments
         if self.object_id and self.client_id:
             yield "accepts either object_id or client_id"
         if self.authenticate_from_environment:
@@ -105,9 +107,11 @@ class Azure(Machine):
                     yield f"needs {name} in the environment"
 
     def login(self, client: Client) -> tuple[str, dict[str, Any]]:
-        params = {"role": self.role, "jwt": self._token()}
+        params = {"role": self.role, "jwt": self._fetch_token()}
         if self.address:
-            machine = json_object(self._metadata("instance/compute", {"api-version": "2021-02-01"}), "subscriptionId")
+            machine = json_object(
+                self._fetch_metadata("instance/compute", {"api-version": "2021-02-01"}), "subscriptionId"
+            )
             params |= {
                 "subscription_id": machine["subscriptionId"],
                 "resource_group_name": str(machine.get("resourceGroupName") or ""),
@@ -116,29 +120,29 @@ class Azure(Machine):
             }
         return "login", params
 
-    def _token(self) -> str:
+    def _fetch_token(self) -> str:
         """Fetch an access token for the machine's or the pod's identity."""
         if self.authenticate_from_environment:
-            response = self._environment()
+            response = self._fetch_token_from_environment()
         else:
             identity = {"object_id": self.object_id, "client_id": self.client_id}
             query = {"api-version": "2018-02-01", "resource": self.resource}
-            response = self._metadata(
+            response = self._fetch_metadata(
                 "identity/oauth2/token", query | {name: id for name, id in identity.items() if id}
             )
         return str(json_object(response, "access_token")["access_token"])
 
-    def _metadata(self, path: str, query: Mapping[str, str]) -> str:
-        return ask(self.address, f"/metadata/{path}?{urlencode(query)}", {"Metadata": "true"})
+    def _fetch_metadata(self, path: str, query: Mapping[str, str]) -> str:
+        return fetch_identity(self.address, f"/metadata/{path}?{urlencode(query)}", {"Metadata": "true"})
 
-    def _environment(self) -> str:
+    def _fetch_token_from_environment(self) -> str:
         """Request a token from the Microsoft identity platform with the client credentials in the environment."""
-        from ...clouds.azure.identity import assertion
+        from ...clouds.azure.identity import client_assertion
         from ...framework.errors import InvalidRequest
 
         secret = os.environ.get("AZURE_CLIENT_SECRET")
         try:
-            proof = {"client_secret": secret} if secret else assertion()
+            proof = {"client_secret": secret} if secret else client_assertion()
         except InvalidRequest as error:
             raise NoCredentials(str(error)) from None
         form = {
@@ -148,11 +152,11 @@ class Azure(Machine):
             **proof,
         }
         path = f"/{os.environ['AZURE_TENANT_ID']}/oauth2/v2.0/token"
-        return ask(os.environ["AZURE_AUTHORITY_HOST"], path, {}, "POST", form)
+        return fetch_identity(os.environ["AZURE_AUTHORITY_HOST"], path, {}, "POST", form)
 
 
 @dataclass(slots=True, kw_only=True)
-class Gcp(Machine):
+class Gcp(CloudMethod):
     type: str = directive(choice("iam", "gce"), "iam")
     role: str = directive(TEXT, "")
     credentials: str = directive(TEXT, "", secret=True)
@@ -173,8 +177,11 @@ class Gcp(Machine):
             account = quote(self.service_account or "default", safe="@")
             query = urlencode({"audience": f"http://vault/{self.role}", "format": "full"})
             path = f"/computeMetadata/v1/instance/service-accounts/{account}/identity?{query}"
-            return "login", {"role": self.role, "jwt": ask(self.address, path, {"Metadata-Flavor": "Google"}).strip()}
+            return "login", {
+                "role": self.role,
+                "jwt": fetch_identity(self.address, path, {"Metadata-Flavor": "Google"}).strip(),
+            }
         try:
-            return "login", gcp_login.parameters(self.role, self.credentials, self.jwt_exp, time.time())
+            return "login", gcp_login.build_login_body(self.role, self.credentials, self.jwt_exp, time.time())
         except ValueError as error:
             raise NoCredentials(str(error)) from None

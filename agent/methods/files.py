@@ -12,25 +12,25 @@ from pathlib import Path
 from typing import Any
 
 from ...cli.client import Client
-from ...cli.files import decoded
+from ...cli.files import decode_text
 from ...framework.records import dataclass
 from ...server.config.directives import directive
 from ...server.config.values import FLAG, SECONDS, TEXT
 from ...server.logs.logs import values
-from .method import CHECK_SECONDS, Method, NoCredentials
+from .method import CREDENTIAL_POLL_SECONDS, Method, NoCredentials
 
 _log = logging.getLogger("caveau.agent.auth")
 
 SERVICE_ACCOUNT_TOKEN = "/var/run/secrets/kubernetes.io/serviceaccount/token"
 
 
-def content(path: str) -> str:
+def read_credential_file(path: str) -> str:
     """Return the stripped text of a file, or an empty string if it does not exist.
 
     Raises NoCredentials if the file is not text, and OSError if it cannot be read.
     """
     try:
-        return decoded(Path(path).read_bytes()).strip()
+        return decode_text(Path(path).read_bytes()).strip()
     except FileNotFoundError:
         return ""
     except UnicodeDecodeError:
@@ -38,16 +38,16 @@ def content(path: str) -> str:
 
 
 @dataclass(slots=True)
-class _Secret:
+class _FileSecret:
     """A secret from a file. ``text`` is the last known one."""
 
     text: str = field(default="", repr=False)
-    _read: str = field(default="", repr=False)  # as it was in the file
+    _last_read: str = field(default="", repr=False)  # as it was in the file
 
     def fetch(self, path: str, description: str, remove: bool, follow: bool = False) -> bool:
         """Read the file, and delete it if ``remove`` is set. If it is a symbolic link, ``follow`` deletes its target
         instead. Returns whether there is a new secret in it."""
-        text = content(path)
+        text = read_credential_file(path)
         if text and remove:
             try:
                 os.unlink(os.path.realpath(path) if follow else path)
@@ -57,77 +57,77 @@ class _Secret:
                 )
         if not (text or self.text):
             raise NoCredentials(f"there is no {description} in {path}")
-        if not text or text == self._read:
+        if not text or text == self._last_read:
             return False
-        self.text = self._read = text
+        self.text = self._last_read = text
         return True
 
-    def differs(self, path: str) -> bool:
+    def has_changed(self, path: str) -> bool:
         """Return whether the file has a secret other than the one last read."""
-        return content(path) not in ("", self._read)
+        return read_credential_file(path) not in ("", self._last_read)
 
 
-class _OneSecret(Method):
+class _SingleSecretMethod(Method):
     """An auth method with a single secret in a file. Subclasses declare the directives."""
 
     what: str
     path: str
     remove = False
     follow = False
-    secret: _Secret
+    secret: _FileSecret
 
-    def fetched(self) -> str:
+    def read_secret(self) -> str:
         """Read the file again, and return the most recent secret."""
         self.secret.fetch(self.path, self.what, self.remove, self.follow)
         return self.secret.text
 
-    def has_news(self) -> bool:
-        return self.secret.differs(self.path)
+    def has_new_credentials(self) -> bool:
+        return self.secret.has_changed(self.path)
 
 
 @dataclass(slots=True, kw_only=True)
-class Jwt(_OneSecret):
+class Jwt(_SingleSecretMethod):
     role: str = directive(TEXT, "")
     path: str = directive(TEXT, "")
     remove: bool = directive(FLAG, True, "remove_jwt_after_reading")
     follow: bool = directive(FLAG, False, "remove_jwt_follows_symlinks")
-    check_seconds: float = directive(SECONDS, CHECK_SECONDS, "jwt_read_period")
-    secret: _Secret = field(default_factory=_Secret)
+    check_seconds: float = directive(SECONDS, CREDENTIAL_POLL_SECONDS, "jwt_read_period")
+    secret: _FileSecret = field(default_factory=_FileSecret)
     what = "token"
     required = ("path", "role")
 
     def login(self, client: Client) -> tuple[str, dict[str, Any]]:
-        return "login", {"role": self.role, "jwt": self.fetched()}
+        return "login", {"role": self.role, "jwt": self.read_secret()}
 
 
 @dataclass(slots=True, kw_only=True)
-class Password(_OneSecret):
+class Password(_SingleSecretMethod):
     """Any auth method that takes a username and a password."""
 
     username: str = directive(TEXT, "")
     path: str = directive(TEXT, "", "password_file_path")
     remove: bool = directive(FLAG, True, "remove_password_after_reading")
     follow: bool = directive(FLAG, False, "remove_password_follows_symlinks")
-    check_seconds: float = directive(SECONDS, CHECK_SECONDS, "password_read_period")
-    secret: _Secret = field(default_factory=_Secret)
+    check_seconds: float = directive(SECONDS, CREDENTIAL_POLL_SECONDS, "password_read_period")
+    secret: _FileSecret = field(default_factory=_FileSecret)
     what = "password"
     required = ("username", "password_file_path")
 
     def login(self, client: Client) -> tuple[str, dict[str, Any]]:
-        return f"login/{self.username}", {"password": self.fetched()}
+        return f"login/{self.username}", {"password": self.read_secret()}
 
 
 @dataclass(slots=True, kw_only=True)
-class TokenFile(_OneSecret):
+class TokenFile(_SingleSecretMethod):
     """An existing token. It is looked up instead of a login."""
 
     path: str = directive(TEXT, "", "token_file_path")
-    secret: _Secret = field(default_factory=_Secret)
+    secret: _FileSecret = field(default_factory=_FileSecret)
     what = "token"
     required = ("token_file_path",)
 
     def login(self, client: Client) -> tuple[str, dict[str, Any]]:
-        return "", {"token": self.fetched()}
+        return "", {"token": self.read_secret()}
 
 
 @dataclass(slots=True, kw_only=True)
@@ -138,7 +138,7 @@ class Kubernetes(Method):
 
     def login(self, client: Client) -> tuple[str, dict[str, Any]]:
         path = self.token_path or SERVICE_ACCOUNT_TOKEN
-        if not (token := content(path)):
+        if not (token := read_credential_file(path)):
             raise NoCredentials(f"there is no token in {path}")
         return "login", {"role": self.role, "jwt": token}
 
@@ -149,8 +149,8 @@ class AppRole(Method):
     secret_id_file_path: str = directive(TEXT, "")
     remove_secret_id_file_after_reading: bool = directive(FLAG, True)
     secret_id_response_wrapping_path: str = directive(TEXT, "")
-    role_id: _Secret = field(default_factory=_Secret)
-    secret_id: _Secret = field(default_factory=_Secret)
+    role_id: _FileSecret = field(default_factory=_FileSecret)
+    secret_id: _FileSecret = field(default_factory=_FileSecret)
     wrapped: str = field(default="", repr=False)  # a wrapping token that has not been unwrapped yet
     required = ("role_id_file_path",)
 
@@ -162,19 +162,19 @@ class AppRole(Method):
             if self.secret_id.fetch(self.secret_id_file_path, "secret id", remove):
                 self.wrapped = self.secret_id.text if self.secret_id_response_wrapping_path else ""
             if self.wrapped:
-                self.secret_id.text = self._unwrapped(client, self.wrapped)
+                self.secret_id.text = self._unwrap_secret_id(client, self.wrapped)
                 self.wrapped = ""
             params["secret_id"] = self.secret_id.text
         return "login", params
 
-    def _unwrapped(self, client: Client, token: str) -> str:
+    def _unwrap_secret_id(self, client: Client, token: str) -> str:
         """Unwrap a secret ID. Raises NoCredentials if the wrapping token was not created by the expected path."""
         expected = self.secret_id_response_wrapping_path.strip("/")
         lookup = client.write("sys/wrapping/lookup", {"token": token}) or {}
         path = (lookup.get("data") or {}).get("creation_path")
         if path != expected:
             raise NoCredentials(f"the wrapped secret id was created by {path}, not by {expected}: somebody may know it")
-        secret = client.with_(token=token).write("sys/wrapping/unwrap") or {}
+        secret = client.with_settings(token=token).write("sys/wrapping/unwrap") or {}
         secret_id = (secret.get("data") or {}).get("secret_id")
         if not isinstance(secret_id, str):
             raise NoCredentials("the wrapping token has no secret id in it")
@@ -188,18 +188,18 @@ class Certificate(Method):
     client_cert: str = directive(TEXT, "")
     client_key: str = directive(TEXT, "")
     reload: bool = directive(FLAG, False)
-    check_seconds: float = directive(SECONDS, CHECK_SECONDS, "reload_period")
+    check_seconds: float = directive(SECONDS, CREDENTIAL_POLL_SECONDS, "reload_period")
     used: str = ""
 
     def login(self, client: Client) -> tuple[str, dict[str, Any]]:
-        self.used = content(self.client_cert) if self.client_cert else ""
+        self.used = read_credential_file(self.client_cert) if self.client_cert else ""
         return "login", {"name": self.name} if self.name else {}
 
     def client(self, client: Client) -> Client:
         tls_overrides = {
             name: getattr(self, name) for name in ("ca_cert", "client_cert", "client_key") if getattr(self, name)
         }
-        return client.with_(tls=client.settings.tls._replace(**tls_overrides))
+        return client.with_settings(tls=client.settings.tls._replace(**tls_overrides))
 
-    def has_news(self) -> bool:
-        return self.reload and bool(self.client_cert) and content(self.client_cert) not in ("", self.used)
+    def has_new_credentials(self) -> bool:
+        return self.reload and bool(self.client_cert) and read_credential_file(self.client_cert) not in ("", self.used)

@@ -8,7 +8,7 @@ from typing import Any
 from ...cli.client import Client
 from ...server.config.directives import directives
 
-CHECK_SECONDS = 1.0
+CREDENTIAL_POLL_SECONDS = 1.0
 
 
 class NoCredentials(Exception):
@@ -20,7 +20,7 @@ class Method:
 
     required: tuple[str, ...] = ()
     """Directives that must not be empty."""
-    check_seconds = CHECK_SECONDS
+    check_seconds = CREDENTIAL_POLL_SECONDS
     """How often to poll for new credentials."""
 
     def problems(self) -> Iterator[str]:
@@ -42,6 +42,6 @@ class Method:
         """Return the client to log in with, which a method may adapt, for example with a TLS certificate."""
         return client
 
-    def has_news(self) -> bool:
+    def has_new_credentials(self) -> bool:
         """Return whether the credentials have changed since the last login."""
         return False

@@ -17,9 +17,16 @@ from urllib.parse import unquote
 
 from ...framework.records import dataclass
 from ...server.logs.logs import values
-from ..lifetimes import DENIED, Elapsed, Plan, is_temporary, plan, spread
-from ..saved import Saved
-from .copies import LARGEST, Copies
+from ..lifetimes import (
+    PERMISSION_DENIED_MESSAGE,
+    RenewalPlan,
+    SuspendAwareClock,
+    add_jitter,
+    is_temporary,
+    plan_renewal,
+)
+from ..persistence import Persistence
+from .static_cache import MAX_CACHED_BODY_BYTES, StaticSecretCache
 from .upstream import Reply, Unreachable, json_object
 
 _log = logging.getLogger("caveau.agent.cache")
@@ -28,12 +35,12 @@ _REVOCATION = re.compile(
     r"/v1/(?:[^/]+/)*?((?:auth/token|sys/leases|sys)/revoke(?:-self|-accessor|-orphan|-prefix|-force)?(?:/.*)?)"
 )
 """Matches the path of a revocation request. The group captures it without the namespace prefix."""
-_RETRY = 5.0  # after a failed renewal
-_CHECK = 5.0  # minimum time between two checks whether a token still exists
-_MOST = 10_000
+_RETRY_INTERVAL_SECONDS = 5.0  # after a failed renewal
+_TOKEN_CHECK_INTERVAL_SECONDS = 5.0  # minimum time between two checks whether a token still exists
+_MAX_ENTRIES = 10_000
 """When the cache is full, further responses are forwarded without being cached."""
 
-_SAVED = "answer/"
+_SAVED_KEY_PREFIX = "answer/"
 _SAVED_FIELDS = "path", "namespace", "token", "first_ttl", "lease", "issued", "accessor"
 
 Send = Callable[[str, str, Mapping[str, str], str, bytes], Awaitable[Reply]]
@@ -51,7 +58,7 @@ class _Entry:
     path: str
     namespace: str
     token: str = field(repr=False)
-    plan: Plan
+    plan: RenewalPlan
     first_ttl: float
     kept: float
     lease: str = ""
@@ -67,17 +74,26 @@ class LeaseCache:
     also evicts its static secrets from ``static_cache``. If ``cache_dynamic`` is false, no responses are cached here.
     """
 
-    def __init__(self, send: Send, saved: Saved, static_cache: Copies, keeps: bool) -> None:
-        self._send, self._saved, self._copies, self._keeps, self.clock = send, saved, static_cache, keeps, Elapsed()
-        self._entries = {bytes.fromhex(name): _restored(record, self.clock()) for name, record in saved.named(_SAVED)}
-        self._own = str(saved.restored.get("token", {}).get("token") or "")
+    def __init__(self, send: Send, saved: Persistence, static_cache: StaticSecretCache, cache_dynamic: bool) -> None:
+        self._send, self._saved, self._static_cache, self._cache_dynamic, self.clock = (
+            send,
+            saved,
+            static_cache,
+            cache_dynamic,
+            SuspendAwareClock(),
+        )
+        self._entries = {
+            bytes.fromhex(name): _restore_entry(record, self.clock())
+            for name, record in saved.restored_with_prefix(_SAVED_KEY_PREFIX)
+        }
+        self._auto_auth_token = str(saved.restored.get("token", {}).get("token") or "")
 
-    def use(self, token: str) -> None:
+    def set_token(self, token: str) -> None:
         """Switch to a new auto-auth token, and evict everything that the previous one created."""
-        if self._own and token != self._own:
-            self._copies.replace_token(self._own, token)
-            self._evict_token(self._own)
-        self._own = token
+        if self._auto_auth_token and token != self._auto_auth_token:
+            self._static_cache.replace_token(self._auto_auth_token, token)
+            self._evict_token(self._auto_auth_token)
+        self._auto_auth_token = token
 
     def get(self, key: bytes) -> Reply | None:
         entry = self._entries.get(key)
@@ -85,58 +101,64 @@ class LeaseCache:
             return None
         return entry.reply.from_cache(self.clock() - entry.kept)
 
-    def offer(self, key: bytes, path: str, headers: Mapping[str, str], token: str, body: bytes, reply: Reply) -> None:
+    def handle_response(
+        self, key: bytes, path: str, headers: Mapping[str, str], token: str, body: bytes, reply: Reply
+    ) -> None:
         """Cache a response if it has a renewable lease or token. If it confirms a revocation, evict what was
         revoked.
         """
-        if reply.status >= 300 or reply.rest is not None or len(reply.body) > LARGEST:
+        if reply.status >= 300 or reply.rest is not None or len(reply.body) > MAX_CACHED_BODY_BYTES:
             return
         if revocation := _REVOCATION.fullmatch(unquote(path)):
-            self._revoked(revocation[1], token, body)
+            self._evict_revoked(revocation[1], token, body)
             if revocation[1].startswith("auth/token/"):
-                self._copies.recheck()
+                self._static_cache.recheck()
             return
-        if not self._keeps:
+        if not self._cache_dynamic:
             return
         secret = json_object(reply.body)
         auth = secret.get("auth") or {}
         issued, lease = str(auth.get("client_token") or ""), str(secret.get("lease_id") or "")
         ttl = float((auth if issued else secret).get("lease_duration") or 0)
         renewable = bool((auth if issued else secret).get("renewable"))
-        is_managed = token == self._own != "" or any(token == cached.issued != "" for cached in self._entries.values())
+        is_managed = token == self._auto_auth_token != "" or any(
+            token == cached.issued != "" for cached in self._entries.values()
+        )
         orphan = bool(issued) and (bool(auth.get("orphan")) or not token)
         if (
             not (issued or lease)
             or not renewable
             or not ttl
             or not (is_managed or orphan)
-            or len(self._entries) >= _MOST
+            or len(self._entries) >= _MAX_ENTRIES
         ):
             return
         now = self.clock()
         namespace = headers.get("X-Vault-Namespace", "").strip("/")
         entry = self._entries[key] = _Entry(
-            reply, path, namespace, token, plan(now, ttl, ttl, True), ttl, now, lease, issued,
+            reply, path, namespace, token, plan_renewal(now, ttl, ttl, True), ttl, now, lease, issued,
             str(auth.get("accessor") or ""),
         )  # fmt: skip
-        self._saved.put(_SAVED + key.hex(), _saved(entry, now))
+        self._saved.put(_SAVED_KEY_PREFIX + key.hex(), _serialize_entry(entry, now))
         _log.debug("kept an answer", extra=values(path=path))
 
-    async def doubt(self, token: str) -> None:
+    async def check_token(self, token: str) -> None:
         """Check a token for which the server has denied a request.
 
         If it was revoked elsewhere, evict its login response, so that the application gets a new token when it logs in
         again.
         """
         for key, entry in list(self._entries.items()):
-            if entry.issued != token or not token or self.clock() < entry.checked + _CHECK:
+            if entry.issued != token or not token or self.clock() < entry.checked + _TOKEN_CHECK_INTERVAL_SECONDS:
                 continue
             entry.checked = self.clock()
             try:
-                reply = await self._send("GET", "/v1/auth/token/lookup-self", _namespace(entry), token, b"")
+                reply = await self._send("GET", "/v1/auth/token/lookup-self", _namespace_headers(entry), token, b"")
             except Unreachable:
                 continue
-            if reply.status == 403 and DENIED not in " ".join(map(str, json_object(reply.body).get("errors") or ())):
+            if reply.status == 403 and PERMISSION_DENIED_MESSAGE not in " ".join(
+                map(str, json_object(reply.body).get("errors") or ())
+            ):
                 self._evict([key])
 
     @property
@@ -150,14 +172,15 @@ class LeaseCache:
         for key, entry in list(self._entries.items()):
             if entry.plan.due > now or self._entries.get(key) is not entry:
                 continue
-            if not entry.plan.renews or not await self._renewed(entry):
+            if not entry.plan.renews or not await self._renew_entry(entry):
                 self._evict([key])
             elif self._entries.get(key) is entry:
-                self._saved.put(_SAVED + key.hex(), _saved(entry, self.clock()))  # with its new expiration time
+                # with its new expiration time
+                self._saved.put(_SAVED_KEY_PREFIX + key.hex(), _serialize_entry(entry, self.clock()))
 
-    async def _renewed(self, entry: _Entry) -> bool:
+    async def _renew_entry(self, entry: _Entry) -> bool:
         """Renew an entry's token or lease and update its plan. Returns whether the entry should stay cached."""
-        headers = _namespace(entry)
+        headers = _namespace_headers(entry)
         if entry.issued:
             request = ("/v1/auth/token/renew-self", headers, entry.issued, b"{}")
         else:
@@ -168,33 +191,33 @@ class LeaseCache:
             reply = Reply(503, {}, b"")
         now = self.clock()
         if is_temporary(reply.status) and now < entry.plan.ends:
-            entry.plan = entry.plan._replace(due=min(now + spread(_RETRY), entry.plan.ends))
+            entry.plan = entry.plan._replace(due=min(now + add_jitter(_RETRY_INTERVAL_SECONDS), entry.plan.ends))
             return True
         secret = json_object(reply.body) if reply.status < 300 else {}
         secret = (secret.get("auth") or {}) if entry.issued else secret
         ttl = float(secret.get("lease_duration") or 0)
-        entry.plan = plan(now, ttl, entry.first_ttl, bool(secret.get("renewable")))
+        entry.plan = plan_renewal(now, ttl, entry.first_ttl, bool(secret.get("renewable")))
         return ttl > 0
 
     def _evict(self, keys: Iterable[bytes], children: bool = True) -> None:
         """Evict entries and, if ``children`` is set, everything that their tokens created."""
         for key in list(keys):
             if entry := self._entries.pop(key, None):
-                self._saved.remove(_SAVED + key.hex())
+                self._saved.remove(_SAVED_KEY_PREFIX + key.hex())
                 if entry.issued and children:
                     self._evict_token(entry.issued)
 
     def _evict_token(self, token: str, children: bool = True) -> None:
         """Evict a token, its leases and its static secrets and, if ``children`` is set, its child tokens."""
-        self._copies.forget(token)
+        self._static_cache.evict_token(token)
         self._evict([key for key, entry in self._entries.items() if entry.issued == token], children)
         self._evict([key for key, entry in self._entries.items() if entry.token == token and (children or entry.lease)])
 
-    def _matching(self, predicate: Callable[[_Entry], bool]) -> list[bytes]:
+    def _matching_keys(self, predicate: Callable[[_Entry], bool]) -> list[bytes]:
         """Return the keys of the entries that satisfy ``predicate``."""
         return [key for key, entry in self._entries.items() if predicate(entry)]
 
-    def _revoked(self, path: str, token: str, body: bytes) -> None:
+    def _evict_revoked(self, path: str, token: str, body: bytes) -> None:
         """Evict whatever a successful revocation request to ``path`` has revoked."""
         params = json_object(body)
         action = path.removeprefix("auth/").removeprefix("sys/").removeprefix("leases/")
@@ -202,14 +225,14 @@ class LeaseCache:
         if action == "revoke-self":
             self._evict_token(token)
         elif action == "revoke-accessor":
-            self._evict(self._matching(lambda entry: entry.accessor == params.get("accessor") != ""))
+            self._evict(self._matching_keys(lambda entry: entry.accessor == params.get("accessor") != ""))
         elif path.startswith("auth/token/"):
             self._evict_token(str(params.get("token") or rest), children=action != "revoke-orphan")
         elif action == "revoke":
             lease = rest or params.get("lease_id")
-            self._evict(self._matching(lambda entry: entry.lease == lease))
+            self._evict(self._matching_keys(lambda entry: entry.lease == lease))
         else:  # revoke-prefix and revoke-force
-            self._evict(self._matching(lambda entry: bool(entry.lease) and entry.lease.startswith(rest)))
+            self._evict(self._matching_keys(lambda entry: bool(entry.lease) and entry.lease.startswith(rest)))
 
     def clear(self, body: bytes) -> None:
         """Evict the entries that a ``cache-clear`` request selects. Raises InvalidClear if the request is invalid."""
@@ -220,29 +243,31 @@ class LeaseCache:
         namespace = str(params.get("namespace") or "").strip("/")
         if kind == "all":
             self._evict(self._entries)
-            self._copies.clear()
+            self._static_cache.clear()
             return
         if not isinstance(value, str) or not value:
             raise InvalidClear("no value(s) provided to clear corresponding cache entries")
         match kind:
             case "request_path":
-                self._evict(self._matching(lambda entry: entry.namespace == namespace and entry.path.startswith(value)))
-                self._copies.clear(value, namespace)
+                self._evict(
+                    self._matching_keys(lambda entry: entry.namespace == namespace and entry.path.startswith(value))
+                )
+                self._static_cache.clear(value, namespace)
             case "lease":
-                self._evict(self._matching(lambda entry: entry.lease == value))
+                self._evict(self._matching_keys(lambda entry: entry.lease == value))
             case "token":
                 self._evict_token(value)
             case "token_accessor":
-                self._evict(self._matching(lambda entry: entry.accessor == value))
+                self._evict(self._matching_keys(lambda entry: entry.accessor == value))
             case _:
                 raise InvalidClear("type must be request_path, lease, token, token_accessor or all")
 
 
-def _namespace(entry: _Entry) -> dict[str, str]:
+def _namespace_headers(entry: _Entry) -> dict[str, str]:
     return {"X-Vault-Namespace": entry.namespace} if entry.namespace else {}
 
 
-def _saved(entry: _Entry, now: float) -> dict[str, Any]:
+def _serialize_entry(entry: _Entry, now: float) -> dict[str, Any]:
     """Convert an entry to a JSON object. Times are in seconds since the epoch."""
     status, headers, body, _ = entry.reply
     reply = {"status": status, "headers": dict(headers), "body": body.decode("latin-1")}
@@ -251,7 +276,7 @@ def _saved(entry: _Entry, now: float) -> dict[str, Any]:
     return {**{name: getattr(entry, name) for name in _SAVED_FIELDS}, "reply": reply, **times}
 
 
-def _restored(record: dict[str, Any], now: float) -> _Entry:
+def _restore_entry(record: dict[str, Any], now: float) -> _Entry:
     """Restore a persisted entry. It is due for renewal immediately, and is evicted if the server rejects that."""
     age = time.time() - record["kept"]
     reply = record["reply"]
@@ -259,5 +284,5 @@ def _restored(record: dict[str, Any], now: float) -> _Entry:
     fields = {name: record[name] for name in _SAVED_FIELDS if name in record}  # another version may have saved others
     # Older versions did not save the expiration time.
     remaining = record["expires"] - time.time() if "expires" in record else record["first_ttl"]
-    immediate_plan = Plan(now, True, now + remaining)
+    immediate_plan = RenewalPlan(now, True, now + remaining)
     return _Entry(reply=response, plan=immediate_plan, kept=now - age, **fields)

@@ -10,8 +10,8 @@ from typing import Final
 from urllib.parse import unquote
 
 from ...server.config import ListenerConfig
-from ...server.http.answer import Answer, errors
 from ...server.http.redaction import redacted_fields
+from ...server.http.response import HttpResponse, build_error_response
 
 # Metrics and status can also be requested in a namespace, which is a prefix of the path.
 _DISABLED_PATHS: Final = {
@@ -27,27 +27,29 @@ def _canonical(path: str) -> str:
     return posixpath.normpath("/" + unquote(path).lstrip("/"))
 
 
-def reject_path(listener: ListenerConfig, path: str) -> Answer | None:
+def reject_path(listener: ListenerConfig, path: str) -> HttpResponse | None:
     """Return the error response if the listener does not serve ``path``."""
     for setting, pattern in _DISABLED_PATHS.items():
         if getattr(listener, setting) and pattern.fullmatch(_canonical(path)):
-            return errors(403, [f"this endpoint is disabled by {setting} of the agent's listener"])
+            return build_error_response(403, [f"this endpoint is disabled by {setting} of the agent's listener"])
     return None
 
 
-def reject_token(listener: ListenerConfig, token: str) -> Answer | None:
+def reject_token(listener: ListenerConfig, token: str) -> HttpResponse | None:
     """Return the error response if the client's token is too long."""
     if 0 < listener.max_token_header_size < len(token):
-        return errors(400, ["authentication token exceeds max_token_header_size of the agent's listener"])
+        return build_error_response(400, ["authentication token exceeds max_token_header_size of the agent's listener"])
     return None
 
 
-def reject_unauthenticated(listener: ListenerConfig, body: bytes) -> Answer | None:
+def reject_unauthenticated(listener: ListenerConfig, body: bytes) -> HttpResponse | None:
     """Return the error response if the body of a request without a token is too large. The default limit is left to the
     server, whose own limit may be higher."""
     limit = listener.max_unauthenticated_request_size
     if 0 < limit < len(body) and limit != ListenerConfig().max_unauthenticated_request_size:
-        return errors(413, ["http: request body exceeds max_unauthenticated_request_size of the agent's listener"])
+        return build_error_response(
+            413, ["http: request body exceeds max_unauthenticated_request_size of the agent's listener"]
+        )
     return None
 
 

@@ -10,31 +10,48 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from multidict import CIMultiDict
 
-from ...cli.client import DEFAULT_TIMEOUT
+from ...cli.client import DEFAULT_TIMEOUT_SECONDS
 from ...cli.proxy import proxy_for
 from ...cli.transport import TLS, Address, Proxy, TransportError, parse_address
 from ...framework.trust import accept_short_wildcards
-from ..lifetimes import spread
+from ..lifetimes import add_jitter
 
 if TYPE_CHECKING:
     from ssl import SSLContext
 
     from aiohttp import ClientResponse, ClientSession
 
-_LONGEST = 1 << 20  # larger responses are streamed
-_PAUSE = 1.0
-_CONNECT_SECONDS = 10.0
-_ENDLESS = "/sys/monitor"
-_SAFE = frozenset({"GET", "HEAD", "LIST", "SCAN", "OPTIONS"})
-_HOP = frozenset({"connection", "keep-alive", "proxy-authenticate", "proxy-authorization", "te", "trailer",
-                  "transfer-encoding", "upgrade"})  # fmt: skip
+_MAX_BUFFERED_BYTES = 1 << 20  # larger responses are streamed
+_RETRY_INTERVAL_SECONDS = 1.0
+_CONNECT_TIMEOUT_SECONDS = 10.0
+_LOG_STREAM_PATH = "/sys/monitor"
+_SAFE_METHODS = frozenset({"GET", "HEAD", "LIST", "SCAN", "OPTIONS"})
+_HOP_BY_HOP_HEADERS = frozenset(
+    {
+        "connection",
+        "keep-alive",
+        "proxy-authenticate",
+        "proxy-authorization",
+        "te",
+        "trailer",
+        "transfer-encoding",
+        "upgrade",
+    }
+)
 """Hop-by-hop headers (RFC 9110, section 7.6.1)."""
-_OWN = _HOP | {"host", "content-length", "accept-encoding", "expect", "x-vault-token", "authorization"}
-_NOT_ADDED = ("Accept-Encoding", "Content-Type", "User-Agent")
+_DROPPED_REQUEST_HEADERS = _HOP_BY_HOP_HEADERS | {
+    "host",
+    "content-length",
+    "accept-encoding",
+    "expect",
+    "x-vault-token",
+    "authorization",
+}
+_SKIPPED_AUTO_HEADERS = ("Accept-Encoding", "Content-Type", "User-Agent")
 """Headers that are only sent if the client has sent them."""
-_DECISIVE = ("X-Vault-Namespace", "X-Vault-Wrap-TTL")
+_CACHE_KEY_HEADERS = ("X-Vault-Namespace", "X-Vault-Wrap-TTL")
 """Request headers that affect the response."""
-_INDIFFERENT = _OWN | {
+_CACHE_IGNORED_HEADERS = _DROPPED_REQUEST_HEADERS | {
     "accept", "accept-charset", "accept-language", "cache-control", "content-type", "date", "pragma", "user-agent",
     "x-vault-forward", "x-vault-inconsistent", "x-vault-index", "x-vault-no-request-forwarding", "x-vault-request",
     "b3", "baggage", "traceparent", "tracestate", "x-b3-flags", "x-b3-parentspanid", "x-b3-sampled", "x-b3-spanid",
@@ -43,7 +60,7 @@ _INDIFFERENT = _OWN | {
 """Headers that do not affect the token or lease in a response. Any other header may identify the client, such as
 X-Vault-MFA or one that is forwarded to a plugin.
 """
-_ANSWERED = _HOP | {"content-length", "date", "server"}
+_DROPPED_RESPONSE_HEADERS = _HOP_BY_HOP_HEADERS | {"content-length", "date", "server"}
 _REDIRECTS = frozenset({301, 302, 307, 308})
 
 
@@ -51,11 +68,11 @@ class Unreachable(Exception):
     """The server did not respond. The message gives the reason."""
 
 
-class TooLate(Unreachable):
+class ResponseTimeout(Unreachable):
     """The server received the request but did not respond in time. It may still carry it out."""
 
 
-Sent = tuple[str, str, Mapping[str, str], str, bytes]
+UpstreamRequest = tuple[str, str, Mapping[str, str], str, bytes]
 """A request: its method, its encoded path with the query, headers, token and body."""
 
 
@@ -72,20 +89,22 @@ class Reply(NamedTuple):
         return self._replace(headers={**self.headers, "X-Cache": "HIT", "Age": str(int(age))})
 
 
-def key_of(method: str, target: str, headers: Mapping[str, str], token: str, body: bytes) -> bytes:
+def static_cache_key(method: str, target: str, headers: Mapping[str, str], token: str, body: bytes) -> bytes:
     """Return the cache key of a request for a static secret. Requests with the same key can share a response."""
-    parts = [method, target, *(headers.get(name, "") for name in _DECISIVE), token]
+    parts = [method, target, *(headers.get(name, "") for name in _CACHE_KEY_HEADERS), token]
     return hashlib.sha256(b"\0".join([*(part.encode(errors="replace") for part in parts), body])).digest()
 
 
-def exact_key_of(method: str, target: str, headers: Mapping[str, str], token: str, body: bytes) -> bytes:
+def lease_cache_key(method: str, target: str, headers: Mapping[str, str], token: str, body: bytes) -> bytes:
     """Return the cache key of a request that may create a token or lease. It covers every header that could identify
     the client.
     """
     extra_headers = sorted(
-        f"{name.lower()}:{value}" for name, value in headers.items() if name.lower() not in _INDIFFERENT
+        f"{name.lower()}:{value}" for name, value in headers.items() if name.lower() not in _CACHE_IGNORED_HEADERS
     )
-    return key_of(method, target, headers, token, "\0".join([*extra_headers, ""]).encode(errors="replace") + body)
+    return static_cache_key(
+        method, target, headers, token, "\0".join([*extra_headers, ""]).encode(errors="replace") + body
+    )
 
 
 def json_object(body: bytes) -> dict[str, Any]:
@@ -105,15 +124,20 @@ class Upstream:
     """
 
     def __init__(
-        self, address: Address, tls: TLS, attempts: int, keep_alive: bool = True, timeout: float = DEFAULT_TIMEOUT
+        self,
+        address: Address,
+        tls: TLS,
+        attempts: int,
+        keep_alive: bool = True,
+        timeout: float = DEFAULT_TIMEOUT_SECONDS,
     ) -> None:
-        self._silence = timeout or None
+        self._read_timeout = timeout or None
         self._address, self._tls, self._attempts, self._keep_alive = address, tls, attempts, keep_alive
         self._session: ClientSession | None = None
         self._context: SSLContext | None = None
         self._proxies: dict[str, Proxy | None] = {}  # cached by server, because the lookup is slow
 
-    def _opened(self) -> ClientSession:
+    def _get_session(self) -> ClientSession:
         """Return the aiohttp session, creating it on first use."""
         if self._session is None:
             import aiohttp  # slow to import, and most agents have no listener
@@ -149,17 +173,19 @@ class Upstream:
         """
         attempts = attempts or self._attempts
         # A header can have several lines, such as ``X-Vault-MFA`` with two factors.
-        request_headers = CIMultiDict((name, value) for name, value in headers.items() if name.lower() not in _OWN)
+        request_headers = CIMultiDict(
+            (name, value) for name, value in headers.items() if name.lower() not in _DROPPED_REQUEST_HEADERS
+        )
         request_headers.setdefault("X-Vault-Request", "true")
         if token:
             request_headers["X-Vault-Token"] = token
         for attempt in range(attempts):
             is_last = attempt + 1 == attempts
             try:
-                reply = await self._once(
+                reply = await self._send_once(
                     method, f"{self._address.text}{self._address.prefix}{target}", request_headers, body
                 )
-            except TooLate:
+            except ResponseTimeout:
                 raise
             except Unreachable:
                 self._context = None  # the certificates may have been replaced
@@ -167,13 +193,15 @@ class Upstream:
                     raise
             else:
                 # With 412 and 503, the server has done nothing. After other errors, only reads are safe to retry.
-                is_retryable = reply.status in (412, 503) or (reply.status in (500, 502, 504) and method in _SAFE)
+                is_retryable = reply.status in (412, 503) or (
+                    reply.status in (500, 502, 504) and method in _SAFE_METHODS
+                )
                 if is_last or not is_retryable:
                     return reply
-            await asyncio.sleep(spread(_PAUSE))
+            await asyncio.sleep(add_jitter(_RETRY_INTERVAL_SECONDS))
         raise AssertionError("unreachable")
 
-    async def _once(
+    async def _send_once(
         self, method: str, address: str, headers: Mapping[str, str], body: bytes, redirects: int = 1
     ) -> Reply:
         """Send a request without retries.
@@ -185,11 +213,11 @@ class Upstream:
         from yarl import URL
 
         url = URL(address, encoded=True)
-        read_timeout = None if url.path.endswith(_ENDLESS) else self._silence
-        timeout = aiohttp.ClientTimeout(total=None, sock_connect=_CONNECT_SECONDS, sock_read=read_timeout)
+        read_timeout = None if url.path.endswith(_LOG_STREAM_PATH) else self._read_timeout
+        timeout = aiohttp.ClientTimeout(total=None, sock_connect=_CONNECT_TIMEOUT_SECONDS, sock_read=read_timeout)
         try:
             if self._context is None and url.scheme == "https":
-                self._context = self._tls.context()
+                self._context = self._tls.create_context()
                 accept_short_wildcards(self._context, self._tls.server_name or url.host or "")
             proxy_options: dict[str, Any] = {}
             if proxy := self._proxy(str(url.origin())):
@@ -199,16 +227,16 @@ class Upstream:
                 else:  # plain HTTP is sent to the proxy, without a tunnel
                     headers = CIMultiDict(headers)
                     headers.update(proxy.headers)
-            response = await self._opened().request(
+            response = await self._get_session().request(
                 method, url, headers=headers, data=body or None, allow_redirects=False, timeout=timeout,
                 ssl=self._context or True,
-                server_hostname=self._tls.server_name or None, skip_auto_headers=_NOT_ADDED, **proxy_options,
+                server_hostname=self._tls.server_name or None, skip_auto_headers=_SKIPPED_AUTO_HEADERS, **proxy_options,
             )  # fmt: skip
-            prefix, is_complete = await _beginning(response)
+            prefix, is_complete = await _read_prefix(response)
         except aiohttp.ConnectionTimeoutError:
             raise Unreachable("no connection in time") from None
         except TimeoutError:
-            raise TooLate("no answer in time") from None
+            raise ResponseTimeout("no answer in time") from None
         except (aiohttp.ClientError, OSError, ValueError, TransportError) as error:
             raise Unreachable(str(error) or type(error).__name__) from None
         location = response.headers.get("Location", "")
@@ -218,26 +246,28 @@ class Upstream:
             and is_complete
             and location.startswith((f"{url.scheme}://", "https://"))
         ):
-            return await self._once(method, location, headers, body, redirects - 1)
-        response_headers = {name: value for name, value in response.headers.items() if name.lower() not in _ANSWERED}
+            return await self._send_once(method, location, headers, body, redirects - 1)
+        response_headers = {
+            name: value for name, value in response.headers.items() if name.lower() not in _DROPPED_RESPONSE_HEADERS
+        }
         if is_complete:
             response.release()
             return Reply(response.status, response_headers, prefix)
-        return Reply(response.status, response_headers, b"", _pieces(response, prefix))
+        return Reply(response.status, response_headers, b"", _stream_body(response, prefix))
 
 
-async def _beginning(response: ClientResponse) -> tuple[bytes, bool]:
+async def _read_prefix(response: ClientResponse) -> tuple[bytes, bool]:
     """Read the response body, or only its start if it is large or a log stream. Also returns whether it is complete."""
     content = bytearray()
-    endless = response.url.path.endswith(_ENDLESS) and response.status == 200
-    while not endless and len(content) <= _LONGEST:
+    endless = response.url.path.endswith(_LOG_STREAM_PATH) and response.status == 200
+    while not endless and len(content) <= _MAX_BUFFERED_BYTES:
         if not (chunk := await response.content.readany()):
             return bytes(content), True
         content += chunk
     return bytes(content), False
 
 
-async def _pieces(response: ClientResponse, prefix: bytes) -> AsyncIterator[bytes]:
+async def _stream_body(response: ClientResponse, prefix: bytes) -> AsyncIterator[bytes]:
     """Yield ``prefix`` and then the rest of the response body, with an empty chunk for each idle second."""
     import aiohttp
 

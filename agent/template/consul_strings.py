@@ -9,7 +9,7 @@ import re
 import time
 from typing import Any
 
-from ...framework.go_dates import formatted
+from ...framework.go_dates import format_go_time
 from ...framework.gotemplate import TemplateError
 from ...framework.regex import LegacyRegex, Regex, RegexError, compile_legacy
 from . import go_strings
@@ -111,7 +111,7 @@ def env_or_default(name: str, default: str) -> str:
 def timestamp(layout: str = "2006-01-02T15:04:05Z07:00") -> str:
     """Format the current time with a Go layout, or as seconds since the epoch if the layout is ``unix``."""
     now = time.time()
-    return str(int(now)) if layout == "unix" else formatted(layout, now)
+    return str(int(now)) if layout == "unix" else format_go_time(layout, now)
 
 
 FUNCTIONS: FunctionTable = {

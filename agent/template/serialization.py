@@ -52,11 +52,11 @@ def parse_json(text: str) -> Any:
 
 def to_json(value: Any) -> str:
     """Encode a value as JSON on one line, with sorted keys and with ``<``, ``>`` and ``&`` escaped."""
-    return _escape_invalid_bytes(cli_values.compact(to_serializable(value)))
+    return _escape_invalid_bytes(cli_values.to_compact_json(to_serializable(value)))
 
 
 def to_json_pretty(value: Any) -> str:
-    return _escape_invalid_bytes(cli_values.to_json(cli_values.ordered(to_serializable(value))))
+    return _escape_invalid_bytes(cli_values.to_json(cli_values.sort_keys(to_serializable(value))))
 
 
 def to_unescaped_json(value: Any) -> str:

@@ -6,7 +6,7 @@ import time
 from typing import Any
 
 from ...cli import durations
-from ...framework.go_dates import formatted
+from ...framework.go_dates import format_go_time
 from ...framework.gotemplate import TemplateError
 from ...framework.wire import format_duration, parse_duration
 from .values import FunctionTable, Time
@@ -26,7 +26,7 @@ def _epoch_seconds_or_now(value: Any) -> float:
 
 def format_date(layout: str, value: Any) -> str:
     """Format a time with a Go layout, such as ``2006-01-02``."""
-    return formatted(layout, _epoch_seconds_or_now(value))
+    return format_go_time(layout, _epoch_seconds_or_now(value))
 
 
 def format_date_in_zone(layout: str, value: Any, zone: str) -> str:
@@ -64,7 +64,7 @@ def round_duration(value: Any) -> str:
 FUNCTIONS: FunctionTable = {
     "now": lambda: Time(time.time()),
     "date": format_date, "dateInZone": format_date_in_zone, "date_in_zone": format_date_in_zone,
-    "htmlDate": lambda value: formatted("2006-01-02", _epoch_seconds(value)),
+    "htmlDate": lambda value: format_go_time("2006-01-02", _epoch_seconds(value)),
     "dateModify": add_duration, "date_modify": add_duration,
     "unixEpoch": lambda value: str(int(_epoch_seconds_or_now(value))),
     "duration": seconds_to_duration, "durationRound": round_duration,

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, TypeAlias
 
 from ...cli.values import Decimal
-from ...framework.go_dates import formatted
+from ...framework.go_dates import format_go_time
 from .go_strings import replace_invalid, to_bytes
 
 FunctionTable: TypeAlias = dict[str, Callable[..., Any]]
@@ -44,7 +44,7 @@ class Time:
         self.epoch_seconds = epoch_seconds
 
     def __str__(self) -> str:
-        return formatted("2006-01-02 15:04:05.999999999 -0700 MST", self.epoch_seconds)
+        return format_go_time("2006-01-02 15:04:05.999999999 -0700 MST", self.epoch_seconds)
 
 
 _TYPE_NAMES = {

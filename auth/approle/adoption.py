@@ -11,24 +11,24 @@ import uuid
 from collections.abc import Mapping
 from typing import Any
 
-from ...framework.adoption import NewMount, OldMount, moment, reported, seconds
-from ..adoption import report_mistakes, token_settings
+from ...framework.adoption import NewMount, OldMount, epoch_seconds, seconds, skip_on_error
+from ..adoption import report_validation_errors, token_settings
 from .roles import Role, Roles
-from .secret_ids import SecretId, entries, keyed_hash
+from .secret_ids import SecretId, keyed_hash, secret_id_entries
 
-_LOCAL = "secret_id_local/"
+_LOCAL_SECRET_ID_PREFIX = "secret_id_local/"
 
 
 async def adopt(engine: Roles, old: OldMount, new: NewMount) -> None:
     """Migrate all roles and their secret IDs."""
     for key in old.keys("role/"):
-        with reported(new, key):
+        with skip_on_error(new, key):
             stored = old.json(key)
-            role = _role(key.removeprefix("role/"), stored)
-            await report_mistakes(new, key, role)
+            role = _convert_role(key.removeprefix("role/"), stored)
+            await report_validation_errors(new, key, role)
             await new.put(key, role.dump())
             await new.put(f"role-id/{engine.hash(role.role_id)}", role.name.encode())
-            name = role.name if stored.get("lower_case_role_name") else _written_name(old, role)
+            name = role.name if stored.get("lower_case_role_name") else _original_role_name(old, role)
             await _adopt_secret_ids(old, new, role, f"{stored.get('secret_id_prefix') or 'secret_id/'}", name)
 
 
@@ -36,13 +36,13 @@ async def _adopt_secret_ids(old: OldMount, new: NewMount, role: Role, prefix: st
     """Migrate the secret IDs of a role, which the old server stores under ``prefix`` and the hash of ``name``."""
     prefix += f"{keyed_hash(role.hmac_key, name)}/"
     for key in old.keys(prefix):
-        with reported(new, f"role/{role.name}/secret-id/{key.removeprefix(prefix)}"):
-            secret_id = _secret_id(old.json(key))
-            for new_key, value in entries(role, key.removeprefix(prefix), secret_id).items():
+        with skip_on_error(new, f"role/{role.name}/secret-id/{key.removeprefix(prefix)}"):
+            secret_id = _convert_secret_id(old.json(key))
+            for new_key, value in secret_id_entries(role, key.removeprefix(prefix), secret_id).items():
                 await new.put(new_key, value)
 
 
-def _role(name: str, old: Mapping[str, Any]) -> Role:
+def _convert_role(name: str, old: Mapping[str, Any]) -> Role:
     legacy_cidrs = old.get("bound_cidr_list") or ""  # A comma-separated string in old versions.
     cidrs = (
         old.get("secret_id_bound_cidrs") or old.get("bound_cidr_list_list") or [*filter(None, legacy_cidrs.split(","))]
@@ -56,25 +56,25 @@ def _role(name: str, old: Mapping[str, Any]) -> Role:
         secret_id_bound_cidrs=tuple(cidrs) or None,
         secret_id_num_uses=old.get("secret_id_num_uses") or 0,
         secret_id_ttl=seconds(old.get("secret_id_ttl")),
-        local_secret_ids=old.get("secret_id_prefix") == _LOCAL,
+        local_secret_ids=old.get("secret_id_prefix") == _LOCAL_SECRET_ID_PREFIX,
         hmac_key=old["hmac_key"],
     )
 
 
-def _written_name(old: OldMount, role: Role) -> str:
+def _original_role_name(old: OldMount, role: Role) -> str:
     """Return the role name in the case it was created with. Old versions hashed this form."""
     salted = (old.get("salt") or b"") + role.role_id.encode()
     index = old.json(f"role_id/{hashlib.sha256(salted).hexdigest()}") or {}
     return str(index.get("name") or role.name)
 
 
-def _secret_id(old: Mapping[str, Any]) -> SecretId:
+def _convert_secret_id(old: Mapping[str, Any]) -> SecretId:
     uses = [count for name in ("secret_id_num_uses", "SecretIDNumUses") if (count := old.get(name))]
     return SecretId(
         old["secret_id_accessor"],
-        moment(old["creation_time"]),
-        moment(old["last_updated_time"]),
-        moment(old["expiration_time"]),
+        epoch_seconds(old["creation_time"]),
+        epoch_seconds(old["last_updated_time"]),
+        epoch_seconds(old["expiration_time"]),
         seconds(old.get("secret_id_ttl")),
         min(uses, default=0),
         old.get("metadata") or {},

@@ -12,11 +12,11 @@ from ...framework.messages import tidying
 from ...framework.stored_record import to_stored
 from ..sweeps import Sweeper
 from .roles import Role
-from .secret_ids import SecretIds, common
+from .secret_ids import SecretIds, intersect_cidrs
 from .settings import RoleSettings
 
-_WRONG = "invalid role or secret ID"
-_SWEEP_BATCH = 200
+_INVALID_CREDENTIALS_MESSAGE = "invalid role or secret ID"
+_SWEEP_BATCH_SIZE = 200
 
 
 class LoginParams(Params):
@@ -37,16 +37,16 @@ class AppRole(RoleSettings, SecretIds):
         if not p.role_id:
             raise InvalidRequest("missing role_id")
         storage = req.storage
-        role = await self.role_of(storage, p.role_id)
+        role = await self.get_role_by_id(storage, p.role_id)
         if role is None:
-            raise InvalidCredentials(_WRONG, known=False)
+            raise InvalidCredentials(_INVALID_CREDENTIALS_MESSAGE, known=False)
         if role.secret_id_bound_cidrs and not address_in(req.remote_address, role.secret_id_bound_cidrs):
             raise InvalidRequest(f'source address "{req.remote_address}" unauthorized by CIDR restrictions on the role')
         meta, token_cidrs = {"role_name": role.name}, tuple[str, ...]()
         if role.bind_secret_id:
             if not p.secret_id:
                 raise InvalidRequest("missing secret_id")
-            meta, token_cidrs = await self._use(req, role, p.secret_id)
+            meta, token_cidrs = await self._consume_secret_id(req, role, p.secret_id)
         auth = role.settings.auth(
             req.remote_address,
             meta=meta,
@@ -57,39 +57,41 @@ class AppRole(RoleSettings, SecretIds):
         if token_cidrs:
             # The role's CIDRs may have changed since the secret ID was created, or the role may bind tokens to the
             # login address, so only the intersection is allowed.
-            auth.bound_cidrs = common(token_cidrs, [cidr for cidr in auth.bound_cidrs if cidr] or token_cidrs)
+            auth.bound_cidrs = intersect_cidrs(token_cidrs, [cidr for cidr in auth.bound_cidrs if cidr] or token_cidrs)
             if not auth.bound_cidrs:  # An empty list would allow all addresses.
                 raise InvalidRequest("the secret ID has token_bound_cidrs outside the addresses that the role allows")
-        self.sweeper.begin_if_due(self._sweep)
+        self.sweeper.start_if_due(self._sweep)
         return Response(auth=auth)
 
     async def login_role(self, req: Request, p: LoginParams) -> str:
-        role = await self.role_of(req.storage, p.role_id)
+        role = await self.get_role_by_id(req.storage, p.role_id)
         return "" if role is None else role.name
 
-    async def _use(self, req: Request, role: Role, secret_id: str) -> tuple[dict[str, str], tuple[str, ...]]:
+    async def _consume_secret_id(
+        self, req: Request, role: Role, secret_id: str
+    ) -> tuple[dict[str, str], tuple[str, ...]]:
         """Validate a secret ID and consume one use. Return the metadata and the bound CIDRs for the new token.
 
         Raises InvalidCredentials if the secret ID is unknown, has expired, or does not allow the client's address.
         """
-        hashed = await self.hash_of(req.storage, role, secret_id)
-        entry = await self.secret_id(req.storage, role, hashed)
+        hashed = await self.resolve_secret_id_hash(req.storage, role, secret_id)
+        entry = await self.get_secret_id(req.storage, role, hashed)
         if entry is None:
-            raise InvalidCredentials(_WRONG, known=True)
+            raise InvalidCredentials(_INVALID_CREDENTIALS_MESSAGE, known=True)
         if entry.cidr_list and not address_in(req.remote_address, entry.cidr_list):
             # The error does not reveal that the secret ID is valid. The failure does not count towards lockout;
             # otherwise one machine that changed its address would lock out all others that use this role.
             reason = f"the secret ID does not allow logins from {req.remote_address}"
-            raise InvalidCredentials(_WRONG, known=True, reason=reason, counts=False)
+            raise InvalidCredentials(_INVALID_CREDENTIALS_MESSAGE, known=True, reason=reason, counts=False)
         if entry.num_uses == 1:
-            await self.forget(req.storage, role.uid, hashed)
+            await self.remove_secret_id(req.storage, role.uid, hashed)
         elif entry.num_uses:
             updated = replace(entry, num_uses=entry.num_uses - 1, updated=self.clock.time())
             req.storage.put(f"secret/{role.uid}/{hashed}", to_stored(updated))
         return {**entry.metadata, "role_name": role.name}, entry.token_bound_cidrs
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
-        role = await self.role(req.storage, auth.internal.get("role_name", ""))
+        role = await self.get_role(req.storage, auth.internal.get("role_name", ""))
         if role is None:
             raise InvalidRequest("the role of this token has been deleted; it cannot be renewed")
         return role.settings.renewed(auth, whatever_policies=True)
@@ -97,7 +99,7 @@ class AppRole(RoleSettings, SecretIds):
     @update("tidy/secret-id", writes=False, node="active")
     async def tidy(self, req: Request, p: NoParams) -> Response:
         """Remove expired secret IDs in the background."""
-        return tidying(self.sweeper.begin(self._sweep))
+        return tidying(self.sweeper.start(self._sweep))
 
     async def cleanup(self) -> None:
         await self.sweeper.close()
@@ -107,28 +109,28 @@ class AppRole(RoleSettings, SecretIds):
         system = self.context.system
         assert system is not None
         removed = 0
-        for step in (self._sweep_ended, self._sweep_gone):
+        for step in (self._sweep_expired, self._sweep_deleted_roles):
             while count := await system.transact(step):
                 removed += count
         return removed
 
-    async def _sweep_ended(self, storage: View) -> int:
+    async def _sweep_expired(self, storage: View) -> int:
         """Delete one batch of expired secret IDs and return its size."""
         cutoff = f"{int(self.clock.time() * 1000):012x}"
-        expired = [name for name in await storage.list("end/", limit=_SWEEP_BATCH) if name[:12] <= cutoff]
+        expired = [name for name in await storage.list("end/", limit=_SWEEP_BATCH_SIZE) if name[:12] <= cutoff]
         for name in expired:
             _, uid, hashed = name.split(".")
-            await self.forget(storage, uid, hashed)
+            await self.remove_secret_id(storage, uid, hashed)
             storage.delete(f"end/{name}")
         return len(expired)
 
-    async def _sweep_gone(self, storage: View) -> int:
+    async def _sweep_deleted_roles(self, storage: View) -> int:
         """Delete one batch of secret IDs that belong to a deleted role. Return 0 when no deleted roles remain."""
         for uid in await storage.list("gone/", limit=1):
-            hashes = await storage.list(f"secret/{uid}/", limit=_SWEEP_BATCH)
+            hashes = await storage.list(f"secret/{uid}/", limit=_SWEEP_BATCH_SIZE)
             for hashed in hashes:
-                await self.forget(storage, uid, hashed)
-            if len(hashes) < _SWEEP_BATCH:
+                await self.remove_secret_id(storage, uid, hashed)
+            if len(hashes) < _SWEEP_BATCH_SIZE:
                 storage.delete(f"gone/{uid}")
             return len(hashes) or 1
         return 0

@@ -19,7 +19,7 @@ from typing import Annotated, Any
 from ...framework import Context, Engine, Field, Params, Request, Response, View, delete, list_, read, update
 from ...framework.cidr import check_cidrs
 from ...framework.errors import InvalidRequest, MultipleErrors, existing
-from ...framework.listing import listed
+from ...framework.listing import list_response
 from ...framework.memo import Memo
 from ...framework.params import PageParams
 from ...framework.records import dataclass
@@ -28,9 +28,9 @@ from ...framework.token_params import TokenParams
 from ...framework.wire import LIMITS, LOWER_NAME, SECONDS
 from ..roles import StoredRole
 
-LONGEST_ID = 4096  # For custom role IDs and secret IDs, in characters.
-_REMEMBERED = 1000
-_NO_USE = {"default-service": "service", "default-batch": "batch"}
+MAX_ID_LENGTH = 4096  # For custom role IDs and secret IDs, in characters.
+_ROLE_CACHE_SIZE = 1000
+_TOKEN_TYPE_REPLACEMENTS = {"default-service": "service", "default-batch": "batch"}
 
 
 class RoleName(Params):
@@ -80,12 +80,12 @@ class RoleParams(RoleIdParams, TokenParams, fields_of=Role, old=("period", "poli
 class Roles(Engine):
     """Role endpoints and role lookup."""
 
-    _decoded = Memo(lambda key, raw: Role.load(raw), _REMEMBERED)
+    _role_cache = Memo(lambda key, raw: Role.load(raw), _ROLE_CACHE_SIZE)
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._salt = b""
-        self._names: dict[str, str] = {}  # cache: role names by role id
+        self._names_by_role_id: dict[str, str] = {}  # cache: role names by role id
 
     async def setup(self, storage: View) -> None:
         salt = await storage.get("salt")
@@ -98,31 +98,31 @@ class Roles(Engine):
         """Return the hash of a role id or secret id: keyed BLAKE2b (RFC 7693), 160 bits, in hex."""
         return hashlib.blake2b(text.encode("utf-8", "surrogatepass"), key=self._salt, digest_size=20).hexdigest()
 
-    async def role(self, storage: ReadView, name: str) -> Role | None:
+    async def get_role(self, storage: ReadView, name: str) -> Role | None:
         """Return the role with this name, or None."""
         raw = await storage.get(f"role/{name}")
-        return None if raw is None else self._decoded(f"{self.context.uuid}/{name}", raw)
+        return None if raw is None else self._role_cache(f"{self.context.uuid}/{name}", raw)
 
-    async def role_of(self, storage: ReadView, role_id: str) -> Role | None:
+    async def get_role_by_id(self, storage: ReadView, role_id: str) -> Role | None:
         """Return the role with this role ID, or None. A trailing newline is tolerated, since clients read IDs from
         files.
         """
-        cached_name = self._names.get(role_id)
+        cached_name = self._names_by_role_id.get(role_id)
         if cached_name is not None:
-            role = await self.role(storage, cached_name)
+            role = await self.get_role(storage, cached_name)
             if role is not None and role.role_id == role_id:
                 return role
         name = await storage.get(f"role-id/{self.hash(role_id)}")
-        role = None if name is None else await self.role(storage, name.decode())
+        role = None if name is None else await self.get_role(storage, name.decode())
         if role is not None:
-            if len(self._names) >= _REMEMBERED:
-                self._names.clear()
-            self._names[role_id] = role.name
+            if len(self._names_by_role_id) >= _ROLE_CACHE_SIZE:
+                self._names_by_role_id.clear()
+            self._names_by_role_id[role_id] = role.name
         elif role_id != role_id.strip():
-            return await self.role_of(storage, role_id.strip())
+            return await self.get_role_by_id(storage, role_id.strip())
         return role
 
-    async def put(self, storage: View, role: Role, old: Role | None = None) -> None:
+    async def store_role(self, storage: View, role: Role, old: Role | None = None) -> None:
         """Validate and store a role, replacing ``old`` if given, and update the role ID index.
 
         Raises InvalidRequest if the role is invalid or its role ID is already in use.
@@ -140,19 +140,19 @@ class Roles(Engine):
     @list_("role")
     async def list_roles(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the roles."""
-        return await listed(req, "role/", p)
+        return await list_response(req, "role/", p)
 
     @read("role/{role_name}")
     async def read_role(self, req: Request, p: RoleName) -> dict[str, Any]:
         """Read a role."""
-        return existing(await self.role(req.storage, p.role_name)).wire()
+        return existing(await self.get_role(req.storage, p.role_name)).wire()
 
     @update("role/{role_name}", exists="role_exists")
     async def write_role(self, req: Request, p: RoleParams) -> Response | None:
         """Create or update a role. Settings that are omitted keep their values."""
-        old, warnings = await self.role(req.storage, p.role_name), list[str]()
+        old, warnings = await self.get_role(req.storage, p.role_name), list[str]()
         values = vars(p)
-        if token_type := _NO_USE.get(values["token_type"]):
+        if token_type := _TOKEN_TYPE_REPLACEMENTS.get(values["token_type"]):
             warnings.append(f"{values['token_type']} has no useful meaning; adjusting to {token_type}")
             values["token_type"] = token_type
         role = old or Role(name=p.role_name, role_id=str(uuid.uuid4()), uid=uuid.uuid4().hex)
@@ -162,7 +162,7 @@ class Roles(Engine):
         if "role_id" in p.given:
             check_id(p.role_id, "role_id")
             role = replace(role, role_id=p.role_id)
-        await self.put(req.storage, role, old)
+        await self.store_role(req.storage, role, old)
         system = self.context.system
         if system is not None and role.settings.token_max_ttl > system.max_ttl():
             warnings.append(
@@ -172,12 +172,12 @@ class Roles(Engine):
         return Response(warnings=warnings) if warnings else None
 
     async def role_exists(self, req: Request, p: RoleParams) -> bool:
-        return await self.role(req.storage, p.role_name) is not None
+        return await self.get_role(req.storage, p.role_name) is not None
 
     @delete("role/{role_name}", loses="details")
     async def delete_role(self, req: Request, p: RoleName) -> None:
         """Delete a role and all its secret IDs. Existing tokens remain valid, but cannot be renewed."""
-        role = await self.role(req.storage, p.role_name)
+        role = await self.get_role(req.storage, p.role_name)
         if role is None:
             return
         req.storage.delete(f"role/{role.name}")
@@ -189,5 +189,5 @@ def check_id(value: str, field_name: str) -> None:
     """Raise InvalidRequest if a custom role ID or secret ID is empty or too long."""
     if not value:
         raise InvalidRequest(f"{field_name} is empty")
-    if len(value) > LONGEST_ID:
-        raise InvalidRequest(f"{field_name} is longer than {LONGEST_ID} characters")
+    if len(value) > MAX_ID_LENGTH:
+        raise InvalidRequest(f"{field_name} is longer than {MAX_ID_LENGTH} characters")

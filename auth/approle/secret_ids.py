@@ -27,8 +27,8 @@ from ...framework.wire import LIMITS, LINE, PAIRS, SECONDS, STRING, Wire
 from .roles import Role, RoleName, RolePage, Roles, check_id
 
 _METADATA = Wire("string", STRING.schema, PAIRS.parse, dict)  # documented as a string, but objects are accepted too
-_SHOWN = 10
-_NEVER = "0001-01-01T00:00:00Z"
+_MAX_CIDRS_IN_ERROR = 10
+_ZERO_TIME = "0001-01-01T00:00:00Z"
 
 
 class NewSecretId(RoleName):
@@ -74,7 +74,7 @@ class SecretId:
         return {
             "cidr_list": self.cidr_list,
             "creation_time": rfc3339(self.created),
-            "expiration_time": rfc3339(self.ends) if self.ends else _NEVER,
+            "expiration_time": rfc3339(self.ends) if self.ends else _ZERO_TIME,
             "last_updated_time": rfc3339(self.updated),
             "metadata": self.metadata,
             "secret_id_accessor": self.accessor,
@@ -94,12 +94,12 @@ def _decode(key: str, raw: bytes) -> SecretId:
 class SecretIds(Roles):
     """Secret ID endpoints, lookup and deletion."""
 
-    _secret_ids = Memo(_decode)
+    _secret_id_cache = Memo(_decode)
 
     @list_("role/{role_name}/secret-id")
     async def list_secret_ids(self, req: Request, p: RolePage) -> dict[str, Any]:
         """List the accessors of a role's secret IDs."""
-        role = await self.role(req.storage, p.role_name)
+        role = await self.get_role(req.storage, p.role_name)
         if role is None:
             raise NotFound(f'role "{p.role_name}" does not exist')
         return {"keys": existing(await req.storage.list(f"accessor/{role.uid}/", p.after, max(p.limit, 0)))}
@@ -107,7 +107,7 @@ class SecretIds(Roles):
     @update("role/{role_name}/secret-id")
     async def make_secret_id(self, req: Request, p: NewSecretId) -> Response:
         """Generate a secret ID for a role."""
-        return await self._make(req, p, str(uuid.uuid4()))
+        return await self._register_secret_id(req, p, str(uuid.uuid4()))
 
     @update("role/{role_name}/custom-secret-id")
     async def write_secret_id(self, req: Request, p: CustomSecretId) -> Response:
@@ -115,13 +115,13 @@ class SecretIds(Roles):
         if not p.secret_id:
             raise InvalidRequest("missing secret_id")
         check_id(p.secret_id, "secret_id")
-        return await self._make(req, p, p.secret_id)
+        return await self._register_secret_id(req, p, p.secret_id)
 
-    async def _make(self, req: Request, p: NewSecretId, secret_id: str) -> Response:
+    async def _register_secret_id(self, req: Request, p: NewSecretId, secret_id: str) -> Response:
         """Register ``secret_id`` for a role, after checking the requested uses, TTL and CIDRs against the role's
         limits.
         """
-        role, now = await self.role(req.storage, p.role_name), self.clock.time()
+        role, now = await self.get_role(req.storage, p.role_name), self.clock.time()
         if role is None:
             raise NotFound(f'role "{p.role_name}" does not exist')
         if not role.bind_secret_id:
@@ -139,16 +139,16 @@ class SecretIds(Roles):
             ttl = p.ttl
         if self.context.system is not None:
             ttl = min(ttl, self.context.system.max_ttl())
-        _check_within(role.secret_id_bound_cidrs or (), check_cidrs(p.cidr_list))
-        _check_within(role.settings.token_bound_cidrs, check_cidrs(p.token_bound_cidrs))
+        _check_cidr_subset(role.secret_id_bound_cidrs or (), check_cidrs(p.cidr_list))
+        _check_cidr_subset(role.settings.token_bound_cidrs, check_cidrs(p.token_bound_cidrs))
         entry = SecretId(
             str(uuid.uuid4()), now, now, now + ttl if ttl else 0.0, ttl, uses, p.metadata,
             tuple(p.cidr_list), tuple(p.token_bound_cidrs),
         )  # fmt: skip
-        hashed = self._hash_in(role, secret_id)
+        hashed = self._hash_secret_id(role, secret_id)
         if await req.storage.get(f"secret/{role.uid}/{hashed}") is not None:
             raise MultipleErrors("failed to store secret_id: SecretID is already registered")
-        for key, value in entries(role, hashed, entry).items():
+        for key, value in secret_id_entries(role, hashed, entry).items():
             req.storage.put(key, value, new=True)
         data = {"secret_id": secret_id, "secret_id_accessor": entry.accessor, "secret_id_num_uses": uses,
                 "secret_id_ttl": ttl}  # fmt: skip
@@ -159,8 +159,10 @@ class SecretIds(Roles):
         """Read the properties of a secret ID."""
         if not p.secret_id:
             raise InvalidRequest("missing secret_id")
-        role = await self._owner(req, p)
-        entry = await self.secret_id(req.storage, role, await self.hash_of(req.storage, role, p.secret_id))
+        role = await self._require_role(req, p)
+        entry = await self.get_secret_id(
+            req.storage, role, await self.resolve_secret_id_hash(req.storage, role, p.secret_id)
+        )
         return entry.wire() if entry else None
 
     @update("role/{role_name}/secret-id/destroy")
@@ -169,88 +171,90 @@ class SecretIds(Roles):
         """Destroy a secret ID."""
         if not p.secret_id:
             raise InvalidRequest("missing secret_id")
-        role = await self._owner(req, p)
-        await self.forget(req.storage, role.uid, await self.hash_of(req.storage, role, p.secret_id))
+        role = await self._require_role(req, p)
+        await self.remove_secret_id(
+            req.storage, role.uid, await self.resolve_secret_id_hash(req.storage, role, p.secret_id)
+        )
 
     @update("role/{role_name}/secret-id-accessor/lookup", writes=False)
     async def look_up_accessor(self, req: Request, p: AccessorParams) -> Any:
         """Read the properties of a secret ID by its accessor."""
-        role, hashed = await self._of_accessor(req, p)
-        entry = await self.secret_id(req.storage, role, hashed) if hashed else None
+        role, hashed = await self._resolve_accessor(req, p)
+        entry = await self.get_secret_id(req.storage, role, hashed) if hashed else None
         if entry is None:
-            return Response(data={"error": _no_accessor(p)}, status=404)
+            return Response(data={"error": _missing_accessor_message(p)}, status=404)
         return entry.wire()
 
     @update("role/{role_name}/secret-id-accessor/destroy")
     @delete("role/{role_name}/secret-id-accessor/destroy")
     async def destroy_accessor(self, req: Request, p: AccessorParams) -> None:
         """Destroy a secret ID by its accessor."""
-        role, hashed = await self._of_accessor(req, p)
+        role, hashed = await self._resolve_accessor(req, p)
         if not hashed:
-            raise NotFound(MultipleErrors(_no_accessor(p)).args[0])
-        await self.forget(req.storage, role.uid, hashed)
+            raise NotFound(MultipleErrors(_missing_accessor_message(p)).args[0])
+        await self.remove_secret_id(req.storage, role.uid, hashed)
 
-    async def _owner(self, req: Request, p: RoleName) -> Role:
+    async def _require_role(self, req: Request, p: RoleName) -> Role:
         """Return the role named in the request. Raises NotFound if it does not exist."""
-        role = await self.role(req.storage, p.role_name)
+        role = await self.get_role(req.storage, p.role_name)
         if role is None:
             raise NotFound(MultipleErrors(f'role "{p.role_name}" does not exist').args[0])
         return role
 
-    async def _of_accessor(self, req: Request, p: AccessorParams) -> tuple[Role, str]:
+    async def _resolve_accessor(self, req: Request, p: AccessorParams) -> tuple[Role, str]:
         """Return the role and the secret ID hash for an accessor. The hash is empty if the accessor does not exist."""
         if not p.secret_id_accessor:
             raise InvalidRequest("missing secret_id_accessor")
-        role = await self._owner(req, p)
+        role = await self._require_role(req, p)
         raw = await req.storage.get(f"accessor/{role.uid}/{p.secret_id_accessor}")
         return role, (raw or b"").decode()
 
-    async def hash_of(self, storage: ReadView, role: Role, secret_id: str) -> str:
+    async def resolve_secret_id_hash(self, storage: ReadView, role: Role, secret_id: str) -> str:
         """Return the storage hash of a secret ID sent by a client.
 
         If there is no exact match, surrounding whitespace is ignored, because an ID read from a file may end in a
         newline.
         """
-        hashed = self._hash_in(role, secret_id)
+        hashed = self._hash_secret_id(role, secret_id)
         if secret_id != secret_id.strip() and await storage.get(f"secret/{role.uid}/{hashed}") is None:
-            return self._hash_in(role, secret_id.strip())
+            return self._hash_secret_id(role, secret_id.strip())
         return hashed
 
-    def _hash_in(self, role: Role, secret_id: str) -> str:
+    def _hash_secret_id(self, role: Role, secret_id: str) -> str:
         """Hash a secret ID with the role's HMAC key if the role was migrated, and otherwise with the mount's salt."""
         return keyed_hash(role.hmac_key, secret_id) if role.hmac_key else self.hash(secret_id)
 
-    async def secret_id(self, storage: ReadView, role: Role, hashed: str) -> SecretId | None:
+    async def get_secret_id(self, storage: ReadView, role: Role, hashed: str) -> SecretId | None:
         """Return the secret ID with this hash, or None if it does not exist or has expired."""
         raw = await storage.get(f"secret/{role.uid}/{hashed}")
         if raw is None:
             return None
-        entry = self._secret_ids(hashed, raw)
+        entry = self._secret_id_cache(hashed, raw)
         return None if entry.ends and entry.ends <= self.clock.time() else entry
 
-    async def forget(self, storage: View, uid: str, hashed: str) -> None:
+    async def remove_secret_id(self, storage: View, uid: str, hashed: str) -> None:
         """Delete a secret ID of the role with this uid, including its accessor and its expiry index entry."""
         key = f"secret/{uid}/{hashed}"
         raw = await storage.get(key)
         if raw is None:
             return
-        entry = self._secret_ids(hashed, raw)
+        entry = self._secret_id_cache(hashed, raw)
         storage.delete(key)
         storage.delete(f"accessor/{uid}/{entry.accessor}")
         if entry.ends:
-            storage.delete(_end_key(uid, hashed, entry.ends))
+            storage.delete(_expiry_key(uid, hashed, entry.ends))
 
 
-def entries(role: Role, hashed: str, secret_id: SecretId) -> dict[str, bytes]:
+def secret_id_entries(role: Role, hashed: str, secret_id: SecretId) -> dict[str, bytes]:
     """Return the storage entries for a secret ID by key: its properties, its accessor and its expiry index entry."""
     records = {
         f"secret/{role.uid}/{hashed}": to_stored(secret_id),
         f"accessor/{role.uid}/{secret_id.accessor}": hashed.encode(),
     }
-    return records | ({_end_key(role.uid, hashed, secret_id.ends): b""} if secret_id.ends else {})
+    return records | ({_expiry_key(role.uid, hashed, secret_id.ends): b""} if secret_id.ends else {})
 
 
-def _end_key(uid: str, hashed: str, expires_at: float) -> str:
+def _expiry_key(uid: str, hashed: str, expires_at: float) -> str:
     return f"end/{int(expires_at * 1000):012x}.{uid}.{hashed}"
 
 
@@ -259,11 +263,11 @@ def keyed_hash(hmac_key: str, text: str) -> str:
     return hmac.digest(hmac_key.encode(), text.encode("utf-8", "surrogatepass"), "sha256").hex()
 
 
-def _no_accessor(p: AccessorParams) -> str:
+def _missing_accessor_message(p: AccessorParams) -> str:
     return f'failed to find accessor entry for secret_id_accessor: "{p.secret_id_accessor[:64]}"'
 
 
-def _check_within(allowed: tuple[str, ...], cidrs: tuple[str, ...]) -> None:
+def _check_cidr_subset(allowed: tuple[str, ...], cidrs: tuple[str, ...]) -> None:
     """Raise InvalidRequest unless the ``cidrs`` of a secret ID lie within the role's ``allowed`` blocks.
 
     If ``allowed`` is empty, all addresses are allowed.
@@ -271,10 +275,11 @@ def _check_within(allowed: tuple[str, ...], cidrs: tuple[str, ...]) -> None:
     if allowed and len(within(cidrs, allowed)) < len(cidrs):
         raise MultipleErrors(
             "failed to verify subset relationship between CIDR blocks on the role "
-            f"{list(allowed[:_SHOWN])} and CIDR blocks on the secret ID {list(cidrs[:_SHOWN])}"
+            f"{list(allowed[:_MAX_CIDRS_IN_ERROR])} and CIDR blocks on the secret ID "
+            f"{list(cidrs[:_MAX_CIDRS_IN_ERROR])}"
         )
 
 
-def common(first: Sequence[str], second: Sequence[str]) -> list[str]:
+def intersect_cidrs(first: Sequence[str], second: Sequence[str]) -> list[str]:
     """Return the CIDR blocks that cover the addresses allowed by both lists."""
     return list(dict.fromkeys([*within(first, second), *within(second, first)]))

@@ -16,7 +16,9 @@ from ...framework.records import dataclass
 from ...framework.token_params import TokenSettings
 from .roles import Role, RoleIdParams, RoleName, RoleParams, Roles, check_id
 
-_OLD_LIST = 'The "bound_cidr_list" field is deprecated and will be removed. Please use "secret_id_bound_cidrs" instead.'
+_BOUND_CIDR_LIST_WARNING = (
+    'The "bound_cidr_list" field is deprecated and will be removed. Please use "secret_id_bound_cidrs" instead.'
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,55 +55,55 @@ class RoleSettings(Roles):
     @read("role/{role_name}/role-id")
     async def read_role_id(self, req: Request, p: RoleName) -> dict[str, Any]:
         """Read the role ID of a role."""
-        return {"role_id": (await self._found(req, p)).role_id}
+        return {"role_id": (await self._role_for_read(req, p)).role_id}
 
     @update("role/{role_name}/role-id")
     async def write_role_id(self, req: Request, p: RoleIdParams) -> None:
         """Change the role ID of a role. The old ID becomes invalid."""
-        role = await self._to_write(req, p)
+        role = await self._role_for_update(req, p)
         if "role_id" not in p.given:
             raise InvalidRequest("missing role_id")
         check_id(p.role_id, "role_id")
-        await self.put(req.storage, replace(role, role_id=p.role_id), role)
+        await self.store_role(req.storage, replace(role, role_id=p.role_id), role)
 
     @read("role/{role_name}/local-secret-ids")
     async def read_local_secret_ids(self, req: Request, p: RoleName) -> dict[str, Any]:
         """Read whether the secret IDs of a role are local to this cluster."""
-        return {"local_secret_ids": (await self._found(req, p)).local_secret_ids}
+        return {"local_secret_ids": (await self._role_for_read(req, p)).local_secret_ids}
 
-    async def _found(self, req: Request, p: RoleName) -> Role:
+    async def _role_for_read(self, req: Request, p: RoleName) -> Role:
         """Return the role named in the request. Raises NotFound if it does not exist."""
-        return existing(await self.role(req.storage, p.role_name))
+        return existing(await self.get_role(req.storage, p.role_name))
 
-    async def _to_write(self, req: Request, p: RoleName) -> Role:
+    async def _role_for_update(self, req: Request, p: RoleName) -> Role:
         """Return the role named in the request. Raises UnsupportedPath if it does not exist."""
-        role = await self.role(req.storage, p.role_name)
+        role = await self.get_role(req.storage, p.role_name)
         if role is None:
             raise UnsupportedPath(MultipleErrors("unsupported path").args[0])
         return role
 
 
-def _handlers(setting: Setting) -> dict[str, Callable[..., Any]]:
+def _build_handlers(setting: Setting) -> dict[str, Callable[..., Any]]:
     """Create the functions that read, write and delete a setting. They become methods of RoleSettings."""
     path, label = f"role/{{role_name}}/{setting.path}", setting.path.replace("-", " ")
 
     async def show(self: RoleSettings, req: Request, p: RoleName) -> Any:
-        wire = (await self._found(req, p)).wire()
+        wire = (await self._role_for_read(req, p)).wire()
         if setting.old == "bound_cidr_list":
-            return Response(data={setting.old: wire[setting.name]}, warnings=[_OLD_LIST])
+            return Response(data={setting.old: wire[setting.name]}, warnings=[_BOUND_CIDR_LIST_WARNING])
         data = {setting.name: wire[setting.name]}
         return data | ({setting.old: wire[setting.old]} if setting.old in wire else {})
 
     async def write(self: RoleSettings, req: Request, p: RoleParams) -> None:
-        role = await self._to_write(req, p)
+        role = await self._role_for_update(req, p)
         if setting.name not in p.given:
             if setting.required:
                 raise InvalidRequest(f"missing {'period' if setting.old == 'period' else setting.name}")
             return
-        await self.put(req.storage, role.changed(p, req.data), role)
+        await self.store_role(req.storage, role.changed(p, req.data), role)
 
     async def restore(self: RoleSettings, req: Request, p: RoleName) -> None:
-        role = await self.role(req.storage, p.role_name)
+        role = await self.get_role(req.storage, p.role_name)
         if role is None:
             return
         default: dict[str, Any] = {setting.name: _DEFAULTS[setting.name]}
@@ -110,7 +112,7 @@ def _handlers(setting: Setting) -> dict[str, Callable[..., Any]]:
         else:
             names = tuple(name for name in role.settings.old_names if name != setting.old)
             updated = replace(role, settings=replace(role.settings, **default, old_names=names))
-        await self.put(req.storage, updated, role)
+        await self.store_role(req.storage, updated, role)
 
     show.__doc__ = f"Show the {label} of a role."
     write.__doc__ = f"Change the {label} of a role."
@@ -125,5 +127,5 @@ def _handlers(setting: Setting) -> dict[str, Callable[..., Any]]:
 
 
 for _setting in _SETTINGS:
-    for _name, _handler in _handlers(_setting).items():
+    for _name, _handler in _build_handlers(_setting).items():
         setattr(RoleSettings, _name, _handler)

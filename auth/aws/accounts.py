@@ -11,7 +11,7 @@ from ...clouds.aws.api import AssumedRole
 from ...clouds.aws.arn import Principal
 from ...framework import Engine, Field, Params, Request, delete, list_, read, update
 from ...framework.errors import InvalidRequest, NotFound
-from ...framework.listing import listed
+from ...framework.listing import list_response
 from ...framework.params import PageParams
 from ...framework.records import dataclass
 from ...framework.storage import ReadView
@@ -45,7 +45,7 @@ class AccountParams(AccountId):
 class Accounts(Engine):
     """Endpoints for cross-account STS roles."""
 
-    async def account(self, storage: ReadView, id: str) -> Account:
+    async def get_account(self, storage: ReadView, id: str) -> Account:
         """Return the STS settings of an account, or defaults that use the configured credentials directly."""
         raw = await storage.get(f"sts/{id}")
         return Account(id) if raw is None else from_stored(Account, orjson.loads(raw))
@@ -53,12 +53,12 @@ class Accounts(Engine):
     @list_("config/sts")
     async def list_accounts(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the accounts that have an STS role."""
-        return await listed(req, "sts/", p)
+        return await list_response(req, "sts/", p)
 
     @read("config/sts/{account_id}")
     async def read_account(self, req: Request, p: AccountId) -> dict[str, Any]:
         """Read the STS role of an account."""
-        account = await self.account(req.storage, p.account_id)
+        account = await self.get_account(req.storage, p.account_id)
         if not account.sts_role:
             raise NotFound
         return {"sts_role": account.sts_role, "external_id": account.external_id}
@@ -67,7 +67,7 @@ class Accounts(Engine):
     async def write_account(self, req: Request, p: AccountParams) -> None:
         """Set the STS role to assume for an account. Settings that are omitted keep their values."""
         changes = {name: getattr(p, name) for name in p.given - {"account_id"}}
-        account = replace(await self.account(req.storage, p.account_id), **changes)
+        account = replace(await self.get_account(req.storage, p.account_id), **changes)
         if not account.sts_role:
             raise InvalidRequest("missing sts role" if "sts_role" not in p.given else "sts role cannot be empty")
         if Principal.parse(account.sts_role).kind != "role":

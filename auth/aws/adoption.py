@@ -11,7 +11,7 @@ import orjson
 
 from ...clouds.aws.arn import Principal
 from ...framework import Engine
-from ...framework.adoption import NewMount, OldMount, moment, reported
+from ...framework.adoption import NewMount, OldMount, epoch_seconds, skip_on_error
 from ...framework.stored_config import KEY
 from ...framework.stored_record import stored_fields, to_stored
 from ...framework.wire import SECONDS
@@ -20,75 +20,93 @@ from . import identity
 from .accounts import Account
 from .client import Client
 from .documents import Document
-from .ec2 import Known
-from .role_tags import denial
+from .ec2 import AccessListEntry
+from .role_tags import deny_list_entry
 from .roles import Role
-from .tidy import INSTANCES, TAGS, TidySettings
+from .tidy import ACCESS_LIST_PREFIX, DENY_LIST_PREFIX, TidySettings
 
-_BOUND = [name for name in Role.__slots__ if name.startswith("bound_")]
-_TIDY = {"config/tidy/identity-whitelist": INSTANCES, "config/tidy/roletag-blacklist": TAGS}
-_HANDLERS = {"iam_auth_metadata_handler": "iam_metadata", "ec2_auth_metadata_handler": "ec2_metadata"}
-_STS, _CERTIFICATES = "config/sts/", "config/certificate/"
-_KNOWN, _DENIED = "whitelist/identity/", "blacklist/roletag/"
+_BOUND_FIELDS = [name for name in Role.__slots__ if name.startswith("bound_")]
+_TIDY_CONFIG_KEYS = {
+    "config/tidy/identity-whitelist": ACCESS_LIST_PREFIX,
+    "config/tidy/roletag-blacklist": DENY_LIST_PREFIX,
+}
+_METADATA_HANDLERS = {"iam_auth_metadata_handler": "iam_metadata", "ec2_auth_metadata_handler": "ec2_metadata"}
+_STS_PREFIX, _CERTIFICATE_PREFIX = "config/sts/", "config/certificate/"
+_ACCESS_LIST_PREFIX, _DENY_LIST_PREFIX = "whitelist/identity/", "blacklist/roletag/"
 
 
 async def adopt(engine: Engine, old: OldMount, new: NewMount) -> None:
     """Migrate all entries of an ``aws`` auth mount."""
     await adopt_entry(old, new, "config/client", Client, new_key=KEY)
     await adopt_entry(
-        old, new, "config/identity", identity.Identity, new_key=identity.KEY, ignored=_HANDLERS, convert=_metadata
+        old,
+        new,
+        "config/identity",
+        identity.Identity,
+        new_key=identity.KEY,
+        ignored=_METADATA_HANDLERS,
+        convert=_convert_metadata,
     )
-    for key, prefix in _TIDY.items():
+    for key, prefix in _TIDY_CONFIG_KEYS.items():
         await adopt_entry(old, new, key, TidySettings, new_key=f"tidy/{prefix}")
-    for key in old.keys(_STS):
-        with reported(new, key):
-            id, stored = key.removeprefix(_STS), old.json(key)
+    for key in old.keys(_STS_PREFIX):
+        with skip_on_error(new, key):
+            id, stored = key.removeprefix(_STS_PREFIX), old.json(key)
             account = Account(id, stored["sts_role"], stored.get("external_id") or "")
             await new.put(f"sts/{id}", to_stored(account))
-    for key in old.keys(_CERTIFICATES):
-        with reported(new, key):
+    for key in old.keys(_CERTIFICATE_PREFIX):
+        with skip_on_error(new, key):
             stored = old.json(key)
             certificate = {"aws_public_cert": stored["aws_public_cert"], "type": stored.get("type") or "pkcs7"}
-            await new.put(f"certificate/{key.removeprefix(_CERTIFICATES)}", orjson.dumps(certificate))
+            await new.put(f"certificate/{key.removeprefix(_CERTIFICATE_PREFIX)}", orjson.dumps(certificate))
     for key in old.keys("role/"):
         await adopt_entry(
-            old, new, key, Role,
-            renamed={"hmac_key": "tag_key"}, ignored=("version", *(f"{name}_list" for name in _BOUND)), convert=_bound,
-        )  # fmt: skip
-    for key in old.keys(_KNOWN):
-        id = key.removeprefix(_KNOWN)
-        with reported(new, f"identity-accesslist/{id}"):
-            await new.put(INSTANCES + id, to_stored(_known(old.json(key))))
-    for key in old.keys(_DENIED):
-        with reported(new, f"roletag-denylist/{key.removeprefix(_DENIED)}"):
-            stored, tag = old.json(key), b64decode(key.removeprefix(_DENIED)).decode()
-            await new.put(*denial(tag, moment(stored["creation_time"]), moment(stored["expiration_time"])))
+            old,
+            new,
+            key,
+            Role,
+            renamed={"hmac_key": "tag_key"},
+            ignored=("version", *(f"{name}_list" for name in _BOUND_FIELDS)),
+            convert=_convert_bindings,
+        )
+    for key in old.keys(_ACCESS_LIST_PREFIX):
+        id = key.removeprefix(_ACCESS_LIST_PREFIX)
+        with skip_on_error(new, f"identity-accesslist/{id}"):
+            await new.put(ACCESS_LIST_PREFIX + id, to_stored(_convert_access_list_entry(old.json(key))))
+    for key in old.keys(_DENY_LIST_PREFIX):
+        with skip_on_error(new, f"roletag-denylist/{key.removeprefix(_DENY_LIST_PREFIX)}"):
+            stored, tag = old.json(key), b64decode(key.removeprefix(_DENY_LIST_PREFIX)).decode()
+            await new.put(
+                *deny_list_entry(tag, epoch_seconds(stored["creation_time"]), epoch_seconds(stored["expiration_time"]))
+            )
 
 
-def _metadata(stored: Mapping[str, Any]) -> Mapping[str, Any]:
+def _convert_metadata(stored: Mapping[str, Any]) -> Mapping[str, Any]:
     """Return the customized metadata selections. The old server stores null for the default selection."""
-    selections = {name: (stored.get(handler) or {}).get("auth_metadata") for handler, name in _HANDLERS.items()}
+    selections = {
+        name: (stored.get(handler) or {}).get("auth_metadata") for handler, name in _METADATA_HANDLERS.items()
+    }
     return {name: value for name, value in selections.items() if value is not None}
 
 
-def _bound(role: Mapping[str, Any]) -> Mapping[str, Any]:
+def _convert_bindings(role: Mapping[str, Any]) -> Mapping[str, Any]:
     """Return the ``bound_*`` lists and ``auth_type`` of a role.
 
     Old versions stored single values, under names without ``_list``, and no ``auth_type``.
     """
     return {"auth_type": role.get("auth_type") or ""} | {
-        name: role.get(f"{name}_list") or [*filter(None, [role.get(name)])] for name in _BOUND
+        name: role.get(f"{name}_list") or [*filter(None, [role.get(name)])] for name in _BOUND_FIELDS
     }
 
 
-def _known(stored: Mapping[str, Any]) -> Known:
-    return Known(
+def _convert_access_list_entry(stored: Mapping[str, Any]) -> AccessListEntry:
+    return AccessListEntry(
         role=stored["role"],
         client_nonce=stored["client_nonce"],
-        creation_time=moment(stored["creation_time"]),
-        last_updated_time=moment(stored["last_updated_time"]),
-        expiration_time=moment(stored["expiration_time"]),
-        pending_time=moment(stored["pending_time"]),
+        creation_time=epoch_seconds(stored["creation_time"]),
+        last_updated_time=epoch_seconds(stored["last_updated_time"]),
+        expiration_time=epoch_seconds(stored["expiration_time"]),
+        pending_time=epoch_seconds(stored["pending_time"]),
         disallow_reauthentication=stored["disallow_reauthentication"],
     )
 

@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
 from ...framework import Engine, Field, Params, Request, delete, list_, read, update
 from ...framework.base64text import decode_text
 from ...framework.errors import InvalidRequest, NotFound
-from ...framework.listing import listed
+from ...framework.listing import list_response
 from ...framework.memo import Memo
 from ...framework.params import PageParams
 from ...framework.storage import ReadView
@@ -26,7 +26,7 @@ Key = DSAPublicKey | RSAPublicKey
 _TYPES = ("pkcs7", "identity")
 
 
-def _key(pem: str) -> Key:
+def _parse_public_key(pem: str) -> Key:
     """Return the public key of a PEM certificate. Raises InvalidRequest unless it is a DSA or RSA certificate."""
     try:
         key = x509.load_pem_x509_certificate(pem.strip().encode()).public_key()
@@ -37,7 +37,7 @@ def _key(pem: str) -> Key:
     return key
 
 
-def _published() -> dict[str, list[Key]]:
+def _load_builtin_keys() -> dict[str, list[Key]]:
     """Load the public keys of Amazon's bundled certificates, grouped by the document type that they verify."""
     keys: dict[str, list[Key]] = {kind: [] for kind in _TYPES}
     text = Path(__file__).with_name("certificates.pem").read_text("ascii")
@@ -48,7 +48,7 @@ def _published() -> dict[str, list[Key]]:
     return keys
 
 
-_PUBLISHED = _published()
+_BUILTIN_KEYS = _load_builtin_keys()
 
 
 class CertificateName(Params):
@@ -65,21 +65,21 @@ class CertificateParams(CertificateName):
 class Certificates(Engine):
     """Endpoints for additional AWS public certificates."""
 
-    _keys = Memo(lambda key, raw: _key(orjson.loads(raw)["aws_public_cert"]), 1000)
+    _key_cache = Memo(lambda key, raw: _parse_public_key(orjson.loads(raw)["aws_public_cert"]), 1000)
 
     async def keys(self, storage: ReadView, kind: str) -> list[Key]:
         """Return the built-in and registered public keys that verify documents of the type ``kind``."""
-        keys = list(_PUBLISHED[kind])
+        keys = list(_BUILTIN_KEYS[kind])
         for name in await storage.list("certificate/"):
             raw = await storage.get(f"certificate/{name}")
             if raw is not None and orjson.loads(raw)["type"] == kind:
-                keys.append(self._keys(f"{self.context.uuid}/{name}", raw))
+                keys.append(self._key_cache(f"{self.context.uuid}/{name}", raw))
         return keys
 
     @list_("config/certificates")
     async def list_certificates(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the registered certificates."""
-        return await listed(req, "certificate/", p)
+        return await list_response(req, "certificate/", p)
 
     @read("config/certificate/{cert_name}")
     async def read_certificate(self, req: Request, p: CertificateName) -> dict[str, Any]:
@@ -98,7 +98,7 @@ class Certificates(Engine):
         kind, pem = p.type.lower(), decode_text(p.aws_public_cert)
         if kind not in _TYPES:
             raise InvalidRequest(f'invalid certificate type "{p.type[:64]}"')
-        if not isinstance(_key(pem), RSAPublicKey) and kind == "identity":
+        if not isinstance(_parse_public_key(pem), RSAPublicKey) and kind == "identity":
             raise InvalidRequest("a certificate of the type identity must have an RSA key")
         req.storage.put(f"certificate/{p.cert_name}", orjson.dumps({"aws_public_cert": pem, "type": kind}))
 

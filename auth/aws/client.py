@@ -53,13 +53,13 @@ class ConfiguredClient(AwsRoot[Client]):
     async def write_client(self, req: Request, p: ClientParams) -> Response | None:
         """Configure the AWS credentials and endpoints. Settings that are omitted keep their values."""
         old = await self.config(req.storage) or Client()
-        config = old.written(p, self.clock.time())
-        self.keep(req.storage, old, config)
-        warnings = config.warnings_after(old, p)
+        config = old.apply_update(p, self.clock.time())
+        self.store_config(req.storage, old, config)
+        warnings = config.update_warnings(old, p)
         return Response(warnings=warnings) if warnings else None
 
     @delete("config/client")
     async def delete_client(self, req: Request, p: NoParams) -> None:
         """Restore the defaults: Amazon's endpoints, and the credentials from the server's environment."""
-        self.keep(req.storage, await self.config(req.storage) or Client(), Client())
+        self.store_config(req.storage, await self.config(req.storage) or Client(), Client())
         req.storage.delete(KEY)

@@ -20,7 +20,7 @@ from ...framework.optional_packages import extra
 from ...framework.records import dataclass
 from .certificates import Key
 
-_LONGEST = 16 << 10  # In characters.
+_MAX_ENCODED_LENGTH = 16 << 10  # In characters.
 _HASHES: Mapping[str, Callable[[], hashes.HashAlgorithm]] = {
     "sha1": hashes.SHA1,
     "sha256": hashes.SHA256,
@@ -52,36 +52,36 @@ class Document:
             raise InvalidRequest("the signed text is not the identity document of an instance") from None
 
 
-def signed_apart(identity: str, signature: str, keys: Sequence[Key]) -> Document:
+def verify_detached(identity: str, signature: str, keys: Sequence[Key]) -> Document:
     """Verify a document against its detached RSA signature, both in base64, and return it.
 
     Raises InvalidRequest if verification fails.
     """
-    document = _decoded(identity, "the instance identity document")
-    raw_signature = _decoded(signature, "the SHA256 RSA signature of the instance identity document")
-    if not _verifies(keys, raw_signature, document, "sha256"):
+    document = _decode_base64(identity, "the instance identity document")
+    raw_signature = _decode_base64(signature, "the SHA256 RSA signature of the instance identity document")
+    if not _is_valid_signature(keys, raw_signature, document, "sha256"):
         raise InvalidRequest("instance identity verification using SHA256 RSA signature is unsuccessful")
     return Document.parse(document)
 
 
-def signed_in_pkcs7(text: str, keys: Sequence[Key]) -> Document:
+def verify_pkcs7(text: str, keys: Sequence[Key]) -> Document:
     """Verify a base64 PKCS #7 message and return the document in it. Raises InvalidRequest if verification fails."""
     with extra("aws", "this login"):
         from asn1crypto import cms  # also reads BER, which Amazon sends
     try:
-        message = cms.ContentInfo.load(_decoded(text, "the PKCS#7 signature"))
+        message = cms.ContentInfo.load(_decode_base64(text, "the PKCS#7 signature"))
         if message["content_type"].native != "signed_data":
             raise ValueError
         document = message["content"]["encap_content_info"]["content"].native
-        signers = [_signer(signer, document) for signer in message["content"]["signer_infos"]]
+        signers = [_parse_signer_info(signer, document) for signer in message["content"]["signer_infos"]]
     except (ValueError, TypeError, LookupError, RecursionError):
         raise InvalidRequest("failed to parse the PKCS#7 signature") from None
-    if len(signers) != 1 or not _verifies(keys, *signers[0]):
+    if len(signers) != 1 or not _is_valid_signature(keys, *signers[0]):
         raise InvalidRequest("failed to verify the signature")
     return Document.parse(document)
 
 
-def _signer(signer: Any, document: bytes) -> tuple[bytes, bytes, str]:
+def _parse_signer_info(signer: Any, document: bytes) -> tuple[bytes, bytes, str]:
     """Return the signature of a PKCS #7 SignerInfo, the signed bytes, and the name of the hash function.
 
     Raises ValueError if the hash is unsupported or the signed digest does not match ``document``.
@@ -99,7 +99,7 @@ def _signer(signer: Any, document: bytes) -> tuple[bytes, bytes, str]:
     return signature, attributes.untag().dump(force=True), digest
 
 
-def _verifies(keys: Sequence[Key], signature: bytes, message: bytes, digest: str) -> bool:
+def _is_valid_signature(keys: Sequence[Key], signature: bytes, message: bytes, digest: str) -> bool:
     """Return whether any of the keys verifies the signature. SHA-1 is accepted only with DSA, as Amazon uses it."""
     algorithm = _HASHES[digest]()
     for key in keys:
@@ -116,7 +116,7 @@ def _verifies(keys: Sequence[Key], signature: bytes, message: bytes, digest: str
     return False
 
 
-def _decoded(text: str, description: str) -> bytes:
-    if len(text) > _LONGEST:
+def _decode_base64(text: str, description: str) -> bytes:
+    if len(text) > _MAX_ENCODED_LENGTH:
         raise InvalidRequest(f"{description} is too long")
     return decode(text.strip(), f"failed to base64 decode {description}")

@@ -13,24 +13,24 @@ import orjson
 
 from ...framework import Auth, Request
 from ...framework.errors import InvalidRequest, PermissionDenied
-from ...framework.limits import lesser
+from ...framework.limits import min_limit
 from ...framework.records import dataclass
 from ...framework.storage import ReadView
 from ...framework.stored_record import from_stored, stored_fields, to_stored
 from ...framework.wire import format_duration
-from ..metadata import select
+from ..metadata import select_metadata
 from .certificates import Certificates
-from .documents import Document, signed_apart, signed_in_pkcs7
+from .documents import Document, verify_detached, verify_pkcs7
 from .instances import Instances
 from .role_tags import RoleTag, RoleTags
 from .roles import Role
-from .tidy import INSTANCES
+from .tidy import ACCESS_LIST_PREFIX
 
-_LONGEST_NONCE = 128
+_MAX_NONCE_LENGTH = 128
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Known:
+class AccessListEntry:
     """The entry of an instance in ``identity-accesslist``. Timestamps are Unix times."""
 
     role: str
@@ -45,14 +45,14 @@ class Known:
 class Ec2Logins(Instances, RoleTags, Certificates):
     """Login and token renewal for the ``ec2`` auth type."""
 
-    async def document(self, storage: ReadView, identity: str, signature: str, pkcs7: str) -> Document:
+    async def verify_document(self, storage: ReadView, identity: str, signature: str, pkcs7: str) -> Document:
         """Verify and return an identity document, given as ``pkcs7`` or as ``identity`` and ``signature``.
 
         Raises InvalidRequest if verification fails.
         """
         if pkcs7:
-            return signed_in_pkcs7(pkcs7, await self.keys(storage, "pkcs7"))
-        return signed_apart(identity, signature, await self.keys(storage, "identity"))
+            return verify_pkcs7(pkcs7, await self.keys(storage, "pkcs7"))
+        return verify_detached(identity, signature, await self.keys(storage, "identity"))
 
     async def ec2_login(self, req: Request, name: str, document: Document, nonce: str | None) -> Auth:
         """Authenticate an instance against the role ``name``, and record it in the access list.
@@ -60,7 +60,7 @@ class Ec2Logins(Instances, RoleTags, Certificates):
         ``nonce`` is None if the client sent none, in which case one is generated. Raises PermissionDenied if the role
         does not allow the client's address, and InvalidRequest for other failures.
         """
-        role = await self.role(req.storage, name)
+        role = await self.get_role(req.storage, name)
         if role is None:
             raise InvalidRequest(f'entry for role "{name}" not found')
         if not role.settings.allows(req.remote_address):
@@ -68,22 +68,22 @@ class Ec2Logins(Instances, RoleTags, Certificates):
         if role.auth_type != "ec2":
             raise InvalidRequest(f"auth method ec2 not allowed for role {name}")
         try:
-            instance = await self.instance(req.storage, document.instance, document.region, document.account)
+            instance = await self.describe_instance(req.storage, document.instance, document.region, document.account)
         except InvalidRequest as error:
             raise error.during("failed to verify instance ID") from None
         await self.check_instance(req.storage, name, role, instance)
-        entry = await self._known(req.storage, document.instance)
+        entry = await self._get_access_list_entry(req.storage, document.instance)
         if entry is not None:
-            _check_again(entry, role, document, nonce or "")
-        tag = await self.role_tag(req.storage, name, role, instance) if role.role_tag else RoleTag()
+            _check_reauthentication(entry, role, document, nonce or "")
+        tag = await self.verify_role_tag(req.storage, name, role, instance) if role.role_tag else RoleTag()
         single_login = role.disallow_reauthentication or tag.disallow_reauthentication or nonce == ""
         client_nonce = str(uuid.uuid4()) if nonce is None else nonce
-        if len(client_nonce) > _LONGEST_NONCE and not single_login:
-            raise InvalidRequest(f"client nonce exceeding the limit of {_LONGEST_NONCE} characters")
+        if len(client_nonce) > _MAX_NONCE_LENGTH and not single_login:
+            raise InvalidRequest(f"client nonce exceeding the limit of {_MAX_NONCE_LENGTH} characters")
         now = self.clock.time()
         if entry is None:
-            entry = Known(role=name, client_nonce=client_nonce, creation_time=now)
-        self._remember(
+            entry = AccessListEntry(role=name, client_nonce=client_nonce, creation_time=now)
+        self._store_access_list_entry(
             req,
             document.instance,
             replace(
@@ -95,12 +95,12 @@ class Ec2Logins(Instances, RoleTags, Certificates):
             role,
             tag.max_ttl,
         )
-        identity = await self.identity(req.storage)
+        identity = await self.get_identity_config(req.storage)
         values = {
             "account_id": document.account, "ami_id": document.ami, "auth_type": "ec2",
             "instance_id": document.instance, "region": document.region,
         }  # fmt: skip
-        meta = select(values, identity.ec2_metadata)
+        meta = select_metadata(values, identity.ec2_metadata)
         aliases = {"role_id": role.role_id, "instance_id": document.instance, "image_id": document.ami}
         nonce_meta = {"nonce": client_nonce} if nonce is None and not single_login else {}
         auth = role.settings.auth(
@@ -111,37 +111,39 @@ class Ec2Logins(Instances, RoleTags, Certificates):
             internal={"role": name, "instance": stored_fields(document), "tag_max_ttl": tag.max_ttl},
         )
         policies = auth.policies if tag.policies is None else list(tag.policies)
-        return replace(auth, policies=policies, max_ttl=lesser(auth.max_ttl, tag.max_ttl))
+        return replace(auth, policies=policies, max_ttl=min_limit(auth.max_ttl, tag.max_ttl))
 
     async def renew_ec2(self, req: Request, auth: Auth) -> Auth:
         """Renew an ``ec2`` token if the instance is still running, allowed by the role, and in the access list."""
         document, tag_max_ttl = from_stored(Document, auth.internal["instance"]), auth.internal["tag_max_ttl"]
-        name, role = auth.internal["role"], await self.role_behind(req.storage, auth)
+        name, role = auth.internal["role"], await self.role_for_token(req.storage, auth)
         try:
-            instance = await self.instance(req.storage, document.instance, document.region, document.account)
+            instance = await self.describe_instance(req.storage, document.instance, document.region, document.account)
         except InvalidRequest as error:
             raise error.during(f'failed to verify instance ID "{document.instance}"') from None
         await self.check_instance(req.storage, name, role, instance)
-        entry = await self._known(req.storage, document.instance)
+        entry = await self._get_access_list_entry(req.storage, document.instance)
         if entry is None:
             raise InvalidRequest(f'the instance "{document.instance}" is no longer in identity-accesslist')
-        self._remember(req, document.instance, entry, role, tag_max_ttl)
+        self._store_access_list_entry(req, document.instance, entry, role, tag_max_ttl)
         renewed = role.settings.renewed(auth, whatever_policies=True)
-        return replace(renewed, max_ttl=lesser(renewed.max_ttl, tag_max_ttl))
+        return replace(renewed, max_ttl=min_limit(renewed.max_ttl, tag_max_ttl))
 
-    async def _known(self, storage: ReadView, id: str) -> Known | None:
-        raw = await storage.get(INSTANCES + id)
-        return None if raw is None else from_stored(Known, orjson.loads(raw))
+    async def _get_access_list_entry(self, storage: ReadView, id: str) -> AccessListEntry | None:
+        raw = await storage.get(ACCESS_LIST_PREFIX + id)
+        return None if raw is None else from_stored(AccessListEntry, orjson.loads(raw))
 
-    def _remember(self, req: Request, id: str, current: Known, role: Role, tag_max_ttl: int) -> None:
+    def _store_access_list_entry(
+        self, req: Request, id: str, current: AccessListEntry, role: Role, tag_max_ttl: int
+    ) -> None:
         """Store the access list entry of an instance, with an expiry no earlier than that of its tokens."""
         now, system = self.clock.time(), self.context.system
         max_ttl = max(role.settings.token_max_ttl, tag_max_ttl, system.max_ttl() if system else 0)
         entry = replace(current, last_updated_time=now, expiration_time=now + max_ttl)
-        req.storage.put(INSTANCES + id, to_stored(entry))
+        req.storage.put(ACCESS_LIST_PREFIX + id, to_stored(entry))
 
 
-def _check_again(entry: Known, role: Role, document: Document, nonce: str) -> None:
+def _check_reauthentication(entry: AccessListEntry, role: Role, document: Document, nonce: str) -> None:
     """Raise InvalidRequest unless an instance that is already in the access list may log in again."""
     if entry.disallow_reauthentication:
         raise InvalidRequest("reauthentication is disabled")

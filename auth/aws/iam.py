@@ -9,12 +9,12 @@ from ...framework import Auth, Context, Request
 from ...framework.errors import InvalidRequest, PermissionDenied
 from ...framework.storage import ReadView
 from ...framework.stored_record import from_stored, stored_fields
-from ..metadata import select
+from ..metadata import select_metadata
 from . import caller_identity
-from .instances import Instances, fits
+from .instances import Instances, arn_matches
 from .roles import Role
 
-_REMEMBERED = 10_000
+_ARN_CACHE_SIZE = 10_000
 
 
 class IamLogins(Instances):
@@ -24,7 +24,7 @@ class IamLogins(Instances):
         super().__init__(context)
         self._arns: dict[str, str] = {}  # Cache of the full ARNs of IAM roles, by unique ID.
 
-    async def principal(self, storage: ReadView, method: str, url: str, body: str, headers: Any) -> Principal:
+    async def identify_principal(self, storage: ReadView, method: str, url: str, body: str, headers: Any) -> Principal:
         """Call STS to identify the signer of the request with these parts. Raises InvalidRequest on failure."""
         api = await self.api(storage)
         return await caller_identity.identify(api, caller_identity.parse(method, url, body, headers, api.config))
@@ -34,18 +34,18 @@ class IamLogins(Instances):
 
         Raises PermissionDenied if the role does not allow the client's address, and InvalidRequest for other failures.
         """
-        role = await self.role(req.storage, name)
+        role = await self.get_role(req.storage, name)
         if role is None:
             raise InvalidRequest(f"entry for role {name} not found")
         if not role.settings.allows(req.remote_address):
             raise PermissionDenied
         if role.auth_type != "iam":
             raise InvalidRequest(f"auth method iam not allowed for role {name}")
-        if not await self._allows(req.storage, role, principal):
+        if not await self._is_principal_allowed(req.storage, role, principal):
             raise InvalidRequest(f'IAM Principal "{principal.arn}" does not belong to the role "{name}"')
         if role.inferred_entity_type:
-            await self._check_inferred(req.storage, name, role, principal)
-        identity = await self.identity(req.storage)
+            await self._check_inferred_instance(req.storage, name, role, principal)
+        identity = await self.get_identity_config(req.storage)
         values = {
             "account_id": principal.account,
             "auth_type": "iam",
@@ -56,7 +56,7 @@ class IamLogins(Instances):
             "inferred_entity_id": principal.session if role.inferred_entity_type else "",
             "inferred_entity_type": role.inferred_entity_type,
         }
-        meta = select(values, identity.iam_metadata)
+        meta = select_metadata(values, identity.iam_metadata)
         aliases = {
             "role_id": role.role_id, "unique_id": principal.id, "canonical_arn": principal.canonical,
             "full_arn": principal.arn,
@@ -73,14 +73,14 @@ class IamLogins(Instances):
     async def renew_iam(self, req: Request, auth: Auth) -> Auth:
         """Renew an ``iam`` token if the role still allows its principal."""
         name, principal = auth.internal["role"], from_stored(Principal, auth.internal["principal"])
-        role = await self.role_behind(req.storage, auth)
-        if not await self._allows(req.storage, role, principal):
+        role = await self.role_for_token(req.storage, auth)
+        if not await self._is_principal_allowed(req.storage, role, principal):
             raise InvalidRequest(f'role "{name}" no longer bound to ARN "{principal.canonical}"')
         if role.inferred_entity_type:
-            await self._check_inferred(req.storage, name, role, principal)
+            await self._check_inferred_instance(req.storage, name, role, principal)
         return role.settings.renewed(auth, whatever_policies=True)
 
-    async def _allows(self, storage: ReadView, role: Role, principal: Principal) -> bool:
+    async def _is_principal_allowed(self, storage: ReadView, role: Role, principal: Principal) -> bool:
         """Return whether ``bound_iam_principal_arn`` allows the principal. Raises InvalidRequest if an IAM lookup
         fails.
         """
@@ -91,19 +91,19 @@ class IamLogins(Instances):
             return True
         prefixes = [arn for arn in bound if arn.endswith("*")]
         if not prefixes or principal.kind != "assumed-role":  # A user's ARN already includes its path.
-            return fits(principal.arn, prefixes)
-        if fits(principal.canonical.removesuffix(principal.name), prefixes):
+            return arn_matches(principal.arn, prefixes)
+        if arn_matches(principal.canonical.removesuffix(principal.name), prefixes):
             return True
         if principal.id not in self._arns:
-            resolved = await self.described(storage, principal)
+            resolved = await self.describe_principal(storage, principal)
             if resolved.id != principal.id:  # The IAM role was recreated with the same name.
                 return False
-            if len(self._arns) >= _REMEMBERED:
+            if len(self._arns) >= _ARN_CACHE_SIZE:
                 self._arns.clear()
             self._arns[principal.id] = resolved.arn
-        return fits(self._arns[principal.id], prefixes)
+        return arn_matches(self._arns[principal.id], prefixes)
 
-    async def _check_inferred(self, storage: ReadView, name: str, role: Role, principal: Principal) -> None:
+    async def _check_inferred_instance(self, storage: ReadView, name: str, role: Role, principal: Principal) -> None:
         """Raise InvalidRequest unless the principal's session name is the ID of an EC2 instance that the role
         allows.
         """
@@ -111,7 +111,7 @@ class IamLogins(Instances):
         try:
             if not id:
                 raise InvalidRequest("it is not the session of a role")
-            instance = await self.instance(storage, id, region, principal.account)
+            instance = await self.describe_instance(storage, id, region, principal.account)
         except InvalidRequest as error:
             raise error.during(f'failed to verify "{id}" as a valid EC2 instance in region {region}') from None
         await self.check_instance(storage, name, role, instance)

@@ -9,19 +9,19 @@ from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
 from ...framework.settings import Settings
 from ...framework.storage import ReadView
-from ..metadata import Selectable
+from ..metadata import MetadataFields
 
 KEY = "identity"
 _ALIASES = {
     "iam_alias": ("role_id", "unique_id", "canonical_arn", "full_arn"),
     "ec2_alias": ("role_id", "instance_id", "image_id"),
 }
-_OF_IAM = Selectable(
+_IAM_METADATA = MetadataFields(
     "iam_metadata", ("account_id", "auth_type"),
     ("canonical_arn", "client_arn", "client_user_id", "inferred_aws_region", "inferred_entity_id",
      "inferred_entity_type"),
 )  # fmt: skip
-_OF_EC2 = Selectable("ec2_metadata", ("account_id", "auth_type"), ("ami_id", "instance_id", "region"))
+_EC2_METADATA = MetadataFields("ec2_metadata", ("account_id", "auth_type"), ("ami_id", "instance_id", "region"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,14 +36,14 @@ class Identity(Settings):
         ),
     ] = "role_id"
     iam_metadata: Annotated[
-        tuple[str, ...], Field("Metadata of iam logins; default: account_id and auth_type.", _OF_IAM.wire)
-    ] = _OF_IAM.usual
+        tuple[str, ...], Field("Metadata of iam logins; default: account_id and auth_type.", _IAM_METADATA.wire)
+    ] = _IAM_METADATA.default_fields
     ec2_alias: Annotated[
         str, Field("What identifies an instance: role_id for the role here, instance_id, or image_id.")
     ] = "role_id"
     ec2_metadata: Annotated[
-        tuple[str, ...], Field("Metadata of ec2 logins; default: account_id and auth_type.", _OF_EC2.wire)
-    ] = _OF_EC2.usual
+        tuple[str, ...], Field("Metadata of ec2 logins; default: account_id and auth_type.", _EC2_METADATA.wire)
+    ] = _EC2_METADATA.default_fields
 
     def check(self) -> None:
         for name, allowed in _ALIASES.items():
@@ -58,7 +58,7 @@ class IdentityParams(Params, fields_of=Identity):
 class ConfiguredIdentity(Engine):
     """Endpoints for the identity configuration."""
 
-    async def identity(self, storage: ReadView) -> Identity:
+    async def get_identity_config(self, storage: ReadView) -> Identity:
         """Return the stored identity configuration, or the defaults."""
         raw = await storage.get(KEY)
         return Identity() if raw is None else Identity.load(raw)
@@ -66,9 +66,9 @@ class ConfiguredIdentity(Engine):
     @read("config/identity")
     async def read_identity(self, req: Request, p: NoParams) -> dict[str, Any]:
         """Read how logins are mapped to entity aliases."""
-        return (await self.identity(req.storage)).wire()
+        return (await self.get_identity_config(req.storage)).wire()
 
     @update("config/identity")
     async def write_identity(self, req: Request, p: IdentityParams) -> None:
         """Configure how logins are mapped to entity aliases. Settings that are omitted keep their values."""
-        req.storage.put(KEY, (await self.identity(req.storage)).changed(p).dump())
+        req.storage.put(KEY, (await self.get_identity_config(req.storage)).changed(p).dump())

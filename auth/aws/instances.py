@@ -26,10 +26,10 @@ class Instance:
 
 
 class Instances(Roles):
-    async def instance(self, storage: ReadView, id: str, region: str, account: str) -> Instance:
+    async def describe_instance(self, storage: ReadView, id: str, region: str, account: str) -> Instance:
         """Look up an instance in EC2. Raises InvalidRequest if it does not exist or is not running."""
         api = await self.api(storage)
-        role = (await self.account(storage, account)).role
+        role = (await self.get_account(storage, account)).role
         response = await api.ec2(region, api.config.endpoint, "DescribeInstances", role, **{"InstanceId.1": id})
         for reservation in response.iterfind("reservationSet/item"):
             for item in reservation.iterfind("instancesSet/item"):
@@ -55,22 +55,24 @@ class Instances(Roles):
             (instance.vpc, role.bound_vpc_id, "VPC ID"),
         ):
             if allowed and value not in allowed:
-                raise _unfit(label, value, name)
-        if role.bound_iam_instance_profile_arn and not fits(instance.profile, role.bound_iam_instance_profile_arn):
-            raise _unfit("IAM instance profile ARN", instance.profile, name)
+                raise _constraint_error(label, value, name)
+        if role.bound_iam_instance_profile_arn and not arn_matches(
+            instance.profile, role.bound_iam_instance_profile_arn
+        ):
+            raise _constraint_error("IAM instance profile ARN", instance.profile, name)
         if role.bound_iam_role_arn:
-            arn = await self._role_arn(storage, instance)
-            if not fits(arn, role.bound_iam_role_arn):
-                raise _unfit("IAM role ARN", arn, name)
+            arn = await self._fetch_role_arn(storage, instance)
+            if not arn_matches(arn, role.bound_iam_role_arn):
+                raise _constraint_error("IAM role ARN", arn, name)
 
-    async def _role_arn(self, storage: ReadView, instance: Instance) -> str:
+    async def _fetch_role_arn(self, storage: ReadView, instance: Instance) -> str:
         """Look up the ARN of the IAM role in an instance's profile. Raises InvalidRequest if there is no such
         profile.
         """
         if not instance.profile:
             raise InvalidRequest("the instance has no IAM instance profile")
         profile = Principal.parse(instance.profile)
-        api, account = await self.api(storage), await self.account(storage, instance.account)
+        api, account = await self.api(storage), await self.get_account(storage, instance.account)
         response = await api.iam(
             "GetInstanceProfile", account.role, profile.partition, InstanceProfileName=profile.name
         )
@@ -80,10 +82,10 @@ class Instances(Roles):
         return element.findtext("Roles/member/Arn", "")
 
 
-def fits(arn: str, patterns: Iterable[str]) -> bool:
+def arn_matches(arn: str, patterns: Iterable[str]) -> bool:
     """Return whether an ARN matches any pattern. ``*`` is a wildcard only at the end, since names can contain it."""
     return any(arn == pattern or (pattern[-1:] == "*" and arn.startswith(pattern[:-1])) for pattern in patterns)
 
 
-def _unfit(label: str, value: str, role: str) -> InvalidRequest:
+def _constraint_error(label: str, value: str, role: str) -> InvalidRequest:
     return InvalidRequest(f'{label} "{value}" does not satisfy the constraint on role "{role}"')

@@ -11,8 +11,8 @@ from ...framework.wire import ANY, LOWER_NAME
 from .ec2 import Ec2Logins
 from .iam import IamLogins
 
-_IAM = ("iam_http_request_method", "iam_request_url", "iam_request_body", "iam_request_headers")
-_EC2 = ("identity", "signature", "pkcs7")
+_IAM_FIELDS = ("iam_http_request_method", "iam_request_url", "iam_request_body", "iam_request_headers")
+_EC2_FIELDS = ("identity", "signature", "pkcs7")
 
 
 class LoginParams(Params):
@@ -45,10 +45,10 @@ class AwsLogins(IamLogins, Ec2Logins):
         identity document: in pkcs7, or in identity with its signature.
         """
         if _is_iam(p):
-            principal = await self.principal(req.storage, *(getattr(p, name) for name in _IAM))
+            principal = await self.identify_principal(req.storage, *(getattr(p, name) for name in _IAM_FIELDS))
             return Response(auth=await self.iam_login(req, p.role or principal.name.lower(), principal))
-        document = await self.document(req.storage, p.identity, p.signature, p.pkcs7)
-        self.sweeper.begin_if_due(self._sweep)
+        document = await self.verify_document(req.storage, p.identity, p.signature, p.pkcs7)
+        self.sweeper.start_if_due(self._sweep)
         nonce = p.nonce if "nonce" in p.given else None
         return Response(auth=await self.ec2_login(req, p.role or document.ami, document, nonce))
 
@@ -61,8 +61,10 @@ class AwsLogins(IamLogins, Ec2Logins):
         if p.role:
             return p.role
         if _is_iam(p):
-            return (await self.principal(req.storage, *(getattr(p, name) for name in _IAM))).name.lower()
-        return (await self.document(req.storage, p.identity, p.signature, p.pkcs7)).ami
+            return (
+                await self.identify_principal(req.storage, *(getattr(p, name) for name in _IAM_FIELDS))
+            ).name.lower()
+        return (await self.verify_document(req.storage, p.identity, p.signature, p.pkcs7)).ami
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
         return await (self.renew_iam if "principal" in auth.internal else self.renew_ec2)(req, auth)
@@ -70,11 +72,11 @@ class AwsLogins(IamLogins, Ec2Logins):
 
 def _is_iam(p: LoginParams) -> bool:
     """Return whether a login is of the ``iam`` type. Raises InvalidRequest if fields are missing or conflict."""
-    iam, ec2 = p.given & set(_IAM), p.given & set(_EC2)
+    iam, ec2 = p.given & set(_IAM_FIELDS), p.given & set(_EC2_FIELDS)
     if iam and ec2:
         raise InvalidRequest("supplied auth values for both ec2 and iam auth types")
     if iam:
-        if missing := [name for name in _IAM if not getattr(p, name)]:
+        if missing := [name for name in _IAM_FIELDS if not getattr(p, name)]:
             raise InvalidRequest(f"missing {missing[0]}")
         return True
     if not ec2:

@@ -16,7 +16,7 @@ import orjson
 from ...framework import Field, Params, Request, Response, delete, list_, read, update
 from ...framework.base64text import decode_text
 from ...framework.errors import InvalidRequest
-from ...framework.listing import listed
+from ...framework.listing import list_response
 from ...framework.params import PageParams
 from ...framework.records import dataclass
 from ...framework.storage import ReadView
@@ -24,10 +24,10 @@ from ...framework.wire import SECONDS
 from ..roles import RoleName
 from .instances import Instance
 from .roles import Role, Roles
-from .tidy import TAGS, Lists, shown
+from .tidy import DENY_LIST_PREFIX, AccessLists, format_list_entry
 
 _VERSION = "v1"
-_LONGEST = 255  # EC2's limit for a tag value, in characters.
+_MAX_TAG_LENGTH = 255  # EC2's limit for a tag value, in characters.
 
 
 class TagParams(RoleName):
@@ -54,11 +54,11 @@ class RoleTag:
     disallow_reauthentication: bool = False
 
 
-class RoleTags(Roles, Lists):
+class RoleTags(Roles, AccessLists):
     @update("role/{name}/tag")
     async def create_tag(self, req: Request, p: TagParams) -> Response:
         """Create a role tag (key and value) to attach to instances that use the role."""
-        role = await self.role(req.storage, p.name)
+        role = await self.get_role(req.storage, p.name)
         if role is None:
             raise InvalidRequest(f"entry not found for role {p.name}")
         if not role.role_tag:
@@ -70,7 +70,7 @@ class RoleTags(Roles, Lists):
         warnings = []
         if "policies" in p.given:
             policies = sorted({policy.lower() for policy in p.policies}) or ["default"]
-            if not _has(role, policies):
+            if not _has_policies(role, policies):
                 warnings.append("The role does not have all these policies, so logins with this tag will fail.")
             if any(":" in policy for policy in policies):
                 raise InvalidRequest("the name of a policy in a tag cannot contain a colon")
@@ -80,12 +80,12 @@ class RoleTags(Roles, Lists):
         if p.max_ttl:
             parts.append(f"t={p.max_ttl}")
         text = ":".join(parts)
-        value = f"{text}:{_proof(role, text)}"
-        if len(value) > _LONGEST:
-            raise InvalidRequest(f"role tag 'value' exceeding the limit of {_LONGEST} characters")
+        value = f"{text}:{_sign_tag(role, text)}"
+        if len(value) > _MAX_TAG_LENGTH:
+            raise InvalidRequest(f"role tag 'value' exceeding the limit of {_MAX_TAG_LENGTH} characters")
         return Response(data={"tag_key": role.role_tag, "tag_value": value}, warnings=warnings)
 
-    async def role_tag(self, storage: ReadView, name: str, role: Role, instance: Instance) -> RoleTag:
+    async def verify_role_tag(self, storage: ReadView, name: str, role: Role, instance: Instance) -> RoleTag:
         """Verify and return an instance's tag for the role ``name``. Raises InvalidRequest if it is missing or
         invalid.
         """
@@ -93,31 +93,35 @@ class RoleTags(Roles, Lists):
         if not value:
             raise InvalidRequest(f'missing tag with key "{role.role_tag}" on the instance')
         text, _, signature = value.rpartition(":")
-        if not hmac.compare_digest(signature.encode(), _proof(role, text).encode()):
+        if not hmac.compare_digest(signature.encode(), _sign_tag(role, text).encode()):
             raise InvalidRequest("role tag signature verification failed")
         items = dict(part.split("=", 1) for part in text.split(":")[2:])
         if items["r"] != name:
             raise InvalidRequest("role on the tag is not matching the role supplied")
         if items.get("i", instance.id) != instance.id:
             raise InvalidRequest("role tag is being used by an unauthorized instance")
-        if await storage.get(_key(value)) is not None:
+        if await storage.get(_deny_list_key(value)) is not None:
             raise InvalidRequest("role tag is deny listed")
         policies = tuple(items["p"].split(",")) if "p" in items else None
-        if policies and not _has(role, policies):
+        if policies and not _has_policies(role, policies):
             raise InvalidRequest("policies on the role tag must be subset of policies on the role")
         return RoleTag(items.get("i", ""), policies, int(items.get("t", 0)), items["d"] == "true")
 
     @list_("roletag-denylist", "roletag-blacklist")
     async def list_denied(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the role tags on the deny list."""
-        after = _key(p.after).removeprefix(TAGS) if p.after else ""
-        names = (await listed(req, TAGS, PageParams(after=after, limit=p.limit)))["keys"]
-        return {"keys": [orjson.loads(await req.storage.get(TAGS + name) or b"{}").get("role_tag") for name in names]}
+        after = _deny_list_key(p.after).removeprefix(DENY_LIST_PREFIX) if p.after else ""
+        names = (await list_response(req, DENY_LIST_PREFIX, PageParams(after=after, limit=p.limit)))["keys"]
+        return {
+            "keys": [
+                orjson.loads(await req.storage.get(DENY_LIST_PREFIX + name) or b"{}").get("role_tag") for name in names
+            ]
+        }
 
     @read("roletag-denylist/{role_tag:some}", "roletag-blacklist/{role_tag:some}")
     async def read_denied(self, req: Request, p: DeniedTag) -> dict[str, Any]:
         """Read when a role tag was added to the deny list, and when its entry expires."""
-        entry = shown(await req.storage.get(_key(decode_text(p.role_tag))))
+        entry = format_list_entry(await req.storage.get(_deny_list_key(decode_text(p.role_tag))))
         return {name: entry[name] for name in ("creation_time", "expiration_time")}
 
     @update("roletag-denylist/{role_tag:some}", "roletag-blacklist/{role_tag:some}")
@@ -126,34 +130,34 @@ class RoleTags(Roles, Lists):
         tag = decode_text(p.role_tag)
         text, _, signature = tag.rpartition(":")
         name = next((part[2:] for part in text.split(":") if part.startswith("r=")), "")
-        role = await self.role(req.storage, name) if name else None
-        if role is None or not hmac.compare_digest(signature.encode(), _proof(role, text).encode()):
+        role = await self.get_role(req.storage, name) if name else None
+        if role is None or not hmac.compare_digest(signature.encode(), _sign_tag(role, text).encode()):
             raise InvalidRequest("this is not the value of a role tag")
         now, system = self.clock.time(), self.context.system
         max_ttl = max(role.settings.token_max_ttl, system.max_ttl() if system else 0)
-        req.storage.put(*denial(tag, now, now + max_ttl))
+        req.storage.put(*deny_list_entry(tag, now, now + max_ttl))
 
     @delete("roletag-denylist/{role_tag:some}", "roletag-blacklist/{role_tag:some}")
     async def allow_tag(self, req: Request, p: DeniedTag) -> None:
         """Remove a role tag from the deny list."""
-        req.storage.delete(_key(decode_text(p.role_tag)))
+        req.storage.delete(_deny_list_key(decode_text(p.role_tag)))
 
 
-def denial(tag: str, created: float, expires_at: float) -> tuple[str, bytes]:
+def deny_list_entry(tag: str, created: float, expires_at: float) -> tuple[str, bytes]:
     """Return the storage key and value of the ``roletag-denylist`` entry for a tag."""
-    return _key(tag), orjson.dumps({"role_tag": tag, "creation_time": created, "expiration_time": expires_at})
+    return _deny_list_key(tag), orjson.dumps({"role_tag": tag, "creation_time": created, "expiration_time": expires_at})
 
 
-def _key(tag: str) -> str:
-    return TAGS + hashlib.sha256(tag.encode()).hexdigest()
+def _deny_list_key(tag: str) -> str:
+    return DENY_LIST_PREFIX + hashlib.sha256(tag.encode()).hexdigest()
 
 
-def _proof(role: Role, text: str) -> str:
+def _sign_tag(role: Role, text: str) -> str:
     """Return the base64 HMAC-SHA-256 of a tag's text under the role's key."""
     return b64encode(hmac.digest(role.tag_key.encode(), text.encode(), "sha256")).decode()
 
 
-def _has(role: Role, policies: list[str] | tuple[str, ...]) -> bool:
+def _has_policies(role: Role, policies: list[str] | tuple[str, ...]) -> bool:
     """Return whether tokens of the role have all these policies."""
     role_policies = {policy.lower() for policy in role.settings.token_policies}
     if not role.settings.token_no_default_policy:

@@ -21,13 +21,13 @@ from .accounts import Accounts
 from .client import ConfiguredClient
 from .identity import ConfiguredIdentity
 
-INSTANCE = "ec2_instance"
-_OF_INSTANCES = (
+EC2_ENTITY_TYPE = "ec2_instance"
+_INSTANCE_BINDINGS = (
     "bound_account_id", "bound_ami_id", "bound_iam_instance_profile_arn", "bound_ec2_instance_id",
     "bound_iam_role_arn", "bound_vpc_id", "bound_subnet_id",
 )  # fmt: skip
-_ONLY_EC2 = ("bound_region", "role_tag", "disallow_reauthentication", "allow_instance_migration")
-_LONGEST_TAG_KEY = 127  # EC2's limit, in characters.
+_EC2_ONLY_FIELDS = ("bound_region", "role_tag", "disallow_reauthentication", "allow_instance_migration")
+_MAX_TAG_KEY_LENGTH = 127  # EC2's limit, in characters.
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,24 +87,26 @@ class Role(StoredRole):
         if self.inferred_entity_type:
             if ec2:
                 raise InvalidRequest("specified inferred_entity_type but didn't allow iam auth_type")
-            if self.inferred_entity_type != INSTANCE:
+            if self.inferred_entity_type != EC2_ENTITY_TYPE:
                 raise InvalidRequest(f"specified invalid inferred_entity_type: {self.inferred_entity_type[:64]}")
         if bool(self.inferred_entity_type) != bool(self.inferred_aws_region):
             raise InvalidRequest("inferred_entity_type and inferred_aws_region must be set together")
-        for name in _OF_INSTANCES:
+        for name in _INSTANCE_BINDINGS:
             if getattr(self, name) and not (ec2 or self.inferred_entity_type):
-                raise InvalidRequest(f"specified {name} but not specifying ec2 auth_type or inferring {INSTANCE}")
-        for name in _ONLY_EC2:
+                raise InvalidRequest(
+                    f"specified {name} but not specifying ec2 auth_type or inferring {EC2_ENTITY_TYPE}"
+                )
+        for name in _EC2_ONLY_FIELDS:
             if getattr(self, name) and not ec2:
                 raise InvalidRequest(f"specified {name} but not specifying ec2 auth_type")
         if self.bound_iam_principal_arn and ec2:
             raise InvalidRequest("specified bound_iam_principal_arn but not specifying iam auth_type")
-        if not any(getattr(self, name) for name in ("bound_iam_principal_arn", "bound_region", *_OF_INSTANCES)):
+        if not any(getattr(self, name) for name in ("bound_iam_principal_arn", "bound_region", *_INSTANCE_BINDINGS)):
             raise InvalidRequest("at least one bound parameter should be specified on the role")
         if self.allow_instance_migration and self.disallow_reauthentication:
             raise InvalidRequest("cannot specify both disallow_reauthentication=true and allow_instance_migration=true")
-        if len(self.role_tag) > _LONGEST_TAG_KEY:
-            raise InvalidRequest(f"length of role tag exceeds the EC2 key limit of {_LONGEST_TAG_KEY} characters")
+        if len(self.role_tag) > _MAX_TAG_KEY_LENGTH:
+            raise InvalidRequest(f"length of role tag exceeds the EC2 key limit of {_MAX_TAG_KEY_LENGTH} characters")
 
 
 class RoleParams(RoleName, TokenParams, fields_of=Role, old=("max_ttl", "period", "policies", "ttl")):
@@ -128,7 +130,7 @@ class Roles(StoredRoles[Role], ConfiguredClient, ConfiguredIdentity, Accounts):
         If resolve_aws_unique_ids is true, the users and roles in bound_iam_principal_arn are resolved to their unique
         IDs in IAM.
         """
-        old = await self.role(req.storage, p.name)
+        old = await self.get_role(req.storage, p.name)
         new = Role(role_id=str(uuid.uuid4()), tag_key=secrets.token_urlsafe(32))
         role = (old or new).changed(p, req.data)
         if old is not None and role.auth_type != old.auth_type:
@@ -137,24 +139,28 @@ class Roles(StoredRoles[Role], ConfiguredClient, ConfiguredIdentity, Accounts):
             if role.bound_iam_principal_id:
                 raise InvalidRequest("changing resolve_aws_unique_ids from true to false is not allowed")
         elif "bound_iam_principal_arn" in p.given or not role.bound_iam_principal_id:
-            ids = [await self._unique_id(req.storage, arn) for arn in role.bound_iam_principal_arn if arn[-1] != "*"]
+            ids = [
+                await self._resolve_unique_id(req.storage, arn)
+                for arn in role.bound_iam_principal_arn
+                if arn[-1] != "*"
+            ]
             role = replace(role, bound_iam_principal_id=tuple(ids))
         req.storage.put(f"role/{p.name}", role.dump())
 
-    async def _unique_id(self, storage: ReadView, arn: str) -> str:
+    async def _resolve_unique_id(self, storage: ReadView, arn: str) -> str:
         """Resolve the ARN of an IAM user or role to its unique ID. Raises InvalidRequest on failure."""
         principal = Principal.parse(arn)
         if principal.kind not in ("user", "role"):
             raise InvalidRequest(f'"{arn}" in bound_iam_principal_arn is not a user or role')
         try:
-            return (await self.described(storage, principal)).id
+            return (await self.describe_principal(storage, principal)).id
         except AwsError as error:
             raise InvalidRequest(f'unable to resolve ARN "{arn}" to internal ID: {error}') from None
 
-    async def described(self, storage: ReadView, principal: Principal) -> Principal:
+    async def describe_principal(self, storage: ReadView, principal: Principal) -> Principal:
         """Look up the full ARN and unique ID of an IAM user or role. Raises InvalidRequest on failure."""
         kind = "User" if principal.kind == "user" else "Role"
-        api, account = await self.api(storage), await self.account(storage, principal.account)
+        api, account = await self.api(storage), await self.get_account(storage, principal.account)
         response = await api.iam(f"Get{kind}", account.role, principal.partition, **{f"{kind}Name": principal.name})
         arn, id = (response.findtext(f"{kind}/{name}", "") for name in ("Arn", f"{kind}Id"))
         resolved = Principal.parse(arn, id)

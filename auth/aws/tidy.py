@@ -14,7 +14,7 @@ import orjson
 from ...framework import Context, Engine, Field, Params, Request, Response, View, delete, list_, read, update
 from ...framework.clock import rfc3339
 from ...framework.errors import NotFound, UnsupportedPath
-from ...framework.listing import listed
+from ...framework.listing import list_response
 from ...framework.messages import tidying
 from ...framework.params import PageParams
 from ...framework.records import dataclass
@@ -23,16 +23,16 @@ from ...framework.storage import ReadView
 from ...framework.wire import SECONDS
 from ..sweeps import Sweeper
 
-INSTANCES, TAGS = "instance/", "denied/"
-_FOLDERS = {
-    "identity-accesslist": INSTANCES, "identity-whitelist": INSTANCES,
-    "roletag-denylist": TAGS, "roletag-blacklist": TAGS,
+ACCESS_LIST_PREFIX, DENY_LIST_PREFIX = "instance/", "denied/"
+_LIST_PREFIXES = {
+    "identity-accesslist": ACCESS_LIST_PREFIX, "identity-whitelist": ACCESS_LIST_PREFIX,
+    "roletag-denylist": DENY_LIST_PREFIX, "roletag-blacklist": DENY_LIST_PREFIX,
 }  # fmt: skip
 """The storage prefix of each list, by its current name and by its name before Vault 1.7."""
-_BATCH = 200
+_BATCH_SIZE = 200
 _SafetyBuffer = Annotated[int, Field("Time for which expired entries are kept.", SECONDS)]
-_USUAL_BUFFER = 72 * 3600
-_TIMES = ("creation_time", "last_updated_time", "expiration_time", "pending_time")
+_DEFAULT_SAFETY_BUFFER_SECONDS = 72 * 3600
+_TIME_FIELDS = ("creation_time", "last_updated_time", "expiration_time", "pending_time")
 
 
 class ListName(Params):
@@ -40,7 +40,7 @@ class ListName(Params):
 
 
 class TidyParams(ListName):
-    safety_buffer: _SafetyBuffer = _USUAL_BUFFER
+    safety_buffer: _SafetyBuffer = _DEFAULT_SAFETY_BUFFER_SECONDS
 
 
 class InstanceId(Params):
@@ -51,7 +51,7 @@ class InstanceId(Params):
 class TidySettings(Settings):
     """The stored tidy settings of a list."""
 
-    safety_buffer: _SafetyBuffer = _USUAL_BUFFER
+    safety_buffer: _SafetyBuffer = _DEFAULT_SAFETY_BUFFER_SECONDS
     disable_periodic_tidy: Annotated[bool, Field("Remove expired entries only on request.")] = False
 
 
@@ -59,7 +59,7 @@ class TidySettingsParams(ListName, fields_of=TidySettings):
     pass
 
 
-class Lists(Engine):
+class AccessLists(Engine):
     """Endpoints for the identity access list and for tidy operations."""
 
     def __init__(self, context: Context) -> None:
@@ -69,44 +69,44 @@ class Lists(Engine):
     @update("tidy/{list}", writes=False, node="active")
     async def tidy(self, req: Request, p: TidyParams) -> Response:
         """Remove the expired entries of a list in the background."""
-        return tidying(self.sweeper.begin(partial(self._sweep, {_folder(p.list): p.safety_buffer})))
+        return tidying(self.sweeper.start(partial(self._sweep, {_list_prefix(p.list): p.safety_buffer})))
 
     @read("config/tidy/{list}")
     async def read_tidy(self, req: Request, p: ListName) -> dict[str, Any]:
         """Read the periodic tidy settings of a list."""
-        prefix = _folder(p.list)
+        prefix = _list_prefix(p.list)
         if await req.storage.get(f"tidy/{prefix}") is None:
             raise NotFound
-        return (await self._settings(req.storage, prefix)).wire()
+        return (await self._get_tidy_settings(req.storage, prefix)).wire()
 
     @update("config/tidy/{list}")
     async def write_tidy(self, req: Request, p: TidySettingsParams) -> None:
         """Configure the periodic tidy of a list. Settings that are omitted keep their values."""
-        prefix = _folder(p.list)
-        settings = (await self._settings(req.storage, prefix)).changed(p)
+        prefix = _list_prefix(p.list)
+        settings = (await self._get_tidy_settings(req.storage, prefix)).changed(p)
         req.storage.put(f"tidy/{prefix}", settings.dump())
 
     @delete("config/tidy/{list}")
     async def delete_tidy(self, req: Request, p: ListName) -> None:
         """Restore the default tidy settings of a list."""
-        req.storage.delete(f"tidy/{_folder(p.list)}")
+        req.storage.delete(f"tidy/{_list_prefix(p.list)}")
 
     @list_("identity-accesslist", "identity-whitelist")
     async def list_instances(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the instances that have logged in."""
-        return await listed(req, INSTANCES, p)
+        return await list_response(req, ACCESS_LIST_PREFIX, p)
 
     @read("identity-accesslist/{instance_id}", "identity-whitelist/{instance_id}")
     async def read_instance(self, req: Request, p: InstanceId) -> dict[str, Any]:
         """Read the access list entry of an instance."""
-        return shown(await req.storage.get(INSTANCES + p.instance_id))
+        return format_list_entry(await req.storage.get(ACCESS_LIST_PREFIX + p.instance_id))
 
     @delete("identity-accesslist/{instance_id}", "identity-whitelist/{instance_id}")
     async def delete_instance(self, req: Request, p: InstanceId) -> None:
         """Delete the access list entry of an instance, so that it can log in with a new nonce."""
-        req.storage.delete(INSTANCES + p.instance_id)
+        req.storage.delete(ACCESS_LIST_PREFIX + p.instance_id)
 
-    async def _settings(self, storage: ReadView, prefix: str) -> TidySettings:
+    async def _get_tidy_settings(self, storage: ReadView, prefix: str) -> TidySettings:
         raw = await storage.get(f"tidy/{prefix}")
         return TidySettings() if raw is None else TidySettings.load(raw)
 
@@ -120,28 +120,30 @@ class Lists(Engine):
         assert system is not None
         removed = 0
         if buffers is None:
-            buffers = await system.transact(self._configured)
+            buffers = await system.transact(self._periodic_safety_buffers)
         for prefix, buffer in buffers.items():
             after = ""
             while True:
-                step = partial(self._sweep_some, prefix, self.clock.time() - buffer, after)
+                step = partial(self._sweep_batch, prefix, self.clock.time() - buffer, after)
                 count, after = await system.transact(step)
                 removed += count
                 if not after:
                     break
         return removed
 
-    async def _configured(self, storage: View) -> dict[str, int]:
+    async def _periodic_safety_buffers(self, storage: View) -> dict[str, int]:
         """Return the safety buffer of each list that is tidied periodically, by storage prefix."""
-        settings = {prefix: await self._settings(storage, prefix) for prefix in (INSTANCES, TAGS)}
+        settings = {
+            prefix: await self._get_tidy_settings(storage, prefix) for prefix in (ACCESS_LIST_PREFIX, DENY_LIST_PREFIX)
+        }
         return {prefix: tidy.safety_buffer for prefix, tidy in settings.items() if not tidy.disable_periodic_tidy}
 
-    async def _sweep_some(self, prefix: str, cutoff: float, after: str, storage: View) -> tuple[int, str]:
+    async def _sweep_batch(self, prefix: str, cutoff: float, after: str, storage: View) -> tuple[int, str]:
         """Scan one batch of entries following ``after``, and remove those that expired before ``cutoff``.
 
         Return the number removed and the last key scanned, which is empty if no entries remain.
         """
-        names = await storage.list(prefix, after, _BATCH)
+        names = await storage.list(prefix, after, _BATCH_SIZE)
         removed = 0
         for name in names:
             raw = await storage.get(prefix + name)
@@ -151,16 +153,16 @@ class Lists(Engine):
         return removed, names[-1] if names else ""
 
 
-def shown(raw: bytes | None) -> dict[str, Any]:
+def format_list_entry(raw: bytes | None) -> dict[str, Any]:
     """Decode a list entry for an API response, with RFC 3339 timestamps. Raises NotFound if ``raw`` is None."""
     if raw is None:
         raise NotFound
     entry: Mapping[str, Any] = orjson.loads(raw)
-    return {name: rfc3339(value) if name in _TIMES else value for name, value in entry.items()}
+    return {name: rfc3339(value) if name in _TIME_FIELDS else value for name, value in entry.items()}
 
 
-def _folder(name: str) -> str:
+def _list_prefix(name: str) -> str:
     """Return the storage prefix of the list with this name. Raises UnsupportedPath if there is no such list."""
-    if name not in _FOLDERS:
+    if name not in _LIST_PREFIXES:
         raise UnsupportedPath
-    return _FOLDERS[name]
+    return _LIST_PREFIXES[name]

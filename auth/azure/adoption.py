@@ -15,7 +15,7 @@ from .roles import Role
 if TYPE_CHECKING:
     from .login import AzureLogins
 
-_OF_ROTATIONS = (
+_ROTATION_STATE_FIELDS = (
     "client_secret_key_id", "new_client_secret", "new_client_secret_created", "new_client_secret_expiration_date",
     "new_client_secret_key_id", "root_password_expiration_date",
 )  # fmt: skip
@@ -23,10 +23,14 @@ _OF_ROTATIONS = (
 
 async def adopt(engine: AzureLogins, old: OldMount, new: NewMount) -> None:
     await adopt_entry(
-        old, new, "config", Config,
-        durations=("max_retry_delay", "retry_delay", "rotation_period", "rotation_window"), ignored=_OF_ROTATIONS,
-        convert=_secret,
-    )  # fmt: skip
+        old,
+        new,
+        "config",
+        Config,
+        durations=("max_retry_delay", "retry_delay", "rotation_period", "rotation_window"),
+        ignored=_ROTATION_STATE_FIELDS,
+        convert=_convert_secret,
+    )
     await new.run(partial(_schedule_rotation, engine=engine))
     for key in old.keys("role/"):
         await adopt_entry(old, new, key, Role)
@@ -36,10 +40,10 @@ async def _schedule_rotation(view: View, engine: AzureLogins) -> None:
     """Schedule the next automatic rotation of the migrated client secret."""
     config = await engine.config(view)
     if config is not None:
-        engine.keep(view, config, config.scheduled(config, engine.clock.time()))
+        engine.store_config(view, config, config.with_next_rotation(config, engine.clock.time()))
 
 
-def _secret(config: Mapping[str, Any]) -> Mapping[str, Any]:
+def _convert_secret(config: Mapping[str, Any]) -> Mapping[str, Any]:
     """Return the client secret and its TTL from an old configuration.
 
     A pending new secret takes precedence: after an interrupted rotation it is valid, but the old one may be deleted.

@@ -15,7 +15,7 @@ from ...framework.records import dataclass
 from ...framework.stored_config import KEY
 from ...framework.wire import SIGNED_SECONDS
 
-_IN_NANOSECONDS = ("retry_delay", "max_retry_delay")
+_NANOSECOND_FIELDS = ("retry_delay", "max_retry_delay")
 """As in Vault, these are written in seconds but read in nanoseconds. Terraform converts them."""
 
 
@@ -34,8 +34,8 @@ class Config(AzureAccess):
     ] = 4
     max_retry_delay: Annotated[int, Field("Longest time between two attempts.", SIGNED_SECONDS)] = 60
 
-    def complete(self) -> Config:
-        completed = AzureAccess.complete(self)
+    def with_defaults(self) -> Config:
+        completed = AzureAccess.with_defaults(self)
         resource = self.resource or os.environ.get("AZURE_AD_RESOURCE", "")
         if not resource:
             raise InvalidRequest("resource is required")
@@ -50,7 +50,7 @@ class ConfigParams(Params, fields_of=Config):
     pass
 
 
-class Configured(RotatedApplication[Config]):
+class ConfigRoutes(RotatedApplication[Config]):
     """Configuration endpoints."""
 
     record = Config
@@ -60,20 +60,20 @@ class Configured(RotatedApplication[Config]):
         """Read the Azure configuration, without the client secret."""
         config = existing(await self.config(req.storage))
         data = config.wire()
-        return data | {name: data[name] * 10**9 for name in _IN_NANOSECONDS}
+        return data | {name: data[name] * 10**9 for name in _NANOSECOND_FIELDS}
 
     @update("config")
     async def write_config(self, req: Request, p: ConfigParams) -> Response | None:
         """Configure the connection to Azure. Settings that are omitted keep their values."""
         old = await self.config(req.storage) or Config()
-        config = old.written(p, self.clock.time())
-        config.complete()
-        self.keep(req.storage, old, config)
-        warnings = config.moved(old, p)
+        config = old.apply_update(p, self.clock.time())
+        config.with_defaults()
+        self.store_config(req.storage, old, config)
+        warnings = config.endpoint_warnings(old, p)
         return Response(warnings=warnings) if warnings else None
 
     @delete("config")
     async def delete_config(self, req: Request, p: NoParams) -> None:
         """Delete the configuration."""
-        self.keep(req.storage, await self.config(req.storage) or Config(), Config())
+        self.store_config(req.storage, await self.config(req.storage) or Config(), Config())
         req.storage.delete(KEY)

@@ -12,7 +12,7 @@ from ...framework.wire import LOWER_NAME
 from ..jwt.config import Config as Issuer
 from ..jwt.keysets import KeySet
 from .config import Config
-from .machines import confirmed, includes
+from .machines import is_any_allowed, verify_machine
 from .resources import Resources
 from .roles import Role, Roles
 from .tokens import Identity, identify
@@ -33,7 +33,7 @@ class AzureLogins(Roles):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._known: tuple[Config, KeySet, Resources] | None = None
+        self._cached: tuple[Config, KeySet, Resources] | None = None
 
     @update("login", auth=False)
     async def login(self, req: Request, p: LoginParams) -> Response:
@@ -41,15 +41,15 @@ class AzureLogins(Roles):
         for name in ("jwt", "role"):
             if not getattr(p, name):
                 raise InvalidRequest(f"{name} is required")
-        role = await self.role(req.storage, p.role)
+        role = await self.get_role(req.storage, p.role)
         if role is None:
             raise InvalidRequest(f'invalid role name "{p.role}"')
         if not role.settings.allows(req.remote_address):
             raise PermissionDenied
-        config, keys, resources = await self.azure(req.storage)
+        config, keys, resources = await self.get_clients(req.storage)
         identity = await identify(config, keys, self.clock, p.jwt.strip())
         _check_identity(role, identity)
-        meta = await confirmed(resources, role, p, identity) if role.of_machines else {}
+        meta = await verify_machine(resources, role, p, identity) if role.has_machine_bindings else {}
         auth = role.settings.auth(
             req.remote_address,
             display_name=identity.principal,
@@ -68,23 +68,23 @@ class AzureLogins(Roles):
         await self._close_keys()
 
     async def _close_keys(self) -> None:
-        if self._known is not None:
-            await self._known[1].close()
+        if self._cached is not None:
+            await self._cached[1].close()
 
-    async def azure(self, storage: ReadView) -> tuple[Config, KeySet, Resources]:
+    async def get_clients(self, storage: ReadView) -> tuple[Config, KeySet, Resources]:
         """Return the configuration, the tenant's signing keys and a Resource Manager client.
 
         They are cached until the configuration changes.
         """
-        config = (await self.config(storage) or Config()).complete()
-        if self._known is None or self._known[0] != config:
+        config = (await self.config(storage) or Config()).with_defaults()
+        if self._cached is None or self._cached[0] != config:
             await self._close_keys()
             issuer = Issuer(
                 oidc_discovery_url=f"{config.login_endpoint}/{config.tenant_id}", jwt_supported_algs=("RS256",)
             )
-            keys = KeySet(issuer, self.clock, own_issuer=False)
-            self._known = config, keys, Resources(self.azure_as(config, explains=False))
-        return self._known
+            keys = KeySet(issuer, self.clock, match_issuer=False)
+            self._cached = config, keys, Resources(self.create_azure_client(config, explains=False))
+        return self._cached
 
 
 def _check_identity(role: Role, identity: Identity) -> None:
@@ -96,5 +96,5 @@ def _check_identity(role: Role, identity: Identity) -> None:
         ),
         (role.bound_group_ids, identity.groups, "groups not authorized"),
     ):  # fmt: skip
-        if allowed and allowed != ("*",) and not includes(allowed, *values):
+        if allowed and allowed != ("*",) and not is_any_allowed(allowed, *values):
             raise InvalidRequest(message)

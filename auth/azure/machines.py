@@ -11,7 +11,7 @@ from .roles import Role
 from .tokens import Identity
 
 
-async def confirmed(resources: Resources, role: Role, p: Any, identity: Identity) -> Mapping[str, str]:
+async def verify_machine(resources: Resources, role: Role, p: Any, identity: Identity) -> Mapping[str, str]:
     """Verify with Azure the machine named in the login parameters ``p``, and return the login metadata.
 
     Pods in AKS have their own identities, not that of their machine. Such an identity is accepted if it belongs to an
@@ -20,10 +20,10 @@ async def confirmed(resources: Resources, role: Role, p: Any, identity: Identity
     subscription, group = p.subscription_id, p.resource_group_name
     if not (subscription and group):
         raise InvalidRequest("subscription_id and resource_group_name are required")
-    if role.bound_subscription_ids and not includes(role.bound_subscription_ids, subscription):
+    if role.bound_subscription_ids and not is_any_allowed(role.bound_subscription_ids, subscription):
         raise InvalidRequest("subscription not authorized")
     try:
-        return await _of_machine(resources, role, p, identity)
+        return await _verify_resource(resources, role, p, identity)
     except InvalidRequest:
         if not (role.bound_locations or role.bound_scale_sets):
             for candidate in role.bound_resource_groups or (group,):
@@ -32,7 +32,7 @@ async def confirmed(resources: Resources, role: Role, p: Any, identity: Identity
         raise
 
 
-async def _of_machine(resources: Resources, role: Role, p: Any, identity: Identity) -> Mapping[str, str]:
+async def _verify_resource(resources: Resources, role: Role, p: Any, identity: Identity) -> Mapping[str, str]:
     """Check that the named VM, scale set or resource has the identity and is allowed by the role. Return its
     metadata.
     """
@@ -41,26 +41,26 @@ async def _of_machine(resources: Resources, role: Role, p: Any, identity: Identi
         (role.bound_resource_groups, group, "resource group"),
         (role.bound_scale_sets, p.vmss_name, "scale set"),
     ):
-        if allowed and not includes(allowed, value):
+        if allowed and not is_any_allowed(allowed, value):
             raise InvalidRequest(f"{label} not authorized")
     if p.vmss_name:
         name, value = "vmss_name", p.vmss_name
-        resource = await resources.machine(subscription, group, "virtualMachineScaleSets", value)
+        resource = await resources.get_machine(subscription, group, "virtualMachineScaleSets", value)
     elif p.vm_name:
         name, value = "vm_name", p.vm_name
-        resource = await resources.machine(subscription, group, "virtualMachines", value)
+        resource = await resources.get_machine(subscription, group, "virtualMachines", value)
     elif p.resource_id:
         name, value = "resource_id", p.resource_id
-        resource = await resources.resource(subscription, group, value)
+        resource = await resources.get_resource(subscription, group, value)
     else:
         raise InvalidRequest("vm_name, vmss_name or resource_id is required")
     if identity.principal not in resource.principals:
         raise InvalidRequest("token object id does not match expected identities")
-    if role.bound_locations and not includes(role.bound_locations, resource.location):
+    if role.bound_locations and not is_any_allowed(role.bound_locations, resource.location):
         raise InvalidRequest("location not authorized")
     return {"subscription_id": subscription, "resource_group_name": group, name: value}
 
 
-def includes(allowed: tuple[str, ...], *values: str) -> bool:
+def is_any_allowed(allowed: tuple[str, ...], *values: str) -> bool:
     """Return whether any of the values is allowed, ignoring case as Azure does."""
     return bool({value.lower() for value in values} & {name.lower() for name in allowed})

@@ -9,8 +9,10 @@ from ...framework.errors import InvalidRequest
 from ...framework.json_api import ApiError
 from ...framework.records import dataclass
 
-_ID = re.compile(r"/subscriptions/([^/]+)/resourceGroups/([^/]+)/providers/([^/]+)/([^/]+)/[^/]+(/[^/]+/[^/]+)*", re.I)
-_COMPUTE, _PROVIDERS, _IDENTITIES = "2022-03-01", "2021-04-01", "2023-01-31"  # API versions.
+_RESOURCE_ID = re.compile(
+    r"/subscriptions/([^/]+)/resourceGroups/([^/]+)/providers/([^/]+)/([^/]+)/[^/]+(/[^/]+/[^/]+)*", re.I
+)
+_COMPUTE_VERSION, _PROVIDERS_VERSION, _IDENTITIES_VERSION = "2022-03-01", "2021-04-01", "2023-01-31"  # API versions.
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,28 +29,28 @@ class Resources:
     def __init__(self, azure: AzureClient) -> None:
         self._azure, self._api = azure, azure.access.management_endpoint
 
-    async def machine(self, subscription: str, group: str, kind: str, name: str) -> Resource:
+    async def get_machine(self, subscription: str, group: str, kind: str, name: str) -> Resource:
         """Look up a virtual machine or a scale set. Raises InvalidRequest on failure."""
         path = f"/subscriptions/{subscription}/resourceGroups/{group}/providers/Microsoft.Compute/{kind}/{name}"
-        return await self._resource(path, _COMPUTE)
+        return await self._fetch_resource(path, _COMPUTE_VERSION)
 
-    async def resource(self, subscription: str, group: str, id: str) -> Resource:
+    async def get_resource(self, subscription: str, group: str, id: str) -> Resource:
         """Look up any resource by ID. Raises InvalidRequest on failure, or if it is outside the subscription and
         group.
         """
-        match = _ID.fullmatch(id)
+        match = _RESOURCE_ID.fullmatch(id)
         if match is None:
             raise InvalidRequest("resource_id is not the id of an Azure resource")
         if (match[1].lower(), match[2].lower()) != (subscription.lower(), group.lower()):
             raise InvalidRequest("resource_id is not in subscription_id and resource_group_name")
-        return await self._resource(id, await self._version(subscription, match[3], match[4]))
+        return await self._fetch_resource(id, await self._api_version(subscription, match[3], match[4]))
 
     async def has_identity(self, subscription: str, group: str, principal: str, application: str) -> bool:
         """Return whether a resource group contains a managed identity with this object ID or client ID."""
         path = f"/subscriptions/{subscription}/resourceGroups/{group}/providers/Microsoft.ManagedIdentity"
         try:
-            async for identity in self._azure.each(
-                self._api, f"{path}/userAssignedIdentities", {"api-version": _IDENTITIES}
+            async for identity in self._azure.paginate(
+                self._api, f"{path}/userAssignedIdentities", {"api-version": _IDENTITIES_VERSION}
             ):
                 properties = identity.get("properties", {})
                 if principal == properties.get("principalId") or (
@@ -59,9 +61,9 @@ class Resources:
             pass
         return False
 
-    async def _resource(self, path: str, version: str) -> Resource:
+    async def _fetch_resource(self, path: str, version: str) -> Resource:
         """Fetch a resource and the object IDs of its identities. Raises InvalidRequest if it has no identity."""
-        resource = await self._azure.ask("GET", self._api, path, {"api-version": version})
+        resource = await self._azure.request("GET", self._api, path, {"api-version": version})
         identity = resource.get("identity")
         if not isinstance(identity, dict):
             raise InvalidRequest("the resource has no identity")
@@ -69,16 +71,18 @@ class Resources:
         for id, user in (identity.get("userAssignedIdentities") or {}).items():
             principal = user.get("principalId")
             if not principal:  # Flexible scale sets omit it.
-                user_identity = await self._azure.ask("GET", self._api, id, {"api-version": _IDENTITIES})
+                user_identity = await self._azure.request("GET", self._api, id, {"api-version": _IDENTITIES_VERSION})
                 principal = user_identity.get("properties", {}).get("principalId")
             principals.add(principal)
         return Resource(str(resource.get("location", "")), frozenset(filter(None, principals)))
 
-    async def _version(self, subscription: str, provider: str, kind: str) -> str:
+    async def _api_version(self, subscription: str, provider: str, kind: str) -> str:
         """Return the newest stable API version for a resource type."""
         path = f"/subscriptions/{subscription}/providers/{provider}"
-        provider_info = await self._azure.ask("GET", self._api, path, {"api-version": _PROVIDERS})
+        provider_info = await self._azure.request("GET", self._api, path, {"api-version": _PROVIDERS_VERSION})
         for resource_type in provider_info.get("resourceTypes", ()):
             if resource_type.get("resourceType", "").lower() == kind.lower():
-                return next((str(name) for name in resource_type["apiVersions"] if "preview" not in name), _COMPUTE)
-        return _COMPUTE
+                return next(
+                    (str(name) for name in resource_type["apiVersions"] if "preview" not in name), _COMPUTE_VERSION
+                )
+        return _COMPUTE_VERSION

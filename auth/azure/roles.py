@@ -10,7 +10,7 @@ from ...framework.records import dataclass
 from ...framework.token_params import TokenParams
 from ...framework.wire import LIMITS
 from ..roles import RoleName, StoredRole, StoredRoles
-from .config import Configured
+from .config import ConfigRoutes
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +33,7 @@ class Role(StoredRole):
     bound_scale_sets: Annotated[tuple[str, ...], Field("Scale sets, one of which its machine belongs to.", LIMITS)] = ()
 
     @property
-    def of_machines(self) -> bool:
+    def has_machine_bindings(self) -> bool:
         """Whether the role has constraints on the machine, which must then be looked up in Azure."""
         return bool(
             self.bound_subscription_ids or self.bound_resource_groups or self.bound_locations or self.bound_scale_sets
@@ -41,7 +41,7 @@ class Role(StoredRole):
 
     def check(self) -> None:
         """Raise InvalidRequest if the role would allow any identity."""
-        if not (self.bound_service_principal_ids or self.bound_group_ids or self.of_machines):
+        if not (self.bound_service_principal_ids or self.bound_group_ids or self.has_machine_bindings):
             raise InvalidRequest("must have at least one bound constraint when creating/updating a role")
         if self.bound_service_principal_ids == self.bound_group_ids == ("*",):
             raise InvalidRequest("expected specific bound_group_ids or bound_service_principal_ids; both cannot be '*'")
@@ -51,7 +51,7 @@ class RoleParams(RoleName, TokenParams, fields_of=Role, old=("max_ttl", "num_use
     pass
 
 
-class Roles(StoredRoles[Role], Configured):
+class Roles(StoredRoles[Role], ConfigRoutes):
     """Role endpoints."""
 
     stored = Role
@@ -59,4 +59,4 @@ class Roles(StoredRoles[Role], Configured):
     @update("role/{name}", exists="role_exists")
     async def write_role(self, req: Request, p: RoleParams) -> None:
         """Create or update a role. Settings that are omitted keep their values."""
-        await self.change(req, p)
+        await self.upsert_role(req, p)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 
-from ...clouds.azure_hosts import cloud
+from ...clouds.azure_hosts import get_cloud
 from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
@@ -17,7 +17,7 @@ from ..jwt import claims
 from ..jwt.keysets import KeySet
 from .config import Config
 
-_ID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+_UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,9 +32,9 @@ class Identity:
 async def identify(config: Config, keys: KeySet, clock: Clock, token: str) -> Identity:
     """Verify an access token and return its identity. Raises InvalidRequest if the token is invalid."""
     payload = await keys.verify(token)
-    v2_issuer = f"https://{cloud(config.environment).login}/{keys.issuer.rstrip('/').rpartition('/')[2]}/v2.0"
+    v2_issuer = f"https://{get_cloud(config.environment).login}/{keys.issuer.rstrip('/').rpartition('/')[2]}/v2.0"
     if payload.get("iss") not in (keys.issuer, v2_issuer):
-        raise claims.invalid("invalid issuer (iss) claim")
+        raise claims.invalid_token("invalid issuer (iss) claim")
     try:
         claims.check_audience(payload, _audiences(config.resource))
     except InvalidRequest as error:
@@ -45,9 +45,9 @@ async def identify(config: Config, keys: KeySet, clock: Clock, token: str) -> Id
         ) from None
     claims.check_times(payload, clock.time(), 0, 0, 0)
     return Identity(
-        claims.user(payload, "oid", pointer=False),
+        claims.get_user(payload, "oid", pointer=False),
         str(payload.get("appid") or payload.get("azp") or ""),
-        claims.groups(payload, "groups") or [] if "groups" in payload else [],
+        claims.get_groups(payload, "groups") or [] if "groups" in payload else [],
     )
 
 
@@ -57,5 +57,5 @@ def _audiences(resource: str) -> tuple[str, ...]:
     """
     name = resource.rstrip("/")
     id = name.lower().removeprefix("api://").removeprefix("spn:")
-    forms = (id, f"api://{id}", f"spn:{id}") if _ID.fullmatch(id) else ()
+    forms = (id, f"api://{id}", f"spn:{id}") if _UUID.fullmatch(id) else ()
     return (resource, name, f"{name}/", *forms)

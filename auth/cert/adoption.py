@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from ...framework import Engine
-from ...framework.adoption import NewMount, OldMount, moment, reported
+from ...framework.adoption import NewMount, OldMount, epoch_seconds, skip_on_error
 from ..adoption import adopt_entry
 from .certs import Config, Entry
 from .crls import Crl
@@ -36,13 +36,13 @@ async def adopt(engine: Engine, old: OldMount, new: NewMount) -> None:
             ignored=("Name",),
         )  # fmt: skip
     for key in old.keys("crls/"):
-        with reported(new, key):
-            await new.put(f"crl/{key.removeprefix('crls/')}", _crl(old.json(key)).dump())
+        with skip_on_error(new, key):
+            await new.put(f"crl/{key.removeprefix('crls/')}", _convert_crl(old.json(key)).dump())
 
 
-def _crl(old: Mapping[str, Any]) -> Crl:
+def _convert_crl(old: Mapping[str, Any]) -> Crl:
     """Convert a CRL entry of the old server, which stores only the revoked serial numbers and the distribution
     point.
     """
     source = old.get("cdp") or {}
-    return Crl(frozenset(old.get("serials") or ()), source.get("url") or "", moment(source.get("valid_until")))
+    return Crl(frozenset(old.get("serials") or ()), source.get("url") or "", epoch_seconds(source.get("valid_until")))

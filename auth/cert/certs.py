@@ -10,7 +10,7 @@ from cryptography import x509
 from ...framework import Engine, Field, NoParams, Params, Request, delete, list_, read, update
 from ...framework.base64text import decode, decode_text
 from ...framework.errors import InvalidRequest, NotFound
-from ...framework.listing import listed
+from ...framework.listing import list_response
 from ...framework.memo import Memo
 from ...framework.params import PageParams
 from ...framework.records import dataclass
@@ -20,13 +20,13 @@ from ...framework.stored_record import later_field
 from ...framework.token_params import TokenParams
 from ...framework.wire import LIMITS, LOWER_NAME, SECONDS
 from ..roles import StoredRole
-from .chains import is_authority
+from .chains import is_ca_certificate
 
-_MOST_RETRIES = 100
+_MAX_OCSP_RETRIES = 100
 
 
 @lru_cache(1000)
-def trusted(text: str) -> tuple[x509.Certificate, ...]:
+def parse_certificates(text: str) -> tuple[x509.Certificate, ...]:
     """Parse PEM certificates, or one base64 certificate without PEM armor. Raises InvalidRequest if malformed."""
     try:
         if "-----BEGIN" not in text:
@@ -37,17 +37,17 @@ def trusted(text: str) -> tuple[x509.Certificate, ...]:
 
 
 @lru_cache(1000)
-def anchors(text: str) -> tuple[x509.Certificate, ...]:
+def trust_anchors(text: str) -> tuple[x509.Certificate, ...]:
     """Return the trust anchors in the ``certificate`` setting of an entry.
 
     If the first certificate is a leaf, the CAs after it are only its chain. They are excluded, so that other
     certificates they issued are not trusted.
     """
-    certificates = trusted(text)
+    certificates = parse_certificates(text)
     return (
         certificates
-        if is_authority(certificates[0])
-        else tuple(certificate for certificate in certificates if not is_authority(certificate))
+        if is_ca_certificate(certificates[0])
+        else tuple(certificate for certificate in certificates if not is_ca_certificate(certificate))
     )
 
 
@@ -99,18 +99,18 @@ class Entry(StoredRole):
     @property
     def signers(self) -> tuple[x509.Certificate, ...]:
         """Additional certificates that may sign OCSP responses. Raises InvalidRequest if they cannot be parsed."""
-        return trusted(decode_text(self.ocsp_ca_certificates)) if self.ocsp_ca_certificates else ()
+        return parse_certificates(decode_text(self.ocsp_ca_certificates)) if self.ocsp_ca_certificates else ()
 
     @property
     def ocsp_retries(self) -> int:
         """The effective value of ``ocsp_max_retries``."""
-        return min(max(self.ocsp_max_retries, 0), _MOST_RETRIES)
+        return min(max(self.ocsp_max_retries, 0), _MAX_OCSP_RETRIES)
 
     def check(self) -> None:
         """Raise InvalidRequest if a certificate is missing or cannot be parsed."""
         if not self.certificate:
             raise InvalidRequest("failed to parse certificate")
-        trusted(self.certificate)
+        parse_certificates(self.certificate)
         self.signers  # noqa: B018  # Raises if they cannot be parsed.
 
 
@@ -144,35 +144,35 @@ class ConfigParams(Params, fields_of=Config):
 class Entries(Engine):
     """Endpoints for certificate roles and the configuration."""
 
-    _entries = Memo(lambda key, raw: Entry.load(raw), 1000)
+    _entry_cache = Memo(lambda key, raw: Entry.load(raw), 1000)
 
-    async def entry(self, storage: ReadView, name: str) -> Entry | None:
+    async def get_entry(self, storage: ReadView, name: str) -> Entry | None:
         raw = await storage.get(f"cert/{name}")
-        return None if raw is None else self._entries(f"{self.context.uuid}/{name}", raw)
+        return None if raw is None else self._entry_cache(f"{self.context.uuid}/{name}", raw)
 
-    async def settings(self, storage: ReadView) -> Config:
+    async def get_config(self, storage: ReadView) -> Config:
         raw = await storage.get("config")
         return Config() if raw is None else Config.load(raw)
 
     @read("config")
     async def read_config(self, req: Request, p: NoParams) -> dict[str, Any]:
         """Read the configuration."""
-        return (await self.settings(req.storage)).wire()
+        return (await self.get_config(req.storage)).wire()
 
     @update("config")
     async def write_config(self, req: Request, p: ConfigParams) -> None:
         """Update the configuration. Settings that are omitted keep their values."""
-        req.storage.put("config", (await self.settings(req.storage)).changed(p).dump())
+        req.storage.put("config", (await self.get_config(req.storage)).changed(p).dump())
 
     @list_("certs")
     async def list_entries(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the certificate roles."""
-        return await listed(req, "cert/", p)
+        return await list_response(req, "cert/", p)
 
     @read("certs/{name}")
     async def read_entry(self, req: Request, p: EntryName) -> dict[str, Any]:
         """Read a certificate role."""
-        entry = await self.entry(req.storage, p.name)
+        entry = await self.get_entry(req.storage, p.name)
         if entry is None:
             raise NotFound
         return entry.wire() | {"display_name": entry.display_name or p.name}
@@ -180,7 +180,7 @@ class Entries(Engine):
     @update("certs/{name}")
     async def write_entry(self, req: Request, p: EntryParams) -> None:
         """Create or update a certificate role. Settings that are omitted keep their values."""
-        entry = await self.entry(req.storage, p.name) or Entry()
+        entry = await self.get_entry(req.storage, p.name) or Entry()
         req.storage.put(f"cert/{p.name}", entry.changed(p, req.data).dump())
 
     @delete("certs/{name}", loses="nothing")

@@ -19,27 +19,27 @@ from cryptography.x509.verification import (
     VerificationError,
 )
 
-from ...framework.name_constraints import forbidden
+from ...framework.name_constraints import forbidden_names
 
-_CLIENTS = {ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE}
-_PROCESSED = {
+_CLIENT_USAGES = {ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE}
+_HANDLED_EXTENSIONS = {
     ExtensionOID.BASIC_CONSTRAINTS, ExtensionOID.KEY_USAGE, ExtensionOID.EXTENDED_KEY_USAGE,
     ExtensionOID.SUBJECT_ALTERNATIVE_NAME, ExtensionOID.CERTIFICATE_POLICIES, ExtensionOID.NAME_CONSTRAINTS,
 }  # fmt: skip
-_SIGNATURES = {
+_SIGNATURE_ALGORITHMS = {
     SignatureAlgorithmOID.ED25519, SignatureAlgorithmOID.ECDSA_WITH_SHA256, SignatureAlgorithmOID.ECDSA_WITH_SHA384,
     SignatureAlgorithmOID.ECDSA_WITH_SHA512, SignatureAlgorithmOID.RSA_WITH_SHA256,
     SignatureAlgorithmOID.RSA_WITH_SHA384, SignatureAlgorithmOID.RSA_WITH_SHA512,
 }  # fmt: skip
-_NAMES = (x509.DNSName, x509.RFC822Name, x509.IPAddress, x509.UniformResourceIdentifier)
+_SUPPORTED_NAME_TYPES = (x509.DNSName, x509.RFC822Name, x509.IPAddress, x509.UniformResourceIdentifier)
 """Name constraints for other kinds of names are not supported."""
-_MOST_SENT = 8
+_MAX_INTERMEDIATES = 8
 """The number of intermediate CAs that the fallback chain builder considers, matching the limit of ``cryptography``."""
-_UNREADABLE = (ValueError, TypeError, KeyError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType)
+_EXTENSION_ERRORS = (ValueError, TypeError, KeyError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType)
 """The exceptions that ``cryptography`` raises for malformed extensions or unsupported value types."""
 
 
-def chain(
+def build_chain(
     certificate: x509.Certificate,
     intermediates: Sequence[x509.Certificate],
     anchors: Sequence[x509.Certificate],
@@ -52,14 +52,16 @@ def chain(
     """
     if not _is_readable(certificate):
         return []
-    extensions = ExtensionPolicy.permit_all().may_be_present(x509.ExtendedKeyUsage, Criticality.AGNOSTIC, _for_clients)
+    extensions = ExtensionPolicy.permit_all().may_be_present(
+        x509.ExtendedKeyUsage, Criticality.AGNOSTIC, _check_client_usage
+    )
     builder = (
         PolicyBuilder()
         .store(Store(list(anchors)))
         .time(now)
         .extension_policies(
             ca_policy=extensions.require_present(x509.BasicConstraints, Criticality.AGNOSTIC, None).may_be_present(
-                x509.KeyUsage, Criticality.AGNOSTIC, _for_issuers
+                x509.KeyUsage, Criticality.AGNOSTIC, _check_issuer_usage
             ),
             ee_policy=extensions,
         )
@@ -67,25 +69,25 @@ def chain(
     try:
         return builder.build_client_verifier().verify(certificate, list(intermediates)).chain
     except VerificationError:
-        return _unusual_chain(certificate, intermediates, anchors, now)
+        return _build_fallback_chain(certificate, intermediates, anchors, now)
 
 
-def _for_clients(policy: Policy, certificate: x509.Certificate, usage: x509.ExtendedKeyUsage | None) -> None:
+def _check_client_usage(policy: Policy, certificate: x509.Certificate, usage: x509.ExtendedKeyUsage | None) -> None:
     """Raise ValueError if the extended key usage excludes client authentication.
 
     The extended key usage of a CA also restricts the certificates that it issues.
     """
-    if usage is not None and _CLIENTS.isdisjoint(usage):
+    if usage is not None and _CLIENT_USAGES.isdisjoint(usage):
         raise ValueError("not for clients")
 
 
-def _for_issuers(policy: Policy, certificate: x509.Certificate, usage: x509.KeyUsage | None) -> None:
+def _check_issuer_usage(policy: Policy, certificate: x509.Certificate, usage: x509.KeyUsage | None) -> None:
     """Raise ValueError if the key usage of a CA excludes signing certificates."""
     if usage is not None and not usage.key_cert_sign:
         raise ValueError("not for signing certificates")
 
 
-def _unusual_chain(
+def _build_fallback_chain(
     certificate: x509.Certificate,
     intermediates: Sequence[x509.Certificate],
     anchors: Sequence[x509.Certificate],
@@ -96,13 +98,15 @@ def _unusual_chain(
     Like some browsers, ``cryptography`` rejects Ed25519, X.509 version 1 (which ``openssl x509 -req`` creates) and name
     constraints such as ``.example.com``. Only chains that use one of these features are returned.
     """
-    if not _usable(certificate, now):
+    if not _is_usable(certificate, now):
         return []
     if certificate in anchors:
-        return [certificate] if _is_unusual(certificate) else []
+        return [certificate] if _needs_fallback(certificate) else []
     paths = [[certificate]]
     unused = [
-        candidate for candidate in intermediates[:_MOST_SENT] if _is_readable(candidate) and _usable(candidate, now)
+        candidate
+        for candidate in intermediates[:_MAX_INTERMEDIATES]
+        if _is_readable(candidate) and _is_usable(candidate, now)
     ]
     for path in paths:
         for issuer in [*anchors, *unused]:
@@ -111,12 +115,12 @@ def _unusual_chain(
             if issuer not in anchors:
                 unused.remove(issuer)
                 paths.append([*path, issuer])
-            elif any(map(_is_unusual, [*path, issuer])):
+            elif any(map(_needs_fallback, [*path, issuer])):
                 return [*path, issuer]
     return []
 
 
-def is_authority(certificate: x509.Certificate) -> bool:
+def is_ca_certificate(certificate: x509.Certificate) -> bool:
     """Return whether the certificate is a CA certificate."""
     if not _is_readable(certificate):
         return False
@@ -128,12 +132,12 @@ def _is_readable(certificate: x509.Certificate) -> bool:
     """Return whether the certificate's extensions can be parsed."""
     try:
         len(certificate.extensions)
-    except _UNREADABLE:
+    except _EXTENSION_ERRORS:
         return False
     return True
 
 
-def _is_unusual(certificate: x509.Certificate) -> bool:
+def _needs_fallback(certificate: x509.Certificate) -> bool:
     """Return whether the certificate is X.509 version 1, is signed with Ed25519, or has name constraints."""
     return (
         certificate.version == x509.Version.v1
@@ -142,7 +146,7 @@ def _is_unusual(certificate: x509.Certificate) -> bool:
     )
 
 
-def _usable(certificate: x509.Certificate, now: datetime) -> bool:
+def _is_usable(certificate: x509.Certificate, now: datetime) -> bool:
     """Return whether a leaf or intermediate certificate is acceptable at ``now``, regardless of its issuer.
 
     Checks the signature algorithm, validity period, extended key usage and critical extensions.
@@ -150,23 +154,23 @@ def _usable(certificate: x509.Certificate, now: datetime) -> bool:
     extensions = {ext.oid: ext for ext in certificate.extensions}
     usage = extensions.get(ExtensionOID.EXTENDED_KEY_USAGE)
     return (
-        certificate.signature_algorithm_oid in _SIGNATURES
-        and _valid(certificate, now)
-        and (usage is None or not _CLIENTS.isdisjoint(usage.value))
-        and not any(ext.critical and oid not in _PROCESSED for oid, ext in extensions.items())
+        certificate.signature_algorithm_oid in _SIGNATURE_ALGORITHMS
+        and _is_valid_at(certificate, now)
+        and (usage is None or not _CLIENT_USAGES.isdisjoint(usage.value))
+        and not any(ext.critical and oid not in _HANDLED_EXTENSIONS for oid, ext in extensions.items())
     )
 
 
 def _has_issued(issuer: x509.Certificate, path: Sequence[x509.Certificate], now: datetime) -> bool:
     """Return whether ``issuer`` is a valid CA for ``path`` (leaf first) and has signed its last certificate."""
-    with suppress(InvalidSignature, *_UNREADABLE):
-        if _valid(issuer, now) and _may_issue(issuer, path):
+    with suppress(InvalidSignature, *_EXTENSION_ERRORS):
+        if _is_valid_at(issuer, now) and _may_issue(issuer, path):
             path[-1].verify_directly_issued_by(issuer)
             return True
     return False
 
 
-def _valid(certificate: x509.Certificate, now: datetime) -> bool:
+def _is_valid_at(certificate: x509.Certificate, now: datetime) -> bool:
     return certificate.not_valid_before_utc <= now <= certificate.not_valid_after_utc
 
 
@@ -182,22 +186,22 @@ def _may_issue(issuer: x509.Certificate, path: Sequence[x509.Certificate]) -> bo
         and constraints.ca
         and (constraints.path_length is None or constraints.path_length >= len(path) - 1)
         and (not isinstance(usage, x509.KeyUsage) or usage.key_cert_sign)
-        and (not isinstance(purposes, x509.ExtendedKeyUsage) or not _CLIENTS.isdisjoint(purposes))
-        and (not isinstance(names, x509.NameConstraints) or _allow(names, path))
+        and (not isinstance(purposes, x509.ExtendedKeyUsage) or not _CLIENT_USAGES.isdisjoint(purposes))
+        and (not isinstance(names, x509.NameConstraints) or _satisfies_name_constraints(names, path))
     )
 
 
-def _allow(constraints: x509.NameConstraints, path: Sequence[x509.Certificate]) -> bool:
+def _satisfies_name_constraints(constraints: x509.NameConstraints, path: Sequence[x509.Certificate]) -> bool:
     """Return whether all name constraints are of supported types and every certificate in ``path`` satisfies them."""
     subtrees = [*(constraints.permitted_subtrees or ()), *(constraints.excluded_subtrees or ())]
-    return all(isinstance(item, _NAMES) for item in subtrees) and not any(
-        forbidden(_names(item), constraints) for item in path
+    return all(isinstance(item, _SUPPORTED_NAME_TYPES) for item in subtrees) and not any(
+        forbidden_names(_subject_alt_names(item), constraints) for item in path
     )
 
 
-def _names(certificate: x509.Certificate) -> Mapping[type[x509.GeneralName], Sequence[Any]]:
+def _subject_alt_names(certificate: x509.Certificate) -> Mapping[type[x509.GeneralName], Sequence[Any]]:
     """Return the subject alternative names of a certificate, by type."""
     for extension in certificate.extensions:
         if isinstance(extension.value, x509.SubjectAlternativeName):
-            return {kind: extension.value.get_values_for_type(kind) for kind in _NAMES}
+            return {kind: extension.value.get_values_for_type(kind) for kind in _SUPPORTED_NAME_TYPES}
     return {}

@@ -13,19 +13,19 @@ from cryptography import x509
 from ...framework import Context, Field, Params, Request, View, delete, list_, read, update
 from ...framework.errors import InvalidRequest
 from ...framework.http_client import HttpClient, TransportError
-from ...framework.listing import listed
+from ...framework.listing import list_response
 from ...framework.memo import Memo
 from ...framework.params import PageParams
 from ...framework.records import dataclass
 from ...framework.storage import ReadView
 from ...framework.wire import LOWER_NAME
-from ..refreshing import Refreshing
+from ..refresher import Refresher
 from .certs import Entries
 
-_BEGIN = b"-----BEGIN X509 CRL-----"
-_LONGEST = 10 << 20
-_AGAIN = 60.0  # Minimum time between attempts to fetch a CRL.
-_PATIENCE = 5.0  # How long a login waits for an outdated CRL to be refreshed.
+_PEM_HEADER = b"-----BEGIN X509 CRL-----"
+_MAX_CRL_BYTES = 10 << 20
+_REFETCH_INTERVAL_SECONDS = 60.0  # Minimum time between attempts to fetch a CRL.
+_REFRESH_WAIT_SECONDS = 5.0  # How long a login waits for an outdated CRL to be refreshed.
 
 
 class CrlName(Params):
@@ -57,56 +57,56 @@ def _decode(key: str, raw: bytes) -> Crl:
 class Crls(Entries):
     """CRL endpoints and revocation checks."""
 
-    _lists = Memo(_decode, 100)
+    _crl_cache = Memo(_decode, 100)
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self.client = HttpClient()
-        self._refreshing: dict[tuple[str, str], Refreshing] = {}  # By name and URL.
-        self._newer: dict[tuple[str, str], Crl] = {}  # Fetched CRLs that supersede the stored ones.
+        self._refreshers: dict[tuple[str, str], Refresher] = {}  # By name and URL.
+        self._fetched_crls: dict[tuple[str, str], Crl] = {}  # Fetched CRLs that supersede the stored ones.
 
     async def cleanup(self) -> None:
-        for refresher in self._refreshing.values():
+        for refresher in self._refreshers.values():
             await refresher.close()
         await self.client.close()
 
-    async def crl(self, storage: ReadView, name: str) -> Crl | None:
+    async def get_crl(self, storage: ReadView, name: str) -> Crl | None:
         raw = await storage.get(f"crl/{name}")
-        return None if raw is None else self._lists(f"{self.context.uuid}/{name}", raw)
+        return None if raw is None else self._crl_cache(f"{self.context.uuid}/{name}", raw)
 
-    async def revoked(self, req: Request, path: Sequence[x509.Certificate]) -> bool:
+    async def is_revoked(self, req: Request, path: Sequence[x509.Certificate]) -> bool:
         """Return whether any CRL revokes a certificate in the chain. Outdated CRLs are first refreshed from their
         URL.
         """
         serials, now = {str(certificate.serial_number) for certificate in path}, self.clock.time()
         for name in await req.storage.list("crl/"):
-            crl = await self.crl(req.storage, name)
+            crl = await self.get_crl(req.storage, name)
             if crl is None:
                 continue
             if crl.url and crl.ends <= now:
-                crl = await self._newest(name, crl)
+                crl = await self._refresh_crl(name, crl)
             else:
-                self._newer.pop((name, crl.url), None)  # The stored CRL is up to date again.
+                self._fetched_crls.pop((name, crl.url), None)  # The stored CRL is up to date again.
             if not serials.isdisjoint(crl.serials):
                 return True
         return False
 
-    async def _newest(self, name: str, old: Crl) -> Crl:
+    async def _refresh_crl(self, name: str, old: Crl) -> Crl:
         """Refresh an outdated CRL and return the newest version available, which is ``old`` if fetching fails."""
         key = name, old.url
-        if key not in self._refreshing:
-            self._refreshing[key] = Refreshing(self.clock, _AGAIN, _PATIENCE)
-        await self._refreshing[key].refresh(partial(self._fetch_again, *key), usable=True)
-        return self._newer.get(key, old)
+        if key not in self._refreshers:
+            self._refreshers[key] = Refresher(self.clock, _REFETCH_INTERVAL_SECONDS, _REFRESH_WAIT_SECONDS)
+        await self._refreshers[key].refresh(partial(self._fetch_and_store, *key), usable=True)
+        return self._fetched_crls.get(key, old)
 
-    async def _fetch_again(self, name: str, url: str) -> None:
+    async def _fetch_and_store(self, name: str, url: str) -> None:
         """Fetch an outdated CRL and store it in a separate transaction, since a failed login commits nothing."""
-        crl = self._newer[name, url] = await self._fetch(url)
+        crl = self._fetched_crls[name, url] = await self._fetch(url)
 
         async def store(storage: View) -> None:
-            old = await self.crl(storage, name)
+            old = await self.get_crl(storage, name)
             if old is not None and old.url == url and old != crl:
-                self._keep(storage, name, crl)
+                self._store_crl(storage, name, crl)
 
         assert self.context.system is not None
         await self.context.system.transact(store)
@@ -114,12 +114,12 @@ class Crls(Entries):
     @list_("crls")
     async def list_crls(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the CRLs."""
-        return await listed(req, "crl/", p)
+        return await list_response(req, "crl/", p)
 
     @read("crls/{name}")
     async def read_crl(self, req: Request, p: CrlName) -> dict[str, Any]:
         """Read the serial numbers that a CRL revokes."""
-        crl = await self._known(req, p.name)
+        crl = await self._require_crl(req, p.name)
         data: dict[str, Any] = {"serials": {serial: {} for serial in sorted(crl.serials)}}
         return data | {"cdp": {"url": crl.url}} if crl.url else data
 
@@ -129,18 +129,18 @@ class Crls(Entries):
         if not (p.crl or p.url):
             raise InvalidRequest("one of 'crl' or 'url' must be provided")
         raw = p.crl.encode("latin-1", "replace")
-        crl = await (asyncio.to_thread(_parsed, raw, p.url) if p.crl else self._fetch(p.url))
-        self._keep(req.storage, p.name, crl)
+        crl = await (asyncio.to_thread(_parse_crl, raw, p.url) if p.crl else self._fetch(p.url))
+        self._store_crl(req.storage, p.name, crl)
 
     @delete("crls/{name}", loses="details")
     async def delete_crl(self, req: Request, p: CrlName) -> None:
         """Delete a CRL. The certificates on it can log in again."""
-        await self._known(req, p.name)
+        await self._require_crl(req, p.name)
         req.storage.delete(f"crl/{p.name}")
 
-    async def _known(self, req: Request, name: str) -> Crl:
+    async def _require_crl(self, req: Request, name: str) -> Crl:
         """Return a CRL. Raises InvalidRequest rather than NotFound if it does not exist, as Vault clients expect."""
-        crl = await self.crl(req.storage, name)
+        crl = await self.get_crl(req.storage, name)
         if crl is None:
             raise InvalidRequest(f"no such CRL {name}")
         return crl
@@ -148,22 +148,22 @@ class Crls(Entries):
     async def _fetch(self, url: str) -> Crl:
         """Download and parse a CRL. Raises InvalidRequest on failure."""
         try:
-            response = await self.client.request("GET", url, max_body_bytes=_LONGEST)
+            response = await self.client.request("GET", url, max_body_bytes=_MAX_CRL_BYTES)
         except TransportError as error:
             raise InvalidRequest(f"the CRL cannot be fetched: {error}") from None
         if response.status != 200:
             raise InvalidRequest(f"the CRL cannot be fetched: status {response.status}")
-        return await asyncio.to_thread(_parsed, response.body, url)  # Parsing a large CRL can take over a second.
+        return await asyncio.to_thread(_parse_crl, response.body, url)  # Parsing a large CRL can take over a second.
 
-    def _keep(self, storage: View, name: str, crl: Crl) -> None:
+    def _store_crl(self, storage: View, name: str, crl: Crl) -> None:
         storage.put(f"crl/{name}", crl.dump())
 
 
-def _parsed(raw: bytes, url: str) -> Crl:
+def _parse_crl(raw: bytes, url: str) -> Crl:
     """Parse one DER CRL, or merge one or more PEM CRLs. Raises InvalidRequest if the input is malformed."""
     try:
-        if _BEGIN in raw:
-            crls = [x509.load_pem_x509_crl(_BEGIN + block) for block in raw.split(_BEGIN)[1:]]
+        if _PEM_HEADER in raw:
+            crls = [x509.load_pem_x509_crl(_PEM_HEADER + block) for block in raw.split(_PEM_HEADER)[1:]]
         else:
             crls = [x509.load_der_x509_crl(raw)]
     except ValueError:

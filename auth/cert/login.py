@@ -15,14 +15,14 @@ from cryptography.hazmat.primitives import hashes
 from ...framework import Auth, Context, Field, Params, Request, Response, update
 from ...framework.errors import InvalidRequest, PermissionDenied
 from ...framework.wire import LOWER_NAME
-from .certs import Entry, anchors, trusted
-from .chains import chain
+from .certs import Entry, parse_certificates, trust_anchors
+from .chains import build_chain
 from .crls import Crls
-from .matching import describe, fits
-from .ocsp import Revocations
+from .matching import certificate_metadata, matches_constraints
+from .ocsp import OcspChecker
 
-_STRANGER = "invalid certificate or no client certificate supplied"
-_UNFIT = "no chain matching all constraints could be found for this login certificate"
+_UNTRUSTED_MESSAGE = "invalid certificate or no client certificate supplied"
+_NO_MATCH_MESSAGE = "no chain matching all constraints could be found for this login certificate"
 
 
 class LoginParams(Params):
@@ -36,17 +36,17 @@ class CertLogins(Crls):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._revocations = Revocations(self.client, self.clock)
+        self._ocsp = OcspChecker(self.client, self.clock)
 
     @update("login", auth=False)
     async def login(self, req: Request, p: LoginParams) -> Response:
         """Log in."""
-        certificates = _shown(req)
-        name, entry = await self._entry_for(req, certificates, p.name)
+        certificates = _client_certificates(req)
+        name, entry = await self._find_matching_entry(req, certificates, p.name)
         if not entry.settings.allows(req.remote_address):
             raise PermissionDenied
-        settings = await self.settings(req.storage)
-        meta = describe(certificates[0], entry.allowed_metadata_extensions)
+        settings = await self.get_config(req.storage)
+        meta = certificate_metadata(certificates[0], entry.allowed_metadata_extensions)
         return Response(
             auth=entry.settings.auth(
                 req.remote_address,
@@ -61,19 +61,19 @@ class CertLogins(Crls):
     async def login_role(self, req: Request, p: LoginParams) -> str:
         if p.name:
             return p.name
-        certificates = _shown(req)
-        async for name, entry, _ in self._trusting(req, certificates):
-            if fits(certificates[0], entry):
+        certificates = _client_certificates(req)
+        async for name, entry, _ in self._iter_trusting_entries(req, certificates):
+            if matches_constraints(certificates[0], entry):
                 return name
         return ""
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
-        if not (await self.settings(req.storage)).disable_binding:
-            certificates = _shown(req)
-            if not _was_used(certificates[0], auth.internal):
+        if not (await self.get_config(req.storage)).disable_binding:
+            certificates = _client_certificates(req)
+            if not _is_login_certificate(certificates[0], auth.internal):
                 raise InvalidRequest("the token belongs to another certificate than the one of this connection")
-            await self._entry_for(req, certificates, auth.internal["name"])
-        entry = await self.entry(req.storage, auth.internal["name"])
+            await self._find_matching_entry(req, certificates, auth.internal["name"])
+        entry = await self.get_entry(req.storage, auth.internal["name"])
         if entry is None:
             raise InvalidRequest("the entry of this token has been deleted; it cannot be renewed")
         return entry.settings.renewed(auth)
@@ -83,7 +83,7 @@ class CertLogins(Crls):
         number = {} if ids["subject_key_id"] else {"serial_number": meta.get("serial_number", "")}
         return {"name": meta.get("cert_name", ""), "properties": ids | number}
 
-    async def _entry_for(
+    async def _find_matching_entry(
         self, req: Request, certificates: Sequence[x509.Certificate], role_name: str
     ) -> tuple[str, Entry]:
         """Return the name and entry of the first role that trusts the client's chain and whose constraints it meets.
@@ -92,17 +92,17 @@ class CertLogins(Crls):
         matches.
         """
         certificate, is_trusted = certificates[0], False
-        async for name, entry, path in self._trusting(req, certificates, role_name):
+        async for name, entry, path in self._iter_trusting_entries(req, certificates, role_name):
             is_trusted = True
-            if not fits(certificate, entry) or await self.revoked(req, path):
+            if not matches_constraints(certificate, entry) or await self.is_revoked(req, path):
                 continue
-            if entry.ocsp_enabled and (issuer := _issuer(path, entry)) is not None:
-                cache_size = (await self.settings(req.storage)).ocsp_cache_size
-                await self._revocations.check(certificate, issuer, entry, cache_size)
+            if entry.ocsp_enabled and (issuer := _ocsp_issuer(path, entry)) is not None:
+                cache_size = (await self.get_config(req.storage)).ocsp_cache_size
+                await self._ocsp.check(certificate, issuer, entry, cache_size)
             return name, entry
-        raise InvalidRequest(_UNFIT if is_trusted else _STRANGER)
+        raise InvalidRequest(_NO_MATCH_MESSAGE if is_trusted else _UNTRUSTED_MESSAGE)
 
-    async def _trusting(
+    async def _iter_trusting_entries(
         self, req: Request, certificates: Sequence[x509.Certificate], role_name: str = ""
     ) -> AsyncIterator[tuple[str, Entry, Sequence[x509.Certificate]]]:
         """Yield the name, entry and verified chain for each role that trusts the client's certificate.
@@ -112,13 +112,13 @@ class CertLogins(Crls):
         certificate, *intermediates = certificates
         now = datetime.fromtimestamp(self.clock.time(), UTC)
         names = [role_name] if role_name else await req.storage.list("cert/")
-        entries = [(name, entry) for name in names if (entry := await self.entry(req.storage, name)) is not None]
-        for name, entry in sorted(entries, key=lambda item: certificate not in anchors(item[1].certificate)):
-            if path := chain(certificate, intermediates, anchors(entry.certificate), now):
+        entries = [(name, entry) for name in names if (entry := await self.get_entry(req.storage, name)) is not None]
+        for name, entry in sorted(entries, key=lambda item: certificate not in trust_anchors(item[1].certificate)):
+            if path := build_chain(certificate, intermediates, trust_anchors(entry.certificate), now):
                 yield name, entry, path
 
 
-def _issuer(path: Sequence[x509.Certificate], entry: Entry) -> x509.Certificate | None:
+def _ocsp_issuer(path: Sequence[x509.Certificate], entry: Entry) -> x509.Certificate | None:
     """Return the issuer to name in OCSP requests, or None if the check should be skipped.
 
     An entry that pins a single certificate need not include its CA. Raises InvalidRequest if the issuer is unknown,
@@ -128,7 +128,7 @@ def _issuer(path: Sequence[x509.Certificate], entry: Entry) -> x509.Certificate 
         return path[1]
     if path[0].issuer == path[0].subject:
         return None  # A self-signed certificate has no CA that could revoke it.
-    for signer in (*trusted(entry.certificate), *entry.signers):
+    for signer in (*parse_certificates(entry.certificate), *entry.signers):
         with suppress(InvalidSignature, ValueError, TypeError):
             path[0].verify_directly_issued_by(signer)
             return signer
@@ -137,26 +137,26 @@ def _issuer(path: Sequence[x509.Certificate], entry: Entry) -> x509.Certificate 
     raise InvalidRequest("ocsp_enabled needs the certificate of the CA: add it to ocsp_ca_certificates")
 
 
-def _shown(req: Request) -> list[x509.Certificate]:
+def _client_certificates(req: Request) -> list[x509.Certificate]:
     """Return the client's certificates, leaf first. Raises InvalidRequest if they are missing or malformed."""
     if not req.peer_certificates:
         raise InvalidRequest("no client certificate found")
     try:
         return [x509.load_der_x509_certificate(der) for der in req.peer_certificates]
     except (ValueError, x509.InvalidVersion):
-        raise InvalidRequest(_STRANGER) from None
+        raise InvalidRequest(_UNTRUSTED_MESSAGE) from None
 
 
 def _fingerprint(certificate: x509.Certificate) -> str:
     return certificate.fingerprint(hashes.SHA256()).hex()
 
 
-def _was_used(certificate: x509.Certificate, internal: Mapping[str, Any]) -> bool:
+def _is_login_certificate(certificate: x509.Certificate, internal: Mapping[str, Any]) -> bool:
     """Return whether this is the certificate that a token was issued for.
 
     Migrated tokens have no fingerprint, so their key IDs or serial number are compared instead.
     """
     if "certificate" in internal:
         return bool(_fingerprint(certificate) == internal["certificate"])
-    properties = describe(certificate, ())
+    properties = certificate_metadata(certificate, ())
     return all(properties[name] == value for name, value in internal["properties"].items())

@@ -20,15 +20,15 @@ from ...framework.http_client import HttpClient, TransportError
 from ...framework.retries import ApiRetries
 from .certs import Entry
 
-_SKEW = 60.0
+_CLOCK_SKEW_SECONDS = 60.0
 
 
-class Revocations:
+class OcspChecker:
     """An OCSP client that caches valid responses."""
 
     def __init__(self, client: HttpClient, clock: Clock) -> None:
         self._client, self._clock = client, clock
-        self._known: OrderedDict[tuple[object, ...], tuple[float, bool]] = OrderedDict()
+        self._cache: OrderedDict[tuple[object, ...], tuple[float, bool]] = OrderedDict()
 
     async def check(
         self, certificate: x509.Certificate, issuer: x509.Certificate, entry: Entry, cache_size: int
@@ -41,11 +41,11 @@ class Revocations:
         query_all = entry.ocsp_query_all_servers and (True, entry.ocsp_servers_override)
         trust = entry.ocsp_ca_certificates, entry.ocsp_this_update_max_age
         key = issuer.fingerprint(hashes.SHA256()), certificate.serial_number, trust, query_all
-        valid_until, revoked = self._known.get(key, (0.0, False))
+        valid_until, revoked = self._cache.get(key, (0.0, False))
         if valid_until <= now:
             results = []
-            for url in _servers(certificate, entry):
-                if (result := await self._ask(url, certificate, issuer, entry)) is not None:
+            for url in _responder_urls(certificate, entry):
+                if (result := await self._query(url, certificate, issuer, entry)) is not None:
                     results.append(result)
                     if not entry.ocsp_query_all_servers:
                         break
@@ -54,20 +54,21 @@ class Revocations:
                     return
                 raise InvalidRequest("no OCSP server says whether the certificate was revoked")
             valid_until, revoked = min(value for value, _ in results), any(value for _, value in results)
-            self._known[key] = valid_until, revoked
-            while len(self._known) > max(cache_size, 1):
-                self._known.popitem(last=False)
+            self._cache[key] = valid_until, revoked
+            while len(self._cache) > max(cache_size, 1):
+                self._cache.popitem(last=False)
         if revoked:
             raise InvalidRequest("the certificate was revoked")
 
-    async def _ask(
+    async def _query(
         self, url: str, certificate: x509.Certificate, issuer: x509.Certificate, entry: Entry
     ) -> tuple[float, bool] | None:
         """Query one OCSP server. Return the time until which the result may be cached, and whether it is "revoked".
 
         Return None if there is no valid response.
         """
-        request = _request(certificate, issuer, hashes.SHA1())  # noqa: S303  # names the issuer, as all servers know it
+        # names the issuer, as all servers know it
+        request = _build_request(certificate, issuer, hashes.SHA1())  # noqa: S303
         body = request.public_bytes(serialization.Encoding.DER)
         try:
             response = await self._client.request(
@@ -77,8 +78,10 @@ class Revocations:
             ocsp_response = ocsp.load_der_ocsp_response(response.body)
             if ocsp_response.response_status is not ocsp.OCSPResponseStatus.SUCCESSFUL:
                 return None
-            _verify(ocsp_response, issuer, entry.signers, self._clock.time())
-            single = next((item for item in ocsp_response.responses if _is_about(item, certificate, issuer)), None)
+            _verify_signature(ocsp_response, issuer, entry.signers, self._clock.time())
+            single = next(
+                (item for item in ocsp_response.responses if _matches_certificate(item, certificate, issuer)), None
+            )
         except (TransportError, ValueError, InvalidSignature, UnsupportedAlgorithm, x509.ExtensionNotFound):
             return None
         if single is None or single.certificate_status is ocsp.OCSPCertStatus.UNKNOWN:
@@ -87,7 +90,7 @@ class Revocations:
         valid_until = math.inf if single.next_update_utc is None else single.next_update_utc.timestamp()
         if entry.ocsp_this_update_max_age:
             valid_until = min(valid_until, this_update + entry.ocsp_this_update_max_age)
-        if valid_until <= now or this_update > now + _SKEW:
+        if valid_until <= now or this_update > now + _CLOCK_SKEW_SECONDS:
             return None
         # Without nextUpdate, newer information is always available (RFC 6960 section 4.2.2.1), so do not cache it.
         if single.next_update_utc is None:
@@ -95,21 +98,23 @@ class Revocations:
         return valid_until, single.certificate_status is ocsp.OCSPCertStatus.REVOKED
 
 
-def _request(
+def _build_request(
     certificate: x509.Certificate, issuer: x509.Certificate, algorithm: hashes.HashAlgorithm
 ) -> ocsp.OCSPRequest:
     return ocsp.OCSPRequestBuilder().add_certificate(certificate, issuer, algorithm).build()
 
 
-def _is_about(single: ocsp.OCSPSingleResponse, certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
+def _matches_certificate(
+    single: ocsp.OCSPSingleResponse, certificate: x509.Certificate, issuer: x509.Certificate
+) -> bool:
     """Return whether a SingleResponse is about the certificate. An OCSP response can cover several."""
     if single.serial_number != certificate.serial_number:
         return False
-    request = _request(certificate, issuer, single.hash_algorithm)
+    request = _build_request(certificate, issuer, single.hash_algorithm)
     return (single.issuer_key_hash, single.issuer_name_hash) == (request.issuer_key_hash, request.issuer_name_hash)
 
 
-def _servers(certificate: x509.Certificate, entry: Entry) -> Iterator[str]:
+def _responder_urls(certificate: x509.Certificate, entry: Entry) -> Iterator[str]:
     """Yield the OCSP URLs to query: the entry's overrides, or else those in the certificate's AIA extension."""
     if entry.ocsp_servers_override:
         yield from entry.ocsp_servers_override
@@ -123,7 +128,7 @@ def _servers(certificate: x509.Certificate, entry: Entry) -> Iterator[str]:
             yield str(description.access_location.value)
 
 
-def _verify(
+def _verify_signature(
     response: ocsp.OCSPResponse, issuer: x509.Certificate, signers: Sequence[x509.Certificate], now: float
 ) -> None:
     """Raise InvalidSignature unless the OCSP response has a trusted signature.
@@ -138,7 +143,10 @@ def _verify(
                 signer.verify_directly_issued_by(issuer)
                 usage = signer.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
                 not_before, not_after = signer.not_valid_before_utc.timestamp(), signer.not_valid_after_utc.timestamp()
-                if ExtendedKeyUsageOID.OCSP_SIGNING not in usage or not not_before - _SKEW <= now <= not_after:
+                if (
+                    ExtendedKeyUsageOID.OCSP_SIGNING not in usage
+                    or not not_before - _CLOCK_SKEW_SECONDS <= now <= not_after
+                ):
                     continue
             key = signer.public_key()
             if isinstance(key, ed25519.Ed25519PublicKey):

@@ -15,8 +15,8 @@ from .config import SERVICES, Config
 from .instances import Instance
 from .roles import Role
 
-_HANDLERS = {"iam_auth_metadata_handler": "iam_metadata", "gce_auth_metadata_handler": "gce_metadata"}
-_SINGLE = {
+_METADATA_HANDLERS = {"iam_auth_metadata_handler": "iam_metadata", "gce_auth_metadata_handler": "gce_metadata"}
+_LEGACY_SINGULAR_FIELDS = {
     "bound_projects": "project_id", "bound_zones": "bound_zone", "bound_regions": "bound_region",
     "bound_instance_groups": "bound_instance_group",
 }  # fmt: skip
@@ -25,18 +25,26 @@ _SINGLE = {
 
 async def adopt(engine: Engine, old: OldMount, new: NewMount) -> None:
     endpoints = [f"{service}_custom_endpoint" for service in SERVICES]
-    await adopt_entry(old, new, "config", Config, ignored=(*_HANDLERS, *endpoints), convert=_config)
+    await adopt_entry(old, new, "config", Config, ignored=(*_METADATA_HANDLERS, *endpoints), convert=_convert_config)
     for key in old.keys("role/"):
         await adopt_entry(
-            old, new, key, Role,
-            renamed={"role_type": "type"}, durations=("max_jwt_exp",), ignored=_SINGLE.values(), convert=_role,
-        )  # fmt: skip
+            old,
+            new,
+            key,
+            Role,
+            renamed={"role_type": "type"},
+            durations=("max_jwt_exp",),
+            ignored=_LEGACY_SINGULAR_FIELDS.values(),
+            convert=_convert_role,
+        )
 
 
-def _config(stored: Mapping[str, Any]) -> Mapping[str, Any]:
+def _convert_config(stored: Mapping[str, Any]) -> Mapping[str, Any]:
     key = stored.get("credentials")
     endpoints = {service: url for service in SERVICES if (url := stored.get(f"{service}_custom_endpoint"))}
-    selections = {name: (stored.get(handler) or {}).get("auth_metadata") for handler, name in _HANDLERS.items()}
+    selections = {
+        name: (stored.get(handler) or {}).get("auth_metadata") for handler, name in _METADATA_HANDLERS.items()
+    }
     return {
         "credentials": orjson.dumps(key).decode() if key else "",
         "custom_endpoint": endpoints,
@@ -45,8 +53,11 @@ def _config(stored: Mapping[str, Any]) -> Mapping[str, Any]:
     }
 
 
-def _role(stored: Mapping[str, Any]) -> Mapping[str, Any]:
-    lists = {name: stored.get(name) or [*filter(None, [stored.get(single)])] for name, single in _SINGLE.items()}
+def _convert_role(stored: Mapping[str, Any]) -> Mapping[str, Any]:
+    lists = {
+        name: stored.get(name) or [*filter(None, [stored.get(single)])]
+        for name, single in _LEGACY_SINGULAR_FIELDS.items()
+    }
     return {
         **lists,
         "bound_labels": [f"{key}:{value}" for key, value in (stored.get("bound_labels") or {}).items()],

@@ -10,13 +10,13 @@ from ...framework import Field, NoParams, Params, Request, Response, delete, rea
 from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
 from ...framework.stored_config import KEY
-from ..metadata import Selectable
+from ..metadata import MetadataFields
 
-_ACCOUNT = ("project_id", "role", "service_account_id", "service_account_email")
-_OF_IAM = Selectable("iam_metadata", _ACCOUNT)
-_OF_GCE = Selectable(
+_ACCOUNT_METADATA = ("project_id", "role", "service_account_id", "service_account_email")
+_IAM_METADATA = MetadataFields("iam_metadata", _ACCOUNT_METADATA)
+_GCE_METADATA = MetadataFields(
     "gce_metadata",
-    ("instance_creation_timestamp", "instance_id", "instance_name", "project_number", "zone", *_ACCOUNT),
+    ("instance_creation_timestamp", "instance_id", "instance_name", "project_number", "zone", *_ACCOUNT_METADATA),
 )
 _ALIASES = {"iam_alias": ("role_id", "unique_id"), "gce_alias": ("role_id", "instance_id")}
 SERVICES = ("api", "iam", "crm", "compute")
@@ -30,14 +30,14 @@ class Config(GoogleConfig):
         "role_id"
     )
     iam_metadata: Annotated[
-        tuple[str, ...], Field("Metadata of logins with roles of the type iam; default: all.", _OF_IAM.wire)
-    ] = _OF_IAM.usual
+        tuple[str, ...], Field("Metadata of logins with roles of the type iam; default: all.", _IAM_METADATA.wire)
+    ] = _IAM_METADATA.default_fields
     gce_alias: Annotated[str, Field("What identifies an instance: role_id for the role here, or instance_id.")] = (
         "role_id"
     )
     gce_metadata: Annotated[
-        tuple[str, ...], Field("Metadata of logins with roles of the type gce; default: all.", _OF_GCE.wire)
-    ] = _OF_GCE.usual
+        tuple[str, ...], Field("Metadata of logins with roles of the type gce; default: all.", _GCE_METADATA.wire)
+    ] = _GCE_METADATA.default_fields
 
     def check(self) -> None:
         """Raise InvalidRequest if a setting is invalid."""
@@ -53,7 +53,7 @@ class ConfigParams(Params, fields_of=Config):
     google_certs_endpoint: Annotated[str, Field("Accepted for older clients.", deprecated=True)] = ""
 
 
-class Configured(GoogleRotation[Config]):
+class ConfigRoutes(GoogleRotation[Config]):
     """Configuration endpoints."""
 
     record = Config
@@ -61,21 +61,21 @@ class Configured(GoogleRotation[Config]):
     @read("config")
     async def read_config(self, req: Request, p: NoParams) -> dict[str, Any]:
         """Read the configuration, without the private key."""
-        return (await self.configured(req.storage)).wire()
+        return (await self.config_or_default(req.storage)).wire()
 
     @update("config")
     async def write_config(self, req: Request, p: ConfigParams) -> Response | None:
         """Configure the connection to Google Cloud. Settings and custom endpoints that are omitted keep their
         values.
         """
-        old = await self.configured(req.storage)
+        old = await self.config_or_default(req.storage)
         config = old.changed(p)
-        self.keep(req.storage, old, config.scheduled(old, self.clock.time()))
-        warnings = config.moved(old, p)
+        self.store_config(req.storage, old, config.with_next_rotation(old, self.clock.time()))
+        warnings = config.endpoint_warnings(old, p)
         return Response(warnings=warnings) if warnings else None
 
     @delete("config")
     async def delete_config(self, req: Request, p: NoParams) -> None:
         """Restore the default configuration."""
-        self.keep(req.storage, await self.configured(req.storage), Config())
+        self.store_config(req.storage, await self.config_or_default(req.storage), Config())
         req.storage.delete(KEY)

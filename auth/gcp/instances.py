@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from urllib.parse import quote
 
-from ...clouds.gcp.api import Google
+from ...clouds.gcp.api import GoogleClient
 from ...framework.errors import InvalidRequest
 from ...framework.json_api import ApiError
 from ...framework.records import dataclass
 
-_PAGES = 20  # Each page lists up to 500 instances.
+_MAX_PAGES = 20  # Each page lists up to 500 instances.
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,9 +29,11 @@ class Instance:
         return self.zone.rpartition("-")[0]
 
 
-async def labels(google: Google, instance: Instance) -> Mapping[str, str]:
+async def fetch_labels(google: GoogleClient, instance: Instance) -> Mapping[str, str]:
     """Fetch the labels of an instance. Raises InvalidRequest if it is no longer running or has been replaced."""
-    response = await google.ask("GET", "compute", f"{_zone(instance)}/instances/{quote(instance.name, safe='')}")
+    response = await google.request(
+        "GET", "compute", f"{_zone_path(instance)}/instances/{quote(instance.name, safe='')}"
+    )
     if str(response.get("id")) != instance.id:
         raise InvalidRequest("the instance was replaced by another one of the same name")
     if response.get("status") != "RUNNING":
@@ -40,17 +42,19 @@ async def labels(google: Google, instance: Instance) -> Mapping[str, str]:
     return labels if isinstance(labels, dict) else {}
 
 
-async def is_in_group(google: Google, instance: Instance, group: str, *, regional: bool) -> bool:
+async def is_in_group(google: GoogleClient, instance: Instance, group: str, *, regional: bool) -> bool:
     """Return whether an instance is in a zonal or regional instance group. Raises InvalidRequest if the lookup
     fails.
     """
-    location = f"{_project(instance)}/regions/{quote(instance.region, safe='')}" if regional else _zone(instance)
+    location = (
+        f"{_project_path(instance)}/regions/{quote(instance.region, safe='')}" if regional else _zone_path(instance)
+    )
     path, page = f"{location}/instanceGroups/{quote(group, safe='')}/listInstances", ""
-    for _ in range(_PAGES):
+    for _ in range(_MAX_PAGES):
         try:
-            response = await google.ask("POST", "compute", path, {"pageToken": page} if page else {}, {})
+            response = await google.request("POST", "compute", path, {"pageToken": page} if page else {}, {})
         except ApiError as error:
-            if error.answered == 404:
+            if error.upstream_status == 404:
                 return False
             raise
         suffix = f"/zones/{instance.zone}/instances/{instance.name}"
@@ -62,17 +66,17 @@ async def is_in_group(google: Google, instance: Instance, group: str, *, regiona
     raise InvalidRequest(f"the instance group {group} has too many instances")
 
 
-async def ancestors(google: Google, project: str) -> list[str]:
+async def fetch_ancestry(google: GoogleClient, project: str) -> list[str]:
     """Return group alias names for a project, its folders and its organization. Raises InvalidRequest on failure."""
-    response = await google.ask("POST", "crm", f"/v1/projects/{quote(project, safe='')}:getAncestry", body={})
+    response = await google.request("POST", "crm", f"/v1/projects/{quote(project, safe='')}:getAncestry", body={})
     return [
         f"{ancestor['resourceId']['type']}-{ancestor['resourceId']['id']}" for ancestor in response.get("ancestor", ())
     ]
 
 
-def _project(instance: Instance) -> str:
+def _project_path(instance: Instance) -> str:
     return f"/compute/v1/projects/{quote(instance.project, safe='')}"
 
 
-def _zone(instance: Instance) -> str:
-    return f"{_project(instance)}/zones/{quote(instance.zone, safe='')}"
+def _zone_path(instance: Instance) -> str:
+    return f"{_project_path(instance)}/zones/{quote(instance.zone, safe='')}"

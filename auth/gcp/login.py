@@ -6,16 +6,16 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Annotated, Any
 
-from ...clouds.gcp.api import Google, ServiceAccount
+from ...clouds.gcp.api import GoogleClient, ServiceAccount
 from ...framework import Auth, Context, Field, Params, Request, Response, update
 from ...framework.errors import InvalidRequest, PermissionDenied
 from ...framework.stored_record import from_stored, stored_fields
 from ...framework.wire import LOWER_NAME
-from ..metadata import select
+from ..metadata import select_metadata
 from .config import Config
-from .instances import Instance, ancestors, is_in_group, labels
+from .instances import Instance, fetch_ancestry, fetch_labels, is_in_group
 from .roles import Role, Roles
-from .tokens import SKEW, Tokens
+from .tokens import CLOCK_SKEW_SECONDS, TokenVerifier
 
 
 class LoginParams(Params):
@@ -30,7 +30,8 @@ class GcpLogins(Roles):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._tokens: tuple[str, Tokens] | None = None  # The base URL of the keys, and the verifier for it.
+        # The base URL of the keys, and the verifier for it.
+        self._cached_verifier: tuple[str, TokenVerifier] | None = None
 
     @update("login", auth=False)
     async def login(self, req: Request, p: LoginParams) -> Response:
@@ -38,18 +39,18 @@ class GcpLogins(Roles):
         for name in ("role", "jwt"):
             if not getattr(p, name):
                 raise InvalidRequest(f"{name} is required")
-        role = await self.role(req.storage, p.role)
+        role = await self.get_role(req.storage, p.role)
         if role is None:
             raise InvalidRequest(f'role "{p.role}" not found')
         if not role.settings.allows(req.remote_address):
             raise PermissionDenied
-        google, config = await self.google(req.storage), await self.configured(req.storage)
-        token = await (await self._verifier(google)).verify(p.jwt.strip(), p.role)
+        google, config = await self.google(req.storage), await self.config_or_default(req.storage)
+        token = await (await self._get_verifier(google)).verify(p.jwt.strip(), p.role)
         instance = token.instance
         if role.type == "iam":
             if instance is not None and not role.allow_gce_inference:
                 raise InvalidRequest(f'Got GCE token but IAM role "{p.role}" does not allow GCE inference')
-            if not token.by_google and token.ends > self.clock.time() + role.max_jwt_exp + SKEW:
+            if not token.by_google and token.expires_at > self.clock.time() + role.max_jwt_exp + CLOCK_SKEW_SECONDS:
                 raise InvalidRequest(
                     f"role requires that service account JWTs expire within {role.max_jwt_exp} seconds"
                 )
@@ -57,13 +58,13 @@ class GcpLogins(Roles):
             raise InvalidRequest("expected JWT to have claims with GCE metadata")
         account = await google.service_account(token.account)
         await _authorize(google, role, account, instance)
-        return Response(auth=await _auth(req, google, config, p.role, role, account, instance))
+        return Response(auth=await _build_auth(req, google, config, p.role, role, account, instance))
 
     async def login_role(self, req: Request, p: LoginParams) -> str:
         return p.role
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
-        role = await self.role_behind(req.storage, auth)
+        role = await self.role_for_token(req.storage, auth)
         google, instance_fields = await self.google(req.storage), auth.internal["instance"]
         account = await google.service_account(auth.internal["account"])
         await _authorize(google, role, account, from_stored(Instance, instance_fields) if instance_fields else None)
@@ -74,22 +75,22 @@ class GcpLogins(Roles):
 
         return adopted_login(internal, meta)
 
-    async def _verifier(self, google: Google) -> Tokens:
+    async def _get_verifier(self, google: GoogleClient) -> TokenVerifier:
         """Return the JWT verifier, which is cached until the base URL of Google's keys changes."""
         url = google.config.url("api")
-        if self._tokens is None or self._tokens[0] != url:
-            old, self._tokens = self._tokens, (url, Tokens(url, self.clock))
+        if self._cached_verifier is None or self._cached_verifier[0] != url:
+            old, self._cached_verifier = self._cached_verifier, (url, TokenVerifier(url, self.clock))
             if old is not None:
                 await old[1].close()
-        return self._tokens[1]
+        return self._cached_verifier[1]
 
     async def cleanup(self) -> None:
         await super().cleanup()
-        if self._tokens is not None:
-            await self._tokens[1].close()
+        if self._cached_verifier is not None:
+            await self._cached_verifier[1].close()
 
 
-async def _authorize(google: Google, role: Role, account: ServiceAccount, instance: Instance | None) -> None:
+async def _authorize(google: GoogleClient, role: Role, account: ServiceAccount, instance: Instance | None) -> None:
     """Raise InvalidRequest unless the role allows the service account and, for the type gce, the instance."""
     bound = role.bound_service_accounts
     if bound and bound != ("*",) and not {account.email, account.id} & set(bound):
@@ -100,7 +101,7 @@ async def _authorize(google: Google, role: Role, account: ServiceAccount, instan
         raise InvalidRequest(f'"{project}" is not in the bound projects')
     if gce_instance is None:
         return
-    actual_labels = await labels(google, gce_instance)
+    actual_labels = await fetch_labels(google, gce_instance)
     for name, value in role.labels.items():
         if actual_labels.get(name) != value:
             raise InvalidRequest(f'instance missing bound label "{name}:{value}"')
@@ -117,8 +118,8 @@ async def _authorize(google: Google, role: Role, account: ServiceAccount, instan
         raise InvalidRequest("instance is not part of the bound instance groups")
 
 
-async def _auth(
-    req: Request, google: Google, config: Config, name: str, role: Role, account: ServiceAccount,
+async def _build_auth(
+    req: Request, google: GoogleClient, config: Config, name: str, role: Role, account: ServiceAccount,
     instance: Instance | None,
 ) -> Auth:  # fmt: skip
     """Build the ``Auth`` for an authorized login, with its alias, metadata and group aliases."""
@@ -136,7 +137,7 @@ async def _auth(
     else:
         meta_keys, display_name = config.iam_metadata, account.email
         alias = account.id if config.iam_alias == "unique_id" else role.role_id
-    meta = select({**values, "project_id": project}, meta_keys)
+    meta = select_metadata({**values, "project_id": project}, meta_keys)
     auth = role.settings.auth(
         req.remote_address,
         display_name=display_name,
@@ -145,4 +146,4 @@ async def _auth(
         alias_meta=meta,
         internal={"role": name, "account": account.id, "instance": stored_fields(instance) if instance else None},
     )
-    return replace(auth, group_aliases=await ancestors(google, project)) if role.add_group_aliases else auth
+    return replace(auth, group_aliases=await fetch_ancestry(google, project)) if role.add_group_aliases else auth

@@ -13,25 +13,25 @@ from ...framework.records import dataclass
 from ...framework.token_params import TokenParams
 from ...framework.wire import LIMITS, SECONDS, Wire
 from ..roles import RoleName, StoredRole, StoredRoles
-from .config import Configured
+from .config import ConfigRoutes
 
-_ONLY = {
+_FIELDS_BY_TYPE = {
     "iam": ("max_jwt_exp", "allow_gce_inference"),
     "gce": ("bound_zones", "bound_regions", "bound_instance_groups", "bound_labels"),
 }
 """The settings that apply to only one role type."""
-_BOUND = ("bound_service_accounts", "bound_projects", "bound_zones", "bound_regions", "bound_labels")
-_LONGEST = 3600
+_BOUND_FIELDS = ("bound_service_accounts", "bound_projects", "bound_zones", "bound_regions", "bound_labels")
+_MAX_JWT_EXP_SECONDS = 3600
 
 
-def _labels(raw: Any) -> list[str]:
+def _parse_labels(raw: Any) -> list[str]:
     """Parse labels given as ``KEY:VALUE`` strings, or as the map that a read returns."""
     pairs = [f"{key}:{value}" for key, value in raw.items()] if isinstance(raw, dict) else raw
     labels: list[str] = LIMITS.parse(pairs)
     return labels
 
 
-_LABELS = Wire("slice", LIMITS.schema, _labels, list)
+_LABELS = Wire("slice", LIMITS.schema, _parse_labels, list)
 
 
 class EditParams(RoleName):
@@ -79,7 +79,7 @@ class Role(StoredRole):
         return dict(label.split(":", 1) for label in self.bound_labels)
 
     def wire(self) -> dict[str, Any]:
-        inapplicable = _ONLY["gce" if self.type == "iam" else "iam"]
+        inapplicable = _FIELDS_BY_TYPE["gce" if self.type == "iam" else "iam"]
         data = {
             name: value for name, value in StoredRole.wire(self).items() if name not in (*inapplicable, "bound_labels")
         }
@@ -87,19 +87,21 @@ class Role(StoredRole):
 
     def check(self) -> None:
         """Raise InvalidRequest if a setting is invalid or conflicts with another."""
-        if self.type not in _ONLY:
+        if self.type not in _FIELDS_BY_TYPE:
             raise InvalidRequest(
                 f"role type '{self.type[:64]}' is invalid" if self.type else "role type cannot be empty"
             )
         other_type = "gce" if self.type == "iam" else "iam"
-        if inapplicable := [name for name in _ONLY[other_type] if getattr(self, name) != getattr(Role(), name)]:
+        if inapplicable := [
+            name for name in _FIELDS_BY_TYPE[other_type] if getattr(self, name) != getattr(Role(), name)
+        ]:
             raise InvalidRequest(f"invalid args found for role of type {self.type}: {', '.join(inapplicable)}")
         if self.type == "iam" and not self.bound_service_accounts:
             raise InvalidRequest("IAM role type must have at least one service account")
-        if not any(getattr(self, name) for name in _BOUND):
+        if not any(getattr(self, name) for name in _BOUND_FIELDS):
             raise InvalidRequest("at least one bound parameter should be specified on the role")
-        if self.max_jwt_exp > _LONGEST:
-            raise InvalidRequest(f"max_jwt_exp cannot be more than {_LONGEST} seconds")
+        if self.max_jwt_exp > _MAX_JWT_EXP_SECONDS:
+            raise InvalidRequest(f"max_jwt_exp cannot be more than {_MAX_JWT_EXP_SECONDS} seconds")
         if self.bound_instance_groups and not (self.bound_zones or self.bound_regions):
             raise InvalidRequest("bound_instance_groups needs bound_zones or bound_regions")
         if malformed := [label for label in self.bound_labels if ":" not in label]:
@@ -110,7 +112,7 @@ class RoleParams(RoleName, TokenParams, fields_of=Role, old=("max_ttl", "period"
     pass
 
 
-class Roles(StoredRoles[Role], Configured):
+class Roles(StoredRoles[Role], ConfigRoutes):
     """Role endpoints."""
 
     stored = Role
@@ -123,7 +125,7 @@ class Roles(StoredRoles[Role], Configured):
     @update("role/{name}", exists="role_exists")
     async def write_role(self, req: Request, p: RoleParams) -> None:
         """Create or update a role. Settings that are omitted keep their values."""
-        old = await self.role(req.storage, p.name)
+        old = await self.get_role(req.storage, p.name)
         role = (old or Role(role_id=str(uuid.uuid4()))).changed(p, req.data)
         if old is not None and role.type != old.type:
             raise InvalidRequest("the type of a role cannot be changed")
@@ -132,26 +134,26 @@ class Roles(StoredRoles[Role], Configured):
     @update("role/{name}/service-accounts")
     async def edit_service_accounts(self, req: Request, p: EditParams) -> None:
         """Add or remove bound service accounts of an iam role."""
-        role = await self._edited(req, p, "iam")
+        role = await self._role_to_edit(req, p, "iam")
         accounts = [
             account for account in dict.fromkeys((*role.bound_service_accounts, *p.add)) if account not in p.remove
         ]
-        self._store(req, p.name, replace(role, bound_service_accounts=tuple(accounts)))
+        self._validate_and_store(req, p.name, replace(role, bound_service_accounts=tuple(accounts)))
 
     @update("role/{name}/labels")
     async def edit_labels(self, req: Request, p: EditParams) -> None:
         """Add or remove bound labels of a gce role."""
-        role = await self._edited(req, p, "gce")
+        role = await self._role_to_edit(req, p, "gce")
         keys = {*p.remove, *(label.partition(":")[0] for label in p.add)}
         kept = [label for label in role.bound_labels if label.partition(":")[0] not in keys]
         added = [label for label in p.add if label.partition(":")[0] not in p.remove]
-        self._store(req, p.name, replace(role, bound_labels=(*kept, *added)))
+        self._validate_and_store(req, p.name, replace(role, bound_labels=(*kept, *added)))
 
-    async def _edited(self, req: Request, p: EditParams, kind: str) -> Role:
+    async def _role_to_edit(self, req: Request, p: EditParams, kind: str) -> Role:
         """Return the role to edit. Raises InvalidRequest if it is missing or not of type ``kind``, or the edit is
         empty.
         """
-        role = await self.role(req.storage, p.name)
+        role = await self.get_role(req.storage, p.name)
         if role is None:
             raise InvalidRequest(f'role "{p.name}" not found')
         if role.type != kind:
@@ -160,6 +162,6 @@ class Roles(StoredRoles[Role], Configured):
             raise InvalidRequest("must provide at least one value to add or remove")
         return role
 
-    def _store(self, req: Request, name: str, role: Role) -> None:
+    def _validate_and_store(self, req: Request, name: str, role: Role) -> None:
         role.check()
         req.storage.put(f"role/{name}", role.dump())

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import orjson
 
-from ...framework.adoption import NewMount, OldMount, reported, seconds
+from ...framework.adoption import NewMount, OldMount, seconds, skip_on_error
 from ...framework.cel import CEL_ROLES, CelEngine
 from ...framework.errors import CaveauError
 from ..adoption import adopt_entry
@@ -25,7 +25,7 @@ async def adopt(engine: CelEngine, old: OldMount, new: NewMount) -> None:
             convert=lambda role: {"role_type": role.get("role_type") or "jwt"},  # Old roles have no type.
         )  # fmt: skip
     for key in old.keys(_CEL_ROLES):
-        with reported(new, key):
+        with skip_on_error(new, key):
             await _adopt_cel_role(engine, old, new, key)
 
 
@@ -36,7 +36,7 @@ async def _adopt_cel_role(engine: CelEngine, old: OldMount, new: NewMount, key: 
     values |= {name: value for name, value in stored.items() if name in values and value is not None}
     values |= {name: seconds(values[name]) for name in _LEEWAYS if name in stored}
     try:
-        values["cel_program"] = await engine.checked(values["cel_program"])
+        values["cel_program"] = await engine.validate_program(values["cel_program"])
     except CaveauError as error:
-        new.leave(key, f"it is taken over, but must be corrected: {error}")
+        new.retire(key, f"it is taken over, but must be corrected: {error}")
     await new.put(CEL_ROLES + key.removeprefix(_CEL_ROLES), orjson.dumps(values))

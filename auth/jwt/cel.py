@@ -16,7 +16,7 @@ from ...framework import Auth, Field, Params, Request, Response, delete, list_, 
 from ...framework.cel import CEL_ROLES, CelEngine, Message, ProgramParams, Schema
 from ...framework.cidr import check_cidrs
 from ...framework.errors import InvalidRequest, existing
-from ...framework.listing import listed
+from ...framework.listing import list_response
 from ...framework.params import PageParams
 from ...framework.wire import LIMITS, LOWER_NAME, SIGNED_SECONDS
 from . import claims
@@ -39,8 +39,8 @@ SCHEMA: Final = Schema(
 )  # fmt: skip
 """OpenBao's types, without the fields that it ignores and without ``entity_id``, which would allow impersonating any
 entity. Durations are in nanoseconds. ``issue_time`` has no effect, but OpenBao requires it."""
-_TYPES = {0: "default", 1: "service", 2: "batch"}
-_FAILED = "error executing cel program: "
+_TOKEN_TYPES = {0: "default", 1: "service", 2: "batch"}
+_ERROR_PREFIX = "error executing cel program: "
 
 
 class CelRoleName(Params):
@@ -73,7 +73,7 @@ class CelLogins(CelEngine, OidcLogins):
     @list_("cel/role")
     async def list_cel_roles(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the CEL roles."""
-        return await listed(req, CEL_ROLES, p)
+        return await list_response(req, CEL_ROLES, p)
 
     @read("cel/role/{name}")
     async def read_cel_role(self, req: Request, p: CelRoleName) -> dict[str, Any]:
@@ -84,7 +84,7 @@ class CelLogins(CelEngine, OidcLogins):
     @update("cel/role/{name}")
     async def write_cel_role(self, req: Request, p: CelRole) -> dict[str, Any]:
         """Create or replace a CEL role. Its program decides who can log in, and with which policies."""
-        return await self._keep_cel_role(req, p, {name: getattr(p, name) for name in CelRole.specs if name != "name"})
+        return await self._store_cel_role(req, p, {name: getattr(p, name) for name in CelRole.specs if name != "name"})
 
     @patch("cel/role/{name}")
     async def patch_cel_role(self, req: Request, p: CelRole) -> dict[str, Any]:
@@ -92,7 +92,7 @@ class CelLogins(CelEngine, OidcLogins):
         role = await self.cel_role(req.storage, p.name)
         if role is None:
             raise InvalidRequest("Unable to fetch cel role entry to patch")
-        return await self._keep_cel_role(req, p, role | {name: getattr(p, name) for name in p.given - {"name"}})
+        return await self._store_cel_role(req, p, role | {name: getattr(p, name) for name in p.given - {"name"}})
 
     @delete("cel/role/{name}", loses="nothing")
     async def delete_cel_role(self, req: Request, p: CelRoleName) -> None:
@@ -102,7 +102,7 @@ class CelLogins(CelEngine, OidcLogins):
     @update("cel/login", auth=False)
     async def log_in_by_cel(self, req: Request, p: CelLoginParams) -> Response:
         """Log in with a JWT, which the role's CEL program evaluates."""
-        config = await self.configured(req.storage)
+        config = await self.require_config(req.storage)
         name = p.role or config.default_role
         if not name:
             raise InvalidRequest("missing role")
@@ -110,18 +110,18 @@ class CelLogins(CelEngine, OidcLogins):
         if role is None:
             raise InvalidRequest(f'role "{name}" could not be found')
         leeways = role["clock_skew_leeway"], role["expiration_leeway"], role["not_before_leeway"]
-        payload = await self.verified(config, p.jwt, *leeways)
+        payload = await self.verify_jwt(config, p.jwt, *leeways)
         if role["bound_audiences"]:
             claims.check_audience(payload, role["bound_audiences"])
         result = await self.programs.evaluate(role["cel_program"], self.clock.time(), {"claims": payload})
         if isinstance(result, str):
-            raise InvalidRequest(f"{_FAILED}CEL role '{name}' blocked authorization with message: {result}")
+            raise InvalidRequest(f"{_ERROR_PREFIX}CEL role '{name}' blocked authorization with message: {result}")
         if result is False:
             reason = role["message"] or f"CEL role '{name}' blocked authorization with boolean false return"
-            raise InvalidRequest(_FAILED + reason)
+            raise InvalidRequest(_ERROR_PREFIX + reason)
         if not isinstance(result, Message) or result.name != "Auth":
-            raise InvalidRequest(f"{_FAILED}CEL program '{name}' must return a pb.Auth, a text or false")
-        return Response(auth=_auth(result.value, name))
+            raise InvalidRequest(f"{_ERROR_PREFIX}CEL program '{name}' must return a pb.Auth, a text or false")
+        return Response(auth=_build_auth(result.value, name))
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
         if "cel_role" not in auth.internal:
@@ -131,39 +131,39 @@ class CelLogins(CelEngine, OidcLogins):
         ttl, max_ttl = (auth.internal.get(name, 0) for name in ("ttl", "max_ttl"))  # Older tokens lack these fields.
         return replace(auth, ttl=ttl, max_ttl=max_ttl)
 
-    async def _keep_cel_role(self, req: Request, p: CelRole, role: dict[str, Any]) -> dict[str, Any]:
+    async def _store_cel_role(self, req: Request, p: CelRole, role: dict[str, Any]) -> dict[str, Any]:
         """Validate the role's CEL program, store the role, and return it as response data."""
-        role["cel_program"] = await self.checked(role["cel_program"])
+        role["cel_program"] = await self.validate_program(role["cel_program"])
         req.storage.put(CEL_ROLES + p.name, orjson.dumps(role))
         return {"name": p.name, **role}
 
 
-def _auth(message: Mapping[str, Any], role: str) -> Auth:
+def _build_auth(message: Mapping[str, Any], role: str) -> Auth:
     """Convert the ``pb.Auth`` returned by a CEL program to an ``Auth``. Raises InvalidRequest if a field is invalid."""
     lease, alias = message.get("lease_options", {}), message.get("alias")
     if alias is not None and not alias.get("name"):
         raise InvalidRequest("missing name in alias")
     token_type, uses = int(message.get("token_type", 0)), int(message.get("num_uses", 0))
-    if token_type not in _TYPES:
+    if token_type not in _TOKEN_TYPES:
         raise InvalidRequest("token_type must be 0 (default), 1 (service) or 2 (batch)")
     if uses < 0:
         raise InvalidRequest("num_uses cannot be negative")
     bound_cidrs = message.get("bound_cidrs", [])
     check_cidrs(bound_cidrs)
     groups = [group["name"] for group in message.get("group_aliases", ()) if group.get("name")]
-    ttl, max_ttl = _seconds(lease, "TTL"), _seconds(lease, "MaxTTL")
+    ttl, max_ttl = _duration_seconds(lease, "TTL"), _duration_seconds(lease, "MaxTTL")
     return Auth(
         message.get("policies", []),
         display_name=message.get("display_name", ""),
         meta=message.get("metadata", {}),
         ttl=ttl,
         max_ttl=max_ttl,
-        explicit_max_ttl=_seconds(message, "explicit_max_ttl"),
-        period=_seconds(message, "period"),
+        explicit_max_ttl=_duration_seconds(message, "explicit_max_ttl"),
+        period=_duration_seconds(message, "period"),
         renewable=lease.get("renewable", False),
         num_uses=uses,
         bound_cidrs=bound_cidrs,
-        token_type=_TYPES[token_type],
+        token_type=_TOKEN_TYPES[token_type],
         no_default_policy=message.get("no_default_policy", False),
         alias_name=alias["name"] if alias else "",
         alias_meta=alias.get("metadata", {}) if alias else {},
@@ -172,7 +172,7 @@ def _auth(message: Mapping[str, Any], role: str) -> Auth:
     )
 
 
-def _seconds(message: Mapping[str, Any], name: str) -> int:
+def _duration_seconds(message: Mapping[str, Any], name: str) -> int:
     """Return the nanosecond field ``name`` in seconds, rounded up. Raises InvalidRequest if it is negative."""
     nanoseconds = int(message.get(name, 0))
     if nanoseconds < 0:

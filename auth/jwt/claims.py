@@ -13,7 +13,7 @@ from ...framework.globs import matches
 
 Claims = Mapping[str, Any]
 
-_SKEW, _LEEWAY = 60, 150
+_DEFAULT_SKEW_SECONDS, _DEFAULT_LEEWAY_SECONDS = 60, 150
 """In seconds: the allowed clock skew, and the lifetime of a token without ``exp``. Both are Vault's defaults."""
 _MISSING = object()
 _EXPRESSION = re.compile(r"\{\{([^{}]*)\}\}")
@@ -26,20 +26,20 @@ def check_times(claims: Claims, now: float, skew: int, expiration: int, not_befo
     ``skew``, ``expiration`` and ``not_before`` are leeways in seconds. 0 selects the default, and a negative value
     disables the leeway.
     """
-    issued, valid_from, expires_at = _time(claims, "iat"), _time(claims, "nbf"), _time(claims, "exp")
+    issued, valid_from, expires_at = _time_claim(claims, "iat"), _time_claim(claims, "nbf"), _time_claim(claims, "exp")
     if not (issued or valid_from or expires_at):
-        raise invalid("no issued at (iat), not before (nbf), or expiration time (exp) claims in token")
-    leeway = _setting(skew, _SKEW)
+        raise invalid_token("no issued at (iat), not before (nbf), or expiration time (exp) claims in token")
+    leeway = _effective_leeway(skew, _DEFAULT_SKEW_SECONDS)
     if not expires_at:
-        expires_at = max(issued, valid_from) + _setting(expiration, _LEEWAY)
+        expires_at = max(issued, valid_from) + _effective_leeway(expiration, _DEFAULT_LEEWAY_SECONDS)
     if not valid_from:
-        valid_from = issued or expires_at - _setting(not_before, _LEEWAY)
+        valid_from = issued or expires_at - _effective_leeway(not_before, _DEFAULT_LEEWAY_SECONDS)
     if now >= expires_at + leeway:
-        raise invalid("invalid expiration time (exp) claim: token is expired")
+        raise invalid_token("invalid expiration time (exp) claim: token is expired")
     if valid_from > now + leeway:
-        raise invalid("invalid not before (nbf) claim: token not yet valid")
+        raise invalid_token("invalid not before (nbf) claim: token not yet valid")
     if issued > now + leeway:
-        raise invalid("invalid issued at (iat) claim: token issued in the future")
+        raise invalid_token("invalid issued at (iat) claim: token issued in the future")
 
 
 def check_login_time(claims: Claims, now: float, max_age: int) -> None:
@@ -48,8 +48,8 @@ def check_login_time(claims: Claims, now: float, max_age: int) -> None:
     This checks ``auth_time`` (OpenID Connect Core 3.1.3.7). A ``max_age`` of 0 disables the check.
     """
     auth_time = claims.get("auth_time")
-    if max_age and not (isinstance(auth_time, int | float) and now - max_age - _SKEW <= auth_time):
-        raise invalid("the user has logged in too long ago")
+    if max_age and not (isinstance(auth_time, int | float) and now - max_age - _DEFAULT_SKEW_SECONDS <= auth_time):
+        raise invalid_token("the user has logged in too long ago")
 
 
 def check_audience(claims: Claims, expected: Sequence[str]) -> None:
@@ -61,38 +61,38 @@ def check_audience(claims: Claims, expected: Sequence[str]) -> None:
         if audiences:
             raise InvalidRequest("audience claim found in JWT but no audiences bound to the role")
     elif not isinstance(audiences, list) or not any(audience in expected for audience in audiences):
-        raise invalid("invalid audience (aud) claim: audience claim does not match any expected audience")
+        raise invalid_token("invalid audience (aud) claim: audience claim does not match any expected audience")
 
 
-def check_party(claims: Claims, client_id: str) -> None:
+def check_authorized_party(claims: Claims, client_id: str) -> None:
     """Raise InvalidRequest if the ID token was issued to another client (``azp``, OpenID Connect Core 3.1.3.7). The
     claim may be missing if there is only one audience."""
     audiences = claims.get("aud")
     several = isinstance(audiences, list) and len(audiences) > 1
     if ("azp" in claims or several) and claims.get("azp") != client_id:
-        raise invalid("invalid authorized party (azp) claim")
+        raise invalid_token("invalid authorized party (azp) claim")
 
 
 def check_bound(claims: Claims, bound: Mapping[str, Any], *, globs: bool) -> None:
     """Raise InvalidRequest unless each claim in ``bound`` has an allowed value. ``globs`` enables ``*`` wildcards."""
     for name, allowed in bound.items():
-        value = find(claims, name)
+        value = find_claim(claims, name)
         if value is _MISSING:
             raise InvalidRequest(f'error validating claims: claim "{name}" is missing')
         values = value if isinstance(value, list) else [value]
         allowed_values = allowed if isinstance(allowed, list) else [allowed]
-        if not any(_fits(item, allowed_values, globs=globs) for item in values):
+        if not any(_is_allowed_value(item, allowed_values, globs=globs) for item in values):
             raise InvalidRequest(
                 f'error validating claims: claim "{name}" does not match any associated bound claim values'
             )
 
 
-def user(claims: Claims, name: str, *, pointer: bool) -> str:
+def get_user(claims: Claims, name: str, *, pointer: bool) -> str:
     """Return the claim that identifies the user. If ``pointer`` is true, ``name`` may be a JSON pointer.
 
     Raises InvalidRequest unless the claim is a non-empty string.
     """
-    value = find(claims, name) if pointer else claims.get(name, _MISSING)
+    value = find_claim(claims, name) if pointer else claims.get(name, _MISSING)
     if value is _MISSING:
         raise InvalidRequest(f'claim "{name}" not found in token')
     if not isinstance(value, str) or not value:
@@ -108,12 +108,12 @@ def omits_groups(claims: Claims, name: str) -> bool:
     ).lower() == "true"
 
 
-def groups(claims: Claims, name: str) -> list[str] | None:
+def get_groups(claims: Claims, name: str) -> list[str] | None:
     """Return the user's group names, or None if the claim is absent, as it often is for users without groups.
 
     Raises InvalidRequest if the groups were omitted because of overage, or are not strings.
     """
-    value = find(claims, name)
+    value = find_claim(claims, name)
     if value is _MISSING:
         if omits_groups(claims, name):
             raise InvalidRequest(
@@ -128,26 +128,26 @@ def groups(claims: Claims, name: str) -> list[str] | None:
     return values
 
 
-def metadata(claims: Claims, mappings: Mapping[str, str]) -> dict[str, str]:
+def map_metadata(claims: Claims, mappings: Mapping[str, str]) -> dict[str, str]:
     """Return login metadata from claims. ``mappings`` maps each claim to a metadata key.
 
     Missing claims are skipped, and values that are not strings are encoded as JSON.
     """
     result = {}
     for claim, name in mappings.items():
-        value = find(claims, claim)
+        value = find_claim(claims, claim)
         if value is _MISSING:
             continue
         result[name] = value if isinstance(value, str) else orjson.dumps(value).decode()
     return result
 
 
-def fill(template: str, claims: Claims) -> str:
+def render_template(template: str, claims: Claims) -> str:
     """Replace each ``{{ .claim }}`` in ``template`` with its value. Raises InvalidRequest unless that is a string."""
 
     def value(expression: re.Match[str]) -> str:
         name = _FIELD.fullmatch(expression[1])
-        claim = None if name is None else find(claims, name[1].replace(".", "/"))
+        claim = None if name is None else find_claim(claims, name[1].replace(".", "/"))
         if not isinstance(claim, str):
             raise InvalidRequest(f"{expression[0][:64]} in a policy's name is not a claim of the token that is a text")
         return claim
@@ -164,7 +164,7 @@ def check_template(template: str) -> None:
         raise InvalidRequest(f"{''.join(unsupported[:2])} is not supported in token_policies: use {{{{ .claim }}}}")
 
 
-def find(claims: Claims, name: str) -> Any:
+def find_claim(claims: Claims, name: str) -> Any:
     """Return the value of a claim, by its name or by a JSON pointer (RFC 6901), or ``_MISSING``. A claim that is null
     counts as missing."""
     parts = [name]
@@ -181,25 +181,25 @@ def find(claims: Claims, name: str) -> Any:
     return _MISSING if value is None else value
 
 
-def invalid(reason: str) -> InvalidRequest:
+def invalid_token(reason: str) -> InvalidRequest:
     """Return the error for a token that fails validation."""
     return InvalidRequest(f"error validating token: {reason}")
 
 
-def _time(claims: Claims, name: str) -> float:
+def _time_claim(claims: Claims, name: str) -> float:
     """Return a timestamp claim, or 0 if it is absent. Raises InvalidRequest if it is not a number."""
     value = claims.get(name) or 0
     if not isinstance(value, int | float) or isinstance(value, bool):
-        raise invalid(f"the claim {name} is not a time")
+        raise invalid_token(f"the claim {name} is not a time")
     return value
 
 
-def _setting(seconds: int, default: int) -> int:
+def _effective_leeway(seconds: int, default: int) -> int:
     """Return the effective leeway: ``default`` for 0, and 0 for a negative setting."""
     return default if seconds == 0 else max(seconds, 0)
 
 
-def _fits(value: Any, allowed: Sequence[Any], *, globs: bool) -> bool:
+def _is_allowed_value(value: Any, allowed: Sequence[Any], *, globs: bool) -> bool:
     """Return whether a claim value equals, or with ``globs`` matches, an allowed value. Booleans never equal
     numbers.
     """

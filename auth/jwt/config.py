@@ -10,13 +10,13 @@ from ...framework import Field, Params, Request, Response, update
 from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
 from ...framework.settings import Settings
-from ...framework.stored_config import KEY, ShownConfig
+from ...framework.stored_config import KEY, ReadableConfig
 from ...framework.wire import LIMITS, LINE, LIST, LOWER_NAME, OBJECT
-from .keysets import ALGORITHMS, KeySet, Unreachable, check_certificates, parse_keys
-from .products import shown, without_effect
+from .keysets import ALGORITHMS, KeyFetchError, KeySet, check_certificates, parse_keys
+from .products import redact_provider_config, unsupported_settings
 
-_SOURCES = ("jwt_validation_pubkeys", "jwks_url", "jwks_pairs", "oidc_discovery_url")
-_PAIR = {"jwks_url", "jwks_ca_pem"}
+_KEY_SOURCES = ("jwt_validation_pubkeys", "jwks_url", "jwks_pairs", "oidc_discovery_url")
+_JWKS_PAIR_FIELDS = {"jwks_url", "jwks_ca_pem"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,12 +55,15 @@ class Config(Settings):
     ] = field(default_factory=dict, repr=False)
 
     def wire(self) -> dict[str, Any]:
-        return Settings.wire(self) | {"provider_config": shown(self.provider_config), "status": "valid"}
+        return Settings.wire(self) | {
+            "provider_config": redact_provider_config(self.provider_config),
+            "status": "valid",
+        }
 
     def check(self) -> None:
         """Raise InvalidRequest if a setting is invalid or conflicts with another."""
-        if sum(1 for name in _SOURCES if getattr(self, name)) != 1:
-            raise InvalidRequest(f"exactly one of {', '.join(map(repr, _SOURCES))} must be set")
+        if sum(1 for name in _KEY_SOURCES if getattr(self, name)) != 1:
+            raise InvalidRequest(f"exactly one of {', '.join(map(repr, _KEY_SOURCES))} must be set")
         for algorithm in self.jwt_supported_algs:
             if algorithm not in ALGORITHMS:
                 raise InvalidRequest(f'invalid jwt_supported_algs: unsupported signing algorithm "{algorithm[:64]}"')
@@ -68,7 +71,7 @@ class Config(Settings):
             parse_keys(pem)
         for pair in self.jwks_pairs:
             all_strings = isinstance(pair, dict) and all(isinstance(value, str) for value in pair.values())
-            if not (all_strings and pair.keys() <= _PAIR and pair.get("jwks_url")):
+            if not (all_strings and pair.keys() <= _JWKS_PAIR_FIELDS and pair.get("jwks_url")):
                 raise InvalidRequest("jwks_pairs must be a list of objects with jwks_url, and perhaps jwks_ca_pem")
         cas = [pair.get("jwks_ca_pem") for pair in self.jwks_pairs]
         cas += [
@@ -95,7 +98,7 @@ class ConfigParams(Params, fields_of=Config):
     skip_jwks_validation: Annotated[bool, Field("Store the configuration even if no keys can be fetched now.")] = False
 
 
-class Configured(ShownConfig[Config]):
+class ConfigRoutes(ReadableConfig[Config]):
     """Configuration endpoints."""
 
     record = Config
@@ -105,14 +108,14 @@ class Configured(ShownConfig[Config]):
         """Configure the token issuer. Settings that are omitted are reset to their defaults."""
         config = Config.given(p)
         warnings = []
-        if ignored := without_effect(config.provider_config):
+        if ignored := unsupported_settings(config.provider_config):
             provider = config.provider_config["provider"]
             warnings.append(f"provider_config has settings without effect for {provider}: {', '.join(ignored)[:200]}")
         keys = KeySet(config, self.clock, server_credentials=self.context.server_credentials, files=self.context.files)
         try:
             keys.product.check_new_config()
             await keys.fetch()
-        except Unreachable as error:
+        except KeyFetchError as error:
             source = "oidc discovery URL" if config.oidc_discovery_url else "jwks URL"
             problem = f"error checking {source}: {error}"
             if not p.skip_jwks_validation:

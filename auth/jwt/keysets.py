@@ -10,28 +10,28 @@ from typing import TYPE_CHECKING, Any
 from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest
 from ...framework.http_client import HttpClient, TransportError
-from ...framework.jsontext import object_in
+from ...framework.jsontext import parse_object
 from ...framework.offload import run_in_thread
 from ...framework.server_files import NO_FILES, ServerFiles
 from ...framework.trust import client_context, public_keys
 from ...framework.web_tokens import Jws, WebToken, key_from_jwk
-from ..refreshing import Refreshing
-from .claims import invalid
-from .products import known_as
+from ..refresher import Refresher
+from .claims import invalid_token
+from .products import handler_class
 
 if TYPE_CHECKING:
     from .config import Config
 
 ALGORITHMS = ("RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512", "EdDSA")
 """Only asymmetric algorithms are allowed. With HMAC, anyone could sign tokens by using the public key as the secret."""
-_KEPT_SECONDS = 300.0  # Keys are then fetched again, so that withdrawn keys are dropped.
-_PAUSE_SECONDS = 10.0  # Rate limit for fetches caused by unknown keys, which anyone can trigger.
-_PATIENCE = 1.0  # How long a login with a cached key waits for a refresh.
+_CACHE_TTL_SECONDS = 300.0  # Keys are then fetched again, so that withdrawn keys are dropped.
+_MIN_FETCH_INTERVAL_SECONDS = 10.0  # Rate limit for fetches caused by unknown keys, which anyone can trigger.
+_REFRESH_WAIT_SECONDS = 1.0  # How long a login with a cached key waits for a refresh.
 _MAX_INLINE_TOKEN_LENGTH = 4096  # In characters. Longer tokens are verified in a thread.
-_NO_KEY = "error verifying token signature: no known key successfully validated the token signature"
+_NO_KEY_MESSAGE = "error verifying token signature: no known key successfully validated the token signature"
 
 
-class Unreachable(InvalidRequest):
+class KeyFetchError(InvalidRequest):
     """The issuer's keys cannot be fetched. The message contains the reason."""
 
 
@@ -43,11 +43,11 @@ class KeySet:
     """
 
     def __init__(
-        self, config: Config, clock: Clock, *, own_issuer: bool = True, server_credentials: bool = False,
+        self, config: Config, clock: Clock, *, match_issuer: bool = True, server_credentials: bool = False,
         files: ServerFiles = NO_FILES,
     ) -> None:  # fmt: skip
         self.config = config
-        self.issuer, self._own_issuer = config.bound_issuer, own_issuer
+        self.issuer, self._match_issuer = config.bound_issuer, match_issuer
         self._clock = clock
         self._algorithms = config.jwt_supported_algs or ALGORITHMS
         ca_pem = config.jwks_ca_pem if config.jwks_url else config.oidc_discovery_ca_pem
@@ -57,19 +57,19 @@ class KeySet:
             (pair["jwks_url"], HttpClient(pair.get("jwks_ca_pem", ""), server_name=server_name))
             for pair in config.jwks_pairs
         ]
-        self._sets: dict[int, Sequence[tuple[str, Any]]] = {}  # The last keys fetched from each JWKS URL.
-        self.product = known_as(config.provider_config)(config, ca_pem, clock, files)
+        self._keys_by_source: dict[int, Sequence[tuple[str, Any]]] = {}  # The last keys fetched from each JWKS URL.
+        self.product = handler_class(config.provider_config)(config, ca_pem, clock, files)
         self.product.server_credentials = server_credentials
         self.document: Mapping[str, Any] = {}
         self._keys: Sequence[tuple[str, Any]] = [
             ("", key) for pem in config.jwt_validation_pubkeys for key in parse_keys(pem)
         ]
-        self._fixed = bool(self._keys)
-        self._fetched = 0.0
-        self._refreshing = Refreshing(clock, _PAUSE_SECONDS, _PATIENCE)
+        self._is_static = bool(self._keys)
+        self._fetched_at = 0.0
+        self._refresher = Refresher(clock, _MIN_FETCH_INTERVAL_SECONDS, _REFRESH_WAIT_SECONDS)
 
     async def close(self) -> None:
-        await self._refreshing.close()
+        await self._refresher.close()
         await self.product.close()
         for client in (self.client, *(client for _, client in self._pairs)):
             await client.close()
@@ -79,18 +79,18 @@ class KeySet:
         try:
             parsed = WebToken.parse(token)
         except ValueError as error:
-            raise invalid(str(error)) from None
+            raise invalid_token(str(error)) from None
         if parsed.jws.header.get("alg") not in self._algorithms:
-            raise invalid(_NO_KEY)
-        if not self._fixed and abs(self._clock.time() - self._fetched) > _KEPT_SECONDS:
+            raise invalid_token(_NO_KEY_MESSAGE)
+        if not self._is_static and abs(self._clock.time() - self._fetched_at) > _CACHE_TTL_SECONDS:
             await self._refresh()
         if await self._is_signed(parsed.jws):
             return parsed.claims
-        if not self._fixed:
+        if not self._is_static:
             await self._refresh(needed=True)  # The issuer may have rotated its keys.
             if await self._is_signed(parsed.jws):
                 return parsed.claims
-        raise invalid(_NO_KEY)
+        raise invalid_token(_NO_KEY_MESSAGE)
 
     async def _is_signed(self, token: Jws) -> bool:
         """Return whether a cached key verifies the signature, using a thread if verification is slow.
@@ -99,10 +99,10 @@ class KeySet:
         token again for each key.
         """
         if token.header["alg"].startswith(("RS", "PS")) and len(token.compact) <= _MAX_INLINE_TOKEN_LENGTH:
-            return self._knows(token)
-        return await run_in_thread(self._knows, token)
+            return self._is_signed_by_cached_key(token)
+        return await run_in_thread(self._is_signed_by_cached_key, token)
 
-    def _knows(self, token: Jws) -> bool:
+    def _is_signed_by_cached_key(self, token: Jws) -> bool:
         """Return whether any cached key that matches the token's ``kid`` verifies its signature."""
         token_kid = token.header.get("kid")
         candidates = (key for kid, key in self._keys if not kid or token_kid in (None, kid))
@@ -113,12 +113,12 @@ class KeySet:
 
         Raises InvalidRequest if the fetch fails and no keys are cached.
         """
-        usable = bool(self._keys) or self._fetched > 0
-        problem = await self._refreshing.refresh(self.fetch, usable=usable, needed=needed)
+        usable = bool(self._keys) or self._fetched_at > 0
+        problem = await self._refresher.refresh(self.fetch, usable=usable, needed=needed)
         if problem and not self._keys:
-            raise invalid(f"the keys of the issuer cannot be fetched: {problem}")
+            raise invalid_token(f"the keys of the issuer cannot be fetched: {problem}")
 
-    async def discovered(self) -> Mapping[str, Any]:
+    async def discovery_document(self) -> Mapping[str, Any]:
         """Return the issuer's OIDC discovery document. Raises InvalidRequest if it cannot be fetched."""
         if not self.document:
             await self._refresh(needed=True)
@@ -131,34 +131,34 @@ class KeySet:
 
         Raises KeyFetchError if any JWKS URL fails. The keys from the others are still used.
         """
-        if self._fixed:
+        if self._is_static:
             return
-        sources = self._pairs or [(await self._place(), self.client)]
-        fetches = (self._fetch_set(index, *source) for index, source in enumerate(sources))
+        sources = self._pairs or [(await self._resolve_jwks_url(), self.client)]
+        fetches = (self._fetch_jwks(index, *source) for index, source in enumerate(sources))
         for error in await asyncio.gather(*fetches, return_exceptions=True):
             if error is not None:
                 raise error
-        self._fetched = self._clock.time()
+        self._fetched_at = self._clock.time()
 
-    async def _place(self) -> str:
+    async def _resolve_jwks_url(self) -> str:
         """Return the JWKS URL, from the configuration or by OIDC discovery. Raises KeyFetchError if discovery fails."""
         config = self.config
         url = config.jwks_url
         if not url:
             base = config.oidc_discovery_url.rstrip("/")
-            document = await self._json(f"{base}/.well-known/openid-configuration", self.client)
+            document = await self._get_json(f"{base}/.well-known/openid-configuration", self.client)
             issuer, url = document.get("issuer"), document.get("jwks_uri") or ""
-            issuer_mismatch = self._own_issuer and str(issuer).rstrip("/") != base
+            issuer_mismatch = self._match_issuer and str(issuer).rstrip("/") != base
             if not isinstance(url, str) or not isinstance(issuer, str) or issuer_mismatch:
-                raise Unreachable("the discovery document is of another issuer, or names no jwks_uri")
+                raise KeyFetchError("the discovery document is of another issuer, or names no jwks_uri")
             self.document, self.issuer = document, config.bound_issuer or issuer
         return url
 
-    async def _fetch_set(self, index: int, url: str, client: HttpClient) -> None:
+    async def _fetch_jwks(self, index: int, url: str, client: HttpClient) -> None:
         """Fetch one JWKS, and replace the signing keys cached for the source at ``index``."""
-        jwks = (await self._json(url, client)).get("keys")
+        jwks = (await self._get_json(url, client)).get("keys")
         if not isinstance(jwks, list):
-            raise Unreachable("the answer is not a key set")
+            raise KeyFetchError("the answer is not a key set")
         keys = []
         for jwk in jwks:
             try:
@@ -166,18 +166,18 @@ class KeySet:
                     keys.append((str(jwk.get("kid") or ""), key_from_jwk(jwk)))
             except ValueError:
                 continue  # Unsupported key type.
-        self._sets[index] = keys
-        self._keys = [key for key_list in self._sets.values() for key in key_list]
+        self._keys_by_source[index] = keys
+        self._keys = [key for key_list in self._keys_by_source.values() for key in key_list]
 
-    async def _json(self, url: str, client: HttpClient) -> Mapping[str, Any]:
+    async def _get_json(self, url: str, client: HttpClient) -> Mapping[str, Any]:
         """Fetch a JSON object. Raises KeyFetchError on failure."""
         try:
             response = await self.product.fetch(client, url)
         except TransportError as error:
-            raise Unreachable(str(error)) from None
-        body = object_in(response.body) if response.status == 200 else None
+            raise KeyFetchError(str(error)) from None
+        body = parse_object(response.body) if response.status == 200 else None
         if body is None:
-            raise Unreachable(f"status {response.status}, and no JSON object")
+            raise KeyFetchError(f"status {response.status}, and no JSON object")
         return body
 
 

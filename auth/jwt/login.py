@@ -27,16 +27,16 @@ class JwtLogins(CelLogins):
     @update("login", auth=False)
     async def login(self, req: Request, p: LoginParams) -> Response:
         """Log in with a JWT."""
-        config, name, role = await self.wanted(req.storage, p.role)
+        config, name, role = await self.resolve_role(req.storage, p.role)
         if role.role_type == "oidc":
             raise InvalidRequest("role with oidc role_type is not allowed")
-        payload = await self.verified(
+        payload = await self.verify_jwt(
             config, p.jwt, role.clock_skew_leeway, role.expiration_leeway, role.not_before_leeway
         )
         claims.check_login_time(payload, self.clock.time(), role.max_age)
         claims.check_audience(payload, role.bound_audiences)
         tokens = {"access_token": p.distributed_claim_access_token}
-        return await self.logged_in(req, name, role, payload, tokens, await self.key_set(config))
+        return await self.complete_login(req, name, role, payload, tokens, await self.key_set(config))
 
     def adopted_login(self, internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:
         if internal.get("role_type") == "cel":
@@ -45,6 +45,6 @@ class JwtLogins(CelLogins):
 
     async def login_role(self, req: Request, p: LoginParams | CallbackParams | PollParams) -> str:
         if isinstance(p, CallbackParams | PollParams):
-            return (await states.open_(req.storage, p.state, self.clock.time())).role
+            return (await states.decrypt(req.storage, p.state, self.clock.time())).role
         config = None if p.role else await self.config(req.storage)
         return p.role or (config.default_role if config else "")

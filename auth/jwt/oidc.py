@@ -22,17 +22,17 @@ from ...framework.errors import InvalidRequest
 from ...framework.wire import LOWER_NAME
 from . import pages, states
 from .config import Config
-from .logging_in import LoggingIn
-from .provider import DEVICE_GRANT, Provider, Refused
+from .login_base import LoginBase
+from .provider import DEVICE_GRANT, Provider, ProviderError
 from .roles import Role
 from .states import State
 
-_Redeemed = tuple[Mapping[str, Any], Mapping[str, Any]]
-_DONE = "done/"
-_LOOPBACK = ("localhost", "127.0.0.1", "::1")
-_FORM = "form_post"
-_PAGES = "/ui/vault/auth/"
-_PENDING = ("authorization_pending", "slow_down")
+_ClaimsAndTokens = tuple[Mapping[str, Any], Mapping[str, Any]]
+_RESULT_PREFIX = "done/"
+_LOOPBACK_HOSTS = ("localhost", "127.0.0.1", "::1")
+_FORM_POST = "form_post"
+_UI_PREFIX = "/ui/vault/auth/"
+_PENDING_ERRORS = ("authorization_pending", "slow_down")
 
 
 class BeginParams(Params):
@@ -57,24 +57,24 @@ class PollParams(Params):
     client_nonce: Annotated[str, Field("The secret with which the client began the login.", sensitive=True)] = ""
 
 
-class OidcLogins(LoggingIn):
+class OidcLogins(LoginBase):
     """OIDC login endpoints."""
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._finishing: set[State] = set()
+        self._in_progress: set[State] = set()
 
     async def setup(self, storage: View) -> None:
-        await states.prepare(storage)
+        await states.ensure_key(storage)
 
     @update("oidc/auth_url", auth=False, writes=False)
     async def begin(self, req: Request, p: BeginParams) -> dict[str, Any]:
         """Start an OIDC login. Returns the authorization URL that the user must open."""
-        config, name, role = await self.wanted(req.storage, p.role)
+        config, name, role = await self.resolve_role(req.storage, p.role)
         if role.role_type != "oidc" or not config.oidc_client_id:
             raise InvalidRequest("OIDC login is not configured for this mount")
-        provider = await self._provider(config)
-        expires_at = int(self.clock.time()) + states.LIFETIME
+        provider = await self._get_provider(config)
+        expires_at = int(self.clock.time()) + states.TTL_SECONDS
         state = State(role=name, ends=expires_at, client_nonce=p.client_nonce, address=req.remote_address)
         if role.callback_mode == "device":
             return await self._begin_device(req, role, state, provider)
@@ -82,20 +82,21 @@ class OidcLogins(LoggingIn):
             raise InvalidRequest("missing redirect_uri")
         uri, page = p.redirect_uri, ""
         # This server's API callback that corresponds to a UI callback.
-        server_uri = uri.replace(_PAGES, f"/v1/{self.context.namespace}auth/", 1)
+        server_uri = uri.replace(_UI_PREFIX, f"/v1/{self.context.namespace}auth/", 1)
         direct = role.callback_mode == "direct"
         if not (
-            _allowed(uri, role.allowed_redirect_uris) or (direct and _allowed(server_uri, role.allowed_redirect_uris))
+            _is_allowed_redirect(uri, role.allowed_redirect_uris)
+            or (direct and _is_allowed_redirect(server_uri, role.allowed_redirect_uris))
         ):
             return {"auth_url": ""}
         if direct:
             uri = server_uri
         # The UI cannot receive a form POST, so the server receives it and redirects to the UI.
-        elif config.oidc_response_mode == _FORM and server_uri != uri:
+        elif config.oidc_response_mode == _FORM_POST and server_uri != uri:
             uri, page = server_uri, uri
         nonce, verifier = secrets.token_urlsafe(16), secrets.token_urlsafe(48)
         state = replace(state, redirect_uri=uri, page=page, nonce=nonce, verifier=verifier)
-        sealed = await states.seal(req.storage, state)
+        sealed = await states.encrypt(req.storage, state)
         url = await provider.authorization_url(state, sealed, role.oidc_scopes, role.max_age)
         if direct:
             return {"auth_url": url, "state": sealed, "poll_interval": str(role.poll_interval or 5)}
@@ -104,7 +105,7 @@ class OidcLogins(LoggingIn):
     async def _begin_device(self, req: Request, role: Role, state: State, provider: Provider) -> dict[str, Any]:
         """Start a device authorization flow, and return the verification URL, user code and state for the client."""
         authorization = await provider.device_authorization(role.oidc_scopes)
-        sealed = await states.seal(req.storage, replace(state, device=str(authorization.get("device_code", ""))))
+        sealed = await states.encrypt(req.storage, replace(state, device=str(authorization.get("device_code", ""))))
         names = "verification_uri_complete", "verification_uri", "verification_url"  # Google uses the last name.
         return {
             "auth_url": next((authorization[name] for name in names if authorization.get(name)), ""),
@@ -120,110 +121,110 @@ class OidcLogins(LoggingIn):
         Unless oidc_response_mode is form_post, this completes the login immediately.
         """
         await self._check_configured(req)
-        state = await states.open_(req.storage, p.state, self.clock.time())
-        config, _, role = await self.wanted(req.storage, state.role)
-        if config.oidc_response_mode != _FORM or role.callback_mode != "client":
+        state = await states.decrypt(req.storage, p.state, self.clock.time())
+        config, _, role = await self.resolve_role(req.storage, state.role)
+        if config.oidc_response_mode != _FORM_POST or role.callback_mode != "client":
             return await self.callback(req, p)
         if p.id_token and "id_token" in config.oidc_response_types:
-            provider = await self._provider(config)
-            await provider.claims({"id_token": p.id_token}, state.nonce, role.bound_audiences, role.max_age)
-            await self._keep(req, state, {"id_token": p.id_token})
+            provider = await self._get_provider(config)
+            await provider.verify_id_token({"id_token": p.id_token}, state.nonce, role.bound_audiences, role.max_age)
+            await self._store_result(req, state, {"id_token": p.id_token})
         if not state.page:
-            return pages.done()
+            return pages.success_page()
         query = {name: getattr(p, name) for name in ("state", "code", "error", "error_description") if getattr(p, name)}
-        return pages.moved(f"{state.page}?{urlencode(query)}")
+        return pages.redirect(f"{state.page}?{urlencode(query)}")
 
     @read("oidc/callback", auth=False, writes=True, external=True)
     async def callback(self, req: Request, p: CallbackParams) -> Response:
         """Complete an OIDC login with the parameters from the provider's redirect."""
         await self._check_configured(req)
-        state = await states.open_(req.storage, p.state, self.clock.time())
+        state = await states.decrypt(req.storage, p.state, self.clock.time())
         if state.device:  # A device flow state has no nonce, so any ID token from the provider would be accepted.
-            raise states.expired()
-        with self._alone(state, states.expired()):
-            config, name, role = await self.wanted(req.storage, state.role)
+            raise states.expired_error()
+        with self._exclusive(state, states.expired_error()):
+            config, name, role = await self.resolve_role(req.storage, state.role)
             if role.callback_mode == "direct":
-                return await self._return_directly(req, state, config, role, p)
-            if not _same(p.client_nonce, state.client_nonce):
+                return await self._handle_direct_callback(req, state, config, role, p)
+            if not _constant_time_equal(p.client_nonce, state.client_nonce):
                 raise InvalidRequest("invalid client_nonce")
             if not p.code:
-                p.id_token = p.id_token or str((await self._result(req, state)).get("id_token", ""))
-                req.storage.delete(_done(state))
+                p.id_token = p.id_token or str((await self._load_result(req, state)).get("id_token", ""))
+                req.storage.delete(_result_key(state))
             payload, tokens = await self._redeem(state, config, role, p)
-            await states.use(req.storage, state, self.clock.time())
-            return await self.logged_in(req, name, role, payload, tokens, await self.key_set(config))
+            await states.mark_used(req.storage, state, self.clock.time())
+            return await self.complete_login(req, name, role, payload, tokens, await self.key_set(config))
 
     @update("oidc/poll", auth=False, external=True)
     async def poll(self, req: Request, p: PollParams) -> Response:
         """Poll a direct or device login. Returns the token once the user has logged in at the provider."""
         await self._check_configured(req)
-        state = await states.open_(req.storage, p.state, self.clock.time())
-        if not state.client_nonce or not _same(p.client_nonce, state.client_nonce):
+        state = await states.decrypt(req.storage, p.state, self.clock.time())
+        if not state.client_nonce or not _constant_time_equal(p.client_nonce, state.client_nonce):
             raise InvalidRequest("invalid client_nonce")
-        with self._alone(state, InvalidRequest("slow_down")):
-            config, name, role = await self.wanted(req.storage, state.role)
+        with self._exclusive(state, InvalidRequest("slow_down")):
+            config, name, role = await self.resolve_role(req.storage, state.role)
             if state.device:
                 payload, tokens = await self._redeem_device(state, config, role)
             else:
-                result = await self._result(req, state)
+                result = await self._load_result(req, state)
                 if failure := result.get("refused"):
                     raise InvalidRequest(failure)
                 if not result.get("confirmed"):
-                    raise InvalidRequest(_PENDING[0])
+                    raise InvalidRequest(_PENDING_ERRORS[0])
                 payload, tokens = result["claims"], result["tokens"]
-                req.storage.delete(_done(state))
-            await states.use(req.storage, state, self.clock.time())
-            return await self.logged_in(req, name, role, payload, tokens, await self.key_set(config))
+                req.storage.delete(_result_key(state))
+            await states.mark_used(req.storage, state, self.clock.time())
+            return await self.complete_login(req, name, role, payload, tokens, await self.key_set(config))
 
     async def _check_configured(self, req: Request) -> None:
         if await self.config(req.storage) is None:
             raise InvalidRequest("Vault login failed. Could not load configuration")
 
     @contextmanager
-    def _alone(self, state: State, error: InvalidRequest) -> Iterator[None]:
+    def _exclusive(self, state: State, error: InvalidRequest) -> Iterator[None]:
         """Mark this login as being completed, or raise ``error`` if another request is already completing it."""
-        if state in self._finishing:
+        if state in self._in_progress:
             raise error
-        self._finishing.add(state)
+        self._in_progress.add(state)
         try:
             yield
         finally:
-            self._finishing.discard(state)
+            self._in_progress.discard(state)
 
-    async def _redeem(self, state: State, config: Config, role: Role, p: CallbackParams) -> _Redeemed:
+    async def _redeem(self, state: State, config: Config, role: Role, p: CallbackParams) -> _ClaimsAndTokens:
         """Redeem the authorization code or ID token of a callback. Return the verified claims and the provider's
         tokens.
 
         Raises InvalidRequest if the provider reported an error or verification fails.
         """
         if p.error:
-            raise Refused(p.error[:64], p.error_description[:256])
-        provider = await self._provider(config)
+            raise ProviderError(p.error[:64], p.error_description[:256])
+        provider = await self._get_provider(config)
         if p.code:
             grant = {"grant_type": "authorization_code", "code": p.code, "redirect_uri": state.redirect_uri,
                      "code_verifier": state.verifier}  # fmt: skip
-            tokens = await provider.tokens(grant)
+            tokens = await provider.request_tokens(grant)
         elif p.id_token and "id_token" in config.oidc_response_types:
             tokens = {"id_token": p.id_token}
         else:
             raise InvalidRequest("Vault login failed. No code or id_token received.")
-        return await provider.claims(tokens, state.nonce, role.bound_audiences, role.max_age), tokens
+        return await provider.verify_id_token(tokens, state.nonce, role.bound_audiences, role.max_age), tokens
 
-    async def _redeem_device(self, state: State, config: Config, role: Role) -> _Redeemed:
+    async def _redeem_device(self, state: State, config: Config, role: Role) -> _ClaimsAndTokens:
         """Redeem a device code. Return the verified claims and the provider's tokens.
 
         Raises InvalidRequest on failure, and also while authorization is still pending.
         """
-        provider = await self._provider(config)
+        provider = await self._get_provider(config)
         try:
-            tokens = await provider.tokens({"grant_type": DEVICE_GRANT, "device_code": state.device})
-        except Refused as error:
-            if error.code in _PENDING:
+            tokens = await provider.request_tokens({"grant_type": DEVICE_GRANT, "device_code": state.device})
+        except ProviderError as error:
+            if error.code in _PENDING_ERRORS:
                 raise InvalidRequest(error.code) from None
             raise
-        return await provider.claims(tokens, "", role.bound_audiences, role.max_age), tokens
+        return await provider.verify_id_token(tokens, "", role.bound_audiences, role.max_age), tokens
 
-    async def _return_directly(
+    async def _handle_direct_callback(
         self, req: Request, state: State, config: Config, role: Role, p: CallbackParams
     ) -> Response:
         """Handle a callback in ``direct`` mode: store the result for the polling client, and return a page to the
@@ -232,69 +233,69 @@ class OidcLogins(LoggingIn):
         Unless the role disables it, the user must first confirm that they started this login, because an attacker may
         have sent them the link in order to obtain their token.
         """
-        stored = await self._result(req, state)
+        stored = await self._load_result(req, state)
         if p.confirmation:
-            if not _same(str(stored.get("confirmation", "")), p.confirmation):
+            if not _constant_time_equal(str(stored.get("confirmation", "")), p.confirmation):
                 raise InvalidRequest("Vault login failed. This login cannot be confirmed.")
             if p.error:
-                return await self._keep_refusal(req, state, "Vault login failed. The user did not confirm it.")
-            req.storage.put(_done(state), orjson.dumps({**stored, "confirmed": True}))
-            return pages.done()
+                return await self._store_failure(req, state, "Vault login failed. The user did not confirm it.")
+            req.storage.put(_result_key(state), orjson.dumps({**stored, "confirmed": True}))
+            return pages.success_page()
         if stored:
-            raise states.expired()
+            raise states.expired_error()
         try:
             payload, tokens = await self._redeem(state, config, role, p)
         except InvalidRequest as error:
-            return await self._keep_refusal(req, state, str(error))
+            return await self._store_failure(req, state, str(error))
         confirmation, confirmed = secrets.token_urlsafe(24), role.oidc_disable_confirmation
         stored_tokens = {name: tokens[name] for name in ("access_token", "refresh_token", "id_token") if name in tokens}
         result = {"claims": payload, "tokens": stored_tokens, "confirmation": confirmation, "confirmed": confirmed}
-        await self._keep(req, state, result)
+        await self._store_result(req, state, result)
         if confirmed:
-            return pages.done()
-        return pages.confirmation(state, req.data["state"], confirmation)
+            return pages.success_page()
+        return pages.confirmation_page(state, req.data["state"], confirmation)
 
-    async def _result(self, req: Request, state: State) -> dict[str, Any]:
+    async def _load_result(self, req: Request, state: State) -> dict[str, Any]:
         """Return the stored callback result of a login. It is empty until the browser has reached the callback."""
-        raw = await req.storage.get(_done(state))
+        raw = await req.storage.get(_result_key(state))
         result: dict[str, Any] = orjson.loads(raw) if raw else {}
         return result
 
-    async def _keep(self, req: Request, state: State, result: Mapping[str, Any]) -> None:
+    async def _store_result(self, req: Request, state: State, result: Mapping[str, Any]) -> None:
         """Store the callback result of a login, and remove expired results."""
-        req.storage.put(_done(state), orjson.dumps(result))
-        await states.sweep(req.storage, _DONE, self.clock.time())
+        req.storage.put(_result_key(state), orjson.dumps(result))
+        await states.sweep(req.storage, _RESULT_PREFIX, self.clock.time())
 
-    async def _keep_refusal(self, req: Request, state: State, reason: str) -> Response:
+    async def _store_failure(self, req: Request, state: State, reason: str) -> Response:
         """Store a login failure for the polling client, and return the error page for the browser."""
-        await self._keep(req, state, {"refused": reason})
-        return pages.refused(reason)
+        await self._store_result(req, state, {"refused": reason})
+        return pages.failure_page(reason)
 
 
-def _same(first: str, second: str) -> bool:
+def _constant_time_equal(first: str, second: str) -> bool:
     return secrets.compare_digest(first.encode("utf-8", "surrogatepass"), second.encode("utf-8", "surrogatepass"))
 
 
-def _done(state: State) -> str:
-    return f"{_DONE}{state.ends:012x}.{state.nonce}"
+def _result_key(state: State) -> str:
+    return f"{_RESULT_PREFIX}{state.ends:012x}.{state.nonce}"
 
 
-def _as_in_browsers(uri: str) -> str:
+def _normalize_uri(uri: str) -> str:
     """Lowercase the scheme and host of a URI, as browsers do. The path is case-sensitive."""
     scheme, _, rest = uri.partition("://")
     host, slash, path = rest.partition("/")
     return f"{scheme}://{host}".lower() + slash + path
 
 
-def _allowed(uri: str, allowed: tuple[str, ...]) -> bool:
+def _is_allowed_redirect(uri: str, allowed: tuple[str, ...]) -> bool:
     """Return whether ``uri`` is an allowed redirect URI. Loopback URIs may have any port (RFC 8252 section 7.3)."""
-    uri, allowed = _as_in_browsers(uri), tuple(map(_as_in_browsers, allowed))
+    uri, allowed = _normalize_uri(uri), tuple(map(_normalize_uri, allowed))
     if uri in allowed:
         return True
     try:
         requested = urlsplit(uri)
         # The userinfo must match too: for a browser, the host of "http://evil\@localhost/" is "evil".
-        return requested.hostname in _LOOPBACK and any(
+        return requested.hostname in _LOOPBACK_HOSTS and any(
             (
                 candidate.scheme,
                 candidate.username,

@@ -9,11 +9,11 @@ from collections.abc import Mapping
 from typing import Any
 from urllib.parse import quote, urlencode
 
-from ...framework.base64text import for_url
+from ...framework.base64text import encode_urlsafe
 from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest, ServiceFailed
 from ...framework.http_client import TransportError
-from ...framework.jsontext import object_in
+from ...framework.jsontext import parse_object
 from . import claims
 from .config import Config
 from .keysets import KeySet
@@ -23,7 +23,7 @@ _log = logging.getLogger(__name__)
 DEVICE_GRANT = "urn:ietf:params:oauth:grant-type:device_code"
 
 
-class Refused(InvalidRequest):
+class ProviderError(InvalidRequest):
     """The provider returned an error. ``code`` is an error code from RFC 6749 section 5.2."""
 
     def __init__(self, code: str, description: str) -> None:
@@ -37,7 +37,7 @@ class Provider:
 
     async def endpoint(self, name: str) -> str:
         """Return the URL of an endpoint. Raises InvalidRequest if the provider does not have it."""
-        url = (await self._keys.discovered()).get(name)
+        url = (await self._keys.discovery_document()).get(name)
         if not isinstance(url, str):
             raise InvalidRequest(f"the provider has no {name}")
         return url
@@ -55,7 +55,7 @@ class Provider:
             "state": sealed_state,
         }
         if "code" in response_types:
-            challenge = for_url(hashlib.sha256(state.verifier.encode()).digest())
+            challenge = encode_urlsafe(hashlib.sha256(state.verifier.encode()).digest())
             query |= {"code_challenge": challenge, "code_challenge_method": "S256"}
         if config.oidc_response_mode:
             query["response_mode"] = config.oidc_response_mode
@@ -69,11 +69,11 @@ class Provider:
         scope = " ".join(dict.fromkeys(("openid", *scopes)))
         return await self._post("device_authorization_endpoint", {"scope": scope})
 
-    async def tokens(self, grant: Mapping[str, str]) -> Mapping[str, Any]:
+    async def request_tokens(self, grant: Mapping[str, str]) -> Mapping[str, Any]:
         """Exchange a grant for tokens at the token endpoint. Raises InvalidRequest on failure."""
         return await self._post("token_endpoint", grant)
 
-    async def claims(
+    async def verify_id_token(
         self, tokens: Mapping[str, Any], nonce: str, audiences: tuple[str, ...], max_age: int
     ) -> dict[str, Any]:
         """Verify the ID token in ``tokens``, and return its claims merged with those from the userinfo endpoint.
@@ -82,35 +82,35 @@ class Provider:
         """
         id_token = tokens.get("id_token")
         if not isinstance(id_token, str):
-            raise claims.invalid("the provider gave no ID token")
+            raise claims.invalid_token("the provider gave no ID token")
         payload = dict(await self._keys.verify(id_token))
         if payload.get("iss") != self._keys.issuer:
-            raise claims.invalid("invalid issuer (iss) claim")
+            raise claims.invalid_token("invalid issuer (iss) claim")
         claims.check_audience(payload, (self._config.oidc_client_id,))
-        claims.check_party(payload, self._config.oidc_client_id)
+        claims.check_authorized_party(payload, self._config.oidc_client_id)
         if audiences:
             claims.check_audience(payload, audiences)
         if nonce and payload.get("nonce") != nonce:
-            raise claims.invalid("the ID token is of another login")
+            raise claims.invalid_token("the ID token is of another login")
         now = self._clock.time()
         claims.check_times(payload, now, 0, 0, 0)
         claims.check_login_time(payload, now, max_age)
         if isinstance(access_token := tokens.get("access_token"), str):
-            payload |= await self._user_info(access_token, str(payload.get("sub")), payload)
+            payload |= await self._fetch_userinfo(access_token, str(payload.get("sub")), payload)
         return payload
 
-    async def _user_info(self, token: str, subject: str, id_claims: Mapping[str, Any]) -> dict[str, Any]:
+    async def _fetch_userinfo(self, token: str, subject: str, id_claims: Mapping[str, Any]) -> dict[str, Any]:
         """Fetch the claims from the userinfo endpoint that are not already in ``id_claims``."""
-        url = (await self._keys.discovered()).get("userinfo_endpoint")
+        url = (await self._keys.discovery_document()).get("userinfo_endpoint")
         if not isinstance(url, str):
             return {}
         try:
-            userinfo = await self._ask("GET", url, {"Authorization": f"Bearer {token}"})
+            userinfo = await self._request_json("GET", url, {"Authorization": f"Bearer {token}"})
         except InvalidRequest as error:  # Some providers reject access tokens issued for another API.
             _log.warning("The userinfo endpoint of %s is not used: %.200r", self._keys.issuer, str(error))
             return {}
         if userinfo.get("sub") != subject:
-            raise claims.invalid("the provider describes another user")
+            raise claims.invalid_token("the provider describes another user")
         return {name: value for name, value in userinfo.items() if name not in id_claims}
 
     async def _post(self, endpoint: str, fields: Mapping[str, str]) -> Mapping[str, Any]:
@@ -121,7 +121,7 @@ class Provider:
         config, url = self._config, await self.endpoint(endpoint)
         name, secret = (quote(value, safe="") for value in (config.oidc_client_id, config.oidc_client_secret))
         headers = {"Content-Type": "application/x-www-form-urlencoded"}
-        methods = (await self._keys.discovered()).get("token_endpoint_auth_methods_supported") or [
+        methods = (await self._keys.discovery_document()).get("token_endpoint_auth_methods_supported") or [
             "client_secret_basic"
         ]
         if config.oidc_client_secret and "client_secret_basic" in methods:
@@ -133,9 +133,9 @@ class Provider:
             fields |= await self._keys.product.credentials(url)
         if endpoint == "device_authorization_endpoint":
             fields = {**fields, "client_id": config.oidc_client_id}
-        return await self._ask("POST", url, headers, urlencode(fields).encode())
+        return await self._request_json("POST", url, headers, urlencode(fields).encode())
 
-    async def _ask(
+    async def _request_json(
         self, method: str, url: str, headers: Mapping[str, str], body: bytes | None = None
     ) -> Mapping[str, Any]:
         """Send a request and return its JSON object. Raises ProviderError for an error response."""
@@ -147,10 +147,10 @@ class Provider:
             raise ServiceFailed(
                 f"Vault login failed. The provider cannot be reached: {error}", temporary=True
             ) from None
-        data = object_in(response.body)
+        data = parse_object(response.body)
         if data is None or response.status != 200:
             details = data or {}
-            raise Refused(
+            raise ProviderError(
                 str(details.get("error", f"status {response.status}")), str(details.get("error_description", ""))
             )
         return data

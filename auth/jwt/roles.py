@@ -13,11 +13,11 @@ from ...framework.token_params import TokenParams
 from ...framework.wire import LIMITS, OBJECT, PAIRS, SECONDS, SIGNED_SECONDS
 from ..roles import RoleName, StoredRole, StoredRoles
 from .claims import check_template
-from .config import Configured
+from .config import ConfigRoutes
 
-_TYPES = ("jwt", "oidc")
-_MODES = ("client", "direct", "device")
-_TOKENS = ("access_token", "refresh_token", "id_token")
+_ROLE_TYPES = ("jwt", "oidc")
+_CALLBACK_MODES = ("client", "direct", "device")
+_OAUTH2_TOKEN_NAMES = ("access_token", "refresh_token", "id_token")
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,15 +78,15 @@ class Role(StoredRole):
 
     def check(self) -> None:
         """Raise InvalidRequest if a setting is invalid or conflicts with another."""
-        if self.role_type not in _TYPES:
+        if self.role_type not in _ROLE_TYPES:
             raise InvalidRequest(f"invalid 'role_type': {self.role_type[:64]}")
         if self.bound_claims_type not in ("string", "glob"):
             raise InvalidRequest(f"invalid 'bound_claims_type': {self.bound_claims_type[:64]}")
         if not self.user_claim:
             raise InvalidRequest("a user claim must be defined on the role")
-        if self.callback_mode not in _MODES:
+        if self.callback_mode not in _CALLBACK_MODES:
             raise InvalidRequest(f"invalid 'callback_mode': {self.callback_mode[:64]}")
-        if unsupported := [item for item in self.oauth2_metadata if item not in _TOKENS]:
+        if unsupported := [item for item in self.oauth2_metadata if item not in _OAUTH2_TOKEN_NAMES]:
             raise InvalidRequest(f"invalid 'oauth2_metadata': {unsupported[0][:64]}")
         if self.role_type == "oidc" and self.callback_mode != "device" and not self.allowed_redirect_uris:
             raise InvalidRequest("'allowed_redirect_uris' must be set if 'role_type' is 'oidc' or unspecified.")
@@ -116,7 +116,7 @@ class RoleParams(
     refused: ClassVar[Mapping[str, str]] = {"cel_program": "roles with a program are at cel/role/NAME"}
 
 
-class Roles(StoredRoles[Role], Configured):
+class Roles(StoredRoles[Role], ConfigRoutes):
     """Role endpoints."""
 
     stored = Role
@@ -124,4 +124,4 @@ class Roles(StoredRoles[Role], Configured):
     @update("role/{name}", exists="role_exists")
     async def write_role(self, req: Request, p: RoleParams) -> None:
         """Create or update a role. Settings that are omitted keep their values."""
-        await self.change(req, p)
+        await self.upsert_role(req, p)

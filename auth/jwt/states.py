@@ -15,16 +15,16 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from ...framework import View
-from ...framework.base64text import for_url
+from ...framework.base64text import encode_urlsafe
 from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
 from ...framework.stored_record import from_stored, to_stored
 
-LIFETIME = 600
-_NONCE = 12
+TTL_SECONDS = 600
+_NONCE_BYTES = 12
 _KEY = "state-key"
-_USED = "used/"
-_SWEEP = 20  # Maximum number of expired entries that are removed with each new one.
+_USED_PREFIX = "used/"
+_SWEEP_BATCH_SIZE = 20  # Maximum number of expired entries that are removed with each new one.
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -48,51 +48,53 @@ class State:
     address: str = ""
 
 
-async def prepare(storage: View) -> None:
+async def ensure_key(storage: View) -> None:
     """Create the encryption key, if the mount is new."""
     if await storage.get(_KEY) is None:
         storage.put(_KEY, os.urandom(32))
 
 
-async def seal(storage: View, state: State) -> str:
+async def encrypt(storage: View, state: State) -> str:
     """Encrypt a state with the mount's key, and encode it for use in a URL."""
-    nonce = os.urandom(_NONCE)
+    nonce = os.urandom(_NONCE_BYTES)
     ciphertext = nonce + (await _cipher(storage)).encrypt(nonce, to_stored(state), None)
-    return for_url(ciphertext)
+    return encode_urlsafe(ciphertext)
 
 
-async def open_(storage: View, text: str, now: float) -> State:
+async def decrypt(storage: View, text: str, now: float) -> State:
     """Decrypt a state. Raises InvalidRequest if it is invalid, has expired or was already used."""
     try:
         raw = urlsafe_b64decode(text.encode() + b"=" * (-len(text) % 4))
-        state = from_stored(State, orjson.loads((await _cipher(storage)).decrypt(raw[:_NONCE], raw[_NONCE:], None)))
+        state = from_stored(
+            State, orjson.loads((await _cipher(storage)).decrypt(raw[:_NONCE_BYTES], raw[_NONCE_BYTES:], None))
+        )
     except (ValueError, InvalidTag):
-        raise expired() from None
-    if state.ends <= now or await storage.get(_entry(state)) is not None:
-        raise expired()
+        raise expired_error() from None
+    if state.ends <= now or await storage.get(_used_key(state)) is not None:
+        raise expired_error()
     return state
 
 
-async def use(storage: View, state: State, now: float) -> None:
+async def mark_used(storage: View, state: State, now: float) -> None:
     """Record that a state was used, so that it cannot be used again."""
-    storage.put(_entry(state), b"")
-    await sweep(storage, _USED, now)
+    storage.put(_used_key(state), b"")
+    await sweep(storage, _USED_PREFIX, now)
 
 
 async def sweep(storage: View, prefix: str, now: float) -> None:
     """Delete one batch of expired entries under ``prefix``. Their names begin with the expiry time of the state."""
     cutoff = f"{int(now):012x}"
-    for name in await storage.list(prefix, limit=_SWEEP):
+    for name in await storage.list(prefix, limit=_SWEEP_BATCH_SIZE):
         if name[:12] <= cutoff:
             storage.delete(prefix + name)
 
 
-def _entry(state: State) -> str:
+def _used_key(state: State) -> str:
     """Return the storage key that marks a state as used.
 
     It is derived from the contents, since several encodings decode to the same state.
     """
-    return f"{_USED}{state.ends:012x}.{hashlib.sha256(to_stored(state)).hexdigest()}"
+    return f"{_USED_PREFIX}{state.ends:012x}.{hashlib.sha256(to_stored(state)).hexdigest()}"
 
 
 async def _cipher(storage: View) -> AESGCM:
@@ -101,5 +103,5 @@ async def _cipher(storage: View) -> AESGCM:
     return AESGCM(key)
 
 
-def expired() -> InvalidRequest:
+def expired_error() -> InvalidRequest:
     return InvalidRequest("Vault login failed. Expired or missing OAuth state.")

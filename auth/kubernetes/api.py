@@ -15,7 +15,7 @@ from .tokens import ServiceAccount
 _SERVICE = "the API server of Kubernetes"
 
 
-class Reviewer(ApiServer):
+class TokenReviewer(ApiServer):
     """An API server client for logins. Its methods raise ServiceUnreachable if the API server is unavailable."""
 
     def __init__(self, config: Config, clock: Clock, *, server_credentials: bool) -> None:
@@ -28,7 +28,7 @@ class Reviewer(ApiServer):
         if audiences := [audience] if audience else list(account.audiences):
             spec["audiences"] = audiences
         body = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": spec}
-        response = await self._ask("POST", "/apis/authentication.k8s.io/v1/tokenreviews", token, body)
+        response = await self._call_api("POST", "/apis/authentication.k8s.io/v1/tokenreviews", token, body)
         status = response.get("status")
         if not isinstance(status, dict) or status.get("authenticated") is not True:
             reason = status.get("error") if isinstance(status, dict) else ""
@@ -43,23 +43,23 @@ class Reviewer(ApiServer):
 
     async def labels(self, namespace: str, token: str) -> Mapping[str, str]:
         """Fetch the labels of a namespace. Raises LoginRefused if the request is rejected."""
-        return await self._metadata("labels", token, namespace)
+        return await self._fetch_metadata("labels", token, namespace)
 
     async def annotations(self, account: ServiceAccount, token: str) -> Mapping[str, str]:
         """Fetch the annotations of a service account. Raises LoginRefused if the request is rejected."""
-        return await self._metadata("annotations", token, account.namespace, "serviceaccounts", account.name)
+        return await self._fetch_metadata("annotations", token, account.namespace, "serviceaccounts", account.name)
 
-    async def _metadata(self, kind: str, token: str, *names: str) -> Mapping[str, str]:
+    async def _fetch_metadata(self, kind: str, token: str, *names: str) -> Mapping[str, str]:
         """Fetch the ``labels`` or ``annotations`` of the object at the path ``names`` under ``/api/v1/namespaces``."""
         try:
             path = path_of("/api/v1/namespaces", *names)
         except ApiError as error:
             raise LoginRefused(str(error)) from None
-        metadata = (await self._ask("GET", path, token)).get("metadata")
+        metadata = (await self._call_api("GET", path, token)).get("metadata")
         values = metadata.get(kind) if isinstance(metadata, dict) else None
         return values if isinstance(values, dict) else {}
 
-    async def _ask(
+    async def _call_api(
         self, method: str, path: str, client_token: str, body: Mapping[str, Any] | None = None
     ) -> Mapping[str, Any]:
         """Call the API server, authenticating with ``client_token`` if there is no reviewer token.
@@ -67,11 +67,11 @@ class Reviewer(ApiServer):
         Raises ServiceUnreachable for temporary failures, and LoginRefused for other errors.
         """
         try:
-            return await self.ask(method, path, body, other_token=client_token)
+            return await self.request(method, path, body, other_token=client_token)
         except ApiError as error:
-            if error.answered in (0, 429) or error.answered >= 500:
+            if error.upstream_status in (0, 429) or error.upstream_status >= 500:
                 raise ServiceUnreachable(_SERVICE, str(error)) from None
             hint = ""
-            if error.answered == 401 and not self.has_token:
+            if error.upstream_status == 401 and not self.has_token:
                 hint = "; set token_reviewer_jwt, because clients can ask it only with tokens for itself"
             raise LoginRefused(f"{error}{hint}") from None

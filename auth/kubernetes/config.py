@@ -8,13 +8,13 @@ from typing import Annotated, Any
 from ...framework import Field, Params, Request, Response, update
 from ...framework.errors import InvalidRequest
 from ...framework.kubernetes_api import Cluster
-from ...framework.pod import FOLDER, pod_file
+from ...framework.pod import SERVICE_ACCOUNT_DIRECTORY, pod_file
 from ...framework.records import dataclass
 from ...framework.settings import Settings
-from ...framework.stored_config import KEY, ShownConfig
+from ...framework.stored_config import KEY, ReadableConfig
 from ...framework.trust import certificates_in, public_keys
 
-_ANY_ISSUER = "the issuer of tokens is not checked: issuer needs disable_iss_validation=false"
+_ISSUER_WARNING = "the issuer of tokens is not checked: issuer needs disable_iss_validation=false"
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +57,7 @@ class ConfigParams(Params, fields_of=Config):
     pass
 
 
-class Configured(ShownConfig[Config]):
+class ConfigRoutes(ReadableConfig[Config]):
     """Configuration endpoints."""
 
     record = Config
@@ -67,9 +67,11 @@ class Configured(ShownConfig[Config]):
         """Configure the connection to the API server. Settings that are omitted are reset to their defaults."""
         config = Config.given(p)
         if not (config.kubernetes_ca_cert or config.disable_local_ca_jwt or await pod_file("ca.crt")):
-            raise InvalidRequest(f"kubernetes_ca_cert must be given outside a pod: there is no {FOLDER}/ca.crt")
+            raise InvalidRequest(
+                f"kubernetes_ca_cert must be given outside a pod: there is no {SERVICE_ACCOUNT_DIRECTORY}/ca.crt"
+            )
         req.storage.put(KEY, config.dump())
-        warnings = [_ANY_ISSUER] if config.issuer and config.disable_iss_validation else []
+        warnings = [_ISSUER_WARNING] if config.issuer and config.disable_iss_validation else []
         if config.kubernetes_ca_cert and not certificates_in(config.kubernetes_ca_cert):
             warnings.append("kubernetes_ca_cert contains no valid certificates, so HTTPS connections will fail")
         return Response(warnings=warnings) if warnings else None

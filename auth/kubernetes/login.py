@@ -7,13 +7,13 @@ from typing import Annotated
 from ...framework import Context, Field, Params, Request, Response, update
 from ...framework.errors import InvalidRequest, LoginRefused
 from ...framework.globs import matches
-from ...framework.kubernetes_api import selects
-from .api import Reviewer
+from ...framework.kubernetes_api import selector_matches
+from .api import TokenReviewer
 from .config import Config
-from .roles import Role, Roles, allows_namespace, selector
+from .roles import Role, Roles, allows_namespace, parse_namespace_selector
 from .tokens import ServiceAccount, parse
 
-_ANNOTATION = "vault.hashicorp.com/alias-metadata-"
+_ANNOTATION_PREFIX = "vault.hashicorp.com/alias-metadata-"
 
 
 class LoginParams(Params):
@@ -26,7 +26,7 @@ class Kubernetes(Roles):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._server: Reviewer | None = None
+        self._reviewer: TokenReviewer | None = None
 
     @update("login", auth=False)
     async def login(self, req: Request, p: LoginParams) -> Response:
@@ -35,7 +35,7 @@ class Kubernetes(Roles):
             raise InvalidRequest("missing role")
         if not p.jwt:
             raise InvalidRequest("missing jwt")
-        role = await self.role(req.storage, p.role.lower())
+        role = await self.get_role(req.storage, p.role.lower())
         if role is None:
             raise InvalidRequest(f'invalid role name "{p.role[:255]}"')
         config = await self.config(req.storage)
@@ -47,7 +47,7 @@ class Kubernetes(Roles):
         account = parse(token, config, role.audience, self.clock.time())
         if not matches(account.name, role.bound_service_account_names):
             raise LoginRefused(f"the role does not allow the service account {account.name!r}")
-        server = await self._reached(config)
+        server = await self._get_reviewer(config)
         await self._check_namespace(server, role, account, token)
         await server.review(token, account, role.audience)
         meta = {
@@ -59,9 +59,9 @@ class Kubernetes(Roles):
         annotations = {}
         if config.use_annotations_as_alias_metadata:
             annotations = {
-                name.removeprefix(_ANNOTATION): str(value)
+                name.removeprefix(_ANNOTATION_PREFIX): str(value)
                 for name, value in (await server.annotations(account, token)).items()
-                if name.startswith(_ANNOTATION)
+                if name.startswith(_ANNOTATION_PREFIX)
             }
         by_uid = role.alias_name_source == "serviceaccount_uid"
         return Response(
@@ -79,24 +79,26 @@ class Kubernetes(Roles):
         return p.role.lower()
 
     async def cleanup(self) -> None:
-        if self._server is not None:
-            await self._server.close()
+        if self._reviewer is not None:
+            await self._reviewer.close()
 
-    async def _check_namespace(self, server: Reviewer, role: Role, account: ServiceAccount, token: str) -> None:
+    async def _check_namespace(self, server: TokenReviewer, role: Role, account: ServiceAccount, token: str) -> None:
         """Raise LoginRefused unless the role allows the account's namespace, by name or by label selector."""
         if allows_namespace(role, account.namespace):
             return
         text = role.bound_service_account_namespace_selector
-        if not text or not selects(selector(text), await server.labels(account.namespace, token)):
+        if not text or not selector_matches(
+            parse_namespace_selector(text), await server.labels(account.namespace, token)
+        ):
             raise LoginRefused(f"the role does not allow the namespace {account.namespace!r}")
 
-    async def _reached(self, config: Config) -> Reviewer:
+    async def _get_reviewer(self, config: Config) -> TokenReviewer:
         """Return the API server client, which is cached until the configuration changes."""
-        if self._server is None or self._server.cluster != config:
-            old, self._server = (
-                self._server,
-                Reviewer(config, self.clock, server_credentials=self.context.server_credentials),
+        if self._reviewer is None or self._reviewer.cluster != config:
+            old, self._reviewer = (
+                self._reviewer,
+                TokenReviewer(config, self.clock, server_credentials=self.context.server_credentials),
             )
             if old is not None:
                 await old.close()
-        return self._server
+        return self._reviewer

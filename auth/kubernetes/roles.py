@@ -12,10 +12,10 @@ from ...framework.kubernetes_api import parse_selector
 from ...framework.records import dataclass
 from ...framework.token_params import TokenParams
 from ..roles import RoleName, StoredRole, StoredRoles
-from .config import Configured
+from .config import ConfigRoutes
 
-_SOURCES = ("serviceaccount_uid", "serviceaccount_name")
-_ANY_AUDIENCE = (
+_ALIAS_NAME_SOURCES = ("serviceaccount_uid", "serviceaccount_name")
+_AUDIENCE_WARNING = (
     "without an audience, this role also accepts tokens that service accounts have requested for other services"
 )
 
@@ -61,10 +61,10 @@ class Role(StoredRole):
         for values in (self.bound_service_account_names, self.bound_service_account_namespaces):
             if "*" in values and len(values) > 1:
                 raise InvalidRequest('can not mix "*" with values')
-        if self.alias_name_source not in _SOURCES:
-            raise InvalidRequest(f"invalid alias_name_source, must be one of: {', '.join(_SOURCES)}")
+        if self.alias_name_source not in _ALIAS_NAME_SOURCES:
+            raise InvalidRequest(f"invalid alias_name_source, must be one of: {', '.join(_ALIAS_NAME_SOURCES)}")
         if self.bound_service_account_namespace_selector:
-            selector(self.bound_service_account_namespace_selector)
+            parse_namespace_selector(self.bound_service_account_namespace_selector)
 
 
 class RoleParams(
@@ -73,7 +73,7 @@ class RoleParams(
     pass
 
 
-class Roles(StoredRoles[Role], Configured):
+class Roles(StoredRoles[Role], ConfigRoutes):
     """Role endpoints."""
 
     stored = Role
@@ -81,8 +81,8 @@ class Roles(StoredRoles[Role], Configured):
     @update("role/{name}", exists="role_exists")
     async def write_role(self, req: Request, p: RoleParams) -> Response | None:
         """Create or update a role. Settings that are omitted keep their values."""
-        role = await self.change(req, p)
-        return None if role.audience else Response(warnings=[_ANY_AUDIENCE])
+        role = await self.upsert_role(req, p)
+        return None if role.audience else Response(warnings=[_AUDIENCE_WARNING])
 
 
 def allows_namespace(role: Role, namespace: str) -> bool:
@@ -90,7 +90,7 @@ def allows_namespace(role: Role, namespace: str) -> bool:
     return matches(namespace, role.bound_service_account_namespaces)
 
 
-def selector(text: str) -> Mapping[str, Any]:
+def parse_namespace_selector(text: str) -> Mapping[str, Any]:
     """Parse a label selector in JSON or YAML. Raises InvalidRequest if it is malformed or empty."""
     try:
         parsed = parse_selector(text)

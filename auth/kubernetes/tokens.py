@@ -12,11 +12,11 @@ from ...framework.trust import public_keys
 from ...framework.web_tokens import WebToken
 from .config import Config
 
-_LEEWAY = 60.0
-_LONGEST_NAME = 253  # Kubernetes' limit, in characters.
+_CLOCK_SKEW_SECONDS = 60.0
+_MAX_NAME_LENGTH = 253  # Kubernetes' limit, in characters.
 _ALGORITHMS = ["RS256", "RS384", "RS512", "ES256", "ES384", "ES512"]
 _parsed_keys = lru_cache(100)(public_keys)
-_OLD = "kubernetes.io/serviceaccount/"  # Used by legacy Secret-based tokens, which do not expire.
+_LEGACY_CLAIM_PREFIX = "kubernetes.io/serviceaccount/"  # Used by legacy Secret-based tokens, which do not expire.
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,13 +32,13 @@ class ServiceAccount:
 
 def parse(token: str, config: Config, audience: str, now: float) -> ServiceAccount:
     """Parse a token and run all checks that do not need the API server. Raises LoginRefused if one fails."""
-    claims = _claims(token, config)
+    claims = _parse_claims(token, config)
     for name in ("exp", "nbf"):
         if not isinstance(claims.get(name, 0), int | float):
             raise LoginRefused(f"the claim {name} is not a time")
     if "exp" in claims and claims["exp"] <= now:
         raise LoginRefused("the token has expired")
-    if claims.get("nbf", 0) > now + _LEEWAY:
+    if claims.get("nbf", 0) > now + _CLOCK_SKEW_SECONDS:
         raise LoginRefused("the token is not valid yet")
     if config.issuer and not config.disable_iss_validation and claims.get("iss") != config.issuer:
         raise LoginRefused("the token has another issuer")
@@ -48,10 +48,10 @@ def parse(token: str, config: Config, audience: str, now: float) -> ServiceAccou
         raise LoginRefused("the claim aud is not a list")
     if audience and audience not in audiences:
         raise LoginRefused(f"the token is for another audience than {audience!r}")
-    return _account(claims, [str(value) for value in audiences])
+    return _account_from_claims(claims, [str(value) for value in audiences])
 
 
-def _claims(token: str, config: Config) -> Mapping[str, Any]:
+def _parse_claims(token: str, config: Config) -> Mapping[str, Any]:
     """Return a token's claims, verifying its signature if ``pem_keys`` is set. Raises LoginRefused on failure."""
     try:
         parsed = WebToken.parse(token)
@@ -64,7 +64,7 @@ def _claims(token: str, config: Config) -> Mapping[str, Any]:
     return parsed.claims
 
 
-def _account(claims: Mapping[str, Any], audiences: Sequence[str]) -> ServiceAccount:
+def _account_from_claims(claims: Mapping[str, Any], audiences: Sequence[str]) -> ServiceAccount:
     """Return the service account named in the claims of a bound or legacy token. Raises LoginRefused if there is
     none.
     """
@@ -73,11 +73,14 @@ def _account(claims: Mapping[str, Any], audiences: Sequence[str]) -> ServiceAcco
         names = bound.get("namespace"), account.get("name"), account.get("uid")
         secret = ""
     else:
-        names = tuple(claims.get(_OLD + key) for key in ("namespace", "service-account.name", "service-account.uid"))  # type: ignore[assignment]
-        secret = str(claims.get(_OLD + "secret.name", ""))
+        names = tuple(
+            claims.get(_LEGACY_CLAIM_PREFIX + key)
+            for key in ("namespace", "service-account.name", "service-account.uid")
+        )  # type: ignore[assignment]
+        secret = str(claims.get(_LEGACY_CLAIM_PREFIX + "secret.name", ""))
     namespace, name, uid = names
     if not (isinstance(namespace, str) and isinstance(name, str) and isinstance(uid, str) and namespace and name):
         raise LoginRefused("the token does not name a service account")
-    if max(len(namespace), len(name)) > _LONGEST_NAME:  # The names are logged when a login is denied.
+    if max(len(namespace), len(name)) > _MAX_NAME_LENGTH:  # The names are logged when a login is denied.
         raise LoginRefused("the token names a service account that cannot exist")
     return ServiceAccount(namespace, name, uid, audiences, secret)

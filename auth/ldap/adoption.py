@@ -5,7 +5,7 @@ from __future__ import annotations
 from ...framework.adoption import NewMount, OldMount
 from ...framework.storage import View
 from ..adoption import adopt_entry, adopt_members
-from .config import Config, Configured
+from .config import Config, ConfigRoutes
 
 _RENAMED = {
     "CaseSensitiveNames": "case_sensitive_names",
@@ -15,7 +15,7 @@ _RENAMED = {
 }
 
 
-async def adopt(engine: Configured, old: OldMount, new: NewMount) -> None:
+async def adopt(engine: ConfigRoutes, old: OldMount, new: NewMount) -> None:
     await adopt_entry(
         old, new, "config", Config,
         renamed=_RENAMED,
@@ -28,9 +28,9 @@ async def adopt(engine: Configured, old: OldMount, new: NewMount) -> None:
     async def schedule(storage: View) -> Config:
         config = await engine.config(storage)
         if config is not None:
-            engine.keep(storage, config, config.scheduled(config, engine.clock.time()))
+            engine.store_config(storage, config, config.scheduled(config, engine.clock.time()))
         return config or Config()
 
     config = await new.run(schedule)
-    await adopt_members(old, new, "user", spelled=config.stored_name, groups=True)
-    await adopt_members(old, new, "group", spelled=config.stored_name)
+    await adopt_members(old, new, "user", normalize=config.stored_name, groups=True)
+    await adopt_members(old, new, "group", normalize=config.stored_name)

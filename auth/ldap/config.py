@@ -14,9 +14,9 @@ from ...framework.ldap import settings as shared
 from ...framework.ldap.settings import DirectorySettings, split_urls
 from ...framework.optional_packages import extra
 from ...framework.records import dataclass
-from ...framework.schedules import Expression, Period, Schedule, ScheduleParams, Window, given_schedule
+from ...framework.schedules import Expression, Period, Schedule, ScheduleParams, Window, normalize_schedule_changes
 from ...framework.storage import View
-from ...framework.stored_config import KEY, StoredConfig, still_sent
+from ...framework.stored_config import KEY, StoredConfig, changed_address_warnings
 from ...framework.stored_record import later_field
 from ...framework.token_params import TokenParams
 from ..roles import StoredRole
@@ -27,7 +27,7 @@ _VARIABLE = re.compile(r"\{\{-? *\.(\w+) *-?\}\}")
 _DEREFERENCING = ("never", "finding", "searching", "always")
 _SCHEMAS = ("openldap", "ad")
 _REPLICATION_SECONDS = 86400.0  # How long a replica may still accept only the previous password.
-DUE = "bindpass"
+ROTATION_TASK_ID = "bindpass"
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +35,7 @@ class Config(StoredRole, DirectorySettings):
     """The stored configuration."""
 
     never_empty = ("userattr", "userfilter", "groupattr")
-    url: shared.Url = shared.LOCAL
+    url: shared.Url = shared.DEFAULT_URL
     userdn: Annotated[str, Field("DN below which the users are.")] = ""
     userattr: Annotated[str, Field("Attribute that has the name of a user.")] = "cn"
     userfilter: Annotated[str, Field("Filter that finds a user; can contain {{.UserAttr}} and {{.Username}}.")] = (
@@ -108,9 +108,9 @@ class Config(StoredRole, DirectorySettings):
             return replace(self, due=0.0)
         if old.due and self.schedule == old.schedule:
             return self
-        return replace(self, due=self.schedule.following(now))
+        return replace(self, due=self.schedule.next_rotation(now))
 
-    def at(self, now: float) -> Config:
+    def effective_at(self, now: float) -> Config:
         """Return the configuration in effect at ``now``: ``previous_bindpass`` is dropped once replication must be
         over.
         """
@@ -156,7 +156,7 @@ class ConfigParams(TokenParams, fields_of=Config):
     pass
 
 
-def filled(template: str, values: Mapping[str, str]) -> str:
+def render_filter(template: str, values: Mapping[str, str]) -> str:
     """Replace the variables in a filter by ``values``, which must already be escaped."""
     return _VARIABLE.sub(lambda match: values[match[1]], template)
 
@@ -168,7 +168,7 @@ def check_filter(setting: str, template: str, variables: Sequence[str]) -> None:
         from ldap3.operation.search import parse_filter
 
     try:
-        text = filled(template, dict.fromkeys(variables, "x"))
+        text = render_filter(template, dict.fromkeys(variables, "x"))
     except KeyError:
         text = "{{"
     if "{{" in text:
@@ -180,18 +180,18 @@ def check_filter(setting: str, template: str, variables: Sequence[str]) -> None:
         raise InvalidRequest(f"invalid {setting}: not a filter such as (uid={{{{.Username}}}})") from None
 
 
-class Configured(StoredConfig[Config]):
+class ConfigRoutes(StoredConfig[Config]):
     """Configuration endpoints."""
 
     record = Config
 
-    def keep(self, storage: View, old: Config, new: Config) -> None:
+    def store_config(self, storage: View, old: Config, new: Config) -> None:
         """Store the configuration, and reschedule the rotation of ``bindpass`` if its time has changed."""
         if new.due != old.due:
             if old.due:
-                self.system.unschedule(storage, old.due, DUE)
+                self.system.unschedule(storage, old.due, ROTATION_TASK_ID)
             if new.due:
-                self.system.schedule(storage, new.due, DUE)
+                self.system.schedule(storage, new.due, ROTATION_TASK_ID)
         storage.put(KEY, new.dump())
 
     @read("config")
@@ -204,13 +204,15 @@ class Configured(StoredConfig[Config]):
     async def write_config(self, req: Request, p: ConfigParams) -> Response | None:
         """Configure the LDAP connection and searches. Settings that are omitted keep their values."""
         old = await self.config(req.storage) or Config()
-        schedule = given_schedule({name: getattr(p, name) for name in p.given & ScheduleParams.specs.keys()})
+        schedule = normalize_schedule_changes(
+            {name: getattr(p, name) for name in p.given & ScheduleParams.specs.keys()}
+        )
         # Runs in a thread because validation reads certificate files.
         config = await asyncio.to_thread(replace(old, **schedule).changed, p, req.data)
         warnings = config.warnings()
         if old.bindpass and not config.has_only_recipients_of(old):
-            warnings += still_sent(p, "url or rotation_url", "bindpass")
+            warnings += changed_address_warnings(p, "url or rotation_url", "bindpass")
         if "bindpass" in p.given:
             config = replace(config, next_bindpass="", previous_bindpass="")
-        self.keep(req.storage, old, config.scheduled(old, self.clock.time()))
+        self.store_config(req.storage, old, config.scheduled(old, self.clock.time()))
         return Response(warnings=warnings) if warnings else None

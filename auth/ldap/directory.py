@@ -15,9 +15,15 @@ from ldap3.core.exceptions import LDAPInvalidDnError
 from ldap3.utils.conv import escape_bytes, escape_filter_chars
 from ldap3.utils.dn import escape_rdn, parse_dn
 
-from ...framework.ldap.connection import ANY, NO_VERDICT, Busy, DirectoryConnection, DirectoryError
+from ...framework.ldap.connection import (
+    INCONCLUSIVE_BIND_CODES,
+    MATCH_ALL_FILTER,
+    Busy,
+    DirectoryConnection,
+    DirectoryError,
+)
 from ...framework.records import dataclass
-from .config import USER_FILTER, Config, filled
+from .config import USER_FILTER, Config, render_filter
 
 _DEREFERENCING = {
     "never": ldap3.DEREF_NEVER, "finding": ldap3.DEREF_BASE, "searching": ldap3.DEREF_SEARCH,
@@ -27,11 +33,11 @@ _ESCAPED = re.compile(r"((?:\\[0-9a-fA-F]{2})+)|\\(.)")
 _NOT_IN_UPN = re.compile(r'["\[\]:;|=+*?<>/\\,@]')  # Active Directory does not allow these characters in account names.
 
 
-class NotChanged(DirectoryError):
+class PasswordChangeRejected(DirectoryError):
     """The directory rejected a new password."""
 
 
-class Refused(Exception):
+class CredentialsRejected(Exception):
     """The directory rejected the username and password. ``known`` indicates whether the user exists."""
 
     def __init__(self, *, known: bool) -> None:
@@ -65,38 +71,38 @@ class Directory(DirectoryConnection):
             try:
                 return self._log_in(username, password)
             except Busy:
-                if not self.others:
+                if not self.remaining_urls:
                     raise
-                self.settings = replace(self._config, url=",".join(self.others))
+                self.settings = replace(self._config, url=",".join(self.remaining_urls))
 
     def _log_in(self, username: str, password: str) -> User:
         with self.connected():
-            if self._searches:
-                dn, alias = self._find(username)
+            if self._uses_user_search:
+                dn, alias = self._search_user(username)
                 if not dn:
                     # Keeps the response time from revealing whether the user exists.
                     self.bind(f"{self._config.userattr}={escape_rdn(username)},{self._config.userdn}", password)
-                    raise Refused(known=False)
+                    raise CredentialsRejected(known=False)
                 name = dn
             else:
-                name = self._direct_name(username)
+                name = self._direct_bind_name(username)
             if not self.bind(name, password):
-                raise Refused(known=True)
-            if self._searches and not alias and not self._config.username_as_alias:
+                raise CredentialsRejected(known=True)
+            if self._uses_user_search and not alias and not self._config.username_as_alias:
                 raise DirectoryError(
                     f"{dn!r} has several values of {self._config.userattr}: none can be the entity alias"
                 )
-            if not self._searches:
-                dn, alias = self._entry(username, name)
+            if not self._uses_user_search:
+                dn, alias = self._resolve_bound_user(username, name)
             self._bind_for_groups()
-            return User(alias, self._groups(username, dn))
+            return User(alias, self._search_groups(username, dn))
 
     def replace_password(self, new: str) -> None:
         """Change the password of the bind account, ``binddn``. Raises PasswordChangeRejected if the directory rejects
         it.
         """
         with self.connected():
-            self._bind_own()
+            self._bind_service_account()
             config, extend = self._config, self.connection.extend
             if config.schema == "ad":
                 change = extend.microsoft.modify_password  # Without the old password, this is an administrative reset.
@@ -104,31 +110,35 @@ class Directory(DirectoryConnection):
             else:
                 changed = extend.standard.modify_password(config.binddn, config.bindpass, new)
             if not changed:
-                error_type = DirectoryError if self.connection.result["result"] in NO_VERDICT else NotChanged
+                error_type = (
+                    DirectoryError
+                    if self.connection.result["result"] in INCONCLUSIVE_BIND_CODES
+                    else PasswordChangeRejected
+                )
                 raise error_type(f"the password was not changed: {self.result}")
 
-    def repeat_change(self, new: str) -> bool:
+    def retry_password_change(self, new: str) -> bool:
         """Retry a change to the password ``new`` that got no response. Return False if the directory rejects it.
 
         The directory may still be processing the first attempt, and could complete it later.
         """
         try:
             self.replace_password(new)
-        except NotChanged:
+        except PasswordChangeRejected:
             return False
         return True
 
-    def accepts_own(self) -> bool:
+    def accepts_bind_credentials(self) -> bool:
         """Return whether the directory accepts ``binddn`` and ``bindpass``."""
         with self.connected():
             return self.bind(self._config.binddn, self._config.bindpass)
 
     @property
-    def _searches(self) -> bool:
+    def _uses_user_search(self) -> bool:
         """Whether users are located by a search before binding, rather than bound directly."""
         return bool(self._config.discoverdn or (self._config.binddn and self._config.bindpass))
 
-    def _bind_own(self) -> None:
+    def _bind_service_account(self) -> None:
         """Bind as ``binddn``, trying the current, pending and previous passwords."""
         config = self._config
         self.bind_with_any(config.binddn, (config.bindpass, config.next_bindpass, config.previous_bindpass))
@@ -142,9 +152,9 @@ class Directory(DirectoryConnection):
         if self._config.anonymous_group_search:
             self._bind_anonymously()
         elif self._config.binddn and self._config.bindpass:
-            self._bind_own()
+            self._bind_service_account()
 
-    def _direct_name(self, username: str) -> str:
+    def _direct_bind_name(self, username: str) -> str:
         """Return the DN or UPN with which a user binds when there is no user search.
 
         Raises CredentialsRejected if the username is not valid in a UPN.
@@ -153,27 +163,27 @@ class Directory(DirectoryConnection):
         if not config.upndomain:
             return f"{config.userattr}={escape_rdn(username)},{config.userdn}"
         if _NOT_IN_UPN.search(username):
-            raise Refused(known=False)
+            raise CredentialsRejected(known=False)
         return f"{username}@{config.upndomain}"
 
-    def _find(self, username: str) -> tuple[str, str]:
+    def _search_user(self, username: str) -> tuple[str, str]:
         """Search for a user and return the DN and the alias. Both are empty unless exactly one entry matches.
 
         The alias is also empty if ``userattr`` has several values, since one of them could be another user's alias.
         """
         config = self._config
         if config.binddn and config.bindpass:
-            self._bind_own()
+            self._bind_service_account()
         else:
             self._bind_anonymously()
-        entries = self.search(config.userdn, self._filter(config.search_filter, username), [config.userattr])
+        entries = self.search(config.userdn, self._user_filter(config.search_filter, username), [config.userattr])
         if len(entries) != 1:
             return "", ""
         dn, attributes = entries[0]
         names = attributes.get(config.userattr.lower()) or [dn.encode()]
         return dn, names[0].decode("utf-8", "replace") if len(names) == 1 else ""
 
-    def _filter(self, template: str, username: str) -> str:
+    def _user_filter(self, template: str, username: str) -> str:
         """Return the search filter that matches a user by any of the attributes allowed for logins."""
         config, names = self._config, {self._config.userattr: username}
         if config.upndomain:
@@ -181,12 +191,12 @@ class Directory(DirectoryConnection):
             if config.enable_samaccountname_login:
                 names["sAMAccountName"] = username
         filters = [
-            filled(template, {"UserAttr": attribute, "Username": escape_filter_chars(name)})
+            render_filter(template, {"UserAttr": attribute, "Username": escape_filter_chars(name)})
             for attribute, name in names.items()
         ]
         return filters[0] if len(filters) == 1 else f"(|{''.join(filters)})"
 
-    def _entry(self, username: str, name: str) -> tuple[str, str]:
+    def _resolve_bound_user(self, username: str, name: str) -> tuple[str, str]:
         """Return the DN and the alias of the user who has bound as ``name``, as the directory spells them.
 
         The directory accepts other spellings of a name too, and these must not create separate entities.
@@ -194,19 +204,19 @@ class Directory(DirectoryConnection):
         config = self._config
         if not config.upndomain:
             with suppress(DirectoryError):  # Users may not be allowed to read their own entry.
-                for dn, _ in self.search(name, ANY, [], ldap3.BASE):
+                for dn, _ in self.search(name, MATCH_ALL_FILTER, [], ldap3.BASE):
                     return dn, dn
             return name, config.stored_name(name)
         if not config.userdn:
             return "", config.stored_name(name)
-        entries = self.search(config.userdn, self._filter(USER_FILTER, username), ["userPrincipalName"])
+        entries = self.search(config.userdn, self._user_filter(USER_FILTER, username), ["userPrincipalName"])
         if len(entries) != 1:
             raise DirectoryError(f"{len(entries)} entries below userdn have the userPrincipalName {name!r}")
         dn, attributes = entries[0]
         names = attributes.get("userprincipalname") or [dn.encode()]
         return dn, names[0].decode("utf-8", "replace")
 
-    def _groups(self, username: str, dn: str) -> Sequence[str]:
+    def _search_groups(self, username: str, dn: str) -> Sequence[str]:
         """Return the names of a user's groups, from ``tokenGroups`` or from the group search."""
         config = self._config
         if config.use_token_groups:
@@ -215,7 +225,7 @@ class Directory(DirectoryConnection):
             return []
         values = {"Username": escape_filter_chars(username), "UserDN": escape_filter_chars(dn)}
         attribute, names = config.groupattr.lower(), []
-        for group, attributes in self.search(config.groupdn, filled(config.groupfilter, values), [attribute]):
+        for group, attributes in self.search(config.groupdn, render_filter(config.groupfilter, values), [attribute]):
             group_values = [value.decode("utf-8", "replace") for value in attributes.get(attribute, ())]
             names += (
                 group_values
@@ -226,11 +236,11 @@ class Directory(DirectoryConnection):
 
     def _token_groups(self, dn: str) -> Sequence[str]:
         """Return all groups of a user in Active Directory, from the security identifiers in ``tokenGroups``."""
-        entries = self.search(dn, ANY, ["tokenGroups"], ldap3.BASE)
+        entries = self.search(dn, MATCH_ALL_FILTER, ["tokenGroups"], ldap3.BASE)
         sids = [sid for _, attributes in entries for sid in attributes.get("tokengroups", ())]
         if not sids:
             return []
-        base = self._config.groupdn or _domain(dn)
+        base = self._config.groupdn or _domain_dn(dn)
         any_of = "".join(f"(objectSid={escape_bytes(sid)})" for sid in sids)
         return [_common_name(group) for group, _ in self.search(base, f"(|{any_of})", [])]
 
@@ -241,16 +251,16 @@ def _common_name(text: str) -> str:
         kind, value, _ = parse_dn(text)[0]
     except (LDAPInvalidDnError, IndexError):
         return text
-    return _unescaped(value) if kind.lower() == "cn" else text
+    return _unescape_dn_value(value) if kind.lower() == "cn" else text
 
 
-def _unescaped(value: str) -> str:
+def _unescape_dn_value(value: str) -> str:
     """Remove the escapes from a value in a DN (RFC 4514 section 2.4)."""
     return _ESCAPED.sub(
         lambda match: match[2] or bytes.fromhex(match[1].replace("\\", "")).decode("utf-8", "replace"), value
     )
 
 
-def _domain(dn: str) -> str:
+def _domain_dn(dn: str) -> str:
     """Return the DN of the domain to which an entry belongs."""
     return ",".join(f"{kind}={value}" for kind, value, _ in parse_dn(dn) if kind.lower() == "dc")

@@ -12,7 +12,7 @@ from ...framework.errors import InvalidCredentials, InvalidRequest, PermissionDe
 from ...framework.ldap.threads import DirectoryThreads
 from ...framework.optional_packages import extra
 from ...framework.wire import LINE, name_wire
-from ..members import can_ask, normal_name
+from ..members import is_safe_to_forward, normalize_username
 from .config import Config
 from .members import Members
 
@@ -21,15 +21,15 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 _log = logging.getLogger(__name__)
-_FAILED = "ldap operation failed: failed to bind as user"
+_BIND_FAILED_MESSAGE = "ldap operation failed: failed to bind as user"
 
 
 class LoginParams(Params):
-    username: Annotated[str, Field("Name of the user.", name_wire(normal_name, ignores_case=True))]
+    username: Annotated[str, Field("Name of the user.", name_wire(normalize_username, ignores_case=True))]
     password: Annotated[str, Field("Password of the user.", LINE, sensitive=True)] = ""
 
 
-class LoggingIn(Members):
+class LoginRoutes(Members):
     """The LDAP login endpoint and token renewal."""
 
     def __init__(self, context: Context) -> None:
@@ -46,9 +46,9 @@ class LoggingIn(Members):
             raise InvalidRequest("ldap backend not configured")
         if not config.settings.allows(req.remote_address):
             raise PermissionDenied
-        user = await req.once(lambda: self._check(config, p.username, p.password))
+        user = await req.once(lambda: self._authenticate(config, p.username, p.password))
         name = config.stored_name(p.username)
-        policies, groups = await self.granted(req.storage, name, user.groups)
+        policies, groups = await self.resolve_policies_and_groups(req.storage, name, user.groups)
         auth = config.settings.auth(
             req.remote_address,
             display_name=name,
@@ -68,8 +68,8 @@ class LoggingIn(Members):
         if config is None:
             raise InvalidRequest("ldap backend not configured")
         username = auth.internal["username"]
-        user = await req.once(lambda: self._check(config, username, auth.internal["password"]))
-        policies, groups = await self.granted(req.storage, username, user.groups)
+        user = await req.once(lambda: self._authenticate(config, username, auth.internal["password"]))
+        policies, groups = await self.resolve_policies_and_groups(req.storage, username, user.groups)
         return replace(config.settings.renewed(auth, policies), group_aliases=groups)
 
     def adopted_login(self, internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:
@@ -78,20 +78,20 @@ class LoggingIn(Members):
     async def cleanup(self) -> None:
         self._threads.close()
 
-    async def _check(self, config: Config, username: str, password: str) -> User:
+    async def _authenticate(self, config: Config, username: str, password: str) -> User:
         """Verify a password. Raises InvalidCredentials if it is wrong, and ServiceFailed if the directory is
         unreachable.
         """
-        if not can_ask(username, password):
-            raise InvalidCredentials(_FAILED, known=False)
-        from .directory import Refused
+        if not is_safe_to_forward(username, password):
+            raise InvalidCredentials(_BIND_FAILED_MESSAGE, known=False)
+        from .directory import CredentialsRejected
 
         try:
-            return await self.ask(config, lambda directory: directory.log_in(username, password))
-        except Refused as error:
-            raise InvalidCredentials(_FAILED, known=error.known) from None
+            return await self.run_ldap(config, lambda directory: directory.log_in(username, password))
+        except CredentialsRejected as error:
+            raise InvalidCredentials(_BIND_FAILED_MESSAGE, known=error.known) from None
 
-    async def ask(self, config: Config, work: Callable[[Directory], T]) -> T:
+    async def run_ldap(self, config: Config, work: Callable[[Directory], T]) -> T:
         """Run ``work`` with a directory connection in a thread, within the configured timeouts.
 
         Raises ServiceFailed if the directory is unreachable. The cause is logged but not returned to the client.
@@ -100,7 +100,7 @@ class LoggingIn(Members):
             from ...framework.ldap.connection import DirectoryError
             from .directory import Directory
         try:
-            return await self._threads.run(Directory(config.at(self.clock.time())), work)
+            return await self._threads.run(Directory(config.effective_at(self.clock.time())), work)
         except (DirectoryError, TimeoutError) as error:
             _log.warning("%s: %s", self.context.mount_point, str(error) or "the directory did not answer in time")
             raise ServiceFailed(

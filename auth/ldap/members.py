@@ -8,11 +8,11 @@ from typing import Any
 from ...framework import Request, read
 from ...framework.storage import ReadView
 from .. import members
-from .config import Config, Configured
+from .config import Config, ConfigRoutes
 
 
-class Members(members.Members, Configured):
-    async def spelling(self, storage: ReadView) -> Callable[[str], str]:
+class Members(members.Members, ConfigRoutes):
+    async def name_normalizer(self, storage: ReadView) -> Callable[[str], str]:
         return (await self.config(storage) or Config()).stored_name
 
     async def has_case_sensitive_names(self, storage: ReadView) -> bool:
@@ -22,5 +22,5 @@ class Members(members.Members, Configured):
     async def read_user(self, req: Request, p: members.Name) -> dict[str, Any]:
         """Read the policies and groups of a user."""
         user = await super().read_user(req, p)
-        normalize = await self.spelling(req.storage)
+        normalize = await self.name_normalizer(req.storage)
         return user | {"groups": ",".join(sorted({normalize(group) for group in user["groups"]}))}

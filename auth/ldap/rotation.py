@@ -11,21 +11,21 @@ from functools import partial
 from ...framework import Context, Intent, NoParams, Request, recover, update
 from ...framework.errors import CaveauError, InvalidRequest, Unavailable
 from ...framework.storage import View
-from .config import DUE, Config
-from .login import LoggingIn
+from .config import ROTATION_TASK_ID, Config
+from .login import LoginRoutes
 
 _log = logging.getLogger(__name__)
-_BYTES = 32
-_ALL_KINDS = "-aA1"  # Satisfies Active Directory's complexity requirements.
-_AGAIN_SECONDS = 60.0
+_PASSWORD_BYTES = 32
+_COMPLEXITY_SUFFIX = "-aA1"  # Satisfies Active Directory's complexity requirements.
+_RETRY_INTERVAL_SECONDS = 60.0
 
 
-class LdapLogins(LoggingIn):
+class LdapLogins(LoginRoutes):
     """Log in with a username and password from an LDAP directory."""
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._turn = asyncio.Lock()  # Serializes rotations.
+        self._rotation_lock = asyncio.Lock()  # Serializes rotations.
 
     @update("config/rotate-root", external=True)
     async def rotate(self, req: Request, p: NoParams) -> None:
@@ -40,7 +40,7 @@ class LdapLogins(LoggingIn):
                 _log.info("%s: bindpass was changed on schedule", self.context.mount_point)
         except CaveauError as error:
             _log.warning("%s: changing bindpass failed and will be retried: %s", self.context.mount_point, error)
-            self.system.schedule(storage, self.clock.time() + _AGAIN_SECONDS, DUE)
+            self.system.schedule(storage, self.clock.time() + _RETRY_INTERVAL_SECONDS, ROTATION_TASK_ID)
 
     async def _is_due(self, storage: View) -> bool:
         """Return whether a scheduled rotation should run now. If its window was missed, schedule the next one
@@ -49,14 +49,14 @@ class LdapLogins(LoggingIn):
         config, now = await self.config(storage), self.clock.time()
         if config is None or not config.due or config.due > now:
             return False
-        if config.schedule.missed(config.due, now):
+        if config.schedule.missed_window(config.due, now):
             _log.warning("%s: the window to change bindpass was missed", self.context.mount_point)
-            self.keep(storage, config, replace(config, due=config.schedule.following(now)))
+            self.store_config(storage, config, replace(config, due=config.schedule.next_rotation(now)))
             return False
         return True
 
     async def _rotate(self) -> None:
-        async with self._turn:
+        async with self._rotation_lock:
             config = await self.system.transact(self.config)
             if config is None or not (config.binddn and config.bindpass):
                 raise InvalidRequest("there is no password to rotate: set binddn and bindpass first")
@@ -70,18 +70,18 @@ class LdapLogins(LoggingIn):
         if config.password_policy:
             password = await self.system.generate_password(config.password_policy)
         else:
-            password = secrets.token_urlsafe(_BYTES) + _ALL_KINDS
+            password = secrets.token_urlsafe(_PASSWORD_BYTES) + _COMPLEXITY_SUFFIX
 
         async def announce(storage: View) -> None:
             """Store the pending password, so that logins can use it as soon as the directory does."""
             if (current := await self.config(storage)) is not None:
-                self.keep(storage, current, replace(current, next_bindpass=password))
+                self.store_config(storage, current, replace(current, next_bindpass=password))
 
         details = {"binddn": config.binddn, "password": password, "old": config.bindpass}
         async with self.system.intend("rotation", details) as intent:
             await self.system.transact(announce)
-            await self.ask(target, lambda directory: directory.replace_password(password))
-            await self.system.transact(partial(self._store, old=config, password=password), settles=intent)
+            await self.run_ldap(target, lambda directory: directory.replace_password(password))
+            await self.system.transact(partial(self._store_password, old=config, password=password), settles=intent)
 
     @recover("rotation")
     async def settle_rotation(self, req: Request, intent: Intent) -> None:
@@ -89,18 +89,18 @@ class LdapLogins(LoggingIn):
         retry.
         """
         password = intent.details["password"]
-        async with self._turn:
+        async with self._rotation_lock:
             config = await self.system.transact(self.config)
             if config is None or config.binddn != intent.details["binddn"] or config.bindpass == password:
                 return
             target, unchanged = config.for_rotation, config.bindpass == intent.details.get("old")
             changed = replace(target, bindpass=password)
-            if await self.ask(changed, lambda directory: directory.accepts_own()) or (
-                unchanged and await self.ask(target, lambda directory: directory.repeat_change(password))
+            if await self.run_ldap(changed, lambda directory: directory.accepts_bind_credentials()) or (
+                unchanged and await self.run_ldap(target, lambda directory: directory.retry_password_change(password))
             ):
-                await self.system.transact(partial(self._store, old=config, password=password))
+                await self.system.transact(partial(self._store_password, old=config, password=password))
 
-    async def _store(self, storage: View, old: Config, password: str) -> None:
+    async def _store_password(self, storage: View, old: Config, password: str) -> None:
         """Store the rotated password. Raises Unavailable if the bind credentials have changed since ``old`` was
         read.
         """
@@ -108,6 +108,6 @@ class LdapLogins(LoggingIn):
         if config is None or (config.binddn, config.bindpass) != (old.binddn, old.bindpass):
             # settle_rotation finds out which password is valid.
             raise Unavailable("another request has changed bindpass too")
-        due = config.schedule.following(now) if config.due else 0.0
+        due = config.schedule.next_rotation(now) if config.due else 0.0
         changed = replace(config, bindpass=password, next_bindpass="", previous_bindpass=config.bindpass)
-        self.keep(storage, config, replace(changed, due=due, rotated=now))
+        self.store_config(storage, config, replace(changed, due=due, rotated=now))

@@ -13,16 +13,16 @@ from ...framework.http_client import HttpClient, TransportError
 from ...framework.messages import NOTHING
 from ...framework.records import dataclass
 
-_ABOUT_API_TOKEN = ("E0000005", "E0000006", "E0000011")
+_API_TOKEN_ERROR_CODES = ("E0000005", "E0000006", "E0000011")
 """Error codes in 401 and 403 responses that concern the API token, not the user's password or passcode."""
-_PAGES = 50
+_MAX_PAGES = 50
 
 
 class ApiError(Exception):
     """Okta is unreachable or returned an error. The message is intended for operators."""
 
 
-class Refused(Exception):
+class CredentialsRejected(Exception):
     """Okta rejected a password or passcode. The message is intended for the user."""
 
 
@@ -63,7 +63,7 @@ class Okta:
 
     async def log_in(self, username: str, password: str) -> Transaction:
         """Start an authentication transaction. Raises CredentialsRejected if the password is wrong."""
-        return await self._proceed("authn", {"username": username, "password": password})
+        return await self._post_transaction("authn", {"username": username, "password": password})
 
     async def verify(
         self, transaction: Transaction, factor: Factor, passcode: str = "", *, forwarded_for: str = ""
@@ -75,16 +75,16 @@ class Okta:
         """
         body = {"stateToken": transaction.token} | ({"passCode": passcode} if passcode else {})
         headers = {"X-Forwarded-For": forwarded_for} if forwarded_for else {}
-        updated = await self._proceed(f"authn/factors/{quote(factor.id, safe='')}/verify", body, headers)
+        updated = await self._post_transaction(f"authn/factors/{quote(factor.id, safe='')}/verify", body, headers)
         return replace(updated, user=transaction.user, login=transaction.login)
 
     async def groups(self, user: str) -> list[str]:
         """Fetch the names of a user's groups."""
         names: list[str] = []
         url = f"{self._base}users/{quote(user, safe='')}/groups"
-        for _ in range(_PAGES):
+        for _ in range(_MAX_PAGES):
             links: dict[str, str] = {}
-            page = await self._ask("GET", url, links=links)
+            page = await self._request_json("GET", url, links=links)
             try:
                 names += [str(group["profile"]["name"]) for group in page]
             except (KeyError, TypeError):
@@ -96,9 +96,11 @@ class Okta:
                 raise ApiError("the next page of groups has another address")
         return names
 
-    async def _proceed(self, path: str, body: Mapping[str, str], headers: Mapping[str, str] = NOTHING) -> Transaction:
+    async def _post_transaction(
+        self, path: str, body: Mapping[str, str], headers: Mapping[str, str] = NOTHING
+    ) -> Transaction:
         """POST to the Authentication API and parse the response as a transaction."""
-        response = await self._ask("POST", self._base + path, orjson.dumps(body), headers=headers)
+        response = await self._request_json("POST", self._base + path, orjson.dumps(body), headers=headers)
         try:
             embedded = response.get("_embedded") or {}
             challenge = ((embedded.get("factor") or {}).get("_embedded") or {}).get("challenge") or {}
@@ -118,7 +120,7 @@ class Okta:
         except (AttributeError, KeyError, TypeError, ValueError):
             raise ApiError("Okta's answer cannot be read: check org_name and base_url") from None
 
-    async def _ask(
+    async def _request_json(
         self,
         method: str,
         url: str,
@@ -152,6 +154,6 @@ class Okta:
             if isinstance(data, dict)
             else ("", "")
         )
-        if response.status in (401, 403) and code not in _ABOUT_API_TOKEN:
-            raise Refused(f"{summary} (code={code})")
+        if response.status in (401, 403) and code not in _API_TOKEN_ERROR_CODES:
+            raise CredentialsRejected(f"{summary} (code={code})")
         raise ApiError(f"Okta answered {response.status}: {summary or 'no reason given'} {code}".rstrip())

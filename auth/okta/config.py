@@ -9,15 +9,15 @@ from typing import Annotated, Any
 from ...framework import Field, NoParams, Request, Response, read, update
 from ...framework.errors import InvalidRequest, existing
 from ...framework.records import dataclass
-from ...framework.stored_config import KEY, StoredConfig, still_sent
+from ...framework.stored_config import KEY, StoredConfig, changed_address_warnings
 from ...framework.token_params import TokenParams
 from ...framework.wire import LINE
 from ..roles import StoredRole
 
-_DOMAIN, PREVIEW = "okta.com", "oktapreview.com"
-_NAME = r"[A-Za-z0-9]([A-Za-z0-9-]*[A-Za-z0-9])?"
-_NAMES = re.compile(rf"{_NAME}(\.{_NAME})*")
-_HOST = re.compile(rf"{_NAMES.pattern}(:[0-9]{{1,5}})?")
+_DEFAULT_DOMAIN, PREVIEW_DOMAIN = "okta.com", "oktapreview.com"
+_DNS_LABEL = r"[A-Za-z0-9]([A-Za-z0-9-]*[A-Za-z0-9])?"
+_DNS_NAME = re.compile(rf"{_DNS_LABEL}(\.{_DNS_LABEL})*")
+_HOST = re.compile(rf"{_DNS_NAME.pattern}(:[0-9]{{1,5}})?")
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,13 +36,13 @@ class Config(StoredRole):
     @property
     def url(self) -> str:
         """The URL of the organization."""
-        return f"https://{self.org_name}.{self.base_url or _DOMAIN}"
+        return f"https://{self.org_name}.{self.base_url or _DEFAULT_DOMAIN}"
 
     def check(self) -> None:
         """Raise InvalidRequest if a setting is missing or invalid."""
         if not self.org_name:
             raise InvalidRequest("org_name is missing")
-        if not _NAMES.fullmatch(self.org_name):
+        if not _DNS_NAME.fullmatch(self.org_name):
             raise InvalidRequest("org_name must be the first part of a host name, such as acme in acme.okta.com")
         if self.base_url and not _HOST.fullmatch(self.base_url):
             raise InvalidRequest("base_url must be the domain without the organization, such as oktapreview.com")
@@ -66,7 +66,7 @@ class ConfigParams(TokenParams, fields_of=Config, old=("max_ttl", "ttl")):
     production: Annotated[bool, Field("Use base_url instead; false means oktapreview.com.", deprecated=True)] = True
 
 
-class Configured(StoredConfig[Config]):
+class ConfigRoutes(StoredConfig[Config]):
     """Configuration endpoints."""
 
     record = Config
@@ -82,11 +82,11 @@ class Configured(StoredConfig[Config]):
         """Configure the Okta organization. Settings that are omitted keep their values."""
         old = await self.config(req.storage) or Config()
         config = old.changed(p, req.data)
-        if "production" in p.given and config.base_url in ("", PREVIEW):
-            config = replace(config, base_url="" if p.production else PREVIEW)
+        if "production" in p.given and config.base_url in ("", PREVIEW_DOMAIN):
+            config = replace(config, base_url="" if p.production else PREVIEW_DOMAIN)
         warnings = config.warnings()
         if old.api_token and config.url != old.url:
-            warnings += still_sent(p, "org_name or base_url", "api_token")
+            warnings += changed_address_warnings(p, "org_name or base_url", "api_token")
         req.storage.put(KEY, config.dump())
         return Response(warnings=warnings) if warnings else None
 

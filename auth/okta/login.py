@@ -13,18 +13,18 @@ from ...framework.http_client import HttpClient
 from ...framework.records import dataclass
 from ...framework.storage import ReadView
 from ...framework.wire import ANY_CASE, LINE
-from ..members import can_ask
-from .api import ApiError, Factor, Okta, Refused, Transaction
-from .config import Config, Configured
+from ..members import is_safe_to_forward
+from .api import ApiError, CredentialsRejected, Factor, Okta, Transaction
+from .config import Config, ConfigRoutes
 from .members import Members
 
-_PUSH_SECONDS = 50  # Most clients time out after a minute.
+_PUSH_TIMEOUT_SECONDS = 50  # Most clients time out after a minute.
 _POLL_SECONDS = 1.0
 _PUSH, _TOTP = "push", "token:software:totp"
 _PROVIDERS = ("GOOGLE", "OKTA")
-_BYPASSED = ("MFA_REQUIRED", "MFA_ENROLL", "MFA_ENROLL_ACTIVATE")
-_FAILED = "okta authentication failed"
-_LONGEST_NONCE = 256
+_BYPASSABLE_STATUSES = ("MFA_REQUIRED", "MFA_ENROLL", "MFA_ENROLL_ACTIVATE")
+_FAILED_MESSAGE = "okta authentication failed"
+_MAX_NONCE_LENGTH = 256
 
 
 class LoginParams(Params):
@@ -50,14 +50,14 @@ class User:
     warnings: Sequence[str]
 
 
-class OktaLogins(Members, Configured):
+class OktaLogins(Members, ConfigRoutes):
     """Log in with a username and password that Okta checks."""
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._client = HttpClient()
-        self._numbers: dict[str, int] = {}  # Correct choices of pending number challenges, by login nonce.
-        self._pushed: set[str] = set()  # IDs of the users with a pending push.
+        self._challenge_numbers: dict[str, int] = {}  # Correct choices of pending number challenges, by login nonce.
+        self._pending_pushes: set[str] = set()  # IDs of the users with a pending push.
 
     async def cleanup(self) -> None:
         await self._client.close()
@@ -67,11 +67,11 @@ class OktaLogins(Members, Configured):
         """Log in. If Okta sends a push notification, the request waits until the user responds."""
         if p.provider and p.provider.upper() not in _PROVIDERS:
             raise InvalidRequest(f"provider must be one of {', '.join(_PROVIDERS)}")
-        config = await self._needed(req.storage)
+        config = await self._require_config(req.storage)
         if not config.settings.allows(req.remote_address):
             raise PermissionDenied
-        user = await req.once(lambda: self._check(req, config, p))
-        policies, groups = await self.granted(req.storage, p.username, user.groups or ())
+        user = await req.once(lambda: self._authenticate(req, config, p))
+        policies, groups = await self.resolve_policies_and_groups(req.storage, p.username, user.groups or ())
         auth = config.settings.auth(
             req.remote_address,
             display_name=p.username,
@@ -84,10 +84,10 @@ class OktaLogins(Members, Configured):
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
         """Renew a token by authenticating again with the stored password. Okta may send another push notification."""
-        config = await self._needed(req.storage)
+        config = await self._require_config(req.storage)
         p = LoginParams(username=auth.internal["username"], password=auth.internal["password"])
-        user = await req.once(lambda: self._check(req, config, p))
-        policies, groups = await self.granted(req.storage, p.username, user.groups or ())
+        user = await req.once(lambda: self._authenticate(req, config, p))
+        policies, groups = await self.resolve_policies_and_groups(req.storage, p.username, user.groups or ())
         return replace(config.settings.renewed(auth, policies), group_aliases=groups)
 
     def adopted_login(self, internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:
@@ -96,31 +96,31 @@ class OktaLogins(Members, Configured):
     @read("verify/{nonce:some}", auth=False, external=True, writes=False)
     async def number(self, req: Request, p: NonceParams) -> dict[str, Any]:
         """Read the number that the user must select on their phone to complete a number challenge."""
-        if p.nonce not in self._numbers:
+        if p.nonce not in self._challenge_numbers:
             raise NotFound
-        return {"correct_answer": self._numbers[p.nonce]}
+        return {"correct_answer": self._challenge_numbers[p.nonce]}
 
-    async def _needed(self, storage: ReadView) -> Config:
+    async def _require_config(self, storage: ReadView) -> Config:
         config = await self.config(storage)
         if config is None:
             raise InvalidRequest("Okta auth method not configured")
         return config
 
-    async def _check(self, req: Request, config: Config, p: LoginParams) -> User:
+    async def _authenticate(self, req: Request, config: Config, p: LoginParams) -> User:
         """Authenticate a user with Okta, including MFA, and fetch their groups.
 
         Raises InvalidCredentials if Okta rejects the user, and ServiceUnreachable if the API call fails.
         """
-        if not can_ask(p.username, p.password):
-            raise InvalidCredentials(_FAILED, known=False)
+        if not is_safe_to_forward(p.username, p.password):
+            raise InvalidCredentials(_FAILED_MESSAGE, known=False)
         okta, address = Okta(self._client, config.url, config.api_token), req.headers.get("x-forwarded-for", "")
         try:
             transaction = await okta.log_in(p.username, p.password)
             if transaction.status == "MFA_REQUIRED" and not config.bypass_okta_mfa:
-                transaction = await self._second_factor(okta, transaction, p, address)
-            warnings = _accepted(config, transaction)
+                transaction = await self._verify_mfa(okta, transaction, p, address)
+            warnings = _check_status(config, transaction)
             groups = await okta.groups(transaction.user) if config.api_token else None
-        except Refused as error:
+        except CredentialsRejected as error:
             raise InvalidCredentials(f"Okta auth failed: {error}", known=True) from None
         except ApiError as error:
             raise ServiceUnreachable("Okta", str(error)) from None
@@ -128,7 +128,7 @@ class OktaLogins(Members, Configured):
             warnings.append("no Okta groups found; only policies from locally-defined groups available")
         return User(transaction.login or p.username, groups, warnings)
 
-    async def _second_factor(self, okta: Okta, transaction: Transaction, p: LoginParams, address: str) -> Transaction:
+    async def _verify_mfa(self, okta: Okta, transaction: Transaction, p: LoginParams, address: str) -> Transaction:
         """Complete MFA by verifying a TOTP passcode if one was given, or else by sending a push notification."""
         provider = p.provider.upper()
         factors = {
@@ -139,36 +139,36 @@ class OktaLogins(Members, Configured):
         if p.totp and _TOTP in factors:
             return await okta.verify(transaction, factors[_TOTP], p.totp)
         if _PUSH in factors:
-            return await self._push(okta, transaction, factors[_PUSH], p.nonce, address)
+            return await self._verify_push(okta, transaction, factors[_PUSH], p.nonce, address)
         if _TOTP in factors:
             raise InvalidRequest("'totp' passcode parameter is required to perform MFA")
         raise InvalidRequest("Okta Verify Push or TOTP or Google TOTP factor is required in order to perform MFA")
 
-    async def _push(
+    async def _verify_push(
         self, okta: Okta, transaction: Transaction, factor: Factor, nonce: str, address: str
     ) -> Transaction:
         """Send a push notification and poll until the user responds. Raises InvalidCredentials on denial or timeout."""
         # Limits MFA fatigue attacks: users who get one push after another eventually approve one.
-        if transaction.user in self._pushed:
+        if transaction.user in self._pending_pushes:
             raise InvalidRequest("another login of the same user is waiting for a confirmation")
-        self._pushed.add(transaction.user)
+        self._pending_pushes.add(transaction.user)
         try:
-            async with asyncio.timeout(_PUSH_SECONDS):
+            async with asyncio.timeout(_PUSH_TIMEOUT_SECONDS):
                 current = await okta.verify(transaction, factor, forwarded_for=address)
                 while current.status == "MFA_CHALLENGE" and current.result == "WAITING":
                     if current.number is not None:
-                        if not 0 < len(nonce) <= _LONGEST_NONCE:
+                        if not 0 < len(nonce) <= _MAX_NONCE_LENGTH:
                             raise InvalidRequest(
                                 "nonce must be provided during login request when presented with number challenge"
                             )
-                        self._numbers[nonce] = current.number
+                        self._challenge_numbers[nonce] = current.number
                     await asyncio.sleep(_POLL_SECONDS)
                     current = await okta.verify(transaction, factor)
         except TimeoutError:
             raise InvalidCredentials("failed to complete multi-factor authentication", known=True) from None
         finally:
-            self._pushed.discard(transaction.user)
-            self._numbers.pop(nonce, None)
+            self._pending_pushes.discard(transaction.user)
+            self._challenge_numbers.pop(nonce, None)
         if current.result == "REJECTED":
             raise InvalidCredentials("multi-factor authentication denied", known=True)
         if current.result == "TIMEOUT":
@@ -176,15 +176,15 @@ class OktaLogins(Members, Configured):
         return current
 
 
-def _accepted(config: Config, transaction: Transaction) -> list[str]:
+def _check_status(config: Config, transaction: Transaction) -> list[str]:
     """Check the final status of a transaction, and return warnings for the user.
 
     Raises InvalidCredentials if authentication failed, and InvalidRequest if the user must first enroll in MFA.
     """
     if transaction.status == "PASSWORD_WARN":
         return ["Your Okta password expires soon; change it."]
-    if transaction.status == "SUCCESS" or (config.bypass_okta_mfa and transaction.status in _BYPASSED):
+    if transaction.status == "SUCCESS" or (config.bypass_okta_mfa and transaction.status in _BYPASSABLE_STATUSES):
         return []
     if transaction.status.startswith("MFA_ENROLL"):
-        raise InvalidRequest(f"{_FAILED}: you must complete MFA enrollment to continue")
-    raise InvalidCredentials(_FAILED, known=True)
+        raise InvalidRequest(f"{_FAILED_MESSAGE}: you must complete MFA enrollment to continue")
+    raise InvalidCredentials(_FAILED_MESSAGE, known=True)

@@ -18,7 +18,7 @@ class Members(members.Members):
     async def list_users(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the users that have a policy mapping."""
         names = (await super().list_users(req, PageParams(after=p.after.lower(), limit=p.limit)))["keys"]
-        return {"keys": [(await self.found(req.storage, "user", name) or {}).get("name", name) for name in names]}
+        return {"keys": [(await self.get_member(req.storage, "user", name) or {}).get("name", name) for name in names]}
 
     @read("users/{name:some}")
     async def read_user(self, req: Request, p: members.Name) -> dict[str, Any]:
@@ -29,4 +29,4 @@ class Members(members.Members):
     @update("users/{name:some}")
     async def write_user(self, req: Request, p: members.UserParams) -> None:
         """Set the policies and groups of a user. The user need not exist yet."""
-        await self.keep_member(req, "user", p, groups=sorted(set(p.groups)), name=p.name)
+        await self.store_member(req, "user", p, groups=sorted(set(p.groups)), name=p.name)

@@ -10,7 +10,7 @@ from .config import Config
 
 async def adopt(engine: Engine, old: OldMount, new: NewMount) -> None:
     if old.get("config") is not None:
-        new.leave(
+        new.retire(
             "config",
             "answers without a Message-Authenticator are accepted as before, although they can be forged: set"
             " require_message_authenticator if the RADIUS server sends it",

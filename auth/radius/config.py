@@ -11,13 +11,13 @@ from ...framework import Field, Request, Response, update
 from ...framework.errors import InvalidRequest
 from ...framework.optional_packages import extra
 from ...framework.records import dataclass
-from ...framework.stored_config import KEY, ShownConfig, still_sent
+from ...framework.stored_config import KEY, ReadableConfig, changed_address_warnings
 from ...framework.token_params import TokenParams
 from ...framework.wire import LINE, SECONDS
 from ..roles import StoredRole
 
-_LONGEST_IDENTIFIER = 253  # The limit for any attribute (RFC 2865 section 5).
-_LONGEST_TIMEOUT = 300
+_MAX_IDENTIFIER_BYTES = 253  # The limit for any attribute (RFC 2865 section 5).
+_MAX_TIMEOUT_SECONDS = 300
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,18 +47,18 @@ class Config(StoredRole):
             raise InvalidRequest("port must be between 1 and 65535")
         if not 0 <= self.nas_port < 1 << 32:
             raise InvalidRequest("nas_port must be between 0 and 4294967295")
-        if len(self.nas_identifier.encode("utf-8", "surrogatepass")) > _LONGEST_IDENTIFIER:
-            raise InvalidRequest(f"nas_identifier has more than {_LONGEST_IDENTIFIER} bytes")
-        if max(self.dial_timeout, self.read_timeout) > _LONGEST_TIMEOUT:
-            raise InvalidRequest(f"dial_timeout and read_timeout can be at most {_LONGEST_TIMEOUT} seconds")
-        refuse_root(self.unregistered_user_policies)
+        if len(self.nas_identifier.encode("utf-8", "surrogatepass")) > _MAX_IDENTIFIER_BYTES:
+            raise InvalidRequest(f"nas_identifier has more than {_MAX_IDENTIFIER_BYTES} bytes")
+        if max(self.dial_timeout, self.read_timeout) > _MAX_TIMEOUT_SECONDS:
+            raise InvalidRequest(f"dial_timeout and read_timeout can be at most {_MAX_TIMEOUT_SECONDS} seconds")
+        reject_root_policy(self.unregistered_user_policies)
 
 
 class ConfigParams(TokenParams, fields_of=Config):
     pass
 
 
-def refuse_root(policies: Iterable[str]) -> None:
+def reject_root_policy(policies: Iterable[str]) -> None:
     """Raise InvalidRequest if the root policy is among ``policies``."""
     if "root" in (name.lower() for name in policies):
         raise InvalidRequest("root policy cannot be granted by an auth method")
@@ -69,7 +69,7 @@ def _import_pyrad() -> None:
         import pyrad.packet  # noqa: F401
 
 
-class Configured(ShownConfig[Config]):
+class ConfigRoutes(ReadableConfig[Config]):
     """Configuration endpoints."""
 
     record = Config
@@ -81,7 +81,7 @@ class Configured(ShownConfig[Config]):
         old = await self.config(req.storage) or Config()
         config = old.changed(p, req.data)
         req.storage.put(KEY, config.dump())
-        warnings = still_sent(p, "host", "secret") if old.secret and config.host != old.host else []
+        warnings = changed_address_warnings(p, "host", "secret") if old.secret and config.host != old.host else []
         return Response(warnings=warnings) if warnings else None
 
     async def config_exists(self, req: Request, p: ConfigParams) -> bool:

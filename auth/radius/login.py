@@ -10,29 +10,29 @@ from ...framework.errors import InvalidCredentials, InvalidRequest, PermissionDe
 from ...framework.optional_packages import extra
 from ...framework.storage import ReadView
 from ...framework.wire import LINE, name_wire
-from ..members import PolicyParams, Users, can_ask, normal_name
-from .config import Config, Configured, refuse_root
+from ..members import PolicyParams, Users, is_safe_to_forward, normalize_username
+from .config import Config, ConfigRoutes, reject_root_policy
 
-_DENIED = "access denied by the authentication server"
-_LONGEST_QUESTION = 253
+_DENIED_MESSAGE = "access denied by the authentication server"
+_MAX_CHALLENGE_LENGTH = 253
 
 
 class LoginParams(Params):
-    username: Annotated[str, Field("Name of the user.", name_wire(normal_name))] = ""
+    username: Annotated[str, Field("Name of the user.", name_wire(normalize_username))] = ""
     password: Annotated[str, Field("Password of the user.", LINE, sensitive=True)] = ""
 
 
-class RadiusLogins(Users, Configured):
+class RadiusLogins(Users, ConfigRoutes):
     """Log in with a username and password that a RADIUS server checks."""
 
     @update("users/{name:some}", exists="user_exists")
     async def write_user(self, req: Request, p: PolicyParams) -> None:
         """Set the policies of a user. The user need not exist yet."""
-        refuse_root(p.policies)
-        await self.keep_member(req, "user", p)
+        reject_root_policy(p.policies)
+        await self.store_member(req, "user", p)
 
     async def user_exists(self, req: Request, p: PolicyParams) -> bool:
-        return await self.found(req.storage, "user", p.name) is not None
+        return await self.get_member(req.storage, "user", p.name) is not None
 
     @update("login[/{username:some}]", auth=False, login="username")
     async def login(self, req: Request, p: LoginParams) -> Response:
@@ -40,12 +40,12 @@ class RadiusLogins(Users, Configured):
         for name, value in (("username", p.username), ("password", p.password)):
             if not value:
                 raise InvalidRequest(f"{name} cannot be empty")
-        config = await self._needed(req.storage)
+        config = await self._require_config(req.storage)
         if not config.settings.allows(req.remote_address):
             raise PermissionDenied
         username = p.username
-        await req.once(lambda: self._check(config, username, p.password))
-        policies = await self._policies(req.storage, config, username)
+        await req.once(lambda: self._authenticate(config, username, p.password))
+        policies = await self._user_policies(req.storage, config, username)
         auth = config.settings.auth(
             req.remote_address,
             display_name=username,
@@ -61,48 +61,48 @@ class RadiusLogins(Users, Configured):
 
         Renewal fails if the password or the policies have changed, or if it was a one-time password.
         """
-        config = await self._needed(req.storage)
+        config = await self._require_config(req.storage)
         username = auth.internal["username"]
-        await req.once(lambda: self._check(config, username, auth.internal["password"]))
-        return config.settings.renewed(auth, await self._policies(req.storage, config, username))
+        await req.once(lambda: self._authenticate(config, username, auth.internal["password"]))
+        return config.settings.renewed(auth, await self._user_policies(req.storage, config, username))
 
     def adopted_login(self, internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:
         return {"username": meta.get("username", ""), "password": internal.get("password", "")}
 
-    async def _needed(self, storage: ReadView) -> Config:
+    async def _require_config(self, storage: ReadView) -> Config:
         config = await self.config(storage)
         if config is None:
             raise InvalidRequest("radius backend not configured")
         return config
 
-    async def _policies(self, storage: ReadView, config: Config, username: str) -> list[str]:
+    async def _user_policies(self, storage: ReadView, config: Config, username: str) -> list[str]:
         """Return a user's mapped policies, or ``unregistered_user_policies`` if there is no mapping."""
-        user = await self.found(storage, "user", username)
+        user = await self.get_member(storage, "user", username)
         return list(config.unregistered_user_policies if user is None else user["policies"])
 
-    async def _check(self, config: Config, username: str, password: str) -> None:
+    async def _authenticate(self, config: Config, username: str, password: str) -> None:
         """Verify a password with the RADIUS server.
 
         Raises InvalidCredentials if it is wrong, ServiceUnreachable if there is no response, and InvalidRequest if the
         server sends a challenge.
         """
         with extra("radius", "the auth method radius"):
-            from .client import LONGEST_NAME, LONGEST_PASSWORD, Challenged, NoAnswer, accepts
+            from .client import MAX_NAME_BYTES, MAX_PASSWORD_BYTES, ChallengeRequired, NoResponse, verify_password
         if (
-            not can_ask(username, password)
-            or len(username.encode()) > LONGEST_NAME
-            or len(password.encode()) > LONGEST_PASSWORD
+            not is_safe_to_forward(username, password)
+            or len(username.encode()) > MAX_NAME_BYTES
+            or len(password.encode()) > MAX_PASSWORD_BYTES
             or "\x00" in password  # RADIUS ignores trailing NUL bytes in a password.
         ):
-            raise InvalidCredentials(_DENIED, known=False)
+            raise InvalidCredentials(_DENIED_MESSAGE, known=False)
         try:
-            if await accepts(config, username, password):
+            if await verify_password(config, username, password):
                 return
-        except NoAnswer as error:
+        except NoResponse as error:
             raise ServiceUnreachable("the RADIUS server", str(error)) from None
-        except Challenged as challenge:  # Not counted as a failed login, since the password may be correct.
+        except ChallengeRequired as challenge:  # Not counted as a failed login, since the password may be correct.
             raise InvalidRequest(
-                f"the RADIUS server asks for more than this password: {str(challenge)[:_LONGEST_QUESTION]!r}. Many"
+                f"the RADIUS server asks for more than this password: {str(challenge)[:_MAX_CHALLENGE_LENGTH]!r}. Many"
                 " servers take a code together with the password"
             ) from None
-        raise InvalidCredentials(_DENIED, known=True)
+        raise InvalidCredentials(_DENIED_MESSAGE, known=True)

@@ -15,65 +15,65 @@ from ..flags import Flag
 from ..invocation import Invocation
 
 if TYPE_CHECKING:
-    from ...server.apply.entry import Folder
+    from ...server.apply.entry import DeclaredConfig
     from ...server.apply.plan import Change, Plan, Problem
 
-_SIGNS = {"create": "+", "update": "~", "delete": "-"}
+_ACTION_SYMBOLS = {"create": "+", "update": "~", "delete": "-"}
 
 
 def plan(run: Invocation) -> int:
     """Print the changes that ``apply`` would make. With ``-detailed-exitcode``, return 2 if there are any."""
-    result = _run(run, makes=False)
-    if run.table:
+    result = _run_plan(run, execute=False)
+    if run.is_table:
         for change in result.changes:
-            print(_line(change))
-        print(_summary(result, "to create", "to change", "to delete"))
+            print(_format_change(change))
+        print(_format_summary(result, "to create", "to change", "to delete"))
     else:
-        run.data({"changes": [change.shown() for change in result.changes], "unchanged": result.unchanged})
-    _report(result.problems, 1)
-    return 2 if result.changes and run.flags.on("detailed-exitcode") else 0
+        run.print_data({"changes": [change.to_dict() for change in result.changes], "unchanged": result.unchanged})
+    _raise_for_problems(result.problems, 1)
+    return 2 if result.changes and run.flags.get_bool("detailed-exitcode") else 0
 
 
 def apply(run: Invocation) -> int:
     """Reconcile the server with the configuration directory, and print a summary of the changes."""
-    result = _run(run, makes=True)
-    print(_summary(result, "created", "changed", "deleted"))
-    _report(result.problems, 2)
+    result = _run_plan(run, execute=True)
+    print(_format_summary(result, "created", "changed", "deleted"))
+    _raise_for_problems(result.problems, 2)
     return 0
 
 
-def _run(run: Invocation, *, makes: bool) -> Plan:
+def _run_plan(run: Invocation, *, execute: bool) -> Plan:
     """Load the configuration and plan it. With ``execute``, also apply it. Raises CommandError on failure."""
-    from ...server.apply.api import Refused
-    from ...server.apply.entry import FolderError
+    from ...server.apply.api import ApiError
+    from ...server.apply.entry import ConfigFilesError
 
     try:
-        return asyncio.run(_planned(run, described(run), makes=makes))
-    except (FolderError, SetupError, Refused) as error:
+        return asyncio.run(_plan_and_apply(run, load_configuration(run), execute=execute))
+    except (ConfigFilesError, SetupError, ApiError) as error:
         raise CommandError(str(error), 1) from None
 
 
-async def _planned(run: Invocation, configuration: Folder, *, makes: bool) -> Plan:
+async def _plan_and_apply(run: Invocation, configuration: DeclaredConfig, *, execute: bool) -> Plan:
     """Compute the plan, and apply it if ``execute`` is set.
 
     After applying, the returned plan lists only the changes that were made, and includes the errors of those that
     failed.
     """
-    from ...server.apply.applying import Applier
+    from ...server.apply.applier import Applier
     from ..http_api import HttpApi
 
     applied: list[Change] = []
 
     def record_change(change: Change) -> None:
         applied.append(change)
-        print(_line(change), flush=True)
+        print(_format_change(change), flush=True)
 
     api = HttpApi(run.client, terminal.warn)
     try:
         applier = Applier(api, configuration, record_change)
         result = await applier.plan()
-        if makes:
-            await asyncio.to_thread(_confirm, run, result.changes)
+        if execute:
+            await asyncio.to_thread(_confirm_deletions, run, result.changes)
             result.problems += await applier.apply(result)
             result.changes = applied
         return result
@@ -81,57 +81,57 @@ async def _planned(run: Invocation, configuration: Folder, *, makes: bool) -> Pl
         api.close()
 
 
-def _confirm(run: Invocation, changes: Sequence[Change]) -> None:
+def _confirm_deletions(run: Invocation, changes: Sequence[Change]) -> None:
     """Ask for confirmation before deleting data that the configuration cannot recreate, unless ``-yes`` is set.
 
     There is no prompt without a terminal. Raises CommandError if the user declines, or if the files may be missing only
     temporarily.
     """
-    from ...server.apply.checkout import replacing
+    from ...server.apply.checkout import update_in_progress
 
     destructive = [change for change in changes if change.loses != "nothing"]
-    if not destructive or run.flags.on("yes"):
+    if not destructive or run.flags.get_bool("yes"):
         return
-    if reason := replacing(Path(run.args[0])):
+    if reason := update_in_progress(Path(run.args[0])):
         raise CommandError(f"Nothing was changed. {destructive[0].name} may only be missing for a moment: {reason}", 1)
     if not sys.stdin.isatty():
         return
-    print("\n".join(map(_line, destructive)))
+    print("\n".join(map(_format_change, destructive)))
     objects, pronoun = ("this object", "it") if len(destructive) == 1 else (f"these {len(destructive)} objects", "them")
-    if not terminal.agreed(f"No file describes {objects}. Delete {pronoun}, with everything inside?"):
+    if not terminal.confirm(f"No file describes {objects}. Delete {pronoun}, with everything inside?"):
         raise CommandError("Nothing was changed.", 1)
 
 
-def described(run: Invocation) -> Folder:
+def load_configuration(run: Invocation) -> DeclaredConfig:
     """Load the configuration directory named by the first argument, with ``-var`` and ``-var-file`` applied.
 
     Raises FolderError if the files are invalid.
     """
-    from ...server.apply.files import load, values
+    from ...server.apply.files import load, load_variables
 
     variables: dict[str, Any] = {}
-    for file in run.flags.texts("var-file"):
-        variables |= values(Path(file))
+    for file in run.flags.get_strings("var-file"):
+        variables |= load_variables(Path(file))
     try:
-        variables |= pairs.parse([f"{name}={value}" for name, value in run.flags.pairs("var").items()])
+        variables |= pairs.parse([f"{name}={value}" for name, value in run.flags.get_pairs("var").items()])
     except pairs.PairError as error:
         raise CommandError(f"-var: {error}", 1) from None
     return load(Path(run.args[0]), variables, anywhere=True)
 
 
-def _line(change: Change) -> str:
+def _format_change(change: Change) -> str:
     fields = f": {', '.join(change.fields)}" if change.action == "update" else ""
-    return f"{_SIGNS[change.action]} {change.name}{fields}"
+    return f"{_ACTION_SYMBOLS[change.action]} {change.name}{fields}"
 
 
-def _summary(result: Plan, *labels: str) -> str:
+def _format_summary(result: Plan, *labels: str) -> str:
     """Format the number of changes of each kind. ``labels`` name the created, updated and deleted objects."""
-    counts = [sum(change.action == action for change in result.changes) for action in _SIGNS]
+    counts = [sum(change.action == action for change in result.changes) for action in _ACTION_SYMBOLS]
     parts = [f"{count} {label}" for count, label in zip(counts, labels, strict=True) if count]
     return f"{', '.join(parts) or 'No changes'}. {result.unchanged} unchanged."
 
 
-def _report(problems: Sequence[Problem], code: int) -> None:
+def _raise_for_problems(problems: Sequence[Problem], code: int) -> None:
     """Raise a CommandError with exit code ``code`` that lists the problems, if there are any."""
     if problems:
         raise CommandError("\n".join(f"! {problem}" for problem in problems), code)

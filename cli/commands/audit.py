@@ -14,15 +14,15 @@ from .data import data_argument
 
 def list_(run: Invocation) -> int:
     """List the enabled audit devices. In table format, return exit code 2 if there are none."""
-    with run.failing("Error listing audits"):
-        devices = run.client.entries("sys/audit")
-    if not run.table:
-        return run.data({path: _machine(devices[path]) for path in sorted(devices)})
+    with run.on_error("Error listing audits"):
+        devices = run.client.read_entries("sys/audit")
+    if not run.is_table:
+        return run.print_data({path: _device_output(devices[path]) for path in sorted(devices)})
     if not devices:
         print("No audit devices are enabled.")
         return 2
-    if not run.flags.on("detailed"):
-        return run.rows([(path, devices[path].get("type", ""), devices[path].get("description") or "n/a")
+    if not run.flags.get_bool("detailed"):
+        return run.print_table([(path, devices[path].get("type", ""), devices[path].get("description") or "n/a")
                          for path in sorted(devices)], ("Path", "Type", "Description"))  # fmt: skip
     rows = [
         (path, device.get("type", ""), device.get("description") or "n/a",
@@ -30,7 +30,7 @@ def list_(run: Invocation) -> int:
          " ".join(f"{key}={value}" for key, value in sorted((device.get("options") or {}).items())))
         for path, device in sorted(devices.items())
     ]  # fmt: skip
-    return run.rows(rows, ("Path", "Type", "Description", "Replication", "Options"))
+    return run.print_table(rows, ("Path", "Type", "Description", "Replication", "Options"))
 
 
 def enable(run: Invocation) -> int:
@@ -40,27 +40,27 @@ def enable(run: Invocation) -> int:
             "Error enabling audit device: audit type missing. Valid types include 'file', 'socket' and 'syslog'.", 1
         )
     kind = run.args[0].strip()
-    path = (run.flags.text("path") or kind).strip().strip("/")
-    options = {key: values.text(value) for key, value in data_argument(run.args[1:]).items()}
-    body = {"type": kind, "description": run.flags.text("description"), "options": options,
-            "local": run.flags.on("local")}  # fmt: skip
-    with run.failing("Error enabling audit device"):
+    path = (run.flags.get_string("path") or kind).strip().strip("/")
+    options = {key: values.to_text(value) for key, value in data_argument(run.args[1:]).items()}
+    body = {"type": kind, "description": run.flags.get_string("description"), "options": options,
+            "local": run.flags.get_bool("local")}  # fmt: skip
+    with run.on_error("Error enabling audit device"):
         run.client.write(f"sys/audit/{path}", body)
-    return run.say(f"Success! Enabled the {kind} audit device at: {path}/")
+    return run.echo(f"Success! Enabled the {kind} audit device at: {path}/")
 
 
 def disable(run: Invocation) -> int:
     """Disable the audit device at the given path."""
     path = run.args[0].strip().strip("/")
-    with run.failing("Error disabling audit device"):
+    with run.on_error("Error disabling audit device"):
         run.client.delete(f"sys/audit/{path}")
-    return run.say(f"Success! Disabled audit device (if it was enabled) at: {path}/")
+    return run.echo(f"Success! Disabled audit device (if it was enabled) at: {path}/")
 
 
-def _machine(device: dict[str, Any]) -> dict[str, Any]:
+def _device_output(device: dict[str, Any]) -> dict[str, Any]:
     """Return the fields of an audit device for JSON or YAML output."""
     keys = ("type", "description", "options", "local", "path")
-    return {key: values.ordered(device.get(key)) for key in keys}
+    return {key: values.sort_keys(device.get(key)) for key in keys}
 
 
 AUDIT = Group(

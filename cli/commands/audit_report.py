@@ -16,13 +16,13 @@ if TYPE_CHECKING:
 
 def report(run: Invocation) -> int:
     """Analyze audit log files: print their anomalies or, with ``-path``, the readers of a secret."""
-    from ...server.anomalies.log import AuditLog, Unreadable
+    from ...server.anomalies.log import AuditLog, UnreadableLog
 
     log = AuditLog(run.args)
-    secret = run.flags.text("path")
+    secret = run.flags.get_string("path")
     try:
-        code = _readers(run, log, secret) if secret else _unusual(run, log)
-    except Unreadable as error:
+        code = _print_readers(run, log, secret) if secret else _print_anomalies(run, log)
+    except UnreadableLog as error:
         raise CommandError(str(error), 1) from None
     if log.damaged:
         locations = "\n".join(f"  {location}" for location in log.damage)
@@ -30,7 +30,7 @@ def report(run: Invocation) -> int:
     return code
 
 
-def _readers(run: Invocation, log: AuditLog, secret: str) -> int:
+def _print_readers(run: Invocation, log: AuditLog, secret: str) -> int:
     """Print the identities that read the path ``secret`` according to the log, most recent first."""
     from ...framework.clock import rfc3339
     from ...server.anomalies.access import Readers
@@ -39,9 +39,9 @@ def _readers(run: Invocation, log: AuditLog, secret: str) -> int:
     readers = Readers(secret)
     log_start = float("inf")
     for access in log:
-        readers.see(access)
+        readers.observe(access)
         log_start = min(log_start, access.time)
-    _check(log)
+    _require_entries(log)
     records: list[dict[str, Any]] = [
         {
             "last_read": rfc3339(reader.last.time),
@@ -53,36 +53,38 @@ def _readers(run: Invocation, log: AuditLog, secret: str) -> int:
         }
         for reader in readers.newest_first()
     ]
-    if not run.table:
-        return run.data({"path": secret, "entries": log.entries, "readers": records})
+    if not run.is_table:
+        return run.print_data({"path": secret, "entries": log.entries, "readers": records})
     if not records:
         subject = f"anything below {secret}" if secret.endswith("/") else secret
         mount_hint = "" if "/" in secret else " The path of a secret begins with its mount, such as secret/."
-        return run.say(f"Nobody has read {subject} since {rfc3339(log_start)}, when these files begin.{mount_hint}")
+        return run.echo(f"Nobody has read {subject} since {rfc3339(log_start)}, when these files begin.{mount_hint}")
     rows = [(record["last_read"], record["identity"], record["address"], str(record["reads"])) for record in records]
-    return run.rows(rows, ("Last Read", "Identity", "Address", "Reads"))
+    return run.print_table(rows, ("Last Read", "Identity", "Address", "Reads"))
 
 
-def _unusual(run: Invocation, log: AuditLog) -> int:
+def _print_anomalies(run: Invocation, log: AuditLog) -> int:
     """Run anomaly detection on the log and print the findings."""
-    from ...server.anomalies.detector import findings
+    from ...server.anomalies.detector import detect_anomalies
     from ...server.config.model import AnomalyDetectionConfig
 
-    learning_period = run.flags.number("learning-period") / durations.SECOND
-    anomalies = [finding.shown() for finding in findings(log, AnomalyDetectionConfig(learning_period=learning_period))]
-    _check(log)
-    if not run.table:
-        return run.data({"entries": log.entries, "findings": anomalies})
+    learning_period = run.flags.get_int("learning-period") / durations.SECOND
+    anomalies = [
+        finding.to_dict() for finding in detect_anomalies(log, AnomalyDetectionConfig(learning_period=learning_period))
+    ]
+    _require_entries(log)
+    if not run.is_table:
+        return run.print_data({"entries": log.entries, "findings": anomalies})
     if not anomalies:
-        return run.say(f"Nothing was unusual in {log.entries:,} entries.")
+        return run.echo(f"Nothing was unusual in {log.entries:,} entries.")
     rows = [
         (finding["time"], finding["kind"], finding["identity"], finding["address"], finding["reason"])
         for finding in anomalies
     ]
-    return run.rows(rows, ("Time", "Kind", "Identity", "Address", "Reason"))
+    return run.print_table(rows, ("Time", "Kind", "Identity", "Address", "Reason"))
 
 
-def _check(log: AuditLog) -> None:
+def _require_entries(log: AuditLog) -> None:
     """Raise CommandError if the log contains no valid audit entries."""
     if not log.entries:
         locations = "\n".join(f"  {location}" for location in log.damage)

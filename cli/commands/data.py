@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from typing import Any
 
-from .. import global_flags, pairs, second_factor, values
+from .. import global_flags, mfa_prompt, pairs, values
 from ..client import APIError
 from ..command import ONE, Arity, Command
 from ..envelope import Secret
@@ -35,36 +35,36 @@ def data_argument(arguments: list[str]) -> dict[str, Any]:
 def query_argument(arguments: list[str], description: str = "K=V data") -> dict[str, list[str]]:
     """Parse K=V arguments into query parameters. Raises CommandError, naming ``description``, if they are invalid."""
     try:
-        return pairs.strings(arguments)
+        return pairs.parse_query(arguments)
     except pairs.PairError as e:
         raise CommandError(f"Failed to parse {description}: {e}", 1) from e
 
 
-def _snapshot(run: Invocation) -> dict[str, list[str]]:
+def _snapshot_query(run: Invocation) -> dict[str, list[str]]:
     """Return the query parameter for ``-snapshot-id``, if it is set. A server without loaded snapshots rejects it."""
-    return {"read_snapshot_id": [run.flags.text("snapshot-id")]} if run.flags.given("snapshot-id") else {}
+    return {"read_snapshot_id": [run.flags.get_string("snapshot-id")]} if run.flags.is_set("snapshot-id") else {}
 
 
 def read(run: Invocation) -> int:
     path = path_argument(run.args[0])
-    query = query_argument(run.args[1:]) | _snapshot(run)
+    query = query_argument(run.args[1:]) | _snapshot_query(run)
     if run.format == "raw":
-        with run.failing(f"Error reading: {path}"):
+        with run.on_error(f"Error reading: {path}"):
             body = run.client.request("GET", path, query=query).body
         sys.stdout.write(body.decode(errors="surrogateescape") + "\n")
         return 0
-    with run.failing(f"Error reading {path}"):
+    with run.on_error(f"Error reading {path}"):
         secret = run.client.read(path, query)
     if secret is None:
         raise CommandError(f"No value found at {path}")
-    return run.secret(secret, run.flags.text("field"))
+    return run.print_secret(secret, run.flags.get_string("field"))
 
 
 def write(run: Invocation) -> int:
     return _write(run, "PUT")
 
 
-ANSWERED = "data", "auth", "wrap_info", "warnings"
+_RESPONSE_PARTS = "data", "auth", "wrap_info", "warnings"
 
 
 def patch(run: Invocation) -> int:
@@ -74,78 +74,78 @@ def patch(run: Invocation) -> int:
 def _write(run: Invocation, method: str) -> int:
     """Send the K=V arguments to the path with PUT or PATCH, complete any MFA challenge, and print the response."""
     path, arguments = path_argument(run.args[0]), run.args[1:]
-    if not arguments and not run.flags.on("force"):
+    if not arguments and not run.flags.get_bool("force"):
         raise CommandError("Must supply data or use -force", 1)
     data = data_argument(arguments)
-    with run.failing(f"Error writing data to {path}"):
+    with run.on_error(f"Error writing data to {path}"):
         secret = run.client.write(path, data) if method == "PUT" else run.client.patch(path, data)
-        if secret is not None and second_factor.is_wanted(secret):
-            secret = second_factor.validate(run, secret) or secret
-    field = run.flags.text("field")
+        if secret is not None and mfa_prompt.is_required(secret):
+            secret = mfa_prompt.validate(run, secret) or secret
+    field = run.flags.get_string("field")
     if secret is None and field:
         return 0  # print nothing, because a script would treat any output as the value
-    if secret is None or (run.table and not field and not any(secret.get(part) for part in ANSWERED)):
-        return run.success(f"Data written to: {path}")
-    return run.secret(secret, field)
+    if secret is None or (run.is_table and not field and not any(secret.get(part) for part in _RESPONSE_PARTS)):
+        return run.print_success(f"Data written to: {path}")
+    return run.print_secret(secret, field)
 
 
 def delete(run: Invocation) -> int:
     path = path_argument(run.args[0])
     query = query_argument(run.args[1:], "string list data")
-    with run.failing(f"Error deleting {path}"):
+    with run.on_error(f"Error deleting {path}"):
         secret = run.client.delete(path, query)
     if secret is None:
-        return run.success(f"Data deleted (if it existed) at: {path}")
-    return run.secret(secret, run.flags.text("field"))
+        return run.print_success(f"Data deleted (if it existed) at: {path}")
+    return run.print_secret(secret, run.flags.get_string("field"))
 
 
 def list_(run: Invocation) -> int:
-    return listing(run, path_argument(run.args[0]), scan=False)
+    return list_keys(run, path_argument(run.args[0]), scan=False)
 
 
 def scan(run: Invocation) -> int:
-    return listing(run, path_argument(run.args[0]), scan=True)
+    return list_keys(run, path_argument(run.args[0]), scan=True)
 
 
-def listing(run: Invocation, path: str, scan: bool) -> int:
+def list_keys(run: Invocation, path: str, scan: bool) -> int:
     """List and print the keys under ``path``, recursively if ``scan`` is set. Returns the exit code."""
-    after, limit = run.flags.text("after"), run.flags.number("limit")
+    after, limit = run.flags.get_string("after"), run.flags.get_int("limit")
     query: dict[str, Any] = {"after": after, "limit": limit if limit > 0 else -1} if after or limit > 0 else {}
-    query |= _snapshot(run)
-    with run.failing(f"Error {'scanning' if scan else 'listing'} {path}"):
+    query |= _snapshot_query(run)
+    with run.on_error(f"Error {'scanning' if scan else 'listing'} {path}"):
         secret = run.client.list(path, query, scan)
-    if run.table and secret and secret.get("warnings") and secret.get("data") is None:
-        run.warnings(secret)  # e.g. a warning to use "kv list" for this path
+    if run.is_table and secret and secret.get("warnings") and secret.get("data") is None:
+        run.print_warnings(secret)  # e.g. a warning to use "kv list" for this path
         return 0  # as in Vault
-    return keys(run, secret, path)
+    return print_keys(run, secret, path)
 
 
-def keys(run: Invocation, secret: Secret | None, path: str) -> int:
+def print_keys(run: Invocation, secret: Secret | None, path: str) -> int:
     """Print the keys of a LIST response. With ``-detailed``, add a column for each field of ``key_info``.
 
     If there are no keys, the command fails with exit code 2.
     """
     data = (secret or {}).get("data") or {}
     if secret and secret.get("wrap_info"):
-        return run.secret(secret)
-    if run.format in ("json", "yaml") and run.flags.on("detailed") and secret:
-        return run.secret(secret)
+        return run.print_secret(secret)
+    if run.format in ("json", "yaml") and run.flags.get_bool("detailed") and secret:
+        return run.print_secret(secret)
     key_names = data.get("keys")
     if not key_names:
-        if not run.table:
-            run.data({})
+        if not run.is_table:
+            run.print_data({})
             return 2
-        run.warnings(secret)
+        run.print_warnings(secret)
         raise CommandError(f"No value found at {path}")
-    if not run.table:
-        return run.data(key_names)
-    run.warnings(secret)
-    details = data.get("key_info") if run.flags.on("detailed") else None
+    if not run.is_table:
+        return run.print_data(key_names)
+    run.print_warnings(secret)
+    details = data.get("key_info") if run.flags.get_bool("detailed") else None
     if not details:
-        return run.say("\n".join(["Keys", "----", *sorted(key_names)]))
+        return run.echo("\n".join(["Keys", "----", *sorted(key_names)]))
     columns = sorted({name for info in details.values() for name in info})
-    body = [[key, *(values.text(details.get(key, {}).get(name)) for name in columns)] for key in key_names]
-    return run.rows(body, ["Keys", *columns])
+    body = [[key, *(values.to_text(details.get(key, {}).get(name)) for name in columns)] for key in key_names]
+    return run.print_table(body, ["Keys", *columns])
 
 
 def unwrap(run: Invocation) -> int:
@@ -154,8 +154,8 @@ def unwrap(run: Invocation) -> int:
     token = run.args[0].strip() if run.args else ""
     body: dict[str, str] | None = {"token": token} if token else None
     if token and not client.settings.token:
-        client, body = client.with_(token=token), None
-    with run.failing("Error unwrapping"):
+        client, body = client.with_settings(token=token), None
+    with run.on_error("Error unwrapping"):
         try:
             secret = client.write("sys/wrapping/unwrap", body)
         except APIError as e:
@@ -164,7 +164,7 @@ def unwrap(run: Invocation) -> int:
             secret = e.secret
     if secret is None:
         raise CommandError("Could not find wrapped response")
-    return run.secret(secret, run.flags.text("field"))
+    return run.print_secret(secret, run.flags.get_string("field"))
 
 
 READ = Command(

@@ -25,7 +25,7 @@ from ..errors import CommandError
 from ..flags import Flag
 from ..invocation import Invocation
 
-_POLLED = {
+_POLLED_TARGETS = {
     "config": ("config.json", {"config": "sys/config/state/sanitized"}),
     "host": ("host_info.json", {"": "sys/host-info"}),
     "metrics": ("metrics.json", {"": "sys/metrics"}),
@@ -34,53 +34,53 @@ _POLLED = {
 }
 """Maps each target to its file and to the API paths that make up one entry, by key. The response for the key "" is
 merged into the entry."""
-_WHATEVER_STATE = {"sealedcode": 299, "uninitcode": 299, "standbyok": "true"}
+_HEALTH_QUERY = {"sealedcode": 299, "uninitcode": 299, "standbyok": "true"}
 _PROFILES = {"goroutine": "sys/pprof/goroutine", "heap": "sys/pprof/heap"}
-_TARGETS = (*_POLLED, "pprof", "log")
-_PATIENCE = 10.0  # how long to wait for the log stream to start
-_SHORTEST = 5 * durations.SECOND
+_TARGETS = (*_POLLED_TARGETS, "pprof", "log")
+_LOG_START_TIMEOUT_SECONDS = 10.0  # how long to wait for the log stream to start
+_MIN_PERIOD_NS = 5 * durations.SECOND
 
 
-class Package:
+class DebugBundle:
     """The files of a debug bundle. They are small, so they are kept in memory until the bundle is written."""
 
     def __init__(self) -> None:
         self.files: dict[str, bytes] = {}
         self.errors: list[dict[str, str]] = []
-        self._answers: dict[str, list[Any]] = {}
+        self._poll_entries: dict[str, list[Any]] = {}
 
     def poll(self, run: Invocation, target: str) -> None:
         """Read the API paths of a target, and append the responses to its file as one entry.
 
         Errors are recorded, and the capture continues.
         """
-        file, parts = _POLLED[target]
+        file, parts = _POLLED_TARGETS[target]
         entry: dict[str, Any] = {}
         for name, path in parts.items():
-            with self.noting(target):
-                response = run.client.answer("GET", path, query=_WHATEVER_STATE if name == "health" else {})
+            with self.record_errors(target):
+                response = run.client.request_data("GET", path, query=_HEALTH_QUERY if name == "health" else {})
                 entry |= {name: response} if name else response
         if entry:
-            self._answers.setdefault(file, []).append(entry | {"timestamp": entry.get("timestamp") or _now()})
+            self._poll_entries.setdefault(file, []).append(entry | {"timestamp": entry.get("timestamp") or _now()})
 
-    def profile(self, run: Invocation) -> None:
+    def capture_profiles(self, run: Invocation) -> None:
         """Fetch the goroutine and heap profiles, and add them under a directory named after the current time."""
         directory = _now().replace(":", "-")
         for name, path in _PROFILES.items():
-            with self.noting(f"pprof.{name}"):
+            with self.record_errors(f"pprof.{name}"):
                 self.files[f"{directory}/{name}.txt"] = run.client.request("GET", path).body
 
     @contextlib.contextmanager
-    def noting(self, target: str) -> Iterator[None]:
+    def record_errors(self, target: str) -> Iterator[None]:
         """Catch a ClientError raised in the block, and record it as an error of ``target``."""
         try:
             yield
         except ClientError as error:
             self.errors.append({"error": str(error), "target": target, "timestamp": _now()})
 
-    def contents(self) -> dict[str, Any]:
+    def file_index(self) -> dict[str, Any]:
         """Return the bundle's file names grouped by directory, for ``index.json``."""
-        names = sorted([*self.files, *self._answers])
+        names = sorted([*self.files, *self._poll_entries])
         index: dict[str, Any] = {"files": [name for name in names if "/" not in name]}
         for name in names:
             directory, slash, file = name.partition("/")
@@ -91,9 +91,9 @@ class Package:
 
     def write(self, destination: Path, *, compress: bool) -> None:
         """Write the bundle as a directory or a .tar.gz file that only the owner can read. Raises OSError on failure."""
-        files = self.files | {name: _json(entries) for name, entries in self._answers.items()}
+        files = self.files | {name: _encode_json(entries) for name, entries in self._poll_entries.items()}
         if compress:
-            with outputs.writing(str(destination)) as raw, tarfile.open(fileobj=raw, mode="w:gz") as archive:
+            with outputs.open_output(str(destination)) as raw, tarfile.open(fileobj=raw, mode="w:gz") as archive:
                 for name, content in sorted(files.items()):
                     entry = tarfile.TarInfo(f"{destination.name.removesuffix('.tar.gz')}/{name}")
                     entry.size, entry.mode, entry.mtime = len(content), 0o600, int(time.time())
@@ -109,7 +109,7 @@ class Package:
 def debug(run: Invocation) -> int:
     """Capture the selected targets for ``-duration``, and write them to a debug bundle."""
     flags = run.flags
-    requested = [target for text in flags.texts("target") for target in text.split(",")]
+    requested = [target for text in flags.get_strings("target") for target in text.split(",")]
     targets = [target for target in requested if target in _TARGETS] if requested else list(_TARGETS)
     if unknown := [target for target in requested if target not in _TARGETS]:
         terminal.warn(f"-target: {', '.join(unknown)} ignored; use {', '.join(_TARGETS)}")
@@ -117,43 +117,45 @@ def debug(run: Invocation) -> int:
         raise CommandError("-target names nothing to collect", 1)
     periods_ns = []
     for name in ("duration", "interval", "metrics-interval"):
-        period_ns = flags.number(name)
-        if period_ns < _SHORTEST:
+        period_ns = flags.get_int(name)
+        if period_ns < _MIN_PERIOD_NS:
             terminal.warn(f"-{name} is raised to its minimum, 5s")
-        periods_ns.append(max(period_ns, _SHORTEST))
+        periods_ns.append(max(period_ns, _MIN_PERIOD_NS))
     duration, interval, metrics_interval = (period_ns / durations.SECOND for period_ns in periods_ns)
-    compress = flags.on("compress")
-    destination = Path(flags.text("output") or time.strftime("caveau-debug-%Y-%m-%dT%H-%M-%SZ", time.gmtime()))
+    compress = flags.get_bool("compress")
+    destination = Path(flags.get_string("output") or time.strftime("caveau-debug-%Y-%m-%dT%H-%M-%SZ", time.gmtime()))
     if compress and not destination.name.endswith(".tar.gz") and (destination.is_dir() or not destination.exists()):
         destination = destination.with_name(f"{destination.name}.tar.gz")
     if destination.exists():
         raise CommandError(f"{destination} already exists", 1)
-    with _writing(destination):  # check that the destination is writable before capturing anything
+    with _handle_write_errors(destination):  # check that the destination is writable before capturing anything
         destination.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         tempfile.TemporaryFile(dir=destination.parent).close()
-    with run.failing("Error reading the server's status"):
-        health = run.client.answer("GET", "sys/health", query=_WHATEVER_STATE)
-    bundle, started_at = Package(), _now()
-    run.say(f"==> Starting debug capture of {', '.join(targets)} for {duration:g}s; Ctrl-C ends it early")
-    log_capture = _log_lines(run, bundle, flags.text("log-format")) if "log" in targets else contextlib.nullcontext()
+    with run.on_error("Error reading the server's status"):
+        health = run.client.request_data("GET", "sys/health", query=_HEALTH_QUERY)
+    bundle, started_at = DebugBundle(), _now()
+    run.echo(f"==> Starting debug capture of {', '.join(targets)} for {duration:g}s; Ctrl-C ends it early")
+    log_capture = (
+        _capture_log(run, bundle, flags.get_string("log-format")) if "log" in targets else contextlib.nullcontext()
+    )
     with log_capture, contextlib.suppress(KeyboardInterrupt):
         _capture(run, bundle, targets, duration, interval, metrics_interval)
     index = {
         "version": 1, "vault_address": run.client.settings.address.text, "client_version": __version__,
         "server_version": health.get("version", ""), "timestamp": started_at, "duration_seconds": int(duration),
         "interval_seconds": int(interval), "metrics_interval_seconds": int(metrics_interval), "compress": compress,
-        "targets": targets, "output": bundle.contents(), "errors": bundle.errors,
+        "targets": targets, "output": bundle.file_index(), "errors": bundle.errors,
     }  # fmt: skip
-    bundle.files["index.json"] = _json(index)
-    with _writing(destination):
+    bundle.files["index.json"] = _encode_json(index)
+    with _handle_write_errors(destination):
         bundle.write(destination, compress=compress)
     if bundle.errors:
-        run.say(f"{len(bundle.errors)} answers are missing. index.json has the reasons.")
-    return run.say(f"Success! Bundle written to: {destination}")
+        run.echo(f"{len(bundle.errors)} answers are missing. index.json has the reasons.")
+    return run.echo(f"Success! Bundle written to: {destination}")
 
 
 @contextlib.contextmanager
-def _writing(destination: Path) -> Iterator[None]:
+def _handle_write_errors(destination: Path) -> Iterator[None]:
     """Convert an OSError raised in the block to a CommandError that names ``destination``."""
     try:
         yield
@@ -162,7 +164,7 @@ def _writing(destination: Path) -> Iterator[None]:
 
 
 def _capture(
-    run: Invocation, bundle: Package, targets: list[str], duration: float, interval: float, metrics_interval: float
+    run: Invocation, bundle: DebugBundle, targets: list[str], duration: float, interval: float, metrics_interval: float
 ) -> None:
     """Poll each target at the start and then at its interval, for ``duration`` seconds."""
     started_at = time.monotonic()
@@ -172,7 +174,7 @@ def _capture(
         for target in [name for name in due if due[name] <= now]:
             due[target] = now + (metrics_interval if target == "metrics" else interval)
             if target == "pprof":
-                bundle.profile(run)
+                bundle.capture_profiles(run)
             else:
                 bundle.poll(run, target)
         if min(due.values()) >= started_at + duration:
@@ -182,15 +184,15 @@ def _capture(
 
 
 @contextlib.contextmanager
-def _log_lines(run: Invocation, bundle: Package, format: str) -> Iterator[None]:
+def _capture_log(run: Invocation, bundle: DebugBundle, format: str) -> Iterator[None]:
     """Stream the server's log into the bundle while the block runs. The daemon thread runs until the process exits."""
     buffer, started = io.BytesIO(), threading.Event()
 
     def collect() -> None:
         try:
             with (
-                bundle.noting("log"),
-                run.client.lines("sys/monitor", {"log_level": "trace", "log_format": format}) as lines,
+                bundle.record_errors("log"),
+                run.client.stream_lines("sys/monitor", {"log_level": "trace", "log_format": format}) as lines,
             ):
                 started.set()
                 buffer.writelines(lines)
@@ -198,7 +200,7 @@ def _log_lines(run: Invocation, bundle: Package, format: str) -> Iterator[None]:
             started.set()
 
     threading.Thread(target=collect, daemon=True).start()
-    started.wait(_PATIENCE)
+    started.wait(_LOG_START_TIMEOUT_SECONDS)
     yield
     bundle.files["caveau.log"] = buffer.getvalue()
 
@@ -207,7 +209,7 @@ def _now() -> str:
     return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
 
 
-def _json(value: Any) -> bytes:
+def _encode_json(value: Any) -> bytes:
     return json.dumps(value, indent=2).encode() + b"\n"
 
 

@@ -13,34 +13,40 @@ from ..flags import Flag
 from ..invocation import Invocation
 
 
-class _TimeIsUp(Exception):
+class _TimeoutExpired(Exception):
     """Raised by the SIGALRM handler when ``-timeout`` expires."""
 
 
-def _interrupt(signum: int, frame: FrameType | None) -> None:
+def _raise_timeout(signum: int, frame: FrameType | None) -> None:
     """Handle SIGALRM by raising an exception that stops the subscription."""
-    raise _TimeIsUp
+    raise _TimeoutExpired
 
 
 def subscribe(run: Invocation) -> int:
     """Print events as JSON lines until ``-timeout`` expires. Raises CommandError if the server closes the stream."""
-    query = {"json": "true", "filter": run.flags.text("filter"), "namespaces": run.flags.texts("namespaces")}
-    timeout = run.flags.number("timeout") / durations.SECOND
+    query = {
+        "json": "true",
+        "filter": run.flags.get_string("filter"),
+        "namespaces": run.flags.get_strings("namespaces"),
+    }
+    timeout = run.flags.get_int("timeout") / durations.SECOND
     if sys.platform == "win32":
         if timeout:
             raise CommandError("-timeout does not work on Windows", 1)
     elif timeout:
-        signal.signal(signal.SIGALRM, _interrupt)
+        signal.signal(signal.SIGALRM, _raise_timeout)
         signal.setitimer(signal.ITIMER_REAL, timeout)
     try:
         with (
-            run.failing("Error subscribing to events"),
-            run.client.lines(f"sys/events/subscribe/{run.args[0]}", {k: v for k, v in query.items() if v}) as lines,
+            run.on_error("Error subscribing to events"),
+            run.client.stream_lines(
+                f"sys/events/subscribe/{run.args[0]}", {k: v for k, v in query.items() if v}
+            ) as lines,
         ):
             for line in lines:
                 sys.stdout.write(line.decode(errors="replace"))
                 sys.stdout.flush()
-    except _TimeIsUp:
+    except _TimeoutExpired:
         return 0
     finally:
         if sys.platform != "win32" and timeout:

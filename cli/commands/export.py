@@ -12,38 +12,38 @@ from ..flags import Flag
 from ..invocation import Invocation
 
 if TYPE_CHECKING:
-    from ...server.apply.exporting import Files
+    from ...server.apply.exporter import Files
 
 
 def export(run: Invocation) -> int:
     """Export the server's configuration, and optionally its KV secrets, to a new or empty directory."""
     from ...server.apply import sops
-    from ...server.apply.api import Refused
-    from ...server.apply.entry import FolderError
-    from ...server.apply.exporting import write_files
-    from ...server.apply.references import escaped
+    from ...server.apply.api import ApiError
+    from ...server.apply.entry import ConfigFilesError
+    from ...server.apply.exporter import write_files
+    from ...server.apply.references import escape_references
 
     directory = Path(run.args[0])
     if directory.exists() and not (directory.is_dir() and not any(directory.iterdir())):
         raise CommandError(f"{directory} already has files: name a new folder, and compare the two", 1)
-    encrypt = run.flags.on("sops")
+    encrypt = run.flags.get_bool("sops")
     secrets: Files = {}
     try:
-        files, secrets = asyncio.run(_read(run, secrets=encrypt or run.flags.on("secrets")))
+        files, secrets = asyncio.run(_fetch_files(run, secrets=encrypt or run.flags.get_bool("secrets")))
         write_files(directory, files, 0o644)
         if encrypt:
-            write_files(directory, secrets, 0o600, sops.encrypted)
+            write_files(directory, secrets, 0o600, sops.encrypt_file)
         else:
-            write_files(directory, escaped(secrets), 0o600)
-    except (FolderError, Refused) as error:
+            write_files(directory, escape_references(secrets), 0o600)
+    except (ConfigFilesError, ApiError) as error:
         raise CommandError(str(error), 1) from None
     count = sum(map(len, [*files.values(), *secrets.values()]))
-    return run.say(f"Success! Described {count} objects in {len(files) + len(secrets)} files in {directory}")
+    return run.echo(f"Success! Described {count} objects in {len(files) + len(secrets)} files in {directory}")
 
 
-async def _read(run: Invocation, *, secrets: bool) -> tuple[Files, Files]:
+async def _fetch_files(run: Invocation, *, secrets: bool) -> tuple[Files, Files]:
     """Fetch the contents of the configuration files and of the secret files (empty unless ``secrets`` is set)."""
-    from ...server.apply.exporting import Exporter
+    from ...server.apply.exporter import Exporter
     from ..http_api import HttpApi
 
     api = HttpApi(run.client)

@@ -8,69 +8,73 @@ from ..errors import CommandError
 from ..flags import Flag
 from ..invocation import Invocation
 
-_HOLDER = (Flag("user", "string", "Name of the user's entity."), Flag("group", "string", "Name of the group."))
+_HOLDER_FLAGS = (Flag("user", "string", "Name of the user's entity."), Flag("group", "string", "Name of the group."))
 _DRY_RUN = Flag("dry-run", "bool", "Show the warnings and the resulting grants, but change nothing.")
 
 
-def _holder(run: Invocation) -> str:
+def _holder_path(run: Invocation) -> str:
     """Return the part of the API path that names the entity or group."""
-    user, group = run.flags.text("user"), run.flags.text("group")
+    user, group = run.flags.get_string("user"), run.flags.get_string("group")
     if bool(user) == bool(group):
         raise CommandError("Specify either -user or -group.", 1)
     return f"entity/name/{user}" if user else f"group/name/{group}"
 
 
 def add(run: Invocation) -> int:
-    return _change(run, run.flags.text("level"))
+    return _set_grant(run, run.flags.get_string("level"))
 
 
 def remove(run: Invocation) -> int:
-    return _change(run, None)
+    return _set_grant(run, None)
 
 
-def _change(run: Invocation, level: str | None) -> int:
+def _set_grant(run: Invocation, level: str | None) -> int:
     """Set the grant for the path argument to ``level``, or remove the grant if ``level`` is None."""
-    api_path, path = f"sys/grants/{_holder(run)}", run.args[0]
-    with run.failing(f"Error changing the grant for {path}"):
+    api_path, path = f"sys/grants/{_holder_path(run)}", run.args[0]
+    with run.on_error(f"Error changing the grant for {path}"):
         if level is None:  # a typo must not look like a successful removal
             grants = ((run.client.read(api_path) or {}).get("data") or {}).get("grants") or {}
             if path not in grants:
                 raise CommandError(f"There is no grant for {path}. Existing grants: {', '.join(grants) or 'none'}")
-        response = run.client.patch(api_path, {"grants": {path: level}, "dry_run": run.flags.on("dry-run")})
-    return _show(run, response)
+        response = run.client.patch(api_path, {"grants": {path: level}, "dry_run": run.flags.get_bool("dry-run")})
+    return _print_grants(run, response)
 
 
 def convert(run: Invocation) -> int:
     """Replace the policies that the UI of earlier releases generated for a user or group with grants."""
-    path = f"sys/grants/convert/{_holder(run)}"
-    with run.failing("Error converting policies"):
-        response = run.client.write(path, {"dry_run": run.flags.on("dry-run")}, "POST")
-    return _show(run, response)
+    path = f"sys/grants/convert/{_holder_path(run)}"
+    with run.on_error("Error converting policies"):
+        response = run.client.write(path, {"dry_run": run.flags.get_bool("dry-run")}, "POST")
+    return _print_grants(run, response)
 
 
-def _show(run: Invocation, response: Secret | None) -> int:
+def _print_grants(run: Invocation, response: Secret | None) -> int:
     """Print the warnings and the grants in a response for one user or group."""
-    run.warnings(response)
+    run.print_warnings(response)
     data = (response or {}).get("data") or {}
-    if not run.table:
-        return run.data(data)
-    return run.rows(list(data["grants"].items()), ("Path", "Level")) if data.get("grants") else run.say("No grants.")
+    if not run.is_table:
+        return run.print_data(data)
+    return (
+        run.print_table(list(data["grants"].items()), ("Path", "Level"))
+        if data.get("grants")
+        else run.echo("No grants.")
+    )
 
 
 def list_(run: Invocation) -> int:
-    if run.flags.text("user") or run.flags.text("group"):
+    if run.flags.get_string("user") or run.flags.get_string("group"):
         if run.args:
             raise CommandError("Specify either a path, or -user or -group.", 1)
-        with run.failing("Error listing grants"):
-            return _show(run, run.client.read(f"sys/grants/{_holder(run)}"))
-    with run.failing("Error listing grants"):
+        with run.on_error("Error listing grants"):
+            return _print_grants(run, run.client.read(f"sys/grants/{_holder_path(run)}"))
+    with run.on_error("Error listing grants"):
         response = run.client.read("sys/grants", {"path": run.args[0] if run.args else ""})
-    run.warnings(response)
+    run.print_warnings(response)
     grants = ((response or {}).get("data") or {}).get("grants") or []
-    if not run.table:
-        return run.data(grants)
+    if not run.is_table:
+        return run.print_data(grants)
     rows = [(grant["path"], grant["level"], grant["kind"], grant["name"]) for grant in grants]
-    return run.rows(rows, ("Path", "Level", "Kind", "Name")) if rows else run.say("No grants.")
+    return run.print_table(rows, ("Path", "Level", "Kind", "Name")) if rows else run.echo("No grants.")
 
 
 GRANT = Group(
@@ -80,17 +84,46 @@ GRANT = Group(
     "    $ caveau grant add -group=family -level=editor secret/family/",
     summary="Share secrets and folders",
     children=(
-        Command("add", add, "Adds a grant, or changes its level. Prints a warning if this reduces access.\n\n"
-                "    $ caveau grant add -user=ann secret/family/wifi",
-                summary="Share a secret or folder", usage="[options] PATH", arity=ONE, formats=True,
-                flags=(*_HOLDER, Flag("level", "string", "reader, editor or writer.", default="reader"), _DRY_RUN)),
-        Command("convert", convert, "Replaces the policies that the web UI of earlier releases generated with "
-                "grants.\n\n    $ caveau grant convert -user=ann",
-                summary="Convert generated policies to grants", formats=True, flags=(*_HOLDER, _DRY_RUN)),
-        Command("list", list_, "Lists all grants, those for a path, or those of a user or group.\n\n"
-                "    $ caveau grant list secret/family/",
-                summary="List grants", usage="[options] [PATH]", arity=Arity(0, 1), formats=True, flags=_HOLDER),
-        Command("remove", remove, "Removes a grant.\n\n    $ caveau grant remove -user=ann secret/family/wifi",
-                summary="Remove a grant", usage="[options] PATH", arity=ONE, formats=True, flags=(*_HOLDER, _DRY_RUN)),
+        Command(
+            "add",
+            add,
+            "Adds a grant, or changes its level. Prints a warning if this reduces access.\n\n"
+            "    $ caveau grant add -user=ann secret/family/wifi",
+            summary="Share a secret or folder",
+            usage="[options] PATH",
+            arity=ONE,
+            formats=True,
+            flags=(*_HOLDER_FLAGS, Flag("level", "string", "reader, editor or writer.", default="reader"), _DRY_RUN),
+        ),
+        Command(
+            "convert",
+            convert,
+            "Replaces the policies that the web UI of earlier releases generated with "
+            "grants.\n\n    $ caveau grant convert -user=ann",
+            summary="Convert generated policies to grants",
+            formats=True,
+            flags=(*_HOLDER_FLAGS, _DRY_RUN),
+        ),
+        Command(
+            "list",
+            list_,
+            "Lists all grants, those for a path, or those of a user or group.\n\n"
+            "    $ caveau grant list secret/family/",
+            summary="List grants",
+            usage="[options] [PATH]",
+            arity=Arity(0, 1),
+            formats=True,
+            flags=_HOLDER_FLAGS,
+        ),
+        Command(
+            "remove",
+            remove,
+            "Removes a grant.\n\n    $ caveau grant remove -user=ann secret/family/wifi",
+            summary="Remove a grant",
+            usage="[options] PATH",
+            arity=ONE,
+            formats=True,
+            flags=(*_HOLDER_FLAGS, _DRY_RUN),
+        ),
     ),
-)  # fmt: skip
+)

@@ -13,41 +13,41 @@ from ..envelope import Secret
 from ..errors import CommandError
 from ..flags import Flag
 from ..invocation import Invocation
-from .data import data_argument, keys, path_argument
-from .kv_mount import MOUNT, VERSIONS, Place, halves, is_missing, locate, versions
+from .data import data_argument, path_argument, print_keys
+from .kv_mount import MOUNT, VERSIONS, KvLocation, is_mistaken_api_path, locate, parse_versions, split_data_and_metadata
 
 CAS = Flag("cas", "int", "Write only if this is the current version; 0 means that the key must not exist.", default=-1)
 
 
 def get(run: Invocation) -> int:
     location = locate(run, exact=True)
-    version = run.flags.number("version")
+    version = run.flags.get_int("version")
     query = {"version": version} if version and location.version == 2 else None
     path = location.path("data")
-    with run.failing(f"Error reading {path}"):
+    with run.on_error(f"Error reading {path}"):
         secret = run.client.read(path, query)
     if secret is None:
         raise CommandError(f"No value found at {path}")
-    field = run.flags.text("field")
+    field = run.flags.get_string("field")
     if secret.get("wrap_info"):
-        return run.secret(secret, field)
-    data, metadata = halves(secret, path) if location.version == 2 else (secret.get("data") or {}, {})
+        return run.print_secret(secret, field)
+    data, metadata = split_data_and_metadata(secret, path) if location.version == 2 else (secret.get("data") or {}, {})
     if field and location.version == 2:
         if data is None:
             raise CommandError(f"No data found at {path}")
-        return run.field({"data": data, **data}.get(field), field, "map")
+        return run.print_field({"data": data, **data}.get(field), field, "map")
     if field:
-        return run.secret(secret, field)
-    if not run.table:
-        return run.secret(secret)
-    run.warnings(secret)
+        return run.print_secret(secret, field)
+    if not run.is_table:
+        return run.print_secret(secret)
+    run.print_warnings(secret)
     if location.version == 2:
-        section("Secret Path", path)
+        print_section("Secret Path", path)
         if metadata:
-            titled(run, "Metadata", metadata)
+            print_titled_table(run, "Metadata", metadata)
             print()
     if data:
-        titled(run, "Data", data)
+        print_titled_table(run, "Data", data)
     return 0
 
 
@@ -59,13 +59,13 @@ def put(run: Invocation) -> int:
     data = data_argument(arguments)
     location = locate(run)
     path = location.path("data")
-    dropped = _siblings(run, location, data)
+    dropped = _find_dropped_keys(run, location, data)
     body: dict[str, Any] = data
     if location.version == 2:
         body = {"data": data, "options": cas_option(run)}
-    with run.failing(f"Error writing data to {path}"):
+    with run.on_error(f"Error writing data to {path}"):
         secret = run.client.write(path, body)
-    code = written(run, secret, path, location)
+    code = print_write_response(run, secret, path, location)
     if run.hint and ((secret or {}).get("data") or {}).get("version") == 1:
         terminal.warn(f"\n{run.hint}")
     if dropped:
@@ -78,59 +78,59 @@ def put(run: Invocation) -> int:
 
 def cas_option(run: Invocation) -> dict[str, int]:
     """Return the check-and-set option for a KV v2 write, or an empty dict if ``-cas`` is not set."""
-    return {"cas": run.flags.number("cas")} if run.flags.number("cas") > -1 else {}
+    return {"cas": run.flags.get_int("cas")} if run.flags.get_int("cas") > -1 else {}
 
 
-def written(run: Invocation, secret: Secret | None, path: str, location: Place) -> int:
+def print_write_response(run: Invocation, secret: Secret | None, path: str, location: KvLocation) -> int:
     """Print the response to a KV write, and return the exit code."""
     if secret is None:
-        return run.success(f"Data written to: {path}")
-    field = run.flags.text("field")
-    if field or not run.table or secret.get("wrap_info"):
-        return run.secret(secret, field)
-    run.warnings(secret)
-    section("Secret Path", path)
-    return titled(run, "Metadata", secret.get("data") or {})
+        return run.print_success(f"Data written to: {path}")
+    field = run.flags.get_string("field")
+    if field or not run.is_table or secret.get("wrap_info"):
+        return run.print_secret(secret, field)
+    run.print_warnings(secret)
+    print_section("Secret Path", path)
+    return print_titled_table(run, "Metadata", secret.get("data") or {})
 
 
 def delete(run: Invocation) -> int:
-    location, version_numbers = locate(run), versions(run)
+    location, version_numbers = locate(run), parse_versions(run)
     path = location.path("data")
     if version_numbers and location.version == 1:
         raise CommandError("Deleting versions is not supported on KV Version 1", 1)
-    if is_missing(run, location):
+    if is_mistaken_api_path(run, location):
         terminal.warn(f"{run.hint}\n")
-    with run.failing(f"Error deleting {path}"):
+    with run.on_error(f"Error deleting {path}"):
         secret = (
             run.client.write(location.path("delete"), {"versions": version_numbers})
             if version_numbers
             else run.client.delete(path)
         )
     if secret is None:
-        return run.success(f"Data deleted (if it existed) at: {path}")
-    return run.secret(secret, run.flags.text("field"))
+        return run.print_success(f"Data deleted (if it existed) at: {path}")
+    return run.print_secret(secret, run.flags.get_string("field"))
 
 
 def undelete(run: Invocation) -> int:
-    return _versions_action(run, "undelete")
+    return _apply_to_versions(run, "undelete")
 
 
 def destroy(run: Invocation) -> int:
-    return _versions_action(run, "destroy")
+    return _apply_to_versions(run, "destroy")
 
 
-def _versions_action(run: Invocation, action: str) -> int:
+def _apply_to_versions(run: Invocation, action: str) -> int:
     """Undelete or destroy (``action``) the versions in ``-versions``. Raises CommandError on a KV v1 mount."""
-    version_numbers = versions(run)
+    version_numbers = parse_versions(run)
     if not version_numbers:
         raise CommandError(f'No versions provided, use the "-versions" flag to specify the version to {action}.', 1)
     location = locate(run)
     if location.version == 1:
         raise CommandError(f"{action.title()} not supported on KV Version 1", 1)
     path = location.path(action)
-    with run.failing(f"Error writing data to {path}"):
+    with run.on_error(f"Error writing data to {path}"):
         secret = run.client.write(path, {"versions": version_numbers})
-    return run.secret(secret) if secret else run.success(f"Data written to: {path}")
+    return run.print_secret(secret) if secret else run.print_success(f"Data written to: {path}")
 
 
 def list_(run: Invocation) -> int:
@@ -142,33 +142,33 @@ def scan(run: Invocation) -> int:
 
 
 def _list(run: Invocation, scan: bool) -> int:
-    if not run.args and not run.flags.text("mount"):
+    if not run.args and not run.flags.get_string("mount"):
         raise CommandError("Not enough arguments (expected 1, got 0)", 1)
     path = locate(run).path("metadata")
-    with run.failing(f"Error {'scanning' if scan else 'listing'} {path}"):
+    with run.on_error(f"Error {'scanning' if scan else 'listing'} {path}"):
         secret = run.client.list(path, scan=scan)
-    return keys(run, secret, path)
+    return print_keys(run, secret, path)
 
 
 def copy(run: Invocation) -> int:
-    return _transfer(run, "copy", "Copied")
+    return _copy_or_move(run, "copy", "Copied")
 
 
 def move(run: Invocation) -> int:
-    return _transfer(run, "move", "Moved")
+    return _copy_or_move(run, "move", "Moved")
 
 
-def _transfer(run: Invocation, action: str, past_tense: str) -> int:
+def _copy_or_move(run: Invocation, action: str, past_tense: str) -> int:
     """Copy or move (``action``) a secret or folder on the server. ``past_tense`` is the verb of the success message."""
-    mount = path_argument(run.flags.text("mount"))
+    mount = path_argument(run.flags.get_string("mount"))
     source, target = ("/".join(filter(None, (mount, path.strip().lstrip("/")))) for path in run.args)
-    with run.failing(f"Error: cannot {action} {source} to {target}"):
+    with run.on_error(f"Error: cannot {action} {source} to {target}"):
         secret = run.client.write(f"sys/{action}", {"from": source, "to": target}, "POST") or {}
-    if not run.table:
-        return run.secret(secret)
-    run.warnings(secret)
+    if not run.is_table:
+        return run.print_secret(secret)
+    run.print_warnings(secret)
     count = (secret.get("data") or {}).get("secrets")
-    return run.success(f"{past_tense} {source} to {target} ({count} {'secret' if count == 1 else 'secrets'})")
+    return run.print_success(f"{past_tense} {source} to {target} ({count} {'secret' if count == 1 else 'secrets'})")
 
 
 def restore(run: Invocation) -> int:
@@ -176,48 +176,56 @@ def restore(run: Invocation) -> int:
     location = locate(run)
     if location.version == 1:
         raise CommandError("Version 1 of the engine does not keep deleted secrets", 1)
-    with run.failing(f"Error restoring {location.path('data')}"):
+    with run.on_error(f"Error restoring {location.path('data')}"):
         run.client.write(location.path("restore"), {}, "POST")
-    return run.success(f"Restored: {location.path('data')}")
+    return run.print_success(f"Restored: {location.path('data')}")
 
 
 def enable_versioning(run: Invocation) -> int:
     mount = path_argument(run.args[0]) + "/"
     body = {"options": {"version": "2"}, "default_lease_ttl": "", "max_lease_ttl": "", "force_no_cache": False}
-    with run.failing(f"Error tuning secrets engine {mount}"):
+    with run.on_error(f"Error tuning secrets engine {mount}"):
         run.client.write(f"sys/mounts/{mount}tune", body, "POST")
-    return run.say(f"Success! Tuned the secrets engine at: {mount}")
+    return run.echo(f"Success! Tuned the secrets engine at: {mount}")
 
 
-def section(title: str, text: str) -> None:
+def print_section(title: str, text: str) -> None:
     """Print a title above one line."""
-    print(f"{_padded(title, len(text))}\n{text}\n")
+    print(f"{_format_heading(title, len(text))}\n{text}\n")
 
 
-def titled(run: Invocation, title: str, data: dict[str, Any], order: Sequence[str] | None = None) -> int:
+def print_titled_table(run: Invocation, title: str, data: dict[str, Any], order: Sequence[str] | None = None) -> int:
     """Print a title above a Key/Value table. ``order`` lists the keys to show; the default is all, sorted."""
-    print(_padded(title, max(map(len, data), default=0) + len("    Value")))
-    return run.rows(envelope.data_rows(data)) if order is None else run.rows([(k, values.text(data[k])) for k in order])
+    print(_format_heading(title, max(map(len, data), default=0) + len("    Value")))
+    return (
+        run.print_table(envelope.data_rows(data))
+        if order is None
+        else run.print_table([(k, values.to_text(data[k])) for k in order])
+    )
 
 
-def _padded(title: str, width: int) -> str:
+def _format_heading(title: str, width: int) -> str:
     """Center ``title`` between runs of "=" so that the heading is about ``width`` characters wide."""
     signs = width - len(title) - 2
     signs = 4 if signs <= 0 else signs + signs % 2
     return f"{'=' * (signs // 2)} {title} {'=' * (signs // 2)}"
 
 
-def _siblings(run: Invocation, location: Place, data: dict[str, Any]) -> list[str]:
+def _find_dropped_keys(run: Invocation, location: KvLocation, data: dict[str, Any]) -> list[str]:
     """Return the keys of the current version that writing ``data`` would drop.
 
     Returns an empty list if the secret cannot be read, if stdout is not a terminal, in a dry run, or with response
     wrapping.
     """
-    if not sys.stdout.isatty() or run.client.settings.show or "X-Vault-Wrap-TTL" in run.client.settings.headers:
+    if (
+        not sys.stdout.isatty()
+        or run.client.settings.dry_run_format
+        or "X-Vault-Wrap-TTL" in run.client.settings.headers
+    ):
         return []
     try:
         secret = run.client.read(location.path("data"))
-        current = halves(secret, "")[0] if location.version == 2 else (secret or {}).get("data")
+        current = split_data_and_metadata(secret, "")[0] if location.version == 2 else (secret or {}).get("data")
     except (ClientError, CommandError):
         return []
     return sorted(set(current or {}) - set(data))

@@ -10,8 +10,8 @@ from ..command import ONE, Command, Group
 from ..errors import CommandError
 from ..flags import Flag
 from ..invocation import Invocation
-from .kv import section, titled
-from .kv_mount import MOUNT, Place, is_missing, locate
+from .kv import print_section, print_titled_table
+from .kv_mount import MOUNT, KvLocation, is_mistaken_api_path, locate
 
 SETTINGS = (
     Flag("cas-required", "*bool", "Require -cas on every write of the key."),
@@ -23,53 +23,55 @@ SETTINGS = (
 
 
 def get(run: Invocation) -> int:
-    path = _place(run).path("metadata")
-    with run.failing(f"Error reading {path}"):
+    path = _locate_v2(run).path("metadata")
+    with run.on_error(f"Error reading {path}"):
         secret = run.client.read(path)
     if secret is None:
         raise CommandError(f"No value found at {path}")
-    if not run.table or secret.get("wrap_info"):
-        return run.secret(secret)
+    if not run.is_table or secret.get("wrap_info"):
+        return run.print_secret(secret)
     data = dict(secret.get("data") or {})
     versions = data.pop("versions", None)
     if not isinstance(versions, dict) or not all(isinstance(version, dict) for version in versions.values()):
         raise CommandError(f"No value found at {path}")
-    run.warnings(secret)
-    section("Metadata Path", path)
-    titled(run, "Metadata", data)
+    run.print_warnings(secret)
+    print_section("Metadata Path", path)
+    print_titled_table(run, "Metadata", data)
     for number in sorted(versions, key=lambda number: (len(number), number)):
         print()
-        titled(run, f"Version {number}", {name: _one_line(value) for name, value in versions[number].items()})
+        print_titled_table(
+            run, f"Version {number}", {name: _compact_json(value) for name, value in versions[number].items()}
+        )
     return 0
 
 
-def _one_line(value: Any) -> Any:
+def _compact_json(value: Any) -> Any:
     """Encode a dict, such as the author of a version, as compact JSON, as the Vault CLI does. Keep other values."""
     return json.dumps(value, separators=(",", ":"), sort_keys=True) if isinstance(value, dict) else value
 
 
 def put(run: Invocation) -> int:
-    return _write(run, "PUT", _settings(run))
+    return _write(run, "PUT", _settings_from_flags(run))
 
 
 def patch(run: Invocation) -> int:
-    settings = _settings(run)
-    if removed := run.flags.texts("remove-custom-metadata"):
+    settings = _settings_from_flags(run)
+    if removed := run.flags.get_strings("remove-custom-metadata"):
         settings["custom_metadata"] = settings.get("custom_metadata", {}) | dict.fromkeys(removed)
     return _write(run, "PATCH", settings)
 
 
 def delete(run: Invocation) -> int:
-    location = _place(run)
+    location = _locate_v2(run)
     path = location.path("metadata")
-    if is_missing(run, location):
+    if is_mistaken_api_path(run, location):
         terminal.warn(f"{run.hint}\n")
-    with run.failing(f"Error deleting {path}"):
+    with run.on_error(f"Error deleting {path}"):
         secret = run.client.delete(path)
-    return run.secret(secret) if secret else run.success(f"Data deleted (if it existed) at: {path}")
+    return run.print_secret(secret) if secret else run.print_success(f"Data deleted (if it existed) at: {path}")
 
 
-def _place(run: Invocation) -> Place:
+def _locate_v2(run: Invocation) -> KvLocation:
     """Resolve the secret named by the first argument. Raises CommandError if its mount is KV v1."""
     location = locate(run)
     if location.version == 1:
@@ -77,26 +79,26 @@ def _place(run: Invocation) -> Place:
     return location
 
 
-def _settings(run: Invocation) -> dict[str, Any]:
+def _settings_from_flags(run: Invocation) -> dict[str, Any]:
     """Return the metadata settings given as flags. Others are omitted so that they keep their values."""
     settings: dict[str, Any] = {}
-    if (required := run.flags.maybe("cas-required")) is not None:
+    if (required := run.flags.get_optional_bool("cas-required")) is not None:
         settings["cas_required"] = required
-    if run.flags.given("custom-metadata"):
-        settings["custom_metadata"] = run.flags.pairs("custom-metadata")
-    if (after := run.flags.number("delete-version-after")) >= 0:
-        settings["delete_version_after"] = durations.text(after)
-    if (limit := run.flags.number("max-versions")) >= 0:
+    if run.flags.is_set("custom-metadata"):
+        settings["custom_metadata"] = run.flags.get_pairs("custom-metadata")
+    if (after := run.flags.get_int("delete-version-after")) >= 0:
+        settings["delete_version_after"] = durations.format_go(after)
+    if (limit := run.flags.get_int("max-versions")) >= 0:
         settings["max_versions"] = limit
     return settings
 
 
 def _write(run: Invocation, method: str, settings: dict[str, Any]) -> int:
     """Send metadata settings with PUT or PATCH, and print the result."""
-    path = _place(run).path("metadata")
-    with run.failing(f"Error writing data to {path}"):
+    path = _locate_v2(run).path("metadata")
+    with run.on_error(f"Error writing data to {path}"):
         secret = run.client.write(path, settings) if method == "PUT" else run.client.patch(path, settings)
-    return run.secret(secret) if secret else run.success(f"Data written to: {path}")
+    return run.print_secret(secret) if secret else run.print_success(f"Data written to: {path}")
 
 
 METADATA = Group(

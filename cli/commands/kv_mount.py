@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from typing import Any, NamedTuple
 
-from ..client import APIError, Client, ClientError, clean
+from ..client import APIError, Client, ClientError, normalize_path
 from ..envelope import Secret
 from ..errors import CommandError
 from ..flags import Flag
@@ -17,7 +17,7 @@ MOUNT = Flag("mount", "string", "The path of the mount. The argument is then the
 VERSIONS = Flag("versions", "strings", "Version numbers, separated by commas.")
 
 
-class Place(NamedTuple):
+class KvLocation(NamedTuple):
     """The location of a KV secret: its mount (without surrounding slashes), its key, and the engine version."""
 
     mount: str
@@ -30,32 +30,34 @@ class Place(NamedTuple):
         return "/".join(filter(None, (self.mount, middle, self.key)))
 
 
-def locate(run: Invocation, *, exact: bool = False) -> Place:
+def locate(run: Invocation, *, exact: bool = False) -> KvLocation:
     """Resolve the first argument to a mount and a key by querying the server. Raises CommandError on failure.
 
     Surrounding spaces are removed unless ``exact`` is set, because "app " and "app" can be different secrets.
     """
     argument = run.args[0] if run.args else ""
-    text = clean(argument if exact else argument.strip()).lstrip("/")  # ".." cannot leave the mount
-    mount = path_argument(run.flags.text("mount"))
+    text = normalize_path(argument if exact else argument.strip()).lstrip("/")  # ".." cannot leave the mount
+    mount = path_argument(run.flags.get_string("mount"))
     try:
-        mount_path, version = mount_of(run.client, mount or text)
+        mount_path, version = lookup_mount(run.client, mount or text)
     except ClientError as e:
         hint = ""
-        if run.client.settings.show:
+        if run.client.settings.dry_run_format:
             hint = ("\n\nTo print this request, the engine's version must be known. Use a token that may read "
                     f"{mount or text}.")  # fmt: skip
         elif isinstance(e, APIError) and e.status == 403 and sys.stdout.isatty():
-            hint = _usable(run.client)
+            hint = _usable_mounts_hint(run.client)
         raise CommandError(f"{e}{hint}") from e
     location = (
-        Place(mount, text, version) if mount else Place(mount_path, text.removeprefix(mount_path).strip("/"), version)
+        KvLocation(mount, text, version)
+        if mount
+        else KvLocation(mount_path, text.removeprefix(mount_path).strip("/"), version)
     )
-    run.hint = _of_api(location)
+    run.hint = _api_path_hint(location)
     return location
 
 
-def _of_api(location: Place) -> str:
+def _api_path_hint(location: KvLocation) -> str:
     """Return a hint if a KV v2 key starts with ``data/`` or ``metadata/`` like an API path, and otherwise ""."""
     part, _, key = location.key.partition("/")
     if location.version == 1 or part not in ("data", "metadata"):
@@ -65,7 +67,7 @@ def _of_api(location: Place) -> str:
     return f"caveau kv adds data/ and metadata/ itself. For {api_path} of the API, give it {suggestion}"
 
 
-def is_missing(run: Invocation, location: Place) -> bool:
+def is_mistaken_api_path(run: Invocation, location: KvLocation) -> bool:
     """Return whether the user seems to have passed an API path by mistake, and no secret exists at that key."""
     try:
         return bool(run.hint) and run.client.read(location.path("metadata"), preflight=True) is None
@@ -73,17 +75,17 @@ def is_missing(run: Invocation, location: Place) -> bool:
         return False
 
 
-def _usable(client: Client) -> str:
+def _usable_mounts_hint(client: Client) -> str:
     """Return a hint that lists the KV mounts that the token can use, in case the mount was mistyped, or ""."""
     try:
-        engines = client.answer("GET", "sys/internal/ui/mounts").get("secret") or {}
+        engines = client.request_data("GET", "sys/internal/ui/mounts").get("secret") or {}
     except ClientError:
         return ""
     mounts = ", ".join(sorted(path for path, entry in engines.items() if entry.get("type") in ("kv", "generic")))
     return f"\n\nIs there an engine at this path? You can use: {mounts}" if mounts else ""
 
 
-def halves(secret: Secret | None, path: str) -> tuple[dict[str, Any] | None, dict[str, Any]]:
+def split_data_and_metadata(secret: Secret | None, path: str) -> tuple[dict[str, Any] | None, dict[str, Any]]:
     """Split a KV v2 response into its data (None if deleted) and its metadata (empty if the version does not exist)."""
     body = (secret or {}).get("data") or {}
     data, metadata = body.get("data"), body.get("metadata") or {}
@@ -92,25 +94,25 @@ def halves(secret: Secret | None, path: str) -> tuple[dict[str, Any] | None, dic
     return data, metadata
 
 
-def versions(run: Invocation) -> list[str]:
+def parse_versions(run: Invocation) -> list[str]:
     """Return the version numbers in ``-versions``.
 
     Raises CommandError if the flag is set but empty, because the command would otherwise act on the latest version.
     """
-    numbers = [part for value in run.flags.texts("versions") for part in map(str.strip, value.split(",")) if part]
-    if run.flags.given("versions") and not numbers:
+    numbers = [part for value in run.flags.get_strings("versions") for part in map(str.strip, value.split(",")) if part]
+    if run.flags.is_set("versions") and not numbers:
         raise CommandError("No version number provided", 1)
     return numbers
 
 
-def mount_of(client: Client, path: str) -> tuple[str, int]:
+def lookup_mount(client: Client, path: str) -> tuple[str, int]:
     """Return the mount that contains ``path``, and its KV version. Old servers without this endpoint yield ("", 1).
 
     The lookup omits the client's wrap TTL, which is meant for the main request.
     """
     headers = {name: value for name, value in client.settings.headers.items() if name != "X-Vault-Wrap-TTL"}
     try:
-        secret = client.with_(headers=headers).read_strict(f"sys/internal/ui/mounts/{path}")
+        secret = client.with_settings(headers=headers).read_strict(f"sys/internal/ui/mounts/{path}")
     except APIError as e:
         if e.status == 404:
             return "", 1

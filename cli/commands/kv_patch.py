@@ -11,12 +11,12 @@ from ..errors import CommandError
 from ..flags import Flag
 from ..invocation import Invocation
 from .data import data_argument
-from .kv import written
-from .kv_mount import MOUNT, Place, halves, locate
+from .kv import print_write_response
+from .kv_mount import MOUNT, KvLocation, locate, split_data_and_metadata
 
 
 def patch(run: Invocation) -> int:
-    removed = run.flags.texts("remove-data")
+    removed = run.flags.get_strings("remove-data")
     if not run.args[1:] and not removed:
         raise CommandError("Must supply data", 1)
     data: dict[str, Any] = data_argument(run.args[1:])
@@ -25,70 +25,72 @@ def patch(run: Invocation) -> int:
     if location.version != 2:
         raise CommandError("K/V engine mount must be version 2 for patch support")
     path = location.path("data")
-    match run.flags.text("method"):
+    match run.flags.get_string("method"):
         case "rw":
-            secret = _read_write(run, path, data)
+            secret = _read_modify_write(run, path, data)
         case "patch":
-            with run.failing(f"Error writing data to {path}"):
-                secret = run.client.patch(path, {"data": data, "options": _cas(run)})
+            with run.on_error(f"Error writing data to {path}"):
+                secret = run.client.patch(path, {"data": data, "options": _cas_option(run)})
         case "":
             secret = _patch_or_rewrite(run, path, data)
         case other:
             raise CommandError(f"Unsupported method provided to -method flag: {other}")
-    return written(run, secret, path, location)
+    return print_write_response(run, secret, path, location)
 
 
-def _cas(run: Invocation) -> dict[str, int]:
+def _cas_option(run: Invocation) -> dict[str, int]:
     """Return the check-and-set option. As in Vault, ``-cas=0`` is ignored, since a patch needs an existing secret."""
-    return {"cas": run.flags.number("cas")} if run.flags.number("cas") > 0 else {}
+    return {"cas": run.flags.get_int("cas")} if run.flags.get_int("cas") > 0 else {}
 
 
 def _patch_or_rewrite(run: Invocation, path: str, data: dict[str, Any]) -> Secret | None:
     """Patch the secret. If the token has no permission for that, or the server does not support it, read and write
     instead."""
-    with run.failing(f"Error writing data to {path}"):
+    with run.on_error(f"Error writing data to {path}"):
         try:
-            return run.client.patch(path, {"data": data, "options": _cas(run)})
+            return run.client.patch(path, {"data": data, "options": _cas_option(run)})
         except APIError as e:
             if e.status not in (403, 405):
                 raise
-    return _read_write(run, path, data)
+    return _read_modify_write(run, path, data)
 
 
-def _read_write(run: Invocation, path: str, data: dict[str, Any]) -> Secret | None:
+def _read_modify_write(run: Invocation, path: str, data: dict[str, Any]) -> Secret | None:
     """Read the current version, change it, and write it back. This fails if someone else writes in between."""
-    current, version = _version(run, path, preflight=True)
+    current, version = _read_live_version(run, path, preflight=True)
     merged = {key: value for key, value in (current | data).items() if value is not None or key not in data}
-    with run.failing(f"Error writing data to {path}"):
-        return run.client.write(path, {"data": merged, "options": _cas(run) or {"cas": version}})
+    with run.on_error(f"Error writing data to {path}"):
+        return run.client.write(path, {"data": merged, "options": _cas_option(run) or {"cas": version}})
 
 
 def rollback(run: Invocation) -> int:
     """Write the data of the version in ``-version`` as a new version of the secret, with check-and-set."""
-    if not run.flags.given("version"):
+    if not run.flags.is_set("version"):
         raise CommandError("Version flag must be specified", 1)
-    if run.flags.number("version") <= 0:
-        raise CommandError(f'Invalid value "{run.flags.number("version")}" for the version flag', 1)
+    if run.flags.get_int("version") <= 0:
+        raise CommandError(f'Invalid value "{run.flags.get_int("version")}" for the version flag', 1)
     location = locate(run)
     if location.version != 2:
         raise CommandError("K/V engine mount must be version 2 for rollback support")
     path = location.path("data")
-    latest_version = _newest(run, location, path)
-    data, _ = _version(run, path, run.flags.number("version"))
-    with run.failing(f"Error writing data to {path}"):
+    latest_version = _latest_version_number(run, location, path)
+    data, _ = _read_live_version(run, path, run.flags.get_int("version"))
+    with run.on_error(f"Error writing data to {path}"):
         secret = run.client.write(path, {"data": data, "options": {"cas": latest_version}})
-    return run.secret(secret) if secret else run.success(f"Data written to: {path}")
+    return run.print_secret(secret) if secret else run.print_success(f"Data written to: {path}")
 
 
-def _newest(run: Invocation, location: Place, path: str) -> int:
+def _latest_version_number(run: Invocation, location: KvLocation, path: str) -> int:
     """Return the number of the latest version, even if that version is deleted."""
-    return _number(_read(run, path)[1], path)
+    return _version_number(_read_version(run, path)[1], path)
 
 
-def _version(run: Invocation, path: str, version: int = 0, preflight: bool = False) -> tuple[dict[str, Any], int]:
+def _read_live_version(
+    run: Invocation, path: str, version: int = 0, preflight: bool = False
+) -> tuple[dict[str, Any], int]:
     """Return the data and the number of a version (0 means the latest). Raises CommandError if it has no data."""
-    data, metadata = _read(run, path, version, preflight)
-    number = _number(metadata, path)
+    data, metadata = _read_version(run, path, version, preflight)
+    number = _version_number(metadata, path)
     if data is None:
         # checked only without data, since a live version may be scheduled for deletion
         if version and metadata.get("deletion_time"):
@@ -99,20 +101,20 @@ def _version(run: Invocation, path: str, version: int = 0, preflight: bool = Fal
     return data, number
 
 
-def _read(
+def _read_version(
     run: Invocation, path: str, version: int = 0, preflight: bool = False
 ) -> tuple[dict[str, Any] | None, dict[str, Any]]:
     """Read a version (0 means the latest), and return its data (None if deleted) and its metadata."""
-    with run.failing(f"Error doing pre-read at {path}"):
+    with run.on_error(f"Error doing pre-read at {path}"):
         secret = run.client.read(path, {"version": version} if version else None, preflight=preflight)
     if secret and secret.get("wrap_info"):
         raise CommandError(
             f"The current data at {path} is needed, but reading it needs an approval, or -wrap-ttl is set"
         )
-    return halves(secret, path)
+    return split_data_and_metadata(secret, path)
 
 
-def _number(metadata: dict[str, Any], path: str) -> int:
+def _version_number(metadata: dict[str, Any], path: str) -> int:
     """Return the version number in ``metadata``. Raises CommandError if there is none."""
     number = metadata.get("version")
     if not isinstance(number, int):

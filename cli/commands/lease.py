@@ -10,43 +10,43 @@ from ..invocation import Invocation
 
 
 def lookup(run: Invocation) -> int:
-    lease = _id(run)
-    with run.failing(f"error looking up lease id {lease}"):
+    lease = _lease_id_argument(run)
+    with run.on_error(f"error looking up lease id {lease}"):
         secret = run.client.write("sys/leases/lookup", {"lease_id": lease})
-    return run.secret(secret or {})
+    return run.print_secret(secret or {})
 
 
 def renew(run: Invocation) -> int:
-    lease = _id(run)
-    increment = run.flags.number("increment") // durations.SECOND
-    with run.failing(f"Error renewing {lease}"):
+    lease = _lease_id_argument(run)
+    increment = run.flags.get_int("increment") // durations.SECOND
+    with run.on_error(f"Error renewing {lease}"):
         secret = run.client.write("sys/leases/renew", {"increment": increment, "lease_id": lease})
-    return run.secret(secret or {})
+    return run.print_secret(secret or {})
 
 
 def revoke(run: Invocation) -> int:
     lease = run.args[0].strip()
-    force, prefix, sync = (run.flags.on(name) for name in ("force", "prefix", "sync"))
+    force, prefix, sync = (run.flags.get_bool(name) for name in ("force", "prefix", "sync"))
     if force and not prefix:
         raise CommandError("Specifying -force requires also specifying -prefix", 1)
     if force:
         terminal.warn(terminal.wrap(
             "Warning! Force-removing leases can cause Caveau to become out of sync with secret engines!"
         ))  # fmt: skip
-        with run.failing(f"Error force revoking leases with prefix {lease}"):
+        with run.on_error(f"Error force revoking leases with prefix {lease}"):
             run.client.write(f"sys/leases/revoke-force/{lease}")
-        return run.say(f"Success! Force revoked any leases with prefix: {lease}")
+        return run.echo(f"Success! Force revoked any leases with prefix: {lease}")
     error_prefix = f"Error revoking leases with prefix {lease}" if prefix else f"Error revoking lease {lease}"
-    with run.failing(error_prefix):
+    with run.on_error(error_prefix):
         run.client.write(f"sys/leases/revoke{'-prefix' if prefix else ''}/{lease}", {"sync": sync})
     if not sync:
-        return run.say("All revocation operations queued successfully!")
+        return run.echo("All revocation operations queued successfully!")
     if prefix:
-        return run.say(f"Success! Revoked any leases with prefix: {lease}")
-    return run.say(f"Success! Revoked lease: {lease}")
+        return run.echo(f"Success! Revoked any leases with prefix: {lease}")
+    return run.echo(f"Success! Revoked lease: {lease}")
 
 
-def _id(run: Invocation) -> str:
+def _lease_id_argument(run: Invocation) -> str:
     """Return the lease ID argument. Raises CommandError unless there is exactly one argument."""
     if not run.args:
         raise CommandError("Missing ID!", 1)

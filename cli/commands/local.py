@@ -9,14 +9,14 @@ from ..invocation import Invocation
 
 
 def version(run: Invocation) -> int:
-    return run.say(f"Caveau v{__version__}")
+    return run.echo(f"Caveau v{__version__}")
 
 
 def print_token(run: Invocation) -> int:
     from .. import token_store
 
     try:
-        return run.say(token_store.current())
+        return run.echo(token_store.current_token())
     except token_store.TokenStoreError as e:
         raise CommandError(str(e)) from e
 

@@ -6,17 +6,17 @@ import time
 from contextlib import nullcontext
 from typing import Any
 
-from .. import environment, files, pairs, second_factor, terminal, token_store
+from .. import environment, files, mfa_prompt, pairs, terminal, token_store
 from ..client import Client, ClientError
 from ..command import Arity, Command
 from ..envelope import Secret
 from ..errors import CommandError
 from ..flags import Flag
 from ..invocation import Invocation
-from ..okta_login import showing_number
+from ..okta_login import show_number_challenge
 
-SERVICE_ACCOUNT_TOKEN = "/var/run/secrets/kubernetes.io/serviceaccount/token"
-WITH_PASSWORD = ("userpass", "ldap", "okta", "radius")
+SERVICE_ACCOUNT_TOKEN_PATH = "/var/run/secrets/kubernetes.io/serviceaccount/token"
+PASSWORD_METHODS = ("userpass", "ldap", "okta", "radius")
 
 _PASSWORD_HELP = """Usage: caveau login -method={0} [CONFIG K=V...]
 
@@ -33,7 +33,7 @@ Configuration:
   username=<string>
       The user name."""
 
-METHODS = {
+METHOD_HELP = {
     "token": """Usage: caveau login TOKEN [CONFIG K=V...]
 
   Checks a token and stores it. Without TOKEN, there is a prompt; "-" reads the token from standard input.
@@ -45,7 +45,7 @@ Configuration:
 
   lookup=<bool>
       Whether to look up the token on the server. The default is true.""",
-    **{method: _PASSWORD_HELP.format(method) for method in WITH_PASSWORD},
+    **{method: _PASSWORD_HELP.format(method) for method in PASSWORD_METHODS},
     "okta": f"""{_PASSWORD_HELP.format("okta")}
 
   totp=<string>
@@ -147,7 +147,7 @@ Configuration:
 
   jwt=<string>
       The service account's token. The default is the one in
-      {SERVICE_ACCOUNT_TOKEN}.
+      {SERVICE_ACCOUNT_TOKEN_PATH}.
 
   role=<string>
       The role to log in as.""",
@@ -169,45 +169,45 @@ def generic_help(method: str) -> str:
 
 def login(run: Invocation) -> int:
     flags = run.flags
-    field, store = flags.text("field"), not flags.on("no-store")
-    if flags.on("token-only"):
+    field, store = flags.get_string("field"), not flags.get_bool("no-store")
+    if flags.get_bool("token-only"):
         field, store = "token", False
-    if not store and flags.on("no-print"):
+    if not store and flags.get_bool("no-print"):
         raise CommandError("-no-store and -no-print cannot be used together", 1)
-    method = (flags.text("method") or "token").strip()
-    credentials = _credentials(run, method)
+    method = (flags.get_string("method") or "token").strip()
+    credentials = _parse_credentials(run, method)
     try:
         secret = _authenticate(run, method, credentials)
         if store and secret.get("wrap_info"):
             secret = _unwrap(run.client, secret)
-        if second_factor.is_wanted(secret) and (validated := second_factor.validate(run, secret)):
+        if mfa_prompt.is_required(secret) and (validated := mfa_prompt.validate(run, secret)):
             secret = validated
     except (ClientError, LoginError, OSError, token_store.TokenStoreError) as e:
         raise CommandError(f"Error authenticating: {e}") from e
-    if flags.on("token-only") and secret.get("wrap_info"):
+    if flags.get_bool("token-only") and secret.get("wrap_info"):
         field = "wrapping_token"
     if store and (token := (secret.get("auth") or {}).get("client_token")):
         try:
-            _keep(token)
+            _store_token(token)
         except token_store.TokenStoreError as e:
             terminal.error(f"Error storing token: {e}")
-            if not flags.on("no-print"):  # the token is valid, and would otherwise be lost
+            if not flags.get_bool("no-print"):  # the token is valid, and would otherwise be lost
                 terminal.error("The login has succeeded, but the token is only shown here.")
-                run.secret(secret, field)
+                run.print_secret(secret, field)
             return 2
-    if flags.on("no-print"):
+    if flags.get_bool("no-print"):
         return 0
-    if not field and run.table:
-        _congratulate(secret, store)
-    return run.secret(secret, field)
+    if not field and run.is_table:
+        _print_success(secret, store)
+    return run.print_secret(secret, field)
 
 
-def _credentials(run: Invocation, method: str) -> dict[str, Any]:
+def _parse_credentials(run: Invocation, method: str) -> dict[str, Any]:
     """Parse the K=V arguments. For the token method, a first argument without "=" is the token."""
     arguments = list(run.args)
     if method == "token" and arguments and "=" not in arguments[0]:
         first = arguments.pop(0)
-        arguments.insert(0, "token=" + files.argument(first))
+        arguments.insert(0, "token=" + files.read_argument(first))
     try:
         return pairs.parse(arguments)
     except pairs.PairError as e:
@@ -220,47 +220,47 @@ def _authenticate(run: Invocation, method: str, credentials: dict[str, Any]) -> 
     Raises ClientError or LoginError if the login fails.
     """
     if method == "token":
-        return _token(run, credentials)
-    mount = (run.flags.text("path") or str(credentials.pop("mount", ""))).strip("/") or method
+        return _login_with_token(run, credentials)
+    mount = (run.flags.get_string("path") or str(credentials.pop("mount", ""))).strip("/") or method
     user = str(credentials.pop("username", "")).strip()
-    if method in WITH_PASSWORD:
+    if method in PASSWORD_METHODS:
         if not user:
             raise LoginError("'username' must be specified")
         if "password" not in credentials:
-            credentials["password"] = _ask(run, "Password (will be hidden): ", "password")
+            credentials["password"] = _prompt_credential(run, "Password (will be hidden): ", "password")
         elif isinstance(password := credentials["password"], str):  # a file or pipe may end with a newline
             credentials["password"] = password.removesuffix("\n").removesuffix("\r")
     if method == "oidc" and "jwt" not in credentials:
         from .. import oidc_login  # imported lazily because its dependencies are slow to load
 
-        return oidc_login.log_in(run.client.with_(token=""), mount, credentials)
+        return oidc_login.log_in(run.client.with_settings(token=""), mount, credentials)
     if method == "aws" and "iam_request_url" not in credentials and "pkcs7" not in credentials:
-        credentials = _signed_for_aws(credentials)
+        credentials = _aws_login_body(credentials)
     if method == "gcp" and "jwt" not in credentials:
-        credentials = _signed_for_google(credentials)
+        credentials = _gcp_login_body(credentials)
     if method == "kubernetes" and "jwt" not in credentials:
-        with open(SERVICE_ACCOUNT_TOKEN, encoding="utf-8") as file:
+        with open(SERVICE_ACCOUNT_TOKEN_PATH, encoding="utf-8") as file:
             credentials["jwt"] = file.read().strip()
     path = f"auth/{mount}/login" + (f"/{user}" if user else "")
-    client = run.client.with_(token="")
-    with showing_number(client, mount, credentials) if method == "okta" else nullcontext():
+    client = run.client.with_settings(token="")
+    with show_number_challenge(client, mount, credentials) if method == "okta" else nullcontext():
         secret = client.write(path, credentials)
     if not secret or not (secret.get("auth") or secret.get("wrap_info")):
         raise LoginError("the server returned no token")
     return secret
 
 
-def _signed_for_aws(options: dict[str, Any]) -> dict[str, Any]:
+def _aws_login_body(options: dict[str, Any]) -> dict[str, Any]:
     """Build an AWS login body with a signed STS request. Raises LoginError if there are no credentials."""
     from .. import aws_login
 
     try:
-        return aws_login.parameters({name: str(value) for name, value in options.items()}, time.time())
+        return aws_login.build_login_body({name: str(value) for name, value in options.items()}, time.time())
     except ValueError as e:
         raise LoginError(str(e)) from None
 
 
-def _signed_for_google(options: dict[str, Any]) -> dict[str, Any]:
+def _gcp_login_body(options: dict[str, Any]) -> dict[str, Any]:
     """Build a GCP login body with a JWT signed by a service account key.
 
     Raises LoginError if the options or the key are invalid, or OSError if the key file cannot be read.
@@ -269,15 +269,15 @@ def _signed_for_google(options: dict[str, Any]) -> dict[str, Any]:
 
     role, key = str(options.get("role", "")), str(options.get("credentials", ""))
     try:
-        return gcp_login.parameters(role, key, int(options.get("jwt_exp", 15)), time.time())
+        return gcp_login.build_login_body(role, key, int(options.get("jwt_exp", 15)), time.time())
     except ValueError as e:
         raise LoginError(str(e)) from None
 
 
-def _token(run: Invocation, credentials: dict[str, Any]) -> Secret:
+def _login_with_token(run: Invocation, credentials: dict[str, Any]) -> Secret:
     """Build a login response for an existing token, looking up its properties unless ``lookup=false`` is given."""
     if "token" not in credentials:
-        credentials["token"] = _ask(run, "Token (will be hidden): ", "token").strip()
+        credentials["token"] = _prompt_credential(run, "Token (will be hidden): ", "token").strip()
     token = str(credentials["token"])
     if not token:
         raise LoginError("a token must be passed to auth, please view the help for more information")
@@ -289,7 +289,9 @@ def _token(run: Invocation, credentials: dict[str, Any]) -> Secret:
     if should_look_up:
         headers = {name: value for name, value in run.client.settings.headers.items() if name != "X-Vault-Wrap-TTL"}
         try:
-            response = run.client.with_(token=token, headers=headers).secret("GET", "auth/token/lookup-self")
+            response = run.client.with_settings(token=token, headers=headers).request_secret(
+                "GET", "auth/token/lookup-self"
+            )
         except ClientError as e:
             raise LoginError(f"error looking up token: {e}") from e
         data = (response or {}).get("data") or {}
@@ -311,7 +313,7 @@ def _token(run: Invocation, credentials: dict[str, Any]) -> Secret:
     return {"auth": auth}
 
 
-def _ask(run: Invocation, question: str, credential_name: str) -> str:
+def _prompt_credential(run: Invocation, question: str, credential_name: str) -> str:
     """Prompt for a password or token with hidden input. Raises CommandError if prompting is impossible."""
     return run.prompt(
         question,
@@ -327,28 +329,28 @@ def _ask(run: Invocation, question: str, credential_name: str) -> str:
 def _unwrap(client: Client, secret: Secret) -> Secret:
     """Unwrap a wrapped login response. Raises LoginError if it is empty."""
     headers = {name: value for name, value in client.settings.headers.items() if name != "X-Vault-Wrap-TTL"}
-    inner = client.with_(token=secret["wrap_info"]["token"], headers=headers).write("sys/wrapping/unwrap")
+    inner = client.with_settings(token=secret["wrap_info"]["token"], headers=headers).write("sys/wrapping/unwrap")
     if not inner:
         raise LoginError("the wrapped response is empty")
     return inner
 
 
-def _keep(token: str) -> None:
+def _store_token(token: str) -> None:
     """Save the token with the token helper, and warn if an environment variable overrides it.
 
     Raises TokenStoreError if the token cannot be saved.
     """
     token_store.store(token)
-    if name := environment.variable("TOKEN"):
+    if name := environment.variable_name("TOKEN"):
         terminal.warn(terminal.wrap(
             f"WARNING! The {name} environment variable is set! The value of this variable will take precedence; if "
             f"this is unwanted please unset {name} or update its value accordingly."
         ) + "\n")  # fmt: skip
 
 
-def _congratulate(secret: Secret, stored: bool) -> None:
+def _print_success(secret: Secret, stored: bool) -> None:
     """Print the login success message, unless MFA validation is still required."""
-    if second_factor.is_wanted(secret):
+    if mfa_prompt.is_required(secret):
         return
     if stored:
         text = (

@@ -5,75 +5,75 @@ from __future__ import annotations
 import sys
 from typing import Any
 
-from .. import second_factor
+from .. import mfa_prompt
 from ..command import ONE, Command, Group
 from ..errors import CommandError
 from ..flags import Flag
 from ..invocation import Invocation
 
-_SELF = "identity/mfa/self"
-_CURRENT_CODE = "Code from your current authenticator, or a recovery code: "
+_SELF_PATH = "identity/mfa/self"
+_CURRENT_CODE_PROMPT = "Code from your current authenticator, or a recovery code: "
 
 
 def status(run: Invocation) -> int:
-    with run.failing("Error reading the 2FA status"):
-        data = run.client.answer("GET", f"{_SELF}/status")
-    if not run.table:
-        return run.data(data)
+    with run.on_error("Error reading the 2FA status"):
+        data = run.client.request_data("GET", f"{_SELF_PATH}/status")
+    if not run.is_table:
+        return run.print_data(data)
     if not data["enabled"]:
         advice = "Turn it on with: caveau mfa enable" if data["available"] else f"Note: {data['unavailable_reason']}."
-        return run.say(f"Two-factor authentication is off. {advice}")
-    return run.say(f"Two-factor authentication is on. Unused recovery codes: {data['recovery_codes_remaining']}")
+        return run.echo(f"Two-factor authentication is off. {advice}")
+    return run.echo(f"Two-factor authentication is on. Unused recovery codes: {data['recovery_codes_remaining']}")
 
 
 def list_users(run: Invocation) -> int:
-    with run.failing("Error listing the 2FA status"):
+    with run.on_error("Error listing the 2FA status"):
         users = (run.client.list("identity/mfa/status") or {}).get("data", {}).get("key_info", {})
-    if not run.table:
-        return run.data(users)
+    if not run.is_table:
+        return run.print_data(users)
     rows = [
         (user["name"], "on" if user["enabled"] else "off", "yes" if user["required"] else "no",
          str(user["recovery_codes_remaining"]), entity_id)
         for entity_id, user in users.items()
     ]  # fmt: skip
-    return run.rows(sorted(rows), ("Name", "2FA", "Required", "Recovery codes", "Entity ID"))
+    return run.print_table(sorted(rows), ("Name", "2FA", "Required", "Recovery codes", "Entity ID"))
 
 
 def enable(run: Invocation) -> int:
     """Enroll an authenticator app for the caller, and print the recovery codes. Replacing one needs a current code."""
-    with run.failing("Error turning on 2FA"):
-        replaces = run.client.answer("GET", f"{_SELF}/status")["enabled"]
-        key = run.client.answer("POST", f"{_SELF}/generate", body={})
-        second_factor.show_key(key)
+    with run.on_error("Error turning on 2FA"):
+        replaces = run.client.request_data("GET", f"{_SELF_PATH}/status")["enabled"]
+        key = run.client.request_data("POST", f"{_SELF_PATH}/generate", body={})
+        mfa_prompt.print_totp_key(key)
         body = {"key": key["key"], "code": _read_code(run, "Code from the new authenticator: ")}
         if replaces:
-            body["current_code"] = _read_code(run, _CURRENT_CODE)
-        data = run.client.answer("POST", f"{_SELF}/enable", body=body)
-    run.success("Two-factor authentication is on.")
+            body["current_code"] = _read_code(run, _CURRENT_CODE_PROMPT)
+        data = run.client.request_data("POST", f"{_SELF_PATH}/enable", body=body)
+    run.print_success("Two-factor authentication is on.")
     return _show_recovery_codes(run, data)
 
 
 def disable(run: Invocation) -> int:
-    with run.failing("Error turning off 2FA"):
-        run.client.write(f"{_SELF}/disable", {"current_code": _read_code(run, _CURRENT_CODE)})
-    return run.success("Two-factor authentication is off.")
+    with run.on_error("Error turning off 2FA"):
+        run.client.write(f"{_SELF_PATH}/disable", {"current_code": _read_code(run, _CURRENT_CODE_PROMPT)})
+    return run.print_success("Two-factor authentication is off.")
 
 
 def recovery_codes(run: Invocation) -> int:
     """Replace the caller's recovery codes, after prompting for a current code, and print the new ones."""
-    body = {"current_code": _read_code(run, _CURRENT_CODE)}
-    with run.failing("Error generating recovery codes"):
-        data = run.client.answer("POST", f"{_SELF}/recovery-codes", body=body)
+    body = {"current_code": _read_code(run, _CURRENT_CODE_PROMPT)}
+    with run.on_error("Error generating recovery codes"):
+        data = run.client.request_data("POST", f"{_SELF_PATH}/recovery-codes", body=body)
     return _show_recovery_codes(run, data)
 
 
 def require(run: Invocation) -> int:
     """Require MFA for logins through an auth method, or stop requiring it with ``-off``."""
-    path, required = run.args[0].strip("/").removeprefix("auth/"), not run.flags.on("off")
-    with run.failing(f"Error changing the 2FA requirement of {path}/"):
-        accessor = run.client.answer("GET", f"sys/auth/{path}")["accessor"]
+    path, required = run.args[0].strip("/").removeprefix("auth/"), not run.flags.get_bool("off")
+    with run.on_error(f"Error changing the 2FA requirement of {path}/"):
+        accessor = run.client.request_data("GET", f"sys/auth/{path}")["accessor"]
         run.client.write("identity/mfa/require", {"mount_accessor": accessor, "required": required})
-    return run.success(f"Two-factor authentication is {'now' if required else 'no longer'} required for: {path}/")
+    return run.print_success(f"Two-factor authentication is {'now' if required else 'no longer'} required for: {path}/")
 
 
 def _read_code(run: Invocation, question: str) -> str:
@@ -86,8 +86,8 @@ def _read_code(run: Invocation, question: str) -> str:
 
 
 def _show_recovery_codes(run: Invocation, data: dict[str, Any]) -> int:
-    text = second_factor.recovery_codes_text(data["recovery_codes"])
-    return run.once(lambda: run.say(text) if run.table else run.data(data))
+    text = mfa_prompt.recovery_codes_text(data["recovery_codes"])
+    return run.print_once(lambda: run.echo(text) if run.is_table else run.print_data(data))
 
 
 MFA = Group(

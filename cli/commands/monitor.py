@@ -15,16 +15,16 @@ _FORMATS = ("standard", "json")
 
 def monitor(run: Invocation) -> int:
     """Stream the server's log to stdout until the connection closes."""
-    level = (run.flags.text("log-level") or "info").strip().lower()
-    format = (run.flags.text("log-format") or "standard").strip().lower()
+    level = (run.flags.get_string("log-level") or "info").strip().lower()
+    format = (run.flags.get_string("log-format") or "standard").strip().lower()
     if level not in _LEVELS:
         raise CommandError(f"{level} is an unknown log level. Valid log levels are: [{' '.join(_LEVELS)}]", 1)
     if format not in _FORMATS:
         raise CommandError(f"{format} is an unknown log format. Valid log formats are: [{' '.join(_FORMATS)}]", 1)
     try:
         with (
-            run.failing("Error starting monitor"),
-            run.client.lines("sys/monitor", {"log_level": level, "log_format": format}) as lines,
+            run.on_error("Error starting monitor"),
+            run.client.stream_lines("sys/monitor", {"log_level": level, "log_format": format}) as lines,
         ):
             for line in lines:
                 sys.stdout.write(line.decode(errors="replace"))

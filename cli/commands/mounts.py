@@ -12,38 +12,38 @@ from ..errors import CommandError
 from ..flags import Flag
 from ..invocation import Invocation
 
-POLL_SECONDS = 0.2
+POLL_INTERVAL_SECONDS = 0.2
 
 
-class Noun(NamedTuple):
+class MountKind(NamedTuple):
     """The API paths and message texts that differ between secrets engines and auth methods."""
 
     api: str  # the API path: "mounts" or "auth"
-    tune: str  # the path prefix of the tune endpoint
+    tune_prefix: str  # the path prefix of the tune endpoint
     title: str
-    a_title: str
-    enabled: str
+    title_with_article: str
+    enabled_message: str
     enable_error: str
     list_error: str
 
 
-SECRETS_ENGINE = Noun("mounts", "sys/mounts", "secrets engine", "a secrets engine",
+SECRETS_ENGINE = MountKind("mounts", "sys/mounts", "secrets engine", "a secrets engine",
                       "Enabled the {} secrets engine at: {}",
                       "Error enabling", "Error listing secrets engines")  # fmt: skip
-AUTH_METHOD = Noun("auth", "sys/mounts/auth", "auth method", "an auth method", "Enabled {} auth method at: {}",
+AUTH_METHOD = MountKind("auth", "sys/mounts/auth", "auth method", "an auth method", "Enabled {} auth method at: {}",
                    "Error enabling {} auth", "Error listing enabled authentications")  # fmt: skip
 
 # The order of the keys in the Vault CLI's JSON output.
 _MOUNT_KEYS = ("uuid", "type", "description", "accessor", "config", "options", "local", "seal_wrap",
                "external_entropy_access", "plugin_version", "running_plugin_version", "running_sha256",
                "deprecation_status")  # fmt: skip
-_MOUNT_TEXTS = _MOUNT_KEYS[-4:]
+_MOUNT_STRING_KEYS = _MOUNT_KEYS[-4:]
 _CONFIG_KEYS = ("default_lease_ttl", "max_lease_ttl", "force_no_cache", "audit_non_hmac_request_keys",
                 "audit_non_hmac_response_keys", "listing_visibility", "passthrough_request_headers",
                 "allowed_response_headers", "token_type", "allowed_managed_keys", "user_lockout_config",
                 "plugin_name")  # fmt: skip
 
-_HEADERS = (
+_TUNE_FLAGS = (
     Flag("allowed-response-headers", "strings", "Response header that the engine may set; may be repeated."),
     Flag("audit-non-hmac-request-keys", "strings", "Request field that audit devices do not hash; may be repeated."),
     Flag("audit-non-hmac-response-keys", "strings", "The same for a response field."),
@@ -62,8 +62,8 @@ _HEADERS = (
     Flag("override-pinned-version", "*bool", "For Vault Enterprise: use -plugin-version instead of the pinned one."),
     Flag("identity-token-key", "string", "For Vault Enterprise: key that signs the identity of plugins."),
 )  # fmt: skip
-_ENABLE = (
-    *_HEADERS,
+_ENABLE_FLAGS = (
+    *_TUNE_FLAGS,
     Flag("external-entropy-access", "bool", "For Vault Enterprise: allow access to an external source of entropy."),
     Flag("local", "bool", "For Vault Enterprise: do not replicate it to other clusters."),
     Flag("path", "string", "Where to mount it. The default is the type."),
@@ -73,7 +73,7 @@ _ENABLE = (
 _NO_CACHE = Flag("force-no-cache", "bool", "Do not cache stored data.")
 _TOKEN_TYPE = Flag("token-type", "string", 'Type of the tokens from logins: "default-service", "default-batch", '
                    '"service" or "batch".')  # fmt: skip
-_LOCKOUT = (
+_LOCKOUT_FLAGS = (
     Flag("user-lockout-counter-reset-duration", "duration", "Reset the counter of failed logins after this time."),
     Flag("user-lockout-disable", "bool", "Disable the lockout of users."),
     Flag("user-lockout-duration", "duration", "How long a user stays locked out."),
@@ -81,50 +81,54 @@ _LOCKOUT = (
 )
 
 
-def slashed(text: str) -> str:
+def with_trailing_slash(text: str) -> str:
     """Normalize a mount path so that it has no leading slash and one trailing slash."""
     return text.strip().strip("/") + "/"
 
 
-def enable(run: Invocation, mount_kind: Noun) -> int:
+def enable(run: Invocation, mount_kind: MountKind) -> int:
     """Mount a secrets engine or auth method of the type in the first argument."""
     flags = run.flags
     kind = run.args[0].strip()
     if kind == "plugin":
-        kind = flags.text("plugin-name")
-    path = slashed(flags.text("path") or kind)
+        kind = flags.get_string("plugin-name")
+    path = with_trailing_slash(flags.get_string("path") or kind)
     config: dict[str, Any] = {
         "options": None,
-        "default_lease_ttl": durations.text(flags.number("default-lease-ttl")),
-        "max_lease_ttl": durations.text(flags.number("max-lease-ttl")),
-        "force_no_cache": flags.on("force-no-cache"),
-        **_given_settings(run),
+        "default_lease_ttl": durations.format_go(flags.get_int("default-lease-ttl")),
+        "max_lease_ttl": durations.format_go(flags.get_int("max-lease-ttl")),
+        "force_no_cache": flags.get_bool("force-no-cache"),
+        **_settings_from_flags(run),
     }
     for name in ("token-type", "plugin-version"):
-        if flags.text(name):
-            config[name.replace("-", "_")] = flags.text(name)
+        if flags.get_string(name):
+            config[name.replace("-", "_")] = flags.get_string(name)
     body = {
-        "type": kind, "description": flags.text("description"), "config": config, "local": flags.on("local"),
-        "seal_wrap": flags.on("seal-wrap"), "external_entropy_access": flags.on("external-entropy-access"),
-        "options": _options(run),
-    }  # fmt: skip
-    with run.failing(mount_kind.enable_error.format(kind)):
+        "type": kind,
+        "description": flags.get_string("description"),
+        "config": config,
+        "local": flags.get_bool("local"),
+        "seal_wrap": flags.get_bool("seal-wrap"),
+        "external_entropy_access": flags.get_bool("external-entropy-access"),
+        "options": _mount_options(run),
+    }
+    with run.on_error(mount_kind.enable_error.format(kind)):
         run.client.write(f"sys/{mount_kind.api}/{path}", body, "POST")
-    return run.say("Success! " + mount_kind.enabled.format(kind, path))
+    return run.echo("Success! " + mount_kind.enabled_message.format(kind, path))
 
 
-def disable(run: Invocation, mount_kind: Noun) -> int:
-    path = slashed(run.args[0])
-    with run.failing(f"Error disabling {mount_kind.title} at {path}"):
-        run.warnings(run.client.delete(f"sys/{mount_kind.api}/{path}"))
-    return run.say(f"Success! Disabled the {mount_kind.title} (if it existed) at: {path}")
+def disable(run: Invocation, mount_kind: MountKind) -> int:
+    path = with_trailing_slash(run.args[0])
+    with run.on_error(f"Error disabling {mount_kind.title} at {path}"):
+        run.print_warnings(run.client.delete(f"sys/{mount_kind.api}/{path}"))
+    return run.echo(f"Success! Disabled the {mount_kind.title} (if it existed) at: {path}")
 
 
-def restore(run: Invocation, mount_kind: Noun) -> int:
+def restore(run: Invocation, mount_kind: MountKind) -> int:
     """Restore the most recently disabled mount at a path, optionally at a new path."""
-    path = slashed(run.args[0])
+    path = with_trailing_slash(run.args[0])
     mount_path = path if mount_kind is SECRETS_ENGINE else f"auth/{path}"
-    with run.failing(f"Error restoring {mount_kind.title} {path}"):
+    with run.on_error(f"Error restoring {mount_kind.title} {path}"):
         deletions = ((run.client.list("sys/deletions") or {}).get("data") or {}).get("key_info") or {}
         candidates = [
             (str(deletion["removed"]), deletion_id)
@@ -133,142 +137,149 @@ def restore(run: Invocation, mount_kind: Noun) -> int:
         ]
         if not candidates:
             raise CommandError(f"The server has no disabled {mount_kind.title} at {path} that can be restored")
-        body = {"path": slashed(run.args[1])} if len(run.args) > 1 else {}
+        body = {"path": with_trailing_slash(run.args[1])} if len(run.args) > 1 else {}
         run.client.write(f"sys/deletions/{max(candidates)[1]}/restore", body, "POST")
-    return run.say(f"Success! Restored the {mount_kind.title} at: {body.get('path', path)}")
+    return run.echo(f"Success! Restored the {mount_kind.title} at: {body.get('path', path)}")
 
 
-def tune(run: Invocation, mount_kind: Noun) -> int:
+def tune(run: Invocation, mount_kind: MountKind) -> int:
     """Change the mount settings that are given as flags."""
     flags = run.flags
-    path = slashed(run.args[0])
-    body: dict[str, Any] = {"options": _options(run), "default_lease_ttl": _ttl(flags.number("default-lease-ttl"))}
-    if flags.given("description"):
-        body["description"] = flags.text("description")
-    body |= {"max_lease_ttl": _ttl(flags.number("max-lease-ttl")), "force_no_cache": False, **_given_settings(run)}
+    path = with_trailing_slash(run.args[0])
+    body: dict[str, Any] = {
+        "options": _mount_options(run),
+        "default_lease_ttl": _format_tune_ttl(flags.get_int("default-lease-ttl")),
+    }
+    if flags.is_set("description"):
+        body["description"] = flags.get_string("description")
+    body |= {
+        "max_lease_ttl": _format_tune_ttl(flags.get_int("max-lease-ttl")),
+        "force_no_cache": False,
+        **_settings_from_flags(run),
+    }
     for name in ("token-type", "plugin-version"):
-        if flags.given(name):
-            body[name.replace("-", "_")] = flags.text(name)
-    if lockout := _lockout(run):
+        if flags.is_set(name):
+            body[name.replace("-", "_")] = flags.get_string(name)
+    if lockout := _lockout_config(run):
         body["user_lockout_config"] = lockout
-    with run.failing(f"Error tuning {mount_kind.title} {path}"):
-        run.client.write(f"{mount_kind.tune}/{path}tune", body, "POST")
-    return run.say(f"Success! Tuned the {mount_kind.title} at: {path}")
+    with run.on_error(f"Error tuning {mount_kind.title} {path}"):
+        run.client.write(f"{mount_kind.tune_prefix}/{path}tune", body, "POST")
+    return run.echo(f"Success! Tuned the {mount_kind.title} at: {path}")
 
 
-def move(run: Invocation, mount_kind: Noun, sleep: Callable[[float], None] = time.sleep) -> int:
+def move(run: Invocation, mount_kind: MountKind, sleep: Callable[[float], None] = time.sleep) -> int:
     """Move a mount to another path, and poll the migration until it succeeds or fails."""
-    source, target = slashed(run.args[0]), slashed(run.args[1])
-    with run.failing(f"Error moving {mount_kind.title} {source} to {target}"):
+    source, target = with_trailing_slash(run.args[0]), with_trailing_slash(run.args[1])
+    with run.on_error(f"Error moving {mount_kind.title} {source} to {target}"):
         response = run.client.write("sys/remount", {"from": source, "to": target}, "POST")
     migration = (response or {}).get("migration_id") or ((response or {}).get("data") or {}).get("migration_id")
     if not migration:
-        return run.say(f"Success! Moved {mount_kind.title} {source} to {target}")
+        return run.echo(f"Success! Moved {mount_kind.title} {source} to {target}")
     description = f"{mount_kind.title} {source} to {target}, with migration ID {migration}"
     print(f"Started moving {description}", flush=True)
     while True:
-        with run.failing(f"Error checking migration status of {description}"):
+        with run.on_error(f"Error checking migration status of {description}"):
             response = run.client.read(f"sys/remount/status/{migration}")
         state = ((response or {}).get("data") or {}).get("migration_info") or {}
         match state.get("status"):
             case "success":
-                return run.say(f"Success! Finished moving {description}")
+                return run.echo(f"Success! Finished moving {description}")
             case "failure":
                 raise CommandError(f"Failure! Error encountered moving {description}")
-        sleep(POLL_SECONDS)
+        sleep(POLL_INTERVAL_SECONDS)
 
 
-def list_(run: Invocation, mount_kind: Noun) -> int:
-    with run.failing(mount_kind.list_error):
-        mounts = run.client.entries(f"sys/{mount_kind.api}")
-    if not run.table:
-        return run.data({path: _machine(mounts[path]) for path in sorted(mounts)})
+def list_(run: Invocation, mount_kind: MountKind) -> int:
+    with run.on_error(mount_kind.list_error):
+        mounts = run.client.read_entries(f"sys/{mount_kind.api}")
+    if not run.is_table:
+        return run.print_data({path: _mount_output(mounts[path]) for path in sorted(mounts)})
     auth = mount_kind is AUTH_METHOD
-    if run.flags.on("detailed"):
-        header, rows = _detailed(mounts, auth)
-        return run.rows(rows, header)
+    if run.flags.get_bool("detailed"):
+        header, rows = _detailed_table(mounts, auth)
+        return run.print_table(rows, header)
     header = ["Path", "Type", "Accessor", "Description"] + (["Version"] if auth else [])
     rows = [
         [path, mount.get("type", ""), mount.get("accessor") or "", mount.get("description") or ""]
         + ([mount.get("plugin_version") or ""] if auth else [])
         for path, mount in sorted(mounts.items())
     ]
-    return run.rows(rows, header)
+    return run.print_table(rows, header)
 
 
 def auth_help(run: Invocation) -> int:
     """Print the login help for an auth method, given its type or its mount path."""
-    from .login import METHODS, generic_help
+    from .login import METHOD_HELP, generic_help
 
     kind = run.args[0].strip().strip("/")
-    if kind not in METHODS:
-        with run.failing("Error listing authentication methods"):
-            mount = run.client.entries("sys/auth").get(f"{kind}/")
+    if kind not in METHOD_HELP:
+        with run.on_error("Error listing authentication methods"):
+            mount = run.client.read_entries("sys/auth").get(f"{kind}/")
         if mount is None:
             raise CommandError(f'No auth method available on the server at "{kind}/"', 1)
         kind = str(mount.get("type"))
-    return run.say(METHODS.get(kind) or generic_help(kind))
+    return run.echo(METHOD_HELP.get(kind) or generic_help(kind))
 
 
-def _options(run: Invocation) -> dict[str, str] | None:
+def _mount_options(run: Invocation) -> dict[str, str] | None:
     """Return the mount options from ``-options`` and ``-version``, or None if there are none."""
-    options = dict(sorted(run.flags.pairs("options").items()))
-    if version := run.flags.number("version"):
+    options = dict(sorted(run.flags.get_pairs("options").items()))
+    if version := run.flags.get_int("version"):
         options["version"] = str(version)
     return options or None
 
 
-def _given_settings(run: Invocation) -> dict[str, Any]:
+def _settings_from_flags(run: Invocation) -> dict[str, Any]:
     """Return the optional mount settings whose flags were set, for both enable and tune."""
     settings: dict[str, Any] = {}
     for name in ("audit-non-hmac-request-keys", "audit-non-hmac-response-keys"):
-        if run.flags.given(name):
-            settings[name.replace("-", "_")] = run.flags.texts(name)
-    if run.flags.given("listing-visibility"):
-        settings["listing_visibility"] = run.flags.text("listing-visibility")
+        if run.flags.is_set(name):
+            settings[name.replace("-", "_")] = run.flags.get_strings(name)
+    if run.flags.is_set("listing-visibility"):
+        settings["listing_visibility"] = run.flags.get_string("listing-visibility")
     for name in ("passthrough-request-headers", "allowed-response-headers", "allowed-managed-keys",
                  "delegated-auth-accessors"):  # fmt: skip
-        if run.flags.given(name):
-            settings[name.replace("-", "_")] = run.flags.texts(name)
-    if run.flags.given("override-pinned-version"):
-        settings["override_pinned_version"] = run.flags.on("override-pinned-version")
-    if run.flags.given("identity-token-key"):
-        settings["identity_token_key"] = run.flags.text("identity-token-key")
-    if run.flags.given("trim-request-trailing-slashes"):
-        settings["trim_request_trailing_slashes"] = run.flags.on("trim-request-trailing-slashes")
+        if run.flags.is_set(name):
+            settings[name.replace("-", "_")] = run.flags.get_strings(name)
+    if run.flags.is_set("override-pinned-version"):
+        settings["override_pinned_version"] = run.flags.get_bool("override-pinned-version")
+    if run.flags.is_set("identity-token-key"):
+        settings["identity_token_key"] = run.flags.get_string("identity-token-key")
+    if run.flags.is_set("trim-request-trailing-slashes"):
+        settings["trim_request_trailing_slashes"] = run.flags.get_bool("trim-request-trailing-slashes")
     return settings
 
 
-def _lockout(run: Invocation) -> dict[str, Any]:
+def _lockout_config(run: Invocation) -> dict[str, Any]:
     """Return the ``user_lockout_config`` fields whose flags were set."""
     flags, config = run.flags, dict[str, Any]()
-    if flags.given("user-lockout-threshold"):
-        config["lockout_threshold"] = str(flags.number("user-lockout-threshold"))
+    if flags.is_set("user-lockout-threshold"):
+        config["lockout_threshold"] = str(flags.get_int("user-lockout-threshold"))
     for name in ("lockout-duration", "lockout-counter-reset-duration"):
-        if flags.given(f"user-{name}"):
-            config[name.replace("-", "_")] = durations.text(flags.number(f"user-{name}"))
-    if flags.given("user-lockout-disable"):
-        config["lockout_disable"] = flags.on("user-lockout-disable")
+        if flags.is_set(f"user-{name}"):
+            config[name.replace("-", "_")] = durations.format_go(flags.get_int(f"user-{name}"))
+    if flags.is_set("user-lockout-disable"):
+        config["lockout_disable"] = flags.get_bool("user-lockout-disable")
     return config
 
 
-def _ttl(nanoseconds: int) -> str:
+def _format_tune_ttl(nanoseconds: int) -> str:
     """Format a TTL for tune. Zero gives "" (keep the current value), and a negative value "system" (the default)."""
     if nanoseconds < 0:
         return "system"
-    return durations.text(nanoseconds) if nanoseconds else ""
+    return durations.format_go(nanoseconds) if nanoseconds else ""
 
 
-def _machine(mount: dict[str, Any]) -> dict[str, Any]:
+def _mount_output(mount: dict[str, Any]) -> dict[str, Any]:
     """Return the fields of a mount for JSON or YAML output, in the Vault CLI's order."""
-    output = {key: values.ordered(mount.get(key)) for key in _MOUNT_KEYS if key in mount or key in _MOUNT_TEXTS}
-    output |= {key: output[key] or "" for key in _MOUNT_TEXTS}
+    output = {key: values.sort_keys(mount.get(key)) for key in _MOUNT_KEYS if key in mount or key in _MOUNT_STRING_KEYS}
+    output |= {key: output[key] or "" for key in _MOUNT_STRING_KEYS}
     config = mount.get("config") or {}
-    output["config"] = {key: values.ordered(config[key]) for key in _CONFIG_KEYS if key in config}
+    output["config"] = {key: values.sort_keys(config[key]) for key in _CONFIG_KEYS if key in config}
     return output
 
 
-def _detailed(mounts: dict[str, dict[str, Any]], auth: bool) -> tuple[list[str], list[list[str]]]:
+def _detailed_table(mounts: dict[str, dict[str, Any]], auth: bool) -> tuple[list[str], list[list[str]]]:
     """Return the header and rows of the ``-detailed`` mount table."""
     header = ["Path", "Plugin", "Accessor", "Default TTL", "Max TTL", "Token Type" if auth else "Force No Cache",
               "Replication", "Seal Wrap", "External Entropy Access", "Options", "Description", "UUID", "Version",
@@ -281,81 +292,100 @@ def _detailed(mounts: dict[str, dict[str, Any]], auth: bool) -> tuple[list[str],
             path,
             (config.get("plugin_name") or kind) if kind == "plugin" else kind,
             mount.get("accessor") or "",
-            _lease(kind, config.get("default_lease_ttl")),
-            _lease(kind, config.get("max_lease_ttl")),
-            config.get("token_type") or "" if auth else values.text(bool(config.get("force_no_cache"))),
+            _format_lease_ttl(kind, config.get("default_lease_ttl")),
+            _format_lease_ttl(kind, config.get("max_lease_ttl")),
+            config.get("token_type") or "" if auth else values.to_text(bool(config.get("force_no_cache"))),
             "local" if mount.get("local") else "replicated",
-            values.text(bool(mount.get("seal_wrap"))),
-            values.text(bool(mount.get("external_entropy_access"))),
-            values.text(mount.get("options") or {}),
+            values.to_text(bool(mount.get("seal_wrap"))),
+            values.to_text(bool(mount.get("external_entropy_access"))),
+            values.to_text(mount.get("options") or {}),
             *(mount.get(key) or "" for key in ("description", "uuid", "plugin_version", "running_plugin_version",
                                                "running_sha256", "deprecation_status")),
         ])  # fmt: skip
     return header, rows
 
 
-def _lease(kind: str, seconds: Any) -> str:
+def _format_lease_ttl(kind: str, seconds: Any) -> str:
     """Format a mount's lease TTL for a table: "system" if it is unset, "n/a" for mount types without leases."""
     if kind in ("system", "cubbyhole"):
         return "n/a"
-    return values.text(seconds) if seconds else "system"
+    return values.to_text(seconds) if seconds else "system"
 
 
-def _commands(
-    mount_kind: Noun, word: str, example: str, enable_extra: tuple[Flag, ...], tune_extra: tuple[Flag, ...]
+def _shared_commands(
+    mount_kind: MountKind, word: str, example: str, enable_extra: tuple[Flag, ...], tune_extra: tuple[Flag, ...]
 ) -> tuple[Command, ...]:
     """Build the subcommands that ``secrets`` and ``auth`` share."""
     return (
         Command(
-            "disable", lambda run: disable(run, mount_kind),
+            "disable",
+            lambda run: disable(run, mount_kind),
             f"Unmounts the {mount_kind.title} at PATH, and deletes all of its data.\n\n"
             f"    $ caveau {word} disable {example}/",
-            summary=f"Unmount the {mount_kind.title} at a path", usage="[options] PATH", arity=ONE,
+            summary=f"Unmount the {mount_kind.title} at a path",
+            usage="[options] PATH",
+            arity=ONE,
         ),
         Command(
-            "enable", lambda run: enable(run, mount_kind),
+            "enable",
+            lambda run: enable(run, mount_kind),
             f"Mounts a new {mount_kind.title}.\n\n    $ caveau {word} enable -path=my-{example} {example}",
-            summary=f"Mount a new {mount_kind.title}", usage="[options] TYPE", arity=ONE, flags=_ENABLE + enable_extra,
+            summary=f"Mount a new {mount_kind.title}",
+            usage="[options] TYPE",
+            arity=ONE,
+            flags=_ENABLE_FLAGS + enable_extra,
         ),
         Command(
-            "list", lambda run: list_(run, mount_kind),
+            "list",
+            lambda run: list_(run, mount_kind),
             f"Lists the mounted {mount_kind.title}s.\n\n    $ caveau {word} list -detailed",
-            summary=f"List each {mount_kind.title}", flags=(global_flags.DETAILED,), formats=True,
+            summary=f"List each {mount_kind.title}",
+            flags=(global_flags.DETAILED,),
+            formats=True,
         ),
         Command(
-            "move", lambda run: move(run, mount_kind),
-            f"Moves {mount_kind.a_title} to another path. Its leases and tokens are revoked.\n\n"
+            "move",
+            lambda run: move(run, mount_kind),
+            f"Moves {mount_kind.title_with_article} to another path. Its leases and tokens are revoked.\n\n"
             f"    $ caveau {word} move {'auth/' * (mount_kind is AUTH_METHOD)}{example}/ "
             f"{'auth/' * (mount_kind is AUTH_METHOD)}my-{example}/",
-            summary=f"Move {mount_kind.a_title}", usage="[options] SOURCE DESTINATION", arity=Arity(2, 2),
+            summary=f"Move {mount_kind.title_with_article}",
+            usage="[options] SOURCE DESTINATION",
+            arity=Arity(2, 2),
         ),
         Command(
-            "restore", lambda run: restore(run, mount_kind),
+            "restore",
+            lambda run: restore(run, mount_kind),
             f"Brings back a disabled {mount_kind.title} with its data, if the server's keep_deleted_for allows this.\n"
             f"With a second argument, it gets another path.\n\n    $ caveau {word} restore {example}/",
-            summary=f"Bring back a disabled {mount_kind.title}", usage="[options] PATH [NEW-PATH]", arity=Arity(1, 2),
+            summary=f"Bring back a disabled {mount_kind.title}",
+            usage="[options] PATH [NEW-PATH]",
+            arity=Arity(1, 2),
         ),
         Command(
-            "tune", lambda run: tune(run, mount_kind),
+            "tune",
+            lambda run: tune(run, mount_kind),
             f"Changes settings of the {mount_kind.title} at PATH. Others keep their values.\n\n"
             f"    $ caveau {word} tune -default-lease-ttl=72h {example}/",
-            summary=f"Change settings of {mount_kind.a_title}", usage="[options] PATH", arity=ONE,
-            flags=_HEADERS + tune_extra,
+            summary=f"Change settings of {mount_kind.title_with_article}",
+            usage="[options] PATH",
+            arity=ONE,
+            flags=_TUNE_FLAGS + tune_extra,
         ),
-    )  # fmt: skip
+    )
 
 
 SECRETS = Group(
     "secrets",
     "Works with secrets engines, which store, generate or encrypt secrets. Each is mounted at a path.",
-    _commands(SECRETS_ENGINE, "secrets", "database", (_NO_CACHE,), ()),
+    _shared_commands(SECRETS_ENGINE, "secrets", "database", (_NO_CACHE,), ()),
 )
 
 AUTH = Group(
     "auth",
     'Works with auth methods: the ways to log in. To log in, use "caveau login".',
     (
-        *_commands(AUTH_METHOD, "auth", "userpass", (_TOKEN_TYPE,), (_TOKEN_TYPE, *_LOCKOUT)),
+        *_shared_commands(AUTH_METHOD, "auth", "userpass", (_TOKEN_TYPE,), (_TOKEN_TYPE, *_LOCKOUT_FLAGS)),
         Command(
             "help", auth_help,
             "Shows how to log in with an auth method, given its type or its path.\n\n"

@@ -5,14 +5,14 @@ from __future__ import annotations
 from typing import Any
 
 from .. import envelope, files, global_flags, terminal, values
-from ..client import opened
+from ..client import response_data
 from ..command import ONE, Arity, Command, Group
 from ..envelope import Secret
 from ..errors import CommandError
 from ..flags import Flag
 from ..invocation import Invocation
 from .data import path_argument
-from .operator_keys import pgp_keys
+from .operator_keys import read_pgp_keys
 from .status import show_seal_status
 
 METADATA = Flag("custom-metadata", "key=value", "Custom metadata of the namespace; may be repeated.")
@@ -21,33 +21,33 @@ METADATA = Flag("custom-metadata", "key=value", "Custom metadata of the namespac
 def create(run: Invocation) -> int:
     flags = run.flags
     path = path_argument(run.args[0])
-    body: dict[str, Any] = {"custom_metadata": flags.pairs("custom-metadata")}
-    if seal := _seal(run):
+    body: dict[str, Any] = {"custom_metadata": flags.get_pairs("custom-metadata")}
+    if seal := _seal_stanza(run):
         body["seal"] = seal
-    with run.failing("Error creating namespace"):
+    with run.on_error("Error creating namespace"):
         secret = run.client.write(f"sys/namespaces/{path}", body, "POST")
     data = dict((secret or {}).get("data") or {})
     shares = data.pop("key_shares", None)
 
     def show() -> int:
-        if shares and run.table and not flags.text("field"):
-            _show_shares(shares, flags.number("key-threshold"))
-        return _show(run, secret, data if run.table else (secret or {}).get("data") or {})
+        if shares and run.is_table and not flags.get_string("field"):
+            _show_shares(shares, flags.get_int("key-threshold"))
+        return _print_namespace(run, secret, data if run.is_table else (secret or {}).get("data") or {})
 
-    return run.once(show) if shares else show()
+    return run.print_once(show) if shares else show()
 
 
-def _seal(run: Invocation) -> str:
+def _seal_stanza(run: Invocation) -> str:
     """Return the HCL seal stanza from the ``-seal`` file or from the key share flags, or "" if none is set."""
     flags = run.flags
-    if path := flags.text("seal"):
+    if path := flags.get_string("seal"):
         try:
-            return files.text(path)
+            return files.read_text(path)
         except files.Unreadable as e:
             raise CommandError(f"Error reading seal config file: {e}") from e
-    settings = [f"{name} = {flags.number(flag)}" for name, flag in (("shares", "key-shares"),
-                ("threshold", "key-threshold")) if flags.given(flag)]  # fmt: skip
-    if keys := pgp_keys(run, "pgp-keys"):
+    settings = [f"{name} = {flags.get_int(flag)}" for name, flag in (("shares", "key-shares"),
+                ("threshold", "key-threshold")) if flags.is_set(flag)]  # fmt: skip
+    if keys := read_pgp_keys(run, "pgp-keys"):
         settings.append("pgp_keys = [" + ", ".join(f'"{key}"' for key in keys) + "]")
     return 'seal "shamir" {\n' + "".join(f"    {line}\n" for line in settings) + "}" if settings else ""
 
@@ -63,40 +63,42 @@ def _show_shares(shares: list[str], threshold: int) -> None:
 
 def patch(run: Invocation) -> int:
     path = path_argument(run.args[0])
-    removed = run.flags.texts("remove-custom-metadata")
-    metadata: dict[str, Any] = dict(run.flags.pairs("custom-metadata")) | dict.fromkeys(removed)
+    removed = run.flags.get_strings("remove-custom-metadata")
+    metadata: dict[str, Any] = dict(run.flags.get_pairs("custom-metadata")) | dict.fromkeys(removed)
     if not metadata:
         raise CommandError("Must supply at least one of -custom-metadata or -remove-custom-metadata", 1)
-    with run.failing("Error patching namespace"):
+    with run.on_error("Error patching namespace"):
         secret = run.client.patch(f"sys/namespaces/{path}", {"custom_metadata": metadata})
-    return _show(run, secret, (secret or {}).get("data") or {})
+    return _print_namespace(run, secret, (secret or {}).get("data") or {})
 
 
 def lookup(run: Invocation) -> int:
-    with run.failing("Error looking up namespace"):
+    with run.on_error("Error looking up namespace"):
         secret = run.client.read(f"sys/namespaces/{path_argument(run.args[0])}")
     if secret is None:
         raise CommandError("Namespace not found")
-    return _show(run, secret, secret.get("data") or {})
+    return _print_namespace(run, secret, secret.get("data") or {})
 
 
 def delete(run: Invocation) -> int:
     path = path_argument(run.args[0])
-    with run.failing("Error deleting namespace"):
+    with run.on_error("Error deleting namespace"):
         secret = run.client.delete(f"sys/namespaces/{path}")
     if secret and ((secret.get("data") or {}).get("status") or "") == "in-progress":
-        return run.say(f"Success! Namespace deletion scheduled: {path}/")
+        return run.echo(f"Success! Namespace deletion scheduled: {path}/")
     if secret and secret.get("warnings"):
         terminal.warn("\n".join(secret["warnings"]))
         return 0
-    return run.say(f"Success! Namespace deleted (if it existed): {path}/")
+    return run.echo(f"Success! Namespace deleted (if it existed): {path}/")
 
 
 def delete_sealed(run: Invocation) -> int:
     path = path_argument(run.args[0])
-    with run.failing("Error deleting sealed namespace"):
-        run.client.delete(f"sys/namespaces/{path}/delete-sealed", {"force": "true"} if run.flags.on("force") else None)
-    return run.say(f"Success! Sealed namespace deleted: {path}/")
+    with run.on_error("Error deleting sealed namespace"):
+        run.client.delete(
+            f"sys/namespaces/{path}/delete-sealed", {"force": "true"} if run.flags.get_bool("force") else None
+        )
+    return run.echo(f"Success! Sealed namespace deleted: {path}/")
 
 
 def list_(run: Invocation) -> int:
@@ -108,85 +110,86 @@ def scan(run: Invocation) -> int:
 
 
 def _list(run: Invocation, scan: bool) -> int:
-    with run.failing(f"Error {'scanning' if scan else 'listing'} namespaces"):
-        data = opened(run.client.list("sys/namespaces", scan=scan))
+    with run.on_error(f"Error {'scanning' if scan else 'listing'} namespaces"):
+        data = response_data(run.client.list("sys/namespaces", scan=scan))
     paths = data.get("keys") or []
     if not paths:
-        if not run.table:
-            run.data({})
+        if not run.is_table:
+            run.print_data({})
             return 2
         raise CommandError("No namespaces found")
-    if not run.table:
-        return run.data(values.ordered(data.get("key_info")) if run.flags.on("detailed") else paths)
-    if not run.flags.on("detailed"):
-        return run.say("\n".join(["Keys", "----", *paths]))
+    if not run.is_table:
+        return run.print_data(values.sort_keys(data.get("key_info")) if run.flags.get_bool("detailed") else paths)
+    if not run.flags.get_bool("detailed"):
+        return run.echo("\n".join(["Keys", "----", *paths]))
     details = data.get("key_info") or {}
     names = sorted({name for info in details.values() for name in info})
-    return run.rows(
-        [[key, *(values.text((details.get(key) or {}).get(name)) for name in names)] for key in paths], ["Keys", *names]
+    return run.print_table(
+        [[key, *(values.to_text((details.get(key) or {}).get(name)) for name in names)] for key in paths],
+        ["Keys", *names],
     )
 
 
 def lock(run: Invocation) -> int:
     """Lock the API of a namespace, and print the unlock key."""
     suffix = f"/{path_argument(run.args[0])}" if run.args else ""
-    with run.failing("Error locking namespace"):
+    with run.on_error("Error locking namespace"):
         secret = run.client.write(f"sys/namespaces/api-lock/lock{suffix}") or {}
     if secret.get("wrap_info"):
-        return run.once(lambda: run.secret(secret))
+        return run.print_once(lambda: run.print_secret(secret))
     data = secret.get("data") or {}
     advice = terminal.wrap(
         "Namespace is now locked. Keep the unlock key safe: it unlocks the namespace. Unlocking without it "
         "requires the sudo capability."
     )
     text = f"Unlock Key: {data.get('unlock_key', '')}\n\n{advice}"
-    return run.once(lambda: run.say(text) if run.table else run.data(data))
+    return run.print_once(lambda: run.echo(text) if run.is_table else run.print_data(data))
 
 
 def unlock(run: Invocation) -> int:
     suffix = f"/{path_argument(run.args[0])}" if run.args else ""
-    with run.failing("Error unlocking namespace"):
+    with run.on_error("Error unlocking namespace"):
         secret = run.client.write(
-            f"sys/namespaces/api-lock/unlock{suffix}", {"unlock_key": run.flags.text("unlock-key")}
+            f"sys/namespaces/api-lock/unlock{suffix}", {"unlock_key": run.flags.get_string("unlock-key")}
         )
     if secret and secret.get("warnings"):
         terminal.warn("\n".join(secret["warnings"]))
         return 0
-    return run.success("Namespace unlocked")
+    return run.print_success("Namespace unlocked")
 
 
 def seal(run: Invocation) -> int:
     path = path_argument(run.args[0])
-    with run.failing("Error sealing"):
+    with run.on_error("Error sealing"):
         run.client.write(f"sys/namespaces/{path}/seal")
-    return run.say(f'Success! Namespace "{path}" is sealed.')
+    return run.echo(f'Success! Namespace "{path}" is sealed.')
 
 
 def seal_status(run: Invocation) -> int:
-    with run.failing("Error reading seal status"):
-        status = run.client.answer("GET", f"sys/namespaces/{path_argument(run.args[0])}/seal-status")
-    return show_seal_status(run, status, {}, run.flags.text("field"))
+    with run.on_error("Error reading seal status"):
+        status = run.client.request_data("GET", f"sys/namespaces/{path_argument(run.args[0])}/seal-status")
+    return show_seal_status(run, status, {}, run.flags.get_string("field"))
 
 
 def unseal(run: Invocation) -> int:
     from .operator_unseal import key_argument
 
     path = path_argument(run.args[0])
-    reset = run.flags.on("reset")
+    reset = run.flags.get_bool("reset")
     body = {"key": "" if reset else key_argument(run, run.args[1:]), "reset": reset}
-    with run.failing("Error unsealing"):
-        status = run.client.answer("PUT", f"sys/namespaces/{path}/unseal", body=body)
+    with run.on_error("Error unsealing"):
+        status = run.client.request_data("PUT", f"sys/namespaces/{path}/unseal", body=body)
     return show_seal_status(run, status, {})
 
 
-def _show(run: Invocation, secret: Secret | None, data: dict[str, Any]) -> int:
+def _print_namespace(run: Invocation, secret: Secret | None, data: dict[str, Any]) -> int:
     """Print ``data`` as a single field, as JSON or YAML, or as a table preceded by the warnings in ``secret``."""
-    if field := run.flags.text("field"):
-        return run.field(data.get(field), field, "map")
-    if not run.table:
-        return run.data(values.ordered(data))
-    run.warnings(secret)
-    return run.rows(envelope.data_rows(data))
+    if field := run.flags.get_string("field"):
+        return run.print_field(data.get(field), field, "map")
+    if not run.is_table:
+        return run.print_data(values.sort_keys(data))
+    run.print_warnings(secret)
+    return run.print_table(envelope.data_rows(data))
 
 
 NAMESPACE = Group(

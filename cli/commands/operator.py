@@ -13,47 +13,47 @@ _MONTHS = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct",
 
 
 def seal(run: Invocation) -> int:
-    with run.failing("Error sealing"):
+    with run.on_error("Error sealing"):
         run.client.write("sys/seal")
-    return run.say("Success! Vault is sealed.")
+    return run.echo("Success! Vault is sealed.")
 
 
 def step_down(run: Invocation) -> int:
-    with run.failing("Error stepping down"):
+    with run.on_error("Error stepping down"):
         run.client.write("sys/step-down")
-    return run.say(f"Success! Stepped down: {run.client.settings.address.text}")
+    return run.echo(f"Success! Stepped down: {run.client.settings.address.text}")
 
 
 def key_status(run: Invocation) -> int:
-    return _show_key(run, _key(run))
+    return _print_key_status(run, _read_key_status(run))
 
 
 def rotate(run: Invocation) -> int:
     """Rotate the barrier encryption key, and print the status of the new key."""
-    with run.failing("Error rotating key"):
+    with run.on_error("Error rotating key"):
         run.client.write("sys/rotate")
-    key = _key(run)
-    if run.table:
+    key = _read_key_status(run)
+    if run.is_table:
         print("Success! Rotated key\n")
-    return _show_key(run, key)
+    return _print_key_status(run, key)
 
 
-def _key(run: Invocation) -> dict[str, Any]:
-    with run.failing("Error reading key status"):
-        return run.client.answer("GET", "sys/key-status")
+def _read_key_status(run: Invocation) -> dict[str, Any]:
+    with run.on_error("Error reading key status"):
+        return run.client.request_data("GET", "sys/key-status")
 
 
-def _show_key(run: Invocation, key: dict[str, Any]) -> int:
-    if not run.table:
-        return run.data({name: key.get(name) for name in ("term", "install_time", "encryptions")})
-    return run.say(values.columns([
-        ("Key Term", values.text(key.get("term"))),
-        ("Install Time", _moment(str(key.get("install_time", "")))),
-        ("Encryption Count", values.text(key.get("encryptions") or 0)),
+def _print_key_status(run: Invocation, key: dict[str, Any]) -> int:
+    if not run.is_table:
+        return run.print_data({name: key.get(name) for name in ("term", "install_time", "encryptions")})
+    return run.echo(values.format_columns([
+        ("Key Term", values.to_text(key.get("term"))),
+        ("Install Time", _format_rfc822(str(key.get("install_time", "")))),
+        ("Encryption Count", values.to_text(key.get("encryptions") or 0)),
     ]))  # fmt: skip
 
 
-def _moment(text: str) -> str:
+def _format_rfc822(text: str) -> str:
     """Convert an RFC 3339 time to RFC 822, as the Vault CLI prints it: ``24 Nov 26 08:10 UTC``."""
     match = re.match(r"\d\d(\d\d)-(\d\d)-(\d\d)T(\d\d:\d\d).*?(Z|[+-]\d\d:?\d\d)$", text)
     if not match:

@@ -16,7 +16,7 @@ from ..flags import Flag
 from ..invocation import Invocation
 
 if TYPE_CHECKING:
-    from ...server.adoption.report import Report, Told
+    from ...server.adoption.report import ProgressCallback, Report
     from ...server.seal.shares import ShareConfig
     from ...storage.vault_data import OldStore, OpensOldData
 
@@ -29,11 +29,11 @@ def adopt(run: Invocation) -> int:
     from ...server.logs import logs
     from ...storage.vault_data import Unreadable, WrongKeys
 
-    if not (paths := run.flags.texts("config")):
+    if not (paths := run.flags.get_strings("config")):
         raise CommandError("Set the configuration of the new server with -config.", 1)
     logs.configure(level="error")
-    dry_run = run.flags.on("dry-run")
-    on_progress = _progress()
+    dry_run = run.flags.get_bool("dry-run")
+    on_progress = _progress_callback()
     # Treat SIGTERM and SIGHUP like Ctrl-C so that temporary files are removed. Ignored signals (nohup) stay ignored.
     previous_handlers = {signal.SIGTERM: signal.getsignal(signal.SIGTERM)}
     if sys.platform != "win32":
@@ -42,9 +42,9 @@ def adopt(run: Invocation) -> int:
         if handler is not signal.SIG_IGN:
             signal.signal(signum, signal.default_int_handler)
     try:
-        config = check(load(paths), here=False)
-        old_store, seals = _old_server(run)
-        report = take_over(old_store, config, _Keys(run), seals, told=on_progress, dry_run=dry_run)
+        config = check(load(paths), check_addresses=False)
+        old_store, seals = _open_old_server(run)
+        report = take_over(old_store, config, _UnsealKeyReader(run), seals, told=on_progress, dry_run=dry_run)
     except (CaveauError, ConfigError, Unreadable, WrongKeys) as error:
         on_progress("", 0)
         raise CommandError(terminal.wrap(f"Nothing was taken over: {error}"), 1) from error
@@ -55,49 +55,55 @@ def adopt(run: Invocation) -> int:
         for signum, handler in previous_handlers.items():
             signal.signal(signum, handler)
     on_progress("", 0)
-    if not run.table:
-        return run.data(report.wire())
-    _show(run, report)
+    if not run.is_table:
+        return run.print_data(report.wire())
+    _print_report(run, report)
     if dry_run:
-        return run.say("\nThis was a dry run: nothing was written.")
-    return run.say("\n" + terminal.wrap(
-        f"Success! Start the new server. {report.opened_by} All tokens are valid as before. Never start the old server "
-        "again with its data: both would change passwords and revoke leases."
-    ))  # fmt: skip
+        return run.echo("\nThis was a dry run: nothing was written.")
+    return run.echo(
+        "\n"
+        + terminal.wrap(
+            f"Success! Start the new server. {report.unseal_summary} All tokens are valid as before. Never start the "
+            "old server "
+            "again with its data: both would change passwords and revoke leases."
+        )
+    )
 
 
-def _old_server(run: Invocation) -> tuple[OldStore, Sequence[OpensOldData]]:
+def _open_old_server(run: Invocation) -> tuple[OldStore, Sequence[OpensOldData]]:
     """Return the old server's storage and its auto-unseal seals, from the argument and ``-old-config``.
 
     Raises ConfigError if the configuration is invalid, and Unreadable if the storage cannot be read.
     """
-    from ...server.config import load, variable
-    from ...server.process.parts import make_each_seal
-    from ...storage.vault_data import Files, OpensOldData, configured
+    from ...server.config import env_variable, load
+    from ...server.process.parts import make_auto_seals
+    from ...storage.vault_data import FileSource, OpensOldData, old_store_from_config
 
-    file, stores = run.flags.text("old-config"), [Files(Path(path)) for path in run.args]
+    file, stores = run.flags.get_string("old-config"), [FileSource(Path(path)) for path in run.args]
     config = load([file] if file else [], {})
     if not stores and config.storage is None:
         raise CommandError("Name a snapshot, or the directory of the old server's storage.", 1)
-    seals = [seal for seal in make_each_seal(config.seals).values() if isinstance(seal, OpensOldData)]
+    seals = [seal for seal in make_auto_seals(config.seals).values() if isinstance(seal, OpensOldData)]
     if stores or config.storage is None:
         return stores[0], seals
     options = dict(config.storage.options)
     if config.storage.type == "postgresql":
-        options.setdefault("connection_url", variable("PG_CONNECTION_URL"))
-    return configured(config.storage.type, options), seals
+        options.setdefault("connection_url", env_variable("PG_CONNECTION_URL"))
+    return old_store_from_config(config.storage.type, options), seals
 
 
-_OLD = 24 * 3600  # a running server writes at least once a day
+_STALE_AFTER_SECONDS = 24 * 3600  # a running server writes at least once a day
 
 
-class _Keys:
+class _UnsealKeyReader:
     """Supplies the old server's unseal keys from a file, standard input or the terminal."""
 
     def __init__(self, run: Invocation) -> None:
         self._run = run
-        self._files = {"": run.flags.text("keys-file")}
-        self._files |= {f"{path.strip('/')}/": file for path, file in run.flags.pairs("namespace-keys-file").items()}
+        self._files = {"": run.flags.get_string("keys-file")}
+        self._files |= {
+            f"{path.strip('/')}/": file for path, file in run.flags.get_pairs("namespace-keys-file").items()
+        }
 
     def __call__(self, namespace: str, config: ShareConfig, problem: str = "") -> Sequence[bytes]:
         """Return the unseal key shares for ``namespace`` ("" is the root), or an empty sequence if there are none.
@@ -110,15 +116,17 @@ class _Keys:
         if not file and not namespace and not sys.stdin.isatty():
             file = "-"
         if file or namespace:
-            return parse_shares(files.text(file)) if file and not problem else ()
+            return parse_shares(files.read_text(file)) if file and not problem else ()
         if problem:
             terminal.warn(terminal.wrap(f"One of these keys is wrong: {problem}. Enter them again."))
         shares: dict[bytes, None] = {}
         while len(shares) < config.threshold:
-            shares |= dict.fromkeys(self._typed(f"Unseal key {len(shares) + 1} of {config.threshold}", shares.keys()))
+            shares |= dict.fromkeys(
+                self._prompt_share(f"Unseal key {len(shares) + 1} of {config.threshold}", shares.keys())
+            )
         return list(shares)
 
-    def _typed(self, label: str, entered: Set[bytes]) -> Sequence[bytes]:
+    def _prompt_share(self, label: str, entered: Set[bytes]) -> Sequence[bytes]:
         """Prompt for an unseal key until the input is valid and is not one of the shares already ``entered``."""
         from ...framework.errors import InvalidRequest
         from ...server.adoption.old_keys import parse_shares
@@ -138,7 +146,7 @@ class _Keys:
             terminal.warn("You have entered this key already." if shares else "This is not an unseal key.")
 
 
-def _progress() -> Told:
+def _progress_callback() -> ProgressCallback:
     """Return a callback that shows the current step on one line of the terminal. An empty step clears the line.
 
     The callback does nothing if stderr is not a terminal.
@@ -153,27 +161,27 @@ def _progress() -> Told:
     return show_progress
 
 
-def _show(run: Invocation, report: Report) -> None:
+def _print_report(run: Invocation, report: Report) -> None:
     """Print what was migrated, skipped or preserved, and the numbers of entries read and written."""
-    migrated = [(area, f"{number:,}" if number else "empty") for area, number in report.taken.items()]
-    run.say(values.table(("Taken over", "Entries"), migrated))
+    migrated = [(area, f"{number:,}" if number else "empty") for area, number in report.migrated.items()]
+    run.echo(values.format_table(("Taken over", "Entries"), migrated))
     for title, rows in (
-        ("In part, or not at all:", [(skipped.path, skipped.why) for skipped in report.left]),
-        ("Kept as it is, encrypted, for a later version:", list(report.kept.items())),
+        ("In part, or not at all:", [(skipped.path, skipped.reason) for skipped in report.warnings]),
+        ("Kept as it is, encrypted, for a later version:", list(report.preserved.items())),
     ):
         if rows:
-            run.say(f"\n{title}\n" + "\n".join(terminal.wrap(f"{path}: {reason}", "  ") for path, reason in rows))
+            run.echo(f"\n{title}\n" + "\n".join(terminal.wrap(f"{path}: {reason}", "  ") for path, reason in rows))
     counts = [(kind, f"{count.read:,}", f"{count.written:,}") for kind, count in report.counts.items()]
-    run.say("\n" + values.table(("Kind", "Read", "Written"), counts))
+    run.echo("\n" + values.format_table(("Kind", "Read", "Written"), counts))
     if report.last_write:
-        run.say("\n" + terminal.wrap(_age(report.last_write, time.time())))
+        run.echo("\n" + terminal.wrap(_describe_last_write(report.last_write, time.time())))
 
 
-def _age(last_write: float, now: float) -> str:
+def _describe_last_write(last_write: float, now: float) -> str:
     """Return a message that says when the old data was last written, with a warning if that was over a day ago."""
     timestamp = time.strftime("%Y-%m-%d at %H:%M:%S UTC", time.gmtime(last_write))
     message = f"The old data was last written on {timestamp}."
-    if now - last_write < _OLD:
+    if now - last_write < _STALE_AFTER_SECONDS:
         return message
     return (
         f"{message} If the old server was used after that, this is an old copy, or the directory of a node that was "

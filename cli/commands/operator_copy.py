@@ -23,10 +23,10 @@ def copy(run: Invocation) -> int:
     from ..transport import TransportError, parse_address
 
     target_settings = run.client.settings
-    if not (source_address := run.flags.text("from")):
+    if not (source_address := run.flags.get_string("from")):
         raise CommandError("Set the address of the old server with -from.", 1)
-    file = run.flags.text("from-token-file")
-    if not (token := files.text(file).strip() if file else environment.lookup("FROM_TOKEN")):
+    file = run.flags.get_string("from-token-file")
+    if not (token := files.read_text(file).strip() if file else environment.lookup("FROM_TOKEN")):
         raise CommandError("Set the token for the old server with VAULT_FROM_TOKEN or -from-token-file.", 1)
     try:
         address = parse_address(source_address)
@@ -36,32 +36,42 @@ def copy(run: Invocation) -> int:
         raise CommandError("-from is the address of the new server too. Set VAULT_ADDR to the new server.", 1)
     tls = target_settings.tls._replace(server_name="")
     source = Client(Settings(address, tls, token, target_settings.namespace, timeout=target_settings.timeout))
-    with run.failing("Error copying"):
+    with run.on_error("Error copying"):
         for client in (source, run.client):
-            client.entries("sys/mounts")  # fail early on a wrong address or token, which retries would not fix
+            client.read_entries("sys/mounts")  # fail early on a wrong address or token, which retries would not fix
     problems: list[str] = []
     try:
         mounts = [mount.strip("/") for mount in run.args]
-        asyncio.run(_copy(source, run.client, mounts, problems, widens=run.flags.on("allow-lost-restrictions")))
+        asyncio.run(
+            _copy(
+                source,
+                run.client,
+                mounts,
+                problems,
+                allow_lost_restrictions=run.flags.get_bool("allow-lost-restrictions"),
+            )
+        )
     finally:  # also after an interruption, because the next run does not report every problem again
         if problems:
             terminal.error("\nNot copied:\n" + "\n".join(f"  {problem}" for problem in sorted(problems)))
-    return 2 if problems else run.say("Success! Everything is copied.")
+    return 2 if problems else run.echo("Success! Everything is copied.")
 
 
-async def _copy(source: Client, target: Client, mounts: Collection[str], problems: list[str], *, widens: bool) -> None:
+async def _copy(
+    source: Client, target: Client, mounts: Collection[str], problems: list[str], *, allow_lost_restrictions: bool
+) -> None:
     """Copy the given mounts, or everything if ``mounts`` is empty. Append what was not copied to ``problems``."""
-    from ...server.apply.api import Refused
-    from ..copying.everything import copy_namespace
-    from ..copying.servers import NotCopied, Servers
+    from ...server.apply.api import ApiError
+    from ..copying.namespaces import copy_namespace
+    from ..copying.servers import NotCopied, ServerPair
     from ..http_api import HttpApi
 
     apis = [HttpApi(client) for client in (source, target)]
-    servers = Servers(*apis, allow_lost_restrictions=widens, may_export=_ExportConsent())
+    servers = ServerPair(*apis, allow_lost_restrictions=allow_lost_restrictions, may_export=_ExportConsent())
     servers.problems = problems
     try:
         await copy_namespace(servers, mounts)
-    except (NotCopied, Refused) as e:
+    except (NotCopied, ApiError) as e:
         raise CommandError(f"Error copying: {e}", 1 if isinstance(e, NotCopied) else 2) from e
     finally:
         for api in apis:
@@ -73,18 +83,18 @@ class _ExportConsent:
 
     def __init__(self) -> None:
         self._agreed: bool | None = None
-        self._asking = asyncio.Lock()  # several keys are copied concurrently
+        self._prompt_lock = asyncio.Lock()  # several keys are copied concurrently
 
     async def __call__(self, key: str) -> bool:
         """Return whether the transit key ``key`` may be made exportable. The user's first answer applies to all
         keys.
         """
-        async with self._asking:
+        async with self._prompt_lock:
             if self._agreed is not False:
                 terminal.warn(f"Warning: copying {key} makes it exportable on the old server, which cannot be undone.")
             if self._agreed is None:
                 question = "Make this and all other transit keys exportable?"
-                self._agreed = not sys.stdin.isatty() or await asyncio.to_thread(terminal.agreed, question)
+                self._agreed = not sys.stdin.isatty() or await asyncio.to_thread(terminal.confirm, question)
             return self._agreed
 
 

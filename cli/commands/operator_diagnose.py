@@ -16,11 +16,11 @@ if TYPE_CHECKING:
     from ...server.diagnose import Check
 
 _SKIPPABLE = ("listener", "storage", "autounseal")
-_SHOWN = {"ok": "success", "warn": "warning", "error": "failure", "skipped": "skipped"}
+_STATUS_LABELS = {"ok": "success", "warn": "warning", "error": "failure", "skipped": "skipped"}
 _COLOURS = {"ok": 32, "warn": 33, "error": 31, "skipped": 90}
 _CONFIG = Flag("config", "strings", "A configuration file, or a directory of *.hcl and *.json files. May be repeated.")
-_NO_CONFIG, _UNREADABLE = 3, 4
-_VALIDATION = "Validate Config"
+_EXIT_NO_CONFIG, _EXIT_UNREADABLE_CONFIG = 3, 4
+_VALIDATE_CHECK_NAME = "Validate Config"
 
 
 def diagnose(run: Invocation) -> int:
@@ -30,65 +30,65 @@ def diagnose(run: Invocation) -> int:
     """
     from ...server.diagnose import run as checks
 
-    skip = run.flags.texts("skip")
+    skip = run.flags.get_strings("skip")
     if unknown := [name for name in skip if name not in _SKIPPABLE]:
         terminal.warn(f"-skip: {', '.join(unknown)} ignored; use {', '.join(_SKIPPABLE)}")
-    result = checks(_paths(run), skip, thorough=run.flags.on("debug"))
+    result = checks(_config_paths(run), skip, thorough=run.flags.get_bool("debug"))
     parsed = next(check for check in result.children if check.name == "Parse Configuration")
     code = {"error": 1, "warn": 2}.get(result.worst, 0)
-    _show(run, result)
-    return _UNREADABLE if parsed.status == "error" else code
+    _print_results(run, result)
+    return _EXIT_UNREADABLE_CONFIG if parsed.status == "error" else code
 
 
 def validate(run: Invocation) -> int:
     """Check the configuration files without starting a server. Returns 1 if there are errors, and otherwise 0."""
-    from ...server.config import ConfigError, check, load, not_here, without_effect
+    from ...server.config import ConfigError, check, ineffective_directives, load, unresolved_templates
     from ...server.diagnose import Check
-    from ...server.process.parts import problems
+    from ...server.process.parts import find_config_errors
 
-    result = Check(_VALIDATION)
+    result = Check(_VALIDATE_CHECK_NAME)
     try:
-        config = check(load(_paths(run)), here=False)
-        for level, text in (*config.notices, *without_effect(config)):
+        config = check(load(_config_paths(run)), check_addresses=False)
+        for level, text in (*config.notices, *ineffective_directives(config)):
             if level == "warn":
                 result.add("Check Directive", "warn", text)
-        for problem in problems(config):
+        for problem in find_config_errors(config):
             result.add("Check Parts", "error", problem)
-        for missing in not_here(config):
+        for missing in unresolved_templates(config):
             result.add("Check Addresses", "warn", missing)
     except ConfigError as error:
         result.status = "error"
         for problem in error.problems:
             result.add("Check Configuration Syntax", "error", problem)
-    _show(run, result)
+    _print_results(run, result)
     return 1 if result.worst == "error" else 0
 
 
-def _paths(run: Invocation) -> list[str]:
+def _config_paths(run: Invocation) -> list[str]:
     """Return the configuration paths from ``-config`` or the environment. Raises CommandError if there are none."""
-    paths = run.flags.texts("config") or [path for path in (environment.lookup("CONFIG_PATH"),) if path]
+    paths = run.flags.get_strings("config") or [path for path in (environment.lookup("CONFIG_PATH"),) if path]
     if not paths:
-        raise CommandError("Must specify a configuration file using -config.", _NO_CONFIG)
+        raise CommandError("Must specify a configuration file using -config.", _EXIT_NO_CONFIG)
     return paths
 
 
-def _show(run: Invocation, result: Check) -> None:
+def _print_results(run: Invocation, result: Check) -> None:
     """Print a tree of check results, each with its status and advice."""
-    if not run.table:
-        run.data(result.wire())
+    if not run.is_table:
+        run.print_data(result.wire())
         return
-    run.say(f"Caveau v{__version__}")
-    if result.name != _VALIDATION:
-        run.say("\nResults:")
-    colours = terminal.coloured(sys.stdout)
+    run.echo(f"Caveau v{__version__}")
+    if result.name != _VALIDATE_CHECK_NAME:
+        run.echo("\nResults:")
+    colours = terminal.supports_colour(sys.stdout)
     for depth, check in result.walk():
         status, indent = check.worst, "  " * depth
-        mark = f"[ {_SHOWN[status]} ]"
+        mark = f"[ {_STATUS_LABELS[status]} ]"
         if colours:
             mark = f"\033[{_COLOURS[status]}m{mark}\033[0m"
-        run.say(f"{indent}{mark} {check.name}" + (f": {check.message}" if check.message else ""))
+        run.echo(f"{indent}{mark} {check.name}" + (f": {check.message}" if check.message else ""))
         if check.advice:
-            run.say(terminal.wrap(check.advice, indent + "  "))
+            run.echo(terminal.wrap(check.advice, indent + "  "))
 
 
 DIAGNOSE = Command(

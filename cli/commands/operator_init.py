@@ -9,21 +9,21 @@ from ..client import ClientError
 from ..command import Command
 from ..flags import Flag
 from ..invocation import Invocation
-from .operator_keys import pgp_keys
+from .operator_keys import read_pgp_keys
 
-SHARES, THRESHOLD = 5, 3
+DEFAULT_SHARES, DEFAULT_THRESHOLD = 5, 3
 
-_ORDER = ("unseal_keys_b64", "unseal_keys_hex", "unseal_shares", "unseal_threshold", "recovery_keys_b64",
+_OUTPUT_FIELDS = ("unseal_keys_b64", "unseal_keys_hex", "unseal_shares", "unseal_threshold", "recovery_keys_b64",
           "recovery_keys_hex", "recovery_keys_shares", "recovery_keys_threshold", "root_token")  # fmt: skip
 
 
 def init(run: Invocation) -> int:
     """Initialize the server, and print its key shares and root token. With ``-status``, only report the state."""
-    if run.flags.on("status"):
-        return _status(run)
-    body = _request(run)
-    with run.failing("Error initializing"):
-        response: dict[str, Any] = run.client.answer("PUT", "sys/init", body=body)
+    if run.flags.get_bool("status"):
+        return _print_init_status(run)
+    body = _build_init_body(run)
+    with run.on_error("Error initializing"):
+        response: dict[str, Any] = run.client.request_data("PUT", "sys/init", body=body)
     result = {
         "unseal_keys_b64": response.get("keys_base64") or [],
         "unseal_keys_hex": response.get("keys") or [],
@@ -35,52 +35,56 @@ def init(run: Invocation) -> int:
         "recovery_keys_threshold": body["recovery_threshold"],
         "root_token": response.get("root_token") or "",
     }
-    return run.once(lambda: _show(run, result) if run.table else run.data({key: result[key] for key in _ORDER}))
+    return run.print_once(
+        lambda: (
+            _print_keys(run, result) if run.is_table else run.print_data({key: result[key] for key in _OUTPUT_FIELDS})
+        )
+    )
 
 
-def _status(run: Invocation) -> int:
+def _print_init_status(run: Invocation) -> int:
     """Print whether the server is initialized. Returns 0 if it is, and otherwise 2."""
-    with run.failing("Error checking init status"):
-        initialized = bool(run.client.answer("GET", "sys/init").get("initialized"))
-    if run.table:
-        run.say(f"Vault is {'' if initialized else 'not '}initialized")
+    with run.on_error("Error checking init status"):
+        initialized = bool(run.client.request_data("GET", "sys/init").get("initialized"))
+    if run.is_table:
+        run.echo(f"Vault is {'' if initialized else 'not '}initialized")
     else:
-        run.data({"Initialized": initialized})
+        run.print_data({"Initialized": initialized})
     return 0 if initialized else 2
 
 
-def _request(run: Invocation) -> dict[str, Any]:
+def _build_init_body(run: Invocation) -> dict[str, Any]:
     """Build the body for ``sys/init`` from the flags.
 
     The default of 5 shares with a threshold of 3 applies to the recovery key with auto-unseal, and otherwise to the
     unseal key.
     """
     flags = run.flags
-    recovery = _auto_unseal(run)
+    recovery = _uses_auto_unseal(run)
 
     def number(flag: str, default: int, applies: bool) -> int:
-        return flags.number(flag) if flags.given(flag) else default if applies else 0
+        return flags.get_int(flag) if flags.is_set(flag) else default if applies else 0
 
     return {
-        "secret_shares": number("key-shares", SHARES, not recovery),
-        "secret_threshold": number("key-threshold", THRESHOLD, not recovery),
-        "pgp_keys": pgp_keys(run, "pgp-keys") or None,
-        "recovery_shares": number("recovery-shares", SHARES, recovery),
-        "recovery_threshold": number("recovery-threshold", THRESHOLD, recovery),
-        "recovery_pgp_keys": pgp_keys(run, "recovery-pgp-keys") or None,
-        "root_token_pgp_key": "".join(pgp_keys(run, "root-token-pgp-key")),
+        "secret_shares": number("key-shares", DEFAULT_SHARES, not recovery),
+        "secret_threshold": number("key-threshold", DEFAULT_THRESHOLD, not recovery),
+        "pgp_keys": read_pgp_keys(run, "pgp-keys") or None,
+        "recovery_shares": number("recovery-shares", DEFAULT_SHARES, recovery),
+        "recovery_threshold": number("recovery-threshold", DEFAULT_THRESHOLD, recovery),
+        "recovery_pgp_keys": read_pgp_keys(run, "recovery-pgp-keys") or None,
+        "root_token_pgp_key": "".join(read_pgp_keys(run, "root-token-pgp-key")),
     }
 
 
-def _auto_unseal(run: Invocation) -> bool:
+def _uses_auto_unseal(run: Invocation) -> bool:
     """Return whether the server uses auto-unseal, or False if its seal status cannot be read."""
     try:
-        return bool(run.client.answer("GET", "sys/seal-status", preflight=True).get("recovery_seal"))
+        return bool(run.client.request_data("GET", "sys/seal-status", preflight=True).get("recovery_seal"))
     except ClientError:
         return False  # the init request will report the problem
 
 
-def _show(run: Invocation, result: dict[str, Any]) -> int:
+def _print_keys(run: Invocation, result: dict[str, Any]) -> int:
     """Print the key shares and the root token, with advice on storing them."""
     keys, recovery = result["unseal_keys_b64"], result["recovery_keys_b64"] or []
     lines = [f"Unseal Key {number}: {key}" for number, key in enumerate(keys, 1)]
@@ -101,7 +105,7 @@ def _show(run: Invocation, result: dict[str, Any]) -> int:
             f"The server does not store the shares, and shows them only now. Without {threshold} of them, all data is "
             'lost. To replace them, use "caveau operator rekey" with enough of the old shares.'
         )]  # fmt: skip
-    return run.say("\n".join(lines))
+    return run.echo("\n".join(lines))
 
 
 INIT = Command(

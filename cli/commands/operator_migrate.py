@@ -21,30 +21,32 @@ def migrate(run: Invocation) -> int:
     from ...server.config import ConfigError
     from ...server.logs import logs
     from ...server.logs.log_levels import LEVELS
-    from ...server.mounts.kinds import ordered
+    from ...server.mounts.entry_kinds import ordered
     from ...server.process import migration
 
-    if not (path := run.flags.text("config")):
+    if not (path := run.flags.get_string("config")):
         raise CommandError("Must specify exactly one config path using -config", 1)
-    if (parallel := run.flags.number("max-parallel")) < 1:
+    if (parallel := run.flags.get_int("max-parallel")) < 1:
         raise CommandError("Argument to flag -max-parallel must be between 1 and 2147483647", 1)
-    if (level := run.flags.text("log-level").lower() or "info") not in LEVELS:
+    if (level := run.flags.get_string("log-level").lower() or "info") not in LEVELS:
         raise CommandError(f"Unknown log level: {level}", 1)
     logs.configure(level=level)
     try:
         plan = migration.load(path, os.environ)
-        if run.flags.on("reset"):
+        if run.flags.get_bool("reset"):
             asyncio.run(migration.reset(plan))
-            return run.say("Success! Migration lock reset (if it was set).")
-        start = run.flags.text("start") if run.flags.given("start") else None
-        counts = asyncio.run(migration.run(plan, start=start, parallel=parallel, told=_tell))
+            return run.echo("Success! Migration lock reset (if it was set).")
+        start = run.flags.get_string("start") if run.flags.is_set("start") else None
+        counts = asyncio.run(migration.run(plan, start=start, parallel=parallel, on_progress=_log_progress))
     except (CaveauError, ConfigError) as error:
         raise CommandError(f"Error migrating: {error}") from error
-    run.say(values.table(("In both stores", "Entries"), [(kind, f"{number:,}") for kind, number in ordered(counts)]))
-    return run.say("\nSuccess! All of the keys have been migrated.")
+    run.echo(
+        values.format_table(("In both stores", "Entries"), [(kind, f"{number:,}") for kind, number in ordered(counts)])
+    )
+    return run.echo("\nSuccess! All of the keys have been migrated.")
 
 
-def _tell(copied: int, last_key: str) -> None:
+def _log_progress(copied: int, last_key: str) -> None:
     _log.info("%d entries copied", copied)
     _log.debug("the last copied key is %s", last_key)
 

@@ -13,7 +13,7 @@ from ..invocation import Invocation
 _PATH = "sys/storage/raft"
 
 # Titles of autopilot's settings in a table.
-_SETTINGS = {
+_AUTOPILOT_SETTINGS = {
     "Cleanup Dead Servers": "cleanup_dead_servers",
     "Last Contact Threshold": "last_contact_threshold",
     "Dead Server Last Contact Threshold": "dead_server_last_contact_threshold",
@@ -22,23 +22,23 @@ _SETTINGS = {
     "Max Trailing Logs": "max_trailing_logs",
 }
 # Maps table titles, and the Vault CLI's JSON and YAML names, to the API fields of a server's state.
-_SERVER = {
+_SERVER_COLUMNS = {
     "Name": "name", "Address": "address", "Status": "status", "Node Status": "node_status", "Healthy": "healthy",
     "Last Contact": "last_contact", "Last Term": "last_term", "Last Index": "last_index", "Version": "version",
     "Node Type": "node_type",
 }  # fmt: skip
-_SERVER_MACHINE = {
+_SERVER_OUTPUT_FIELDS = {
     "ID": "id", "Name": "name", "Address": "address", "NodeStatus": "node_status", "LastContact": "last_contact",
     "LastTerm": "last_term", "LastIndex": "last_index", "Healthy": "healthy", "StableSince": "stable_since",
     "Status": "status", "Version": "version", "UpgradeVersion": "upgrade_version", "NodeType": "node_type",
 }  # fmt: skip
-_MEMBER = {
+_MEMBER_COLUMNS = {
     "Host Name": "hostname", "API Address": "api_address", "Cluster Address": "cluster_address",
     "Active Node": "active_node", "Version": "version", "Upgrade Version": "upgrade_version",
     "Last Echo": "last_echo",
 }  # fmt: skip
 
-_MEMBER_MACHINE = ("hostname", "api_address", "cluster_address", "active_node", "last_echo", "version",
+_MEMBER_OUTPUT_FIELDS = ("hostname", "api_address", "cluster_address", "active_node", "last_echo", "version",
                    "upgrade_version")  # fmt: skip
 
 
@@ -50,111 +50,112 @@ def join(run: Invocation) -> int:
     is_auto_join = bool(target) and "://" not in target
     body = {
         "leader_api_addr": "" if is_auto_join else target,
-        "leader_ca_cert": _content(flags.text("leader-ca-cert"), "leader-ca-cert"),
-        "leader_client_cert": _content(flags.text("leader-client-cert"), "leader-client-cert"),
-        "leader_client_key": _content(flags.text("leader-client-key"), "leader-client-key"),
-        "retry": flags.on("retry"), "non_voter": flags.on("non-voter"),
+        "leader_ca_cert": _flag_or_file(flags.get_string("leader-ca-cert"), "leader-ca-cert"),
+        "leader_client_cert": _flag_or_file(flags.get_string("leader-client-cert"), "leader-client-cert"),
+        "leader_client_key": _flag_or_file(flags.get_string("leader-client-key"), "leader-client-key"),
+        "retry": flags.get_bool("retry"), "non_voter": flags.get_bool("non-voter"),
     }  # fmt: skip
     if is_auto_join:
-        body |= {"auto_join": target, "auto_join_scheme": flags.text("auto-join-scheme"),
-                 "auto_join_port": flags.number("auto-join-port")}  # fmt: skip
-    if file := flags.text("join-token-file"):
-        body["join_token"] = _content(f"@{file}", "join-token-file").strip()
-    with run.failing("Error joining the node to the Raft cluster"):
-        response = run.client.answer("POST", f"{_PATH}/join", body=body)
+        body |= {"auto_join": target, "auto_join_scheme": flags.get_string("auto-join-scheme"),
+                 "auto_join_port": flags.get_int("auto-join-port")}  # fmt: skip
+    if file := flags.get_string("join-token-file"):
+        body["join_token"] = _flag_or_file(f"@{file}", "join-token-file").strip()
+    with run.on_error("Error joining the node to the Raft cluster"):
+        response = run.client.request_data("POST", f"{_PATH}/join", body=body)
     for warning in response.get("warnings") or ():
         terminal.warn(terminal.wrap(f"WARNING! {warning}") + "\n")
     joined = bool(response.get("joined"))
-    return run.rows([("Joined", values.text(joined))]) if run.table else run.data({"joined": joined})
+    return run.print_table([("Joined", values.to_text(joined))]) if run.is_table else run.print_data({"joined": joined})
 
 
-def _content(text: str, flag: str) -> str:
+def _flag_or_file(text: str, flag: str) -> str:
     """Return a flag's value, or the contents of the file if it has the form ``@FILE``."""
     if not text.startswith("@"):
         return text
     try:
-        return files.text(text[1:])
+        return files.read_text(text[1:])
     except files.Unreadable as error:
         raise CommandError(f"-{flag}: {error}", 1) from None
 
 
 def join_token(run: Invocation) -> int:
-    with run.failing("Error creating a join token"):
+    with run.on_error("Error creating a join token"):
         secret = run.client.write(
-            f"{_PATH}/join-token", {"ttl": durations.text(run.flags.number("ttl"))} if run.flags.given("ttl") else {}
+            f"{_PATH}/join-token",
+            {"ttl": durations.format_go(run.flags.get_int("ttl"))} if run.flags.is_set("ttl") else {},
         )
     assert secret is not None
-    return run.secret(secret, run.flags.text("field"))
+    return run.print_secret(secret, run.flags.get_string("field"))
 
 
 def list_peers(run: Invocation) -> int:
-    with run.failing("Error reading the raft cluster configuration"):
+    with run.on_error("Error reading the raft cluster configuration"):
         secret = run.client.read_strict(f"{_PATH}/configuration")
     if secret is None:
         raise CommandError("No raft cluster configuration found")
-    if not run.table:
-        return run.secret(secret)
+    if not run.is_table:
+        return run.print_secret(secret)
     servers = ((secret.get("data") or {}).get("config") or {}).get("servers") or []
     rows = [
         (str(server.get("node_id", "")), str(server.get("address", "")),
-         "leader" if server.get("leader") else "follower", values.text(bool(server.get("voter"))))
+         "leader" if server.get("leader") else "follower", values.to_text(bool(server.get("voter"))))
         for server in servers
     ]  # fmt: skip
-    return run.rows(rows, ("Node", "Address", "State", "Voter"))
+    return run.print_table(rows, ("Node", "Address", "State", "Voter"))
 
 
-def _change(path: str, action: str, success_message: str) -> Any:
+def _peer_handler(path: str, action: str, success_message: str) -> Any:
     """Return a command handler that writes the server ID argument to the Raft endpoint ``path``."""
 
     def handler(run: Invocation) -> int:
         if len(run.args) != 1:
             raise CommandError(f"Incorrect arguments (expected 1, got {len(run.args)})", 1)
-        with run.failing(f"Error {action}"):
+        with run.on_error(f"Error {action}"):
             run.client.write(f"{_PATH}/{path}", {"server_id": run.args[0].strip()})
-        return run.say(success_message)
+        return run.echo(success_message)
 
     return handler
 
 
 def get_config(run: Invocation) -> int:
     """Print the autopilot configuration."""
-    with run.failing("Error reading autopilot configuration"):
+    with run.on_error("Error reading autopilot configuration"):
         secret = run.client.read_strict(f"{_PATH}/autopilot/configuration")
     data = (secret or {}).get("data") or {}
-    if not run.table:
-        return run.data({name: data.get(name) for name in sorted(_SETTINGS.values())})
-    return run.rows([(title, values.text(data.get(name))) for title, name in _SETTINGS.items()])
+    if not run.is_table:
+        return run.print_data({name: data.get(name) for name in sorted(_AUTOPILOT_SETTINGS.values())})
+    return run.print_table([(title, values.to_text(data.get(name))) for title, name in _AUTOPILOT_SETTINGS.items()])
 
 
 def set_config(run: Invocation) -> int:
     """Update the autopilot settings that are given as flags."""
     flags, body = run.flags, dict[str, Any]()
     for flag in _SETTING_FLAGS:
-        if flags.given(flag.name):
-            value = flags.on(flag.name) if flag.type == "*bool" else flags.number(flag.name)
-            body[flag.name.replace("-", "_")] = durations.text(int(value)) if flag.type == "duration" else value
-    with run.failing(""):
-        run.warnings(run.client.write(f"{_PATH}/autopilot/configuration", body))
+        if flags.is_set(flag.name):
+            value = flags.get_bool(flag.name) if flag.type == "*bool" else flags.get_int(flag.name)
+            body[flag.name.replace("-", "_")] = durations.format_go(int(value)) if flag.type == "duration" else value
+    with run.on_error(""):
+        run.print_warnings(run.client.write(f"{_PATH}/autopilot/configuration", body))
     return 0
 
 
 def state(run: Invocation) -> int:
     """Print the health of the cluster and of each node, as autopilot reports it."""
-    with run.failing("Error checking autopilot state"):
+    with run.on_error("Error checking autopilot state"):
         secret = run.client.read_strict(f"{_PATH}/autopilot/state")
     data = (secret or {}).get("data") or {}
     if not data:
         raise CommandError("No autopilot state found: this node is not the leader")
     servers = {name: data["servers"][name] for name in sorted(data.get("servers") or {})}
-    if not run.table:
-        return run.data({
+    if not run.is_table:
+        return run.print_data({
             "Healthy": data.get("healthy"), "FailureTolerance": data.get("failure_tolerance"),
-            "Servers": {name: _machine(server) for name, server in servers.items()},
+            "Servers": {name: _server_output(server) for name, server in servers.items()},
             "Leader": data.get("leader"), "Voters": data.get("voters"), "NonVoters": data.get("non_voters"),
             "Upgrade": None, "OptimisticFailureTolerance": 0,
         })  # fmt: skip
     lines = [
-        f"{title + ':':33}{values.text(data.get(name))}"
+        f"{title + ':':33}{values.to_text(data.get(name))}"
         for title, name in (("Healthy", "healthy"), ("Failure Tolerance", "failure_tolerance"), ("Leader", "leader"))
     ]
     lines += ["Voters:", *(f"   {node_id}" for node_id in data.get("voters") or [])]
@@ -163,27 +164,27 @@ def state(run: Invocation) -> int:
     lines.append("Servers:")
     for name, server in servers.items():
         lines.append(f"   {name}")
-        lines += [f"      {title + ':':19}{values.text(server.get(key))}" for title, key in _SERVER.items()]
-    return run.say("\n".join(lines) + "\n")
+        lines += [f"      {title + ':':19}{values.to_text(server.get(key))}" for title, key in _SERVER_COLUMNS.items()]
+    return run.echo("\n".join(lines) + "\n")
 
 
-def _machine(server: dict[str, Any]) -> dict[str, Any]:
+def _server_output(server: dict[str, Any]) -> dict[str, Any]:
     """Return a server's autopilot state with the field names of the Vault CLI's JSON output."""
-    return {title: server.get(name, "") for title, name in _SERVER_MACHINE.items()}
+    return {title: server.get(name, "") for title, name in _SERVER_OUTPUT_FIELDS.items()}
 
 
 def members(run: Invocation) -> int:
     """List the HA nodes from ``sys/ha-status``."""
-    with run.failing("Error reading the cluster's members"):
-        nodes = run.client.answer("GET", "sys/ha-status").get("nodes") or []
-    if not run.table:
-        return run.data({"Nodes": [{name: node.get(name) for name in _MEMBER_MACHINE} for node in nodes]})
-    rows = [tuple(values.text(node.get(name)) for name in _MEMBER.values()) for node in nodes]
+    with run.on_error("Error reading the cluster's members"):
+        nodes = run.client.request_data("GET", "sys/ha-status").get("nodes") or []
+    if not run.is_table:
+        return run.print_data({"Nodes": [{name: node.get(name) for name in _MEMBER_OUTPUT_FIELDS} for node in nodes]})
+    rows = [tuple(values.to_text(node.get(name)) for name in _MEMBER_COLUMNS.values()) for node in nodes]
     rows = [(*row[:-1], "n/a" if not node.get("last_echo") else row[-1]) for row, node in zip(rows, nodes, strict=True)]
-    return run.rows(rows, tuple(_MEMBER))
+    return run.print_table(rows, tuple(_MEMBER_COLUMNS))
 
 
-_DR = (Flag("dr-token", "string", "Only secondary clusters of Vault Enterprise ask for it.", hidden=True),)
+_DR_FLAGS = (Flag("dr-token", "string", "Only secondary clusters of Vault Enterprise ask for it.", hidden=True),)
 _SETTING_FLAGS = (
     Flag("cleanup-dead-servers", "*bool", "Whether nodes without contact for a long time are removed."),
     Flag("dead-server-last-contact-threshold", "duration", "Time without contact after which a node is removed."),
@@ -200,14 +201,14 @@ AUTOPILOT = Group(
         Command("get-config", get_config,
                 "Shows the settings of autopilot.\n\n"
                 "    $ caveau operator raft autopilot get-config",
-                summary="Show autopilot's settings", usage="", flags=_DR, formats=True),
+                summary="Show autopilot's settings", usage="", flags=_DR_FLAGS, formats=True),
         Command("set-config", set_config,
                 "Changes the settings of autopilot.\n\n"
                 "    $ caveau operator raft autopilot set-config -server-stabilization-time=30s",
-                summary="Change autopilot's settings", flags=_SETTING_FLAGS + _DR, formats=True),
+                summary="Change autopilot's settings", flags=_SETTING_FLAGS + _DR_FLAGS, formats=True),
         Command("state", state,
                 "Shows the health of all nodes, as the leader sees it.\n\n    $ caveau operator raft autopilot state",
-                summary="Show the health of the nodes", usage="", flags=_DR, formats=True),
+                summary="Show the health of the nodes", usage="", flags=_DR_FLAGS, formats=True),
     ),
     summary="Manage the health of the nodes",
 )  # fmt: skip
@@ -217,7 +218,7 @@ RAFT = Group(
     "Operates a cluster with raft storage.",
     (
         AUTOPILOT,
-        Command("demote", _change("demote", "demoting server", "Server demoted successfully!"),
+        Command("demote", _peer_handler("demote", "demoting server", "Server demoted successfully!"),
                 "Makes a voter a non-voter.\n\n    $ caveau operator raft demote node3",
                 summary="Make a node a non-voter", usage="<server_id>", arity=None, formats=True),
         Command("join", join,
@@ -242,15 +243,15 @@ RAFT = Group(
                 formats=True, field=True),
         Command("list-peers", list_peers,
                 "Lists the nodes of the cluster.\n\n    $ caveau operator raft list-peers",
-                summary="List the nodes", usage="", flags=_DR, formats=True),
-        Command("promote", _change("promote", "promoting server", "Server promoted successfully!"),
+                summary="List the nodes", usage="", flags=_DR_FLAGS, formats=True),
+        Command("promote", _peer_handler("promote", "promoting server", "Server promoted successfully!"),
                 "Makes a non-voter a voter.\n\n    $ caveau operator raft promote node3",
                 summary="Make a node a voter", usage="<server_id>", arity=None, formats=True),
         Lazy("recover", "Form a new cluster from surviving nodes", ".commands.operator_recover:RECOVER"),
-        Command("remove-peer", _change("remove-peer", "removing the peer from raft cluster",
+        Command("remove-peer", _peer_handler("remove-peer", "removing the peer from raft cluster",
                                        "Peer removed successfully!"),
                 "Removes a node from the cluster.\n\n    $ caveau operator raft remove-peer node3",
-                summary="Remove a node", usage="<server_id>", arity=None, flags=_DR, formats=True),
+                summary="Remove a node", usage="<server_id>", arity=None, flags=_DR_FLAGS, formats=True),
         Lazy("snapshot", "Save, restore and inspect snapshots", ".commands.operator_snapshot:SNAPSHOT"),
     ),
     summary="Operate a cluster",

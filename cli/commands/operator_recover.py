@@ -21,11 +21,11 @@ _YES = "yes"
 class Survivor(NamedTuple):
     """The data directory of a surviving node, and the position of its Raft log."""
 
-    folder: Path
+    directory: Path
     position: Position
 
     @property
-    def ahead(self) -> tuple[int, int]:
+    def log_rank(self) -> tuple[int, int]:
         """The sort key for how up to date the log is: the last term, then the last index (Raft §5.4.1)."""
         return self.position.term, self.position.last
 
@@ -54,15 +54,17 @@ def _recover(run: Invocation) -> int:
     members = survivors[0].position.configuration
     if not members.servers:
         raise CommandError(f"{chosen}: this node is not in a cluster: start it and join one, or restore a snapshot", 1)
-    node = _node(run, chosen, [server.id for server in members.servers])
+    node = _resolve_node_id(run, chosen, [server.id for server in members.servers])
     member = members.find(node)
     assert member is not None
-    _show(survivors, [f"{s.id} at {s.address}" + ("" if s.voter else ", non-voter") for s in members.servers])
-    best = max(survivors, key=lambda survivor: survivor.ahead)
-    if best.ahead > survivors[0].ahead:
+    _print_survivors(
+        survivors, [f"{s.id} at {s.address}" + ("" if s.voter else ", non-voter") for s in members.servers]
+    )
+    best = max(survivors, key=lambda survivor: survivor.log_rank)
+    if best.log_rank > survivors[0].log_rank:
         raise CommandError(
-            f"Refused: {best.folder} has a newer log (term {best.position.term}, entry {best.position.last}) than "
-            f"{chosen}, whose additional entries would be lost. Recover from {best.folder} instead.", 1,
+            f"Refused: {best.directory} has a newer log (term {best.position.term}, entry {best.position.last}) than "
+            f"{chosen}, whose additional entries would be lost. Recover from {best.directory} instead.", 1,
         )  # fmt: skip
     missing_voters = len(members.voters) - len(survivors)
     if missing_voters > 0:
@@ -71,19 +73,19 @@ def _recover(run: Invocation) -> int:
             "copy its directory to this host, and add it to the command. It may have entries that this node lacks."
         ))  # fmt: skip
     _confirm(run, node, member.address)
-    address = run.flags.text("cluster-addr") or member.address
+    address = run.flags.get_string("cluster-addr") or member.address
     position = force(chosen, [Server(node, address)])
-    run.say(f"Success! {node} is now a cluster of one node, with all entries up to {position.applied}.\n")
-    return run.say(terminal.wrap(
+    run.echo(f"Success! {node} is now a cluster of one node, with all entries up to {position.applied}.\n")
+    return run.echo(terminal.wrap(
         "Start and unseal it, and check that your data is there. Then empty the data directories of all other nodes, "
         "including the survivors, and join them to it. Data of the old cluster must never be used again."
     ))  # fmt: skip
 
 
-def _node(run: Invocation, directory: Path, member_ids: list[str]) -> str:
+def _resolve_node_id(run: Invocation, directory: Path, member_ids: list[str]) -> str:
     """Return the ID of the node that owns a data directory. Raises CommandError unless it is in ``member_ids``."""
     file = directory / "node-id"
-    node = run.flags.text("node-id") or (file.read_text().strip() if file.exists() else "")
+    node = run.flags.get_string("node-id") or (file.read_text().strip() if file.exists() else "")
     if not node and len(member_ids) == 1:
         return member_ids[0]
     if node not in member_ids:
@@ -92,19 +94,24 @@ def _node(run: Invocation, directory: Path, member_ids: list[str]) -> str:
     return node
 
 
-def _show(survivors: list[Survivor], members: list[str]) -> None:
+def _print_survivors(survivors: list[Survivor], members: list[str]) -> None:
     """Print the cluster members, and the log position of each survivor."""
     print("Members of the cluster, as this node knows them:\n  " + "\n  ".join(members) + "\n")
     rows = [
-        (str(survivor.folder), str(survivor.position.term), str(survivor.position.last), str(survivor.position.applied))
+        (
+            str(survivor.directory),
+            str(survivor.position.term),
+            str(survivor.position.last),
+            str(survivor.position.applied),
+        )
         for survivor in survivors
     ]
-    print(values.table(("Directory", "Term", "Last entry", "Applied"), rows) + "\n")
+    print(values.format_table(("Directory", "Term", "Last entry", "Applied"), rows) + "\n")
 
 
 def _confirm(run: Invocation, node: str, address: str) -> None:
     """Require the user to type "yes", unless ``-yes`` is set. Raises CommandError for any other input."""
-    if run.flags.on("yes"):
+    if run.flags.get_bool("yes"):
         return
     print(terminal.wrap(
         f"{node}, at {address}, will be the only member, and keeps its whole log. All other nodes must be stopped now, "

@@ -12,75 +12,78 @@ from ..command import Arity, Command
 from ..errors import CommandError
 from ..flags import Flag
 from ..invocation import Invocation
-from .operator_keys import pgp_keys, share_argument
+from .operator_keys import read_pgp_keys, share_argument
 
 
-class Operation(NamedTuple):
+class RekeyApi(NamedTuple):
     """The endpoints and wording that differ between ``rekey`` and ``rotate-keys``."""
 
     noun: str  # "rekey" or "rotation"
-    start: str  # the method of the request to ``init``
+    init_method: str  # the method of the request to ``init``
     base: dict[str, str]  # the base path for each -target
     backup: dict[str, str]
 
     def path(self, run: Invocation) -> str:
         """Return the base API path for ``-target``. Raises CommandError if the target is unknown."""
-        target = run.flags.text("target").lower()
+        target = run.flags.get_string("target").lower()
         base = self.base.get(target)
         if base is None:
-            raise CommandError(f"Unknown target: {run.flags.text('target')}", 1)
+            raise CommandError(f"Unknown target: {run.flags.get_string('target')}", 1)
         return base
 
 
 # The status fields for JSON and YAML output, in the Vault CLI's order, with defaults for missing values.
-_STATUS: dict[str, Any] = {
+_STATUS_DEFAULTS: dict[str, Any] = {
     "nonce": "", "started": False, "t": 0, "n": 0, "progress": 0, "required": 0, "pgp_fingerprints": None,
     "backup": False, "verification_required": False, "verification_nonce": "",
 }  # fmt: skip
-_VERIFY: dict[str, Any] = {"nonce": "", "started": False, "t": 0, "n": 0, "progress": 0}
+_VERIFY_STATUS_DEFAULTS: dict[str, Any] = {"nonce": "", "started": False, "t": 0, "n": 0, "progress": 0}
 
-REKEY_API = Operation(
+REKEY_API = RekeyApi(
     "rekey", "PUT",
     {"barrier": "sys/rekey", "recovery": "sys/rekey-recovery-key"},
     {"barrier": "sys/rekey/backup", "recovery": "sys/rekey/recovery-key-backup"},
 )  # fmt: skip
-ROTATE_API = Operation(
+ROTATE_API = RekeyApi(
     "rotation", "POST",
     {"barrier": "sys/rotate/root", "recovery": "sys/rotate/recovery"},
     {"barrier": "sys/rotate/root/backup", "recovery": "sys/rotate/recovery/backup"},
 )  # fmt: skip
 
 
-def run_operation(run: Invocation, api: Operation) -> int:
+def run_operation(run: Invocation, api: RekeyApi) -> int:
     """Perform the rekey step that the flags select. Without such a flag, submit a key share."""
-    base, verify = api.path(run), run.flags.on("verify")
+    base, verify = api.path(run), run.flags.get_bool("verify")
     flags = run.flags
-    if flags.on("backup-delete"):
+    if flags.get_bool("backup-delete"):
         return _backup_delete(run, api)
-    if flags.on("backup-retrieve"):
+    if flags.get_bool("backup-retrieve"):
         return _backup_retrieve(run, api)
-    if flags.on("cancel"):
+    if flags.get_bool("cancel"):
         return _cancel(run, api, f"{base}/{'verify' if verify else 'init'}")
-    if flags.on("init"):
+    if flags.get_bool("init"):
         return _init(run, api, base)
-    if flags.on("status"):
-        with run.failing(f"Error reading {api.noun} status"):
-            status = run.client.answer("GET", f"{base}/{'verify' if verify else 'init'}")
+    if flags.get_bool("status"):
+        with run.on_error(f"Error reading {api.noun} status"):
+            status = run.client.request_data("GET", f"{base}/{'verify' if verify else 'init'}")
         return _show_status(run, status, verify)
-    return _provide(run, api, base, verify)
+    return _submit_share(run, api, base, verify)
 
 
-def _init(run: Invocation, api: Operation, base: str) -> int:
+def _init(run: Invocation, api: RekeyApi, base: str) -> int:
     """Start a rekey and print its status, with a warning if the new keys will not be PGP-encrypted."""
-    keys = pgp_keys(run, "pgp-keys")
+    keys = read_pgp_keys(run, "pgp-keys")
     body = {
-        "secret_shares": run.flags.number("key-shares"), "secret_threshold": run.flags.number("key-threshold"),
-        "pgp_keys": keys or None, "backup": run.flags.on("backup"), "require_verification": run.flags.on("verify"),
-    }  # fmt: skip
-    with run.failing(f"Error initializing {api.noun}"):
-        run.client.request(api.start, f"{base}/init", body=body)  # some servers return no body here
-        status = run.client.answer("GET", f"{base}/init")
-    if run.table:
+        "secret_shares": run.flags.get_int("key-shares"),
+        "secret_threshold": run.flags.get_int("key-threshold"),
+        "pgp_keys": keys or None,
+        "backup": run.flags.get_bool("backup"),
+        "require_verification": run.flags.get_bool("verify"),
+    }
+    with run.on_error(f"Error initializing {api.noun}"):
+        run.client.request(api.init_method, f"{base}/init", body=body)  # some servers return no body here
+        status = run.client.request_data("GET", f"{base}/init")
+    if run.is_table:
         print()
     if not keys:
         terminal.warn(terminal.wrap(
@@ -91,11 +94,11 @@ def _init(run: Invocation, api: Operation, base: str) -> int:
     return _show_status(run, status, verify=False)
 
 
-def _provide(run: Invocation, api: Operation, base: str, verify: bool) -> int:
+def _submit_share(run: Invocation, api: RekeyApi, base: str, verify: bool) -> int:
     """Submit one key share to a rekey or its verification, and print the progress or the final result."""
     part = "verify" if verify else "init"
-    with run.failing(f"Error getting {api.noun} status"):
-        status = run.client.answer("GET", f"{base}/{part}", preflight=True)
+    with run.on_error(f"Error getting {api.noun} status"):
+        status = run.client.request_data("GET", f"{base}/{part}", preflight=True)
     if not status.get("started"):
         raise CommandError(f'No {api.noun} is in progress. Start one with the "-init" flag.', 1)
     nonce = str(status.get("nonce") or "")
@@ -103,41 +106,46 @@ def _provide(run: Invocation, api: Operation, base: str, verify: bool) -> int:
     if api is ROTATE_API:
         line = f"{'rotation verification' if verify else 'rotation'} nonce: {nonce}"
     share, nonce = share_argument(run, line, nonce)
-    with run.failing("Error posting unseal key"):
-        result = run.client.answer(
+    with run.on_error("Error posting unseal key"):
+        result = run.client.request_data(
             "PUT", f"{base}/{'verify' if verify else 'update'}", body={"key": share, "nonce": nonce}
         )
     if result.get("complete"):
-        return _verified(run, result) if verify else run.once(lambda: _show_keys(run, status, result))
-    with run.failing(f"Error getting {api.noun} status"):
-        status = run.client.answer("GET", f"{base}/{part}")
+        return _print_verified(run, result) if verify else run.print_once(lambda: _show_keys(run, status, result))
+    with run.on_error(f"Error getting {api.noun} status"):
+        status = run.client.request_data("GET", f"{base}/{part}")
     return _show_status(run, status, verify)
 
 
-def _cancel(run: Invocation, api: Operation, path: str) -> int:
-    nonce = run.flags.text("nonce")
-    with run.failing(f"Error canceling {api.noun}"):
+def _cancel(run: Invocation, api: RekeyApi, path: str) -> int:
+    nonce = run.flags.get_string("nonce")
+    with run.on_error(f"Error canceling {api.noun}"):
         run.client.request("DELETE", path, body={"nonce": nonce} if nonce else None)
-    return run.say(f"Success! Canceled {'rekeying' if api is REKEY_API else 'rotation'} (if it was started)")
+    return run.echo(f"Success! Canceled {'rekeying' if api is REKEY_API else 'rotation'} (if it was started)")
 
 
-def _backup_delete(run: Invocation, api: Operation) -> int:
-    with run.failing(f"Error deleting {api.noun} backed up keys"):
-        run.client.delete(api.backup[run.flags.text("target").lower()])
-    return run.say("Success! Deleted backed up keys (if they existed)")
+def _backup_delete(run: Invocation, api: RekeyApi) -> int:
+    with run.on_error(f"Error deleting {api.noun} backed up keys"):
+        run.client.delete(api.backup[run.flags.get_string("target").lower()])
+    return run.echo("Success! Deleted backed up keys (if they existed)")
 
 
-def _backup_retrieve(run: Invocation, api: Operation) -> int:
-    with run.failing(f"Error retrieving {api.noun} backed up keys"):
-        secret = run.client.read(api.backup[run.flags.text("target").lower()])
+def _backup_retrieve(run: Invocation, api: RekeyApi) -> int:
+    with run.on_error(f"Error retrieving {api.noun} backed up keys"):
+        secret = run.client.read(api.backup[run.flags.get_string("target").lower()])
     if secret is None:
         raise CommandError("No backed up keys found")
-    return run.secret(secret)
+    return run.print_secret(secret)
 
 
 def _show_status(run: Invocation, status: dict[str, Any], verify: bool) -> int:
-    if not run.table:
-        return run.data({key: status.get(key, default) for key, default in (_VERIFY if verify else _STATUS).items()})
+    if not run.is_table:
+        return run.print_data(
+            {
+                key: status.get(key, default)
+                for key, default in (_VERIFY_STATUS_DEFAULTS if verify else _STATUS_DEFAULTS).items()
+            }
+        )
     rows: list[tuple[str, Any]] = []
     if verify:
         rows += [
@@ -157,13 +165,13 @@ def _show_status(run: Invocation, status: dict[str, Any], verify: bool) -> int:
                 rows.append(("Verification Nonce", status["verification_nonce"]))
         if status.get("pgp_fingerprints"):
             rows += [("PGP Fingerprints", status["pgp_fingerprints"]), ("Backup", bool(status.get("backup")))]
-    return run.rows([(title, values.text(value)) for title, value in rows])
+    return run.print_table([(title, values.to_text(value)) for title, value in rows])
 
 
 def _show_keys(run: Invocation, status: dict[str, Any], result: dict[str, Any]) -> int:
     """Print the new key shares of a completed rekey, and what to do with them."""
-    if not run.table:
-        return run.data(result)
+    if not run.is_table:
+        return run.print_data(result)
     fingerprints = result.get("pgp_fingerprints") or []
     lines = [""]
     for number, key in enumerate(result.get("keys_base64") or [], 1):
@@ -192,14 +200,14 @@ def _show_keys(run: Invocation, status: dict[str, Any], result: dict[str, Any]) 
         lines += ["", terminal.wrap(
             "The server keeps a copy of the encrypted keys until it is deleted with -backup-delete."
         )]  # fmt: skip
-    return run.say("\n".join(lines))
+    return run.echo("\n".join(lines))
 
 
-def _verified(run: Invocation, result: dict[str, Any]) -> int:
+def _print_verified(run: Invocation, result: dict[str, Any]) -> int:
     """Report that the new key shares were verified and are now active."""
-    if not run.table:
-        return run.data(result)
-    return run.say("\n" + terminal.wrap(
+    if not run.is_table:
+        return run.print_data(result)
+    return run.echo("\n" + terminal.wrap(
         f"Success! The new keys were verified (operation nonce {result.get('nonce', '')}). They are valid now, and the "
         "old keys are not."
     ))  # fmt: skip

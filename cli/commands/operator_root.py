@@ -13,9 +13,9 @@ from ..command import Arity, Command
 from ..errors import CommandError
 from ..flags import Flag
 from ..invocation import Invocation
-from .operator_keys import pgp_keys, share_argument
+from .operator_keys import read_pgp_keys, share_argument
 
-_ORDER = ("nonce", "started", "progress", "required", "complete", "encoded_token", "encoded_root_token",
+_OUTPUT_FIELDS = ("nonce", "started", "progress", "required", "complete", "encoded_token", "encoded_root_token",
           "pgp_fingerprint", "otp", "otp_length")  # fmt: skip
 _OTP_ALPHABET = string.digits + string.ascii_letters
 
@@ -23,34 +23,36 @@ _OTP_ALPHABET = string.digits + string.ascii_letters
 def generate_root(run: Invocation) -> int:
     """Perform the step of root token generation that the flags select. Without such a flag, submit a key share."""
     flags = run.flags
-    if flags.on("generate-otp"):
+    if flags.get_bool("generate-otp"):
         return _generate_otp(run)
-    if flags.text("decode"):
-        return _decode(run)
-    if flags.on("cancel"):
-        with run.failing("Error canceling root token generation"):
-            _call(run, "DELETE", "attempt")
-        return run.say("Success! Root token generation canceled (if it was started)")
-    if flags.on("init"):
+    if flags.get_string("decode"):
+        return _decode_token(run)
+    if flags.get_bool("cancel"):
+        with run.on_error("Error canceling root token generation"):
+            _call_endpoint(run, "DELETE", "attempt")
+        return run.echo("Success! Root token generation canceled (if it was started)")
+    if flags.get_bool("init"):
         return _init(run)
-    with run.failing("Error getting root generation status"):
-        status = _call(run, "GET", "attempt")
-    return _show(run, status) if flags.on("status") else _provide(run, status)
+    with run.on_error("Error getting root generation status"):
+        status = _call_endpoint(run, "GET", "attempt")
+    return _print_status(run, status) if flags.get_bool("status") else _submit_share(run, status)
 
 
-def _call(run: Invocation, method: str, part: str, body: Any = None) -> dict[str, Any]:
+def _call_endpoint(run: Invocation, method: str, part: str, body: Any = None) -> dict[str, Any]:
     """Call the generate-root endpoint ``part``, and return the response data (empty for DELETE).
 
     If Vault's unauthenticated endpoint is disabled (404 or 405), fall back to the one that requires a token.
     """
     endpoints = (
-        ("generate-recovery-token",) if run.flags.on("recovery-token") else ("generate-root", "generate-root-token")
+        ("generate-recovery-token",)
+        if run.flags.get_bool("recovery-token")
+        else ("generate-root", "generate-root-token")
     )
     for endpoint in endpoints:
         path = f"sys/{endpoint}/{part}"
         try:
             if method != "DELETE":
-                return run.client.answer(method, path, body=body)
+                return run.client.request_data(method, path, body=body)
             run.client.request(method, path)
             break
         except APIError as e:
@@ -61,30 +63,30 @@ def _call(run: Invocation, method: str, part: str, body: Any = None) -> dict[str
 
 def _init(run: Invocation) -> int:
     """Start a root token generation and print its status, which includes any generated OTP."""
-    body = {"otp": run.flags.text("otp"), "pgp_key": "".join(pgp_keys(run, "pgp-key"))}
-    with run.failing("Error initializing root generation"):
-        status = _call(run, "PUT", "attempt", body)
-    if run.table and status.get("otp"):
+    body = {"otp": run.flags.get_string("otp"), "pgp_key": "".join(read_pgp_keys(run, "pgp-key"))}
+    with run.on_error("Error initializing root generation"):
+        status = _call_endpoint(run, "PUT", "attempt", body)
+    if run.is_table and status.get("otp"):
         terminal.warn(terminal.wrap(
             "A One-Time-Password has been generated for you and is shown in the OTP field. You will need this value to "
             "decode the resulting root token, so keep it safe."
         ))  # fmt: skip
-    return _show(run, status)
+    return _print_status(run, status)
 
 
-def _provide(run: Invocation, status: dict[str, Any]) -> int:
+def _submit_share(run: Invocation, status: dict[str, Any]) -> int:
     """Submit one key share, and print the new status. Raises CommandError if no generation is in progress."""
     if not status.get("started"):
         raise CommandError('No root generation is in progress. Start one with the "-init" flag.', 1)
     nonce = str(status.get("nonce") or "")
     share, nonce = share_argument(run, f"Operation nonce: {nonce}", nonce)
-    with run.failing("Error posting unseal key"):
-        return _show(run, _call(run, "PUT", "update", {"key": share, "nonce": nonce}))
+    with run.on_error("Error posting unseal key"):
+        return _print_status(run, _call_endpoint(run, "PUT", "update", {"key": share, "nonce": nonce}))
 
 
-def _show(run: Invocation, status: dict[str, Any]) -> int:
-    if not run.table:
-        return run.data({key: status[key] for key in _ORDER if key in status})
+def _print_status(run: Invocation, status: dict[str, Any]) -> int:
+    if not run.is_table:
+        return run.print_data({key: status[key] for key in _OUTPUT_FIELDS if key in status})
     rows = [
         ("Nonce", status.get("nonce") or ""), ("Started", bool(status.get("started"))),
         ("Progress", f"{status.get('progress', 0)}/{status.get('required', 0)}"),
@@ -95,22 +97,22 @@ def _show(run: Invocation, status: dict[str, Any]) -> int:
             rows.append((title, status[key]))
     if encoded := status.get("encoded_token") or status.get("encoded_root_token"):
         rows.append(("Encoded Token", encoded))
-    return run.say(values.columns([(title, values.text(value)) for title, value in rows]))
+    return run.echo(values.format_columns([(title, values.to_text(value)) for title, value in rows]))
 
 
 def _generate_otp(run: Invocation) -> int:
     """Generate and print a random OTP of the length that the server requires."""
-    with run.failing("Error getting root generation status"):
-        length = int(_call(run, "GET", "attempt").get("otp_length") or 0)
+    with run.on_error("Error getting root generation status"):
+        length = int(_call_endpoint(run, "GET", "attempt").get("otp_length") or 0)
     if not length:
         raise CommandError("The server does not say how long the OTP must be")
     otp = "".join(secrets.choice(_OTP_ALPHABET) for _ in range(length))
-    return run.field(otp, "otp", "answer") if run.table else run.data({"otp": otp, "otp_length": length})
+    return run.print_field(otp, "otp", "answer") if run.is_table else run.print_data({"otp": otp, "otp_length": length})
 
 
-def _decode(run: Invocation) -> int:
+def _decode_token(run: Invocation) -> int:
     """Decode the encoded root token in ``-decode`` by XORing it with ``-otp``, and print it."""
-    encoded, otp = files.argument(run.flags.text("decode")), run.flags.text("otp")
+    encoded, otp = files.read_argument(run.flags.get_string("decode")), run.flags.get_string("otp")
     if not otp:
         raise CommandError("Missing otp: use -otp to supply it", 1)
     try:
@@ -124,7 +126,7 @@ def _decode(run: Invocation) -> int:
             f"{len(token)} != {len(key)}", 1
         )  # fmt: skip
     plain = bytes(a ^ b for a, b in zip(token, key, strict=True)).decode(errors="replace")
-    return run.field(plain, "token", "answer") if run.table else run.data({"token": plain})
+    return run.print_field(plain, "token", "answer") if run.is_table else run.print_data({"token": plain})
 
 
 GENERATE_ROOT = Command(

@@ -15,17 +15,17 @@ from ..client import APIError, ClientError
 from ..command import ONE, Arity, Command, Group
 from ..errors import CommandError
 from ..flags import Flag
-from ..global_flags import WITHOUT_EFFECT
+from ..global_flags import IGNORED_HTTP_FLAGS
 from ..invocation import Invocation
-from .data import keys
+from .data import print_keys
 
 if TYPE_CHECKING:
-    from ...server.snapshots.opened import Opened
+    from ...server.snapshots.reader import SnapshotReader
 
 _PATH = "sys/storage/raft/snapshot"
-_OF_VAULT = 2
+_VAULT_MOUNT_KEY_DEPTH = 2
 """The number of path segments that identify the mount in a key of Vault's storage."""
-_KEYS = (
+_UNSEAL_FLAGS = (
     Flag("config", "strings", "Configuration of the server, if it has auto-unseal. May be repeated."),
     Flag("keys-file", "string", "A file with the unseal keys, one per line; - is standard input."),
 )
@@ -40,25 +40,29 @@ def save(run: Invocation) -> int:
     target = run.args[0]
     if not target:
         raise CommandError("Output file name is required", 1)
-    with _local(target), run.failing("Error taking the snapshot"), outputs.writing(target) as file:
-        with run.client.lines(_PATH, {}) as chunks:
+    with _handle_file_errors(target), run.on_error("Error taking the snapshot"), outputs.open_output(target) as file:
+        with run.client.stream_lines(_PATH, {}) as chunks:
             file.writelines(chunks)
         file.flush()
         with tempfile.TemporaryDirectory(dir=os.path.dirname(file.name)) as directory:
-            unpack(Path(file.name), Path(directory), of_vault=True)
+            unpack(Path(file.name), Path(directory), allow_vault=True)
     return 0
 
 
 def restore(run: Invocation) -> int:
     source = run.args[0]
-    with _local(source), files.reading(source) as content, run.failing("Error installing the snapshot"):
+    with (
+        _handle_file_errors(source),
+        files.open_input(source) as content,
+        run.on_error("Error installing the snapshot"),
+    ):
         try:
-            run.client.upload(f"{_PATH}-force" if run.flags.on("force") else _PATH, content)
+            run.client.upload(f"{_PATH}-force" if run.flags.get_bool("force") else _PATH, content)
         except APIError as e:
-            if e.status == 503 and not run.client.answer("GET", "sys/init").get("initialized", True):
+            if e.status == 503 and not run.client.request_data("GET", "sys/init").get("initialized", True):
                 raise ClientError(f"{e}\n\nThis server is new. Add -force to restore the snapshot there.") from None
             raise
-    if run.flags.on("force"):
+    if run.flags.get_bool("force"):
         terminal.warn(terminal.wrap(
             "The server now has the unseal keys from the time of the snapshot, and no others. If it is sealed now, "
             "unseal it with them. To replace them, use operator rekey."
@@ -68,56 +72,62 @@ def restore(run: Invocation) -> int:
 
 def inspect(run: Invocation) -> int:
     """Verify a snapshot file, and print its metadata and the number and size of its entries by area."""
-    shares = _shares(run)
-    depth = run.flags.number("depth") if run.flags.given("depth") else None
+    shares = _read_shares(run)
+    depth = run.flags.get_int("depth") if run.flags.is_set("depth") else None
     if depth is not None and depth < 0:
         raise CommandError("-depth must not be negative", 1)
 
     async def read_snapshot() -> tuple[dict[str, Any], dict[str, Any]]:
-        from ...server.snapshots.opened import opened
+        from ...server.snapshots.reader import open_snapshot
 
         # Keys can only unseal Caveau's own snapshots, so Vault's are accepted only without keys.
-        async with opened(_file(run.args[0]), of_vault=not (shares or run.flags.texts("config"))) as snapshot:
+        async with open_snapshot(
+            _snapshot_path(run.args[0]), allow_vault=not (shares or run.flags.get_strings("config"))
+        ) as snapshot:
             await _unseal(run, snapshot, shares)
-            parts = _OF_VAULT if depth is None and "caveau" not in snapshot.meta else depth
-            return dict(snapshot.meta), await asyncio.to_thread(snapshot.areas, run.flags.text("filter"), parts)
+            parts = _VAULT_MOUNT_KEY_DEPTH if depth is None and "caveau" not in snapshot.meta else depth
+            return dict(snapshot.meta), await asyncio.to_thread(snapshot.areas, run.flags.get_string("filter"), parts)
 
-    meta, areas = _done(run, read_snapshot)
+    meta, areas = _run_async(run, read_snapshot)
     entries, size = sum(area.entries for area in areas.values()), sum(area.size for area in areas.values())
-    details = run.flags.on("details")
-    if not run.table:
+    details = run.flags.get_bool("details")
+    if not run.is_table:
         area_stats = {name: {"entries": area.entries, "size": area.size} for name, area in areas.items()}
-        return run.data(meta | ({"entries": entries, "size": size, "areas": area_stats} if details else {}))
-    run.rows([(name.replace("_", " ").capitalize(), values.text(value)) for name, value in sorted(meta.items())])
+        return run.print_data(meta | ({"entries": entries, "size": size, "areas": area_stats} if details else {}))
+    run.print_table(
+        [(name.replace("_", " ").capitalize(), values.to_text(value)) for name, value in sorted(meta.items())]
+    )
     if not details:
         return 0
     rows = [(name, str(area.entries), str(area.size)) for name, area in areas.items()]
-    return run.say("\n" + values.table(("Area", "Entries", "Bytes"), [*rows, ("Total", str(entries), str(size))]))
+    return run.echo(
+        "\n" + values.format_table(("Area", "Entries", "Bytes"), [*rows, ("Total", str(entries), str(size))])
+    )
 
 
 def diff(run: Invocation) -> int:
     """Print how many entries were added, removed and changed between two snapshot files, by area."""
-    shares = _shares(run)
+    shares = _read_shares(run)
 
     async def compare() -> dict[str, Any]:
-        from ...server.snapshots.opened import difference, opened
+        from ...server.snapshots.reader import diff_snapshots, open_snapshot
 
-        older, newer = map(_file, run.args)
-        async with opened(older) as before, opened(newer) as after:
+        older, newer = map(_snapshot_path, run.args)
+        async with open_snapshot(older) as before, open_snapshot(newer) as after:
             await _unseal(run, before, shares)
             await _unseal(run, after, shares)
-            return await asyncio.to_thread(difference, before, after)
+            return await asyncio.to_thread(diff_snapshots, before, after)
 
-    changes = _done(run, compare)
-    if not run.table:
-        return run.data({
+    changes = _run_async(run, compare)
+    if not run.is_table:
+        return run.print_data({
             name: {"added": change.added, "removed": change.removed, "changed": change.changed}
             for name, change in changes.items()
         })  # fmt: skip
     if not changes:
-        return run.say("The snapshots hold the same entries.")
+        return run.echo("The snapshots hold the same entries.")
     rows = [(name, str(change.added), str(change.removed), str(change.changed)) for name, change in changes.items()]
-    return run.rows(rows, ("Area", "Added", "Removed", "Changed"))
+    return run.print_table(rows, ("Area", "Added", "Removed", "Changed"))
 
 
 def recover(run: Invocation) -> int:
@@ -126,40 +136,40 @@ def recover(run: Invocation) -> int:
     If the path ends with a slash, list the secrets in that folder, or write all of them back.
     """
     file, path = run.args
-    namespace = run.flags.text("namespace").strip("/")
-    write_back, version = run.flags.on("write"), run.flags.number("version")
+    namespace = run.flags.get_string("namespace").strip("/")
+    write_back, version = run.flags.get_bool("write"), run.flags.get_int("version")
     if version and path.endswith("/"):
         raise CommandError("-version is for single secrets, not for folders", 1)
-    shares = _shares(run)
+    shares = _read_shares(run)
 
     async def read() -> tuple[list[str], list[tuple[str, str, dict[str, Any]]]]:
-        from ...server.snapshots.opened import Deleted, opened
+        from ...server.snapshots.reader import SecretDeleted, open_snapshot
 
         namespace_path = f"{namespace}/" if namespace else ""
-        async with opened(_file(file)) as snapshot:
+        async with open_snapshot(_snapshot_path(file)) as snapshot:
             await _unseal(run, snapshot, shares, required=True)
             if not path.endswith("/"):
                 return [], [await snapshot.read(namespace_path, path, version)]
-            names, recovered = await snapshot.names(namespace_path, path), []
+            names, recovered = await snapshot.list_secrets(namespace_path, path), []
             for name in names if write_back else ():
-                with contextlib.suppress(Deleted):
+                with contextlib.suppress(SecretDeleted):
                     recovered.append(await snapshot.read(namespace_path, name))
             if write_back and not recovered:
-                raise Deleted(f"all secrets below {path} were deleted when the snapshot was taken")
+                raise SecretDeleted(f"all secrets below {path} were deleted when the snapshot was taken")
             return names, recovered
 
-    names, secrets = _done(run, read)
+    names, secrets = _run_async(run, read)
     if not write_back:
         if names:
-            return keys(run, {"data": {"keys": names}}, path)
-        return run.secret({"data": secrets[0][2]}, run.flags.text("field"))
+            return print_keys(run, {"data": {"keys": names}}, path)
+        return run.print_secret({"data": secrets[0][2]}, run.flags.get_string("field"))
     for kv_version, api_path, data in secrets:
-        with run.failing(f"Error writing data to {api_path}"):
+        with run.on_error(f"Error writing data to {api_path}"):
             if kv_version == "2":
                 _write_version(run, api_path, data)
             else:
                 run.client.write(api_path, data)
-        run.success(f"Data of the snapshot written to: {api_path}")
+        run.print_success(f"Data of the snapshot written to: {api_path}")
     return 0
 
 
@@ -176,23 +186,23 @@ def _write_version(run: Invocation, path: str, data: dict[str, Any]) -> None:
         run.client.write(path, {"data": data, "options": {"cas": version}})
 
 
-def _file(argument: str) -> Path:
+def _snapshot_path(argument: str) -> Path:
     """Return the path of a snapshot file, where ``-`` means standard input."""
     return Path("/dev/stdin" if argument == "-" else argument)
 
 
-def _shares(run: Invocation) -> list[str]:
+def _read_shares(run: Invocation) -> list[str]:
     """Read the unseal keys from ``-keys-file``, one per line. Returns an empty list if the flag is not set."""
-    source = run.flags.text("keys-file")
+    source = run.flags.get_string("keys-file")
     if not source:
         return []
     try:
-        return [line.strip() for line in files.text(source).splitlines() if line.strip()]
+        return [line.strip() for line in files.read_text(source).splitlines() if line.strip()]
     except files.Unreadable as error:
         raise CommandError(str(error), 1) from error
 
 
-async def _unseal(run: Invocation, snapshot: Opened, shares: list[str], *, required: bool = False) -> None:
+async def _unseal(run: Invocation, snapshot: SnapshotReader, shares: list[str], *, required: bool = False) -> None:
     """Unseal a snapshot with the seal in ``-config`` or with ``shares``. Prompt for missing keys only if
     ``required``.
     """
@@ -200,7 +210,7 @@ async def _unseal(run: Invocation, snapshot: Opened, shares: list[str], *, requi
     from ...server.process.parts import make_seal
     from ...storage.seals.shamir import ShamirSeal
 
-    if configuration := run.flags.texts("config"):
+    if configuration := run.flags.get_strings("config"):
         seal = await asyncio.to_thread(lambda: make_seal(load(configuration)))
         await snapshot.unseal(seal, shares)
         return
@@ -215,12 +225,12 @@ async def _unseal(run: Invocation, snapshot: Opened, shares: list[str], *, requi
         await snapshot.unseal(ShamirSeal(), shares)
 
 
-def _done(run: Invocation, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
+def _run_async(run: Invocation, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
     """Run the coroutine function ``work``, and convert snapshot, configuration and file errors to a CommandError."""
     from ...framework.errors import CaveauError
     from ...server.config import ConfigError
 
-    with _local(run.args[0]):
+    with _handle_file_errors(run.args[0]):
         try:
             return asyncio.run(work())
         except (CaveauError, ConfigError) as error:
@@ -228,7 +238,7 @@ def _done(run: Invocation, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
 
 
 @contextlib.contextmanager
-def _local(path: str) -> Iterator[None]:
+def _handle_file_errors(path: str) -> Iterator[None]:
     """Convert file and snapshot errors raised in the block to a CommandError that names the file."""
     from ...framework.errors import CaveauError
 
@@ -253,16 +263,16 @@ SNAPSHOT = Group(
                 "mounts are shown by path.\n\n"
                 "    $ caveau operator raft snapshot diff monday.snap tuesday.snap",
                 summary="Compare two snapshots", usage="[options] <older_file> <newer_file>", arity=Arity(2, 2),
-                flags=_KEYS, http=False, formats=True),
+                flags=_UNSEAL_FLAGS, http=False, formats=True),
         Command("inspect", inspect,
                 "Verifies a whole snapshot, and shows the number and size of its entries. With unseal keys, mounts\n"
                 "are shown by path. Snapshots of Vault and OpenBao can be shown too.\n\n"
                 "    $ caveau operator raft snapshot inspect vault.snap",
                 summary="Show what is in a snapshot", usage=f"[options] {_SNAPSHOT}", arity=ONE,
-                flags=(*_KEYS, Flag("details", "bool", "Show the entries. The default is true.", default=True),
+                flags=(*_UNSEAL_FLAGS, Flag("details", "bool", "Show the entries. The default is true.", default=True),
                        Flag("depth", "int", "Group the entries by this many parts of their keys; 0 shows each key. "
                             "The default is to group them by mount."),
-                       *WITHOUT_EFFECT,
+                       *IGNORED_HTTP_FLAGS,
                        Flag("filter", "string", "Show only entries whose key or mount begins with this text.")),
                 http=False, formats=True),
         Command("recover", recover,
@@ -273,7 +283,7 @@ SNAPSHOT = Group(
                 "    $ caveau operator raft snapshot recover -write vault.snap secret/team/",
                 summary="Recover secrets from a snapshot", usage=f"[options] {_SNAPSHOT} PATH",
                 arity=Arity(2, 2), formats=True, field=True,
-                flags=(*_KEYS, Flag("version", "int", "The version to recover. The default is the latest."),
+                flags=(*_UNSEAL_FLAGS, Flag("version", "int", "The version to recover. The default is the latest."),
                        Flag("write", "bool", "Write it to the server instead of showing it."))),
         Command("restore", restore,
                 "Replaces all data of a server with a snapshot. The whole snapshot is verified first. A snapshot from\n"

@@ -15,7 +15,7 @@ from .status import show_seal_status
 def key_argument(run: Invocation, arguments: list[str]) -> str:
     """Read a key share from the argument, from standard input if that is ``-``, or from a hidden prompt."""
     if arguments:
-        return files.argument(arguments[0])
+        return files.read_argument(arguments[0])
     return run.prompt(
         "Unseal Key (will be hidden): ",
         lambda reason: (
@@ -26,16 +26,16 @@ def key_argument(run: Invocation, arguments: list[str]) -> str:
 
 
 def unseal(run: Invocation) -> int:
-    if run.flags.on("reset"):
+    if run.flags.get_bool("reset"):
         body: dict[str, Any] = {"reset": True}
     else:
-        body = {"key": key_argument(run, run.args), "reset": False, "migrate": run.flags.on("migrate")}
-    with run.failing("Error unsealing"):
-        status = run.client.answer("PUT", "sys/unseal", body=body)
+        body = {"key": key_argument(run, run.args), "reset": False, "migrate": run.flags.get_bool("migrate")}
+    with run.on_error("Error unsealing"):
+        status = run.client.request_data("PUT", "sys/unseal", body=body)
     leader: dict[str, Any] = {}
     if not status.get("sealed"):
         try:
-            leader = run.client.answer("GET", "sys/leader")
+            leader = run.client.request_data("GET", "sys/leader")
         except ClientError:
             leader = {}  # a node may not know the leader right after it is unsealed
     return show_seal_status(run, status, leader)

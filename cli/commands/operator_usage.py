@@ -6,13 +6,13 @@ from datetime import UTC, datetime
 from typing import Any
 
 from .. import values
-from ..client import opened
+from ..client import response_data
 from ..command import Command
 from ..errors import CommandError
 from ..flags import Flag
 from ..invocation import Invocation
 
-_COUNTS = {
+_COUNT_COLUMNS = {
     "entity_clients": "Entity Clients", "non_entity_clients": "Non-Entity clients", "secret_syncs": "Secret syncs",
     "acme_clients": "ACME clients", "clients": "Active clients",
 }  # fmt: skip
@@ -20,31 +20,35 @@ _COUNTS = {
 
 def usage(run: Invocation) -> int:
     """Print the client counts per namespace for the requested period."""
-    query = {name.replace("-", "_"): _moment(run, name) for name in ("start-time", "end-time") if run.flags.text(name)}
-    with run.failing("Error retrieving client counts"):
+    query = {
+        name.replace("-", "_"): _time_flag(run, name)
+        for name in ("start-time", "end-time")
+        if run.flags.get_string(name)
+    }
+    with run.on_error("Error retrieving client counts"):
         secret = run.client.read("sys/internal/counters/activity", query)
-        activity = opened(secret)
+        activity = response_data(secret)
     if not secret or not activity:
         raise CommandError("The server has not counted any clients")
-    if not run.table:
-        return run.secret(secret)
-    run.warnings(secret)
-    run.say(f"Period start: {activity.get('start_time')}\nPeriod end: {activity.get('end_time')}\n")
+    if not run.is_table:
+        return run.print_secret(secret)
+    run.print_warnings(secret)
+    run.echo(f"Period start: {activity.get('start_time')}\nPeriod end: {activity.get('end_time')}\n")
     rows = [
         _row(namespace.get("namespace_path") or "[root]", namespace.get("counts"))
         for namespace in activity.get("by_namespace") or ()
     ]
-    return run.rows([*rows, _row("Total", activity.get("total"))], ("Namespace path", *_COUNTS.values()))
+    return run.print_table([*rows, _row("Total", activity.get("total"))], ("Namespace path", *_COUNT_COLUMNS.values()))
 
 
 def _row(name: str, counts: dict[str, Any] | None) -> list[str]:
     """Return a table row with ``name`` and its client counts."""
-    return [name, *(values.text((counts or {}).get(key) or 0) for key in _COUNTS)]
+    return [name, *(values.to_text((counts or {}).get(key) or 0) for key in _COUNT_COLUMNS)]
 
 
-def _moment(run: Invocation, name: str) -> str:
+def _time_flag(run: Invocation, name: str) -> str:
     """Return the time in flag ``name`` in RFC 3339. The flag may be a time, a month, a day or a Unix timestamp."""
-    text = run.flags.text(name)
+    text = run.flags.get_string(name)
     try:
         if text.isdecimal() and len(text) > 4:
             parsed = datetime.fromtimestamp(int(text), UTC)

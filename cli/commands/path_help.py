@@ -11,16 +11,16 @@ from .data import path_argument
 
 def path_help(run: Invocation) -> int:
     path = path_argument(run.args[0])
-    with run.failing("Error retrieving help"):
-        response = run.client.answer("GET", path, query={"help": "1"})
+    with run.on_error("Error retrieving help"):
+        response = run.client.request_data("GET", path, query={"help": "1"})
     if not isinstance(response, dict):
         raise CommandError(f"No help found at {path}")
-    if run.table:
-        return run.say(str(response.get("help", "")))
+    if run.is_table:
+        return run.echo(str(response.get("help", "")))
     description = response.get("openapi") or response
     if run.format == "json":
-        return run.say(values.compact(description))
-    return run.data(description)
+        return run.echo(values.to_compact_json(description))
+    return run.print_data(description)
 
 
 PATH_HELP = Command(

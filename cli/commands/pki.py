@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 from .. import pairs, values
-from ..client import ClientError, clean
+from ..client import ClientError, normalize_path
 from ..command import Arity, Command, Group, Lazy
 from ..errors import CommandError
 from ..flags import Flag
@@ -17,7 +17,7 @@ from ..invocation import Invocation
 if TYPE_CHECKING:
     from cryptography import x509
 
-_ISSUER = re.compile(r"/?(?P<mount>.+)/issuer/[^/]+")
+_ISSUER_PATH = re.compile(r"/?(?P<mount>.+)/issuer/[^/]+")
 _CRITERIA = {  # flags, with the fields of verify-sign that they require
     "subject_match": "subject_match",
     "key_id_match": "key_id_match",
@@ -34,7 +34,7 @@ def issue(run: Invocation) -> int:
             f"Not enough arguments (expected an issuer, a mount and at least one K=V, got {len(run.args)})", 1
         )
     parent, child, *rest = run.args
-    return _make(run, parent, child, _options(rest))
+    return _create_intermediate(run, parent, child, _parse_options(rest))
 
 
 def reissue(run: Invocation) -> int:
@@ -42,48 +42,48 @@ def reissue(run: Invocation) -> int:
     if len(run.args) < 3:
         raise CommandError(f"Not enough arguments (expected two issuers and a mount, got {len(run.args)})", 1)
     parent, template, child, *rest = run.args
-    with _failing(f"Error reading the template {template}"):
-        template_options = _of_certificate(_certificate(_issuer(run, template)))
-    if run.flags.text("type") != "internal":
+    with _handle_errors(f"Error reading the template {template}"):
+        template_options = _params_from_certificate(_parse_certificate(_read_issuer(run, template)))
+    if run.flags.get_string("type") != "internal":
         del template_options["key_type"], template_options["key_bits"]  # the key exists already
-    return _make(run, parent, child, template_options | _options(rest))
+    return _create_intermediate(run, parent, child, template_options | _parse_options(rest))
 
 
-def _options(arguments: list[str]) -> dict[str, Any]:
+def _parse_options(arguments: list[str]) -> dict[str, Any]:
     try:
         return pairs.parse(arguments)
     except pairs.PairError as e:
         raise CommandError(f"Failed to parse K=V data: {e}", 1) from e
 
 
-def _make(run: Invocation, parent: str, child: str, options: dict[str, Any]) -> int:
+def _create_intermediate(run: Invocation, parent: str, child: str, options: dict[str, Any]) -> int:
     """Create an intermediate in the mount ``child``, signed by the issuer ``parent``, and print it."""
-    if not _ISSUER.fullmatch(parent):
+    if not _ISSUER_PATH.fullmatch(parent):
         raise CommandError(f"{parent} is no path of an issuer, such as /pki/issuer/default", 1)
-    parent, child, client = clean(parent)[1:], clean(child)[1:], run.client
-    with _failing(f"Error reading the issuer {parent}"):
-        parent_issuer = _issuer(run, parent)
-    name, parent_name = run.flags.text("issuer_name"), parent_issuer.get("issuer_name") or ""
-    with _failing(f"Error listing the issuers of {child}"):
+    parent, child, client = normalize_path(parent)[1:], normalize_path(child)[1:], run.client
+    with _handle_errors(f"Error reading the issuer {parent}"):
+        parent_issuer = _read_issuer(run, parent)
+    name, parent_name = run.flags.get_string("issuer_name"), parent_issuer.get("issuer_name") or ""
+    with _handle_errors(f"Error listing the issuers of {child}"):
         issuers = _data(client.list(f"{child}/issuers")).get("key_info") or {}
     existing_names = {issuer["issuer_name"] for issuer in issuers.values()}
     if name and name in existing_names:
         raise CommandError(f"{child} already has an issuer named {name}: choose another -issuer_name", 1)
-    with _failing(f"Error generating a key and a request at {child}"):
-        generated = _data(client.write(f"{child}/intermediate/generate/{run.flags.text('type')}", options))
-    with _failing(f"Error signing by {parent}"):
+    with _handle_errors(f"Error generating a key and a request at {child}"):
+        generated = _data(client.write(f"{child}/intermediate/generate/{run.flags.get_string('type')}", options))
+    with _handle_errors(f"Error signing by {parent}"):
         signed = _data(client.write(f"{parent}/sign-intermediate", options | {"csr": generated.get("csr")}))
-    with _failing(f"Error importing the new certificate into {child}"):
-        issuer_id = _import(run, child, str(signed.get("certificate")), name)
-    with _failing(f"Error importing the certificates of {parent} into {child}"):
+    with _handle_errors(f"Error importing the new certificate into {child}"):
+        issuer_id = _import_certificates(run, child, str(signed.get("certificate")), name)
+    with _handle_errors(f"Error importing the certificates of {parent} into {child}"):
         chain = "\n".join(parent_issuer.get("ca_chain") or [parent_issuer["certificate"]])
-        _import(run, child, chain, "" if parent_name in {name, *existing_names} else parent_name)
-    with _failing(f"Error reading the new issuer of {child}"):
+        _import_certificates(run, child, chain, "" if parent_name in {name, *existing_names} else parent_name)
+    with _handle_errors(f"Error reading the new issuer of {child}"):
         response = client.read(f"{child}/issuer/{issuer_id}")
-    return run.secret(response or {})
+    return run.print_secret(response or {})
 
 
-def _import(run: Invocation, mount: str, pem: str, name: str) -> str:
+def _import_certificates(run: Invocation, mount: str, pem: str, name: str) -> str:
     """Import PEM certificates into ``mount``, and return the ID of the first issuer. If it is new, name it ``name``."""
     result = _data(run.client.write(f"{mount}/issuers/import/cert", {"pem_bundle": pem}))
     imported = result.get("imported_issuers") or []
@@ -92,7 +92,7 @@ def _import(run: Invocation, mount: str, pem: str, name: str) -> str:
     return str((imported or result.get("existing_issuers") or [""])[0])
 
 
-def _of_certificate(certificate: x509.Certificate) -> dict[str, Any]:
+def _params_from_certificate(certificate: x509.Certificate) -> dict[str, Any]:
     """Return the request parameters that reproduce the subject, SANs, constraints and key type of a certificate."""
     from cryptography import x509
     from cryptography.hazmat.primitives.asymmetric import ec, rsa
@@ -104,8 +104,8 @@ def _of_certificate(certificate: x509.Certificate) -> dict[str, Any]:
     def names(kind: Any) -> str:
         return ",".join(map(str, sans.get_values_for_type(kind))) if sans else ""
 
-    sans = _extension(certificate, x509.SubjectAlternativeName)
-    basic_constraints = _extension(certificate, x509.BasicConstraints)
+    sans = _get_extension(certificate, x509.SubjectAlternativeName)
+    basic_constraints = _get_extension(certificate, x509.BasicConstraints)
     key, common_name = certificate.public_key(), "".join(subject(NameOID.COMMON_NAME)[:1])
     hosts = ",".join(filter(None, (names(x509.DNSName), names(x509.RFC822Name))))
     lifetime = certificate.not_valid_after_utc - certificate.not_valid_before_utc
@@ -123,7 +123,7 @@ def _of_certificate(certificate: x509.Certificate) -> dict[str, Any]:
         "street_address": subject(NameOID.STREET_ADDRESS),
         "postal_code": subject(NameOID.POSTAL_CODE),
         "serial_number": "".join(subject(NameOID.SERIAL_NUMBER)[:1]),
-        **_limits(certificate),
+        **_name_constraint_params(certificate),
         "max_path_length": -1
         if basic_constraints is None or basic_constraints.path_length is None
         else basic_constraints.path_length,
@@ -137,7 +137,7 @@ def _of_certificate(certificate: x509.Certificate) -> dict[str, Any]:
     }
 
 
-def _limits(certificate: x509.Certificate) -> dict[str, list[str]]:
+def _name_constraint_params(certificate: x509.Certificate) -> dict[str, list[str]]:
     """Return the request parameters for the name constraints of a certificate, such as ``permitted_dns_domains``."""
     from cryptography import x509
 
@@ -145,7 +145,7 @@ def _limits(certificate: x509.Certificate) -> dict[str, list[str]]:
         "dns_domains": x509.DNSName, "ip_ranges": x509.IPAddress, "email_addresses": x509.RFC822Name,
         "uri_domains": x509.UniformResourceIdentifier,
     }  # fmt: skip
-    constraints = _extension(certificate, x509.NameConstraints)
+    constraints = _get_extension(certificate, x509.NameConstraints)
     params = {
         f"{side}_{name}": [
             str(subtree.value)
@@ -161,16 +161,16 @@ def _limits(certificate: x509.Certificate) -> dict[str, list[str]]:
 def verify_sign(run: Invocation) -> int:
     """Print the checks that show whether the first issuer signed the second."""
     issuer, issued = run.args
-    with _failing(f"Failed to read issuer {issuer}"):
-        parent_issuer = _issuer(run, issuer)
-    with _failing(f"Failed to read issuer {issued}"):
-        relation = _relation(parent_issuer, _issuer(run, issued))
-    if not run.table:
-        return run.data(dict(sorted(relation.items())))
-    run.say(f"issuer:{issuer}\nissued:{issued}\n")
-    return run.rows([(name, values.text(value)) for name, value in relation.items()], ("field", "value")) or run.say(
-        "\n"
-    )
+    with _handle_errors(f"Failed to read issuer {issuer}"):
+        parent_issuer = _read_issuer(run, issuer)
+    with _handle_errors(f"Failed to read issuer {issued}"):
+        relation = _compare_issuers(parent_issuer, _read_issuer(run, issued))
+    if not run.is_table:
+        return run.print_data(dict(sorted(relation.items())))
+    run.echo(f"issuer:{issuer}\nissued:{issued}\n")
+    return run.print_table(
+        [(name, values.to_text(value)) for name, value in relation.items()], ("field", "value")
+    ) or run.echo("\n")
 
 
 def list_intermediates(run: Invocation) -> int:
@@ -178,72 +178,72 @@ def list_intermediates(run: Invocation) -> int:
     if not run.args:
         raise CommandError("Not enough arguments (expected a possible issuer, got nothing)", 1)
     parent, *children = run.args
-    with _failing(f"Failed to read issuer {parent}"):
-        parent_issuer = _issuer(run, parent)
-    criteria = [field for flag, field in _CRITERIA.items() if run.flags.on(flag)]
+    with _handle_errors(f"Failed to read issuer {parent}"):
+        parent_issuer = _read_issuer(run, parent)
+    criteria = [field for flag, field in _CRITERIA.items() if run.flags.get_bool(flag)]
     matches = {}
-    for path in _issuers(run, children):
-        with _failing(f"Failed to read issuer {path}"):
-            relation = _relation(parent_issuer, _issuer(run, path))
+    for path in _issuer_paths(run, children):
+        with _handle_errors(f"Failed to read issuer {path}"):
+            relation = _compare_issuers(parent_issuer, _read_issuer(run, path))
         matches[path] = all(relation[field] for field in criteria)
-    if not run.table:
-        return run.data(dict(sorted(matches.items())))
-    rows = [(path, values.text(match)) for path, match in matches.items()]
-    return run.rows(rows, ("intermediate", "match?")) or run.say("\n")
+    if not run.is_table:
+        return run.print_data(dict(sorted(matches.items())))
+    rows = [(path, values.to_text(match)) for path, match in matches.items()]
+    return run.print_table(rows, ("intermediate", "match?")) or run.echo("\n")
 
 
-def _issuers(run: Invocation, paths: list[str]) -> Iterator[str]:
+def _issuer_paths(run: Invocation, paths: list[str]) -> Iterator[str]:
     """Yield the paths of the issuers at ``paths``, which are issuers or mounts. The default is all pki mounts."""
     if not paths:
-        with _failing("Failed to list the mounts"):
-            mounts = run.client.entries("sys/mounts")
+        with _handle_errors("Failed to list the mounts"):
+            mounts = run.client.read_entries("sys/mounts")
         paths = [path for path, mount in sorted(mounts.items()) if mount.get("type") == "pki"]
     for path in paths:
-        normalized = clean(path)[1:]
-        if _ISSUER.fullmatch(normalized.removesuffix("/json")):
+        normalized = normalize_path(path)[1:]
+        if _ISSUER_PATH.fullmatch(normalized.removesuffix("/json")):
             yield normalized
             continue
-        with _failing(f"Failed to list the issuers of {normalized}"):
+        with _handle_errors(f"Failed to list the issuers of {normalized}"):
             data = _data(run.client.list(f"{normalized}/issuers"))
         for issuer_id in data.get("keys") or ():
             name = ((data.get("key_info") or {}).get(issuer_id) or {}).get("issuer_name")
-            yield f"{normalized}/issuer/{name if name and run.flags.on('use_names') else issuer_id}"
+            yield f"{normalized}/issuer/{name if name and run.flags.get_bool('use_names') else issuer_id}"
 
 
-def _relation(parent_issuer: Mapping[str, Any], child_issuer: Mapping[str, Any]) -> dict[str, bool]:
+def _compare_issuers(parent_issuer: Mapping[str, Any], child_issuer: Mapping[str, Any]) -> dict[str, bool]:
     """Check whether one issuer signed another, and return the result of each test, such as ``signature_match``."""
     from cryptography import x509
 
-    parent, child = _certificate(parent_issuer), _certificate(child_issuer)
+    parent, child = _parse_certificate(parent_issuer), _parse_certificate(child_issuer)
     chain = [x509.load_pem_x509_certificate(pem.encode()) for pem in child_issuer.get("ca_chain") or ()]
     subject_key_id, authority_key_id = (
-        _extension(parent, x509.SubjectKeyIdentifier),
-        _extension(child, x509.AuthorityKeyIdentifier),
+        _get_extension(parent, x509.SubjectKeyIdentifier),
+        _get_extension(child, x509.AuthorityKeyIdentifier),
     )
     return {
-        "signature_match": _signed(parent, child),
+        "signature_match": _has_signed(parent, child),
         "path_match": parent in chain,
         "key_id_match": bool(
             subject_key_id and authority_key_id and subject_key_id.digest == authority_key_id.key_identifier
         ),
         "subject_match": parent.subject == child.issuer,
-        "trust_match": _trusts(parent, child, chain),
+        "trust_match": _chains_to(parent, child, chain),
     }
 
 
-def _trusts(parent: x509.Certificate, child: x509.Certificate, chain: list[x509.Certificate]) -> bool:
+def _chains_to(parent: x509.Certificate, child: x509.Certificate, chain: list[x509.Certificate]) -> bool:
     """Return whether signatures lead from ``child`` to ``parent``, directly or through certificates in ``chain``."""
     for _ in range(len(chain) + 1):
-        if parent == child or _signed(parent, child):
+        if parent == child or _has_signed(parent, child):
             return True
-        signer = next((candidate for candidate in chain if candidate != child and _signed(candidate, child)), None)
+        signer = next((candidate for candidate in chain if candidate != child and _has_signed(candidate, child)), None)
         if signer is None:
             return False
         child = signer
     return False
 
 
-def _signed(parent: x509.Certificate, child: x509.Certificate) -> bool:
+def _has_signed(parent: x509.Certificate, child: x509.Certificate) -> bool:
     """Return whether ``child`` was directly issued and signed by ``parent``."""
     from cryptography.exceptions import InvalidSignature
 
@@ -254,7 +254,7 @@ def _signed(parent: x509.Certificate, child: x509.Certificate) -> bool:
     return True
 
 
-def _extension(certificate: x509.Certificate, kind: Any) -> Any:
+def _get_extension(certificate: x509.Certificate, kind: Any) -> Any:
     """Return the value of an extension, or None if the certificate does not have it."""
     from cryptography import x509
 
@@ -264,15 +264,15 @@ def _extension(certificate: x509.Certificate, kind: Any) -> Any:
         return None
 
 
-def _issuer(run: Invocation, path: str) -> dict[str, Any]:
+def _read_issuer(run: Invocation, path: str) -> dict[str, Any]:
     """Read an issuer from its mount. Raises ClientError if the request fails or the response has no certificate."""
-    data = _data(run.client.read_strict(clean(path)[1:]))
+    data = _data(run.client.read_strict(normalize_path(path)[1:]))
     if not isinstance(data.get("certificate"), str):
         raise ClientError("this is no path of an issuer: there is no certificate")
     return data
 
 
-def _certificate(issuer: Mapping[str, Any]) -> x509.Certificate:
+def _parse_certificate(issuer: Mapping[str, Any]) -> x509.Certificate:
     from cryptography import x509
 
     try:
@@ -286,7 +286,7 @@ def _data(secret: Mapping[str, Any] | None) -> dict[str, Any]:
 
 
 @contextmanager
-def _failing(prefix: str) -> Iterator[None]:
+def _handle_errors(prefix: str) -> Iterator[None]:
     """Convert a ClientError raised in the block to a CommandError with exit code 1, as the pki commands use."""
     try:
         yield
@@ -294,7 +294,7 @@ def _failing(prefix: str) -> Iterator[None]:
         raise CommandError(f"{prefix}: {e}", 1) from e
 
 
-_NEW = (
+_NEW_ISSUER_FLAGS = (
     Flag("issuer_name", "string", "Name for the new issuer."),
     Flag("type", "string", "internal creates a new key, existing uses the one in key_ref.", default="internal"),
 )
@@ -310,7 +310,7 @@ PKI = Group(
             "imported too. Options such as common_name are settings of the new certificate.\n\n"
             "    $ caveau pki issue -issuer_name=web /root/issuer/default /int/ common_name=\"Web CA\" ttl=8760h",
             summary="Create an intermediate CA", usage="PARENT CHILD_MOUNT options", arity=None,
-            flags=_NEW, formats=True,
+            flags=_NEW_ISSUER_FLAGS, formats=True,
         ),
         Command(
             "list-intermediates", list_intermediates,
@@ -334,7 +334,7 @@ PKI = Group(
             "Options replace settings of the template.\n\n"
             "    $ caveau pki reissue /root/issuer/default /int/issuer/web /int/ ttl=17520h",
             summary="Create an intermediate CA like another one", usage="PARENT TEMPLATE CHILD_MOUNT options",
-            arity=None, flags=_NEW, formats=True,
+            arity=None, flags=_NEW_ISSUER_FLAGS, formats=True,
         ),
         Command(
             "verify-sign", verify_sign,

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from ...framework.clock import parse_rfc3339
 from ...framework.wire import format_duration, parse_duration
-from ..client import APIError, clean
+from ..client import APIError, normalize_path
 from ..invocation import Invocation
 
 if TYPE_CHECKING:
@@ -18,14 +18,14 @@ NOT_APPLICABLE, OK, INFORMATIONAL, WARNING, CRITICAL, INVALID_VERSION, NO_PERMIS
 STATUS = (
     "not_applicable", "ok", "informational", "warning", "critical", "invalid_version", "insufficient_permissions",
 )  # fmt: skip
-_DAY = 86400
+_SECONDS_PER_DAY = 86400
 _REQUEST_KEYS = (
     "csr", "certificate", "issuer_ref", "common_name", "alt_names", "other_sans", "ip_sans", "uri_sans", "ttl",
     "not_after", "serial_number", "key_type", "private_key_format", "managed_key_name",
     "managed_key_id", "ou", "organization", "country", "locality",
     "province", "street_address", "postal_code", "permitted_dns_domains", "policy_identifiers", "ext_key_usage_oids",
 )  # fmt: skip
-_ANSWER_KEYS = ("certificate", "issuing_ca", "serial_number", "error", "ca_chain")
+_RESPONSE_KEYS = ("certificate", "issuing_ca", "serial_number", "error", "ca_chain")
 _ACME_HEADERS = ("Replay-Nonce", "Link", "Location")
 
 
@@ -37,13 +37,13 @@ class Finding(NamedTuple):
     message: str
 
     @property
-    def described(self) -> dict[str, Any]:
+    def output(self) -> dict[str, Any]:
         """The finding as a dict for JSON or YAML output."""
         return {"status_code": self.status, "status": STATUS[self.status], "endpoint": self.endpoint,
                 "message": self.message}  # fmt: skip
 
 
-class Denied(Exception):
+class ReadDenied(Exception):
     """The token lacks permission to read ``path``."""
 
     def __init__(self, path: str) -> None:
@@ -55,9 +55,9 @@ class Mount:
     """A reader for the PKI mount under test, which caches each response."""
 
     def __init__(self, run: Invocation, path: str) -> None:
-        self.path = clean(path)[1:]
+        self.path = normalize_path(path)[1:]
         self._client = run.client
-        self._known: dict[str, dict[str, Any] | Denied] = {}
+        self._cache: dict[str, dict[str, Any] | ReadDenied] = {}
 
     def read(self, path: str, *, keys: bool = False) -> dict[str, Any]:
         """Return the data at ``path``, which is relative to the mount unless it starts with a slash.
@@ -66,16 +66,16 @@ class Mount:
         failures.
         """
         full_path = path[1:] if path.startswith("/") else f"{self.path}/{path}"
-        if full_path not in self._known:
+        if full_path not in self._cache:
             try:
                 secret = self._client.list(full_path) if keys else self._client.read(full_path)
-                self._known[full_path] = (secret or {}).get("data") or {}
+                self._cache[full_path] = (secret or {}).get("data") or {}
             except APIError as e:
                 if e.status != 403:
                     raise
-                self._known[full_path] = Denied(f"/{full_path}")
-        cached = self._known[full_path]
-        if isinstance(cached, Denied):
+                self._cache[full_path] = ReadDenied(f"/{full_path}")
+        cached = self._cache[full_path]
+        if isinstance(cached, ReadDenied):
             raise cached
         return cached
 
@@ -130,7 +130,7 @@ def ca_validity_period(mount: Mount, settings: Settings) -> Iterator[Finding]:
                 yield Finding(
                     status,
                     path,
-                    f"The issuer ends on {expires_at:%Y-%m-%d}, in less than {limit / _DAY:.0f} "
+                    f"The issuer ends on {expires_at:%Y-%m-%d}, in less than {limit / _SECONDS_PER_DAY:.0f} "
                     "days. Create its successor now, so that clients can learn to trust it.",
                 )
                 break
@@ -145,8 +145,8 @@ def crl_validity_period(mount: Mount, settings: Settings) -> Iterator[Finding]:
     disabled = False
     try:
         disabled = bool(mount.read("config/crl").get("disable"))
-    except Denied as denied:
-        yield unreadable(denied)
+    except ReadDenied as denied:
+        yield permission_finding(denied)
     for kind, name, limit in (("crl", "CRL", "crl"), ("crl/delta", "delta CRL", "delta_crl")):
         for issuer in mount.keys("issuers"):
             path = f"issuer/{issuer}/{kind}"
@@ -241,7 +241,7 @@ def role_no_store_false(mount: Mount, settings: Settings) -> Iterator[Finding]:
 def audit_visibility(mount: Mount, settings: Settings) -> Iterator[Finding]:
     """Report non-secret PKI fields that audit devices HMAC."""
     passed = True
-    for option, names in (("request", _REQUEST_KEYS), ("response", _ANSWER_KEYS)):
+    for option, names in (("request", _REQUEST_KEYS), ("response", _RESPONSE_KEYS)):
         setting = f"audit_non_hmac_{option}_keys"
         for name in names:
             if name not in (mount.tune.get(setting) or ()) and name not in settings["ignored_parameters"]:
@@ -254,8 +254,8 @@ def audit_visibility(mount: Mount, settings: Settings) -> Iterator[Finding]:
 
 def allow_if_modified_since(mount: Mount, settings: Settings) -> Iterator[Finding]:
     """Check that the mount passes through ``If-Modified-Since`` and returns ``Last-Modified``."""
-    request_headers = _lower(mount.tune.get("passthrough_request_headers"))
-    response_headers = _lower(mount.tune.get("allowed_response_headers"))
+    request_headers = _lowercase_set(mount.tune.get("passthrough_request_headers"))
+    response_headers = _lowercase_set(mount.tune.get("allowed_response_headers"))
     if "if-modified-since" in request_headers and "last-modified" in response_headers:
         yield Finding(OK, mount.tune_path, "Clients can ask for CAs and CRLs only if they have changed.")
     else:
@@ -295,7 +295,7 @@ def tidy_last_run(mount: Mount, settings: Settings) -> Iterator[Finding]:
         return
     for status in (CRITICAL, WARNING):
         if age > parse_duration(settings[f"last_run_{STATUS[status]}"]):
-            yield Finding(status, path, f"The mount was last tidied {age / _DAY:.0f} days ago.")
+            yield Finding(status, path, f"The mount was last tidied {age / _SECONDS_PER_DAY:.0f} days ago.")
             return
     yield Finding(OK, path, "The mount was tidied lately.")
 
@@ -331,7 +331,7 @@ def allow_acme_headers(mount: Mount, settings: Settings) -> Iterator[Finding]:
     if not mount.read("config/acme").get("enabled"):
         yield Finding(NOT_APPLICABLE, "config/acme", "ACME is not enabled.")
         return
-    response_headers = _lower(mount.tune.get("allowed_response_headers"))
+    response_headers = _lowercase_set(mount.tune.get("allowed_response_headers"))
     missing = [name for name in _ACME_HEADERS if name.lower() not in response_headers]
     if not missing or "caveau_version" in mount.read("/sys/seal-status"):  # Caveau always sends them
         yield Finding(OK, mount.tune_path, "ACME clients get the headers that they need.")
@@ -340,11 +340,11 @@ def allow_acme_headers(mount: Mount, settings: Settings) -> Iterator[Finding]:
                       "them to allowed_response_headers of the mount.")  # fmt: skip
 
 
-def _lower(names: Any) -> set[str]:
+def _lowercase_set(names: Any) -> set[str]:
     return {str(name).lower() for name in names or ()}
 
 
-def unreadable(denied: Denied) -> Finding:
+def permission_finding(denied: ReadDenied) -> Finding:
     """Return the finding for a path that the token lacks permission to read."""
     return Finding(NO_PERMISSION, denied.path, "The token may not read this, which the check needs.")
 

@@ -20,11 +20,11 @@ from .pki_checks import (
     STATUS,
     WARNING,
     Check,
-    Denied,
     Finding,
     Mount,
+    ReadDenied,
     Settings,
-    unreadable,
+    permission_finding,
 )
 
 _INDICATORS = {"default": INFORMATIONAL, "informational": INFORMATIONAL, "warning": WARNING, "critical": CRITICAL,
@@ -36,18 +36,18 @@ def health_check(run: Invocation) -> int:
 
     The exit code is the worst status, or 0 if that is below the level in ``-return-indicator``.
     """
-    if run.flags.on("list"):
+    if run.flags.get_bool("list"):
         defaults = {
             check.__name__: check_defaults
             for check, check_defaults in sorted(CHECKS.items(), key=lambda item: item[0].__name__)
         }
-        if not run.table:
-            return run.data(defaults)
-        return run.say("Default health check config:") or run.say(json.dumps(defaults, indent=2, sort_keys=True))
+        if not run.is_table:
+            return run.print_data(defaults)
+        return run.echo("Default health check config:") or run.echo(json.dumps(defaults, indent=2, sort_keys=True))
     if len(run.args) != 1:
         raise CommandError(f"Expected one argument, the path of a pki mount, got {len(run.args)}", 1)
-    settings = _settings(run)
-    if (indicator := run.flags.text("return-indicator")) not in _INDICATORS:
+    settings = _load_settings(run)
+    if (indicator := run.flags.get_string("return-indicator")) not in _INDICATORS:
         raise CommandError(f"-return-indicator: use one of {', '.join(_INDICATORS)}", 1)
     mount = Mount(run, run.args[0])
     if not _is_pki(run, mount):
@@ -55,12 +55,12 @@ def health_check(run: Invocation) -> int:
     results: dict[str, list[Finding]] = {}
     for check in CHECKS:
         check_settings = settings[check.__name__]
-        if check_settings.get("enabled", not run.flags.on("default-disabled")):
-            results[check.__name__] = _findings(check, mount, check_settings)
-            if run.table:
-                _print(run, check.__name__, results[check.__name__])
-    if not run.table:
-        run.data({name: [finding.described for finding in findings] for name, findings in sorted(results.items())})
+        if check_settings.get("enabled", not run.flags.get_bool("default-disabled")):
+            results[check.__name__] = _run_check(check, mount, check_settings)
+            if run.is_table:
+                _print_findings(run, check.__name__, results[check.__name__])
+    if not run.is_table:
+        run.print_data({name: [finding.output for finding in findings] for name, findings in sorted(results.items())})
     worst = max((finding.status for findings in results.values() for finding in findings), default=OK)
     return worst if worst >= _INDICATORS[indicator] else 0
 
@@ -78,15 +78,15 @@ def _is_pki(run: Invocation, mount: Mount) -> bool:
         raise CommandError(f"Error reading {mount.path}: {e}", 1) from e
 
 
-def _findings(check: Check, mount: Mount, settings: Settings) -> list[Finding]:
+def _run_check(check: Check, mount: Mount, settings: Settings) -> list[Finding]:
     """Run one check, and return its findings with absolute paths. Errors are returned as findings too."""
     findings = []
     try:
         for finding in check(mount, settings):
             path = finding.endpoint if finding.endpoint.startswith("/") else f"/{mount.path}/{finding.endpoint}"
             findings.append(finding._replace(endpoint=path))
-    except Denied as denied:
-        findings.append(unreadable(denied))
+    except ReadDenied as denied:
+        findings.append(permission_finding(denied))
     except APIError as e:
         status = INVALID_VERSION if e.status in (404, 405) else CRITICAL
         findings.append(Finding(status, f"/{mount.path}", f"The server did not answer: {e}"))
@@ -95,18 +95,20 @@ def _findings(check: Check, mount: Mount, settings: Settings) -> list[Finding]:
     return findings
 
 
-def _print(run: Invocation, name: str, findings: list[Finding]) -> None:
-    run.say(f"{name}\n{'-' * len(name)}")
-    run.rows([(STATUS[finding.status], finding.endpoint, finding.message) for finding in findings], Finding._fields)
-    run.say("\n")
+def _print_findings(run: Invocation, name: str, findings: list[Finding]) -> None:
+    run.echo(f"{name}\n{'-' * len(name)}")
+    run.print_table(
+        [(STATUS[finding.status], finding.endpoint, finding.message) for finding in findings], Finding._fields
+    )
+    run.echo("\n")
 
 
-def _settings(run: Invocation) -> dict[str, dict[str, Any]]:
+def _load_settings(run: Invocation) -> dict[str, dict[str, Any]]:
     """Return the settings of every check: its defaults, overridden by the ``-health-config`` file."""
     overrides: Any = {}
-    if path := run.flags.text("health-config"):
+    if path := run.flags.get_string("health-config"):
         try:
-            overrides = json.loads(files.text(path))
+            overrides = json.loads(files.read_text(path))
         except ValueError as e:
             raise CommandError(f"-health-config: {path} is not JSON: {e}", 1) from e
     all_defaults = {check.__name__: defaults for check, defaults in CHECKS.items()}

@@ -11,76 +11,82 @@ from ..flags import Flag
 from ..invocation import Invocation
 
 TYPES = ("auth", "database", "secret")
-_NUMBERS = {"": 0, "auth": 1, "database": 2, "secret": 3}  # plugin types as Vault's Go client encodes them
+_TYPE_CODES = {"": 0, "auth": 1, "database": 2, "secret": 3}  # plugin types as Vault's Go client encodes them
 _CATALOG = "sys/plugins/catalog"
-_STATUS = ("timestamp", "success", "message")
-_DETAILS = ("type", "name", "version", "builtin", "deprecation_status")
+_RELOAD_STATUS_FIELDS = ("timestamp", "success", "message")
+_DETAIL_FIELDS = ("type", "name", "version", "builtin", "deprecation_status")
 
 
 def list_(run: Invocation) -> int:
     kind = run.args[0].strip() if run.args else ""
     if kind and kind not in TYPES:
         raise CommandError(f'Error parsing type: "{kind}" is not a supported plugin type')
-    with run.failing("Error listing available plugins"):
-        catalog = run.client.answer("GET", _CATALOG)
+    with run.on_error("Error listing available plugins"):
+        catalog = run.client.request_data("GET", _CATALOG)
     types = (kind,) if kind else TYPES
     details = [plugin for plugin in catalog.get("detailed") or () if plugin.get("type") in types]
-    if not run.table:
+    if not run.is_table:
         output = {key: catalog[key] for key in types if catalog.get(key)}
-        output["details"] = [{key: plugin[key] for key in _DETAILS if key in plugin} for plugin in details]
-        return run.data(dict(sorted(output.items())))
+        output["details"] = [{key: plugin[key] for key in _DETAIL_FIELDS if key in plugin} for plugin in details]
+        return run.print_data(dict(sorted(output.items())))
     columns = {"Name": "name", "Type": "type", "Version": "version"}
-    if run.flags.on("detailed"):
+    if run.flags.get_bool("detailed"):
         columns["Deprecation Status"] = "deprecation_status"
     elif kind:
         del columns["Type"]
-    return run.rows([[str(plugin.get(key) or "") for key in columns.values()] for plugin in details], list(columns))
+    return run.print_table(
+        [[str(plugin.get(key) or "") for key in columns.values()] for plugin in details], list(columns)
+    )
 
 
 def info(run: Invocation) -> int:
-    path, name = _place(run)
-    query = {"version": version} if (version := run.flags.text("version")) else None
-    with run.failing(f"Error reading plugin named {name}"):
-        secret = run.client.secret("GET", path, query=query)
+    path, name = _catalog_path_and_name(run)
+    query = {"version": version} if (version := run.flags.get_string("version")) else None
+    with run.on_error(f"Error reading plugin named {name}"):
+        secret = run.client.request_secret("GET", path, query=query)
     data = (secret or {}).get("data")
     if not data:
         raise CommandError(f'No value found for plugin "{name}"')
     output = {key: data[key] for key in sorted(data) if key not in ("declarative", "oci")}
-    if field := run.flags.text("field"):
-        return run.field(output.get(field), field, "map")
-    return run.rows(envelope.data_rows(output | {"args": output.get("args") or []})) if run.table else run.data(output)
+    if field := run.flags.get_string("field"):
+        return run.print_field(output.get(field), field, "map")
+    return (
+        run.print_table(envelope.data_rows(output | {"args": output.get("args") or []}))
+        if run.is_table
+        else run.print_data(output)
+    )
 
 
 def register(run: Invocation) -> int:
     flags = run.flags
-    path, name = _place(run)
-    if not flags.text("sha256"):
+    path, name = _catalog_path_and_name(run)
+    if not flags.get_string("sha256"):
         raise CommandError("SHA256 is required for all plugins, please provide -sha256", 1)
-    body: dict[str, Any] = {"type": _NUMBERS[run.args[0].strip() if len(run.args) > 1 else ""]}
-    if arguments := flags.texts("args"):
+    body: dict[str, Any] = {"type": _TYPE_CODES[run.args[0].strip() if len(run.args) > 1 else ""]}
+    if arguments := flags.get_strings("args"):
         body["args"] = arguments
-    command = flags.text("command") or ("" if flags.text("oci_image") else name)
+    command = flags.get_string("command") or ("" if flags.get_string("oci_image") else name)
     body |= {"command": command} if command else {}
-    body["sha256"] = flags.text("sha256")
-    if environment := flags.texts("env"):
+    body["sha256"] = flags.get_string("sha256")
+    if environment := flags.get_strings("env"):
         body["env"] = environment
-    body |= {key: flags.text(key) for key in ("version", "oci_image", "runtime") if flags.text(key)}
-    with run.failing(f"Error registering plugin {name}"):
+    body |= {key: flags.get_string(key) for key in ("version", "oci_image", "runtime") if flags.get_string(key)}
+    with run.on_error(f"Error registering plugin {name}"):
         run.client.write(path, body)
-    return run.say(f"Success! Registered plugin: {name}")
+    return run.echo(f"Success! Registered plugin: {name}")
 
 
 def deregister(run: Invocation) -> int:
-    path, name = _place(run)
-    with run.failing(f"Error deregistering plugin named {name}"):
-        run.client.delete(path, {"version": run.flags.text("version")})
-    return run.say(f"Success! Deregistered plugin (if it was registered): {name}")
+    path, name = _catalog_path_and_name(run)
+    with run.on_error(f"Error deregistering plugin named {name}"):
+        run.client.delete(path, {"version": run.flags.get_string("version")})
+    return run.echo(f"Success! Deregistered plugin (if it was registered): {name}")
 
 
 def reload(run: Invocation) -> int:
     """Reload a plugin or the given mounts, on all nodes if ``-scope=global`` is set."""
-    name, mounts, scope = run.flags.text("plugin"), run.flags.texts("mounts"), run.flags.text("scope")
-    kind = run.flags.text("type").strip()
+    name, mounts, scope = run.flags.get_string("plugin"), run.flags.get_strings("mounts"), run.flags.get_string("scope")
+    kind = run.flags.get_string("type").strip()
     if not name and not mounts:
         raise CommandError("Not enough arguments (expected 1, got 0)", 1)
     if name and mounts:
@@ -92,26 +98,29 @@ def reload(run: Invocation) -> int:
     path, body = "backend", {"plugin": name, "mounts": mounts or None, "scope": scope}
     if kind:
         path, body = f"{kind}/{name}", {"scope": scope} if scope else {}
-    with run.failing("Error reloading plugin/mounts"):
+    with run.on_error("Error reloading plugin/mounts"):
         response = run.client.write(f"sys/plugins/reload/{path}", body)
     subject = f"plugin: {name}" if name else f"mounts: [{' '.join(mounts)}]"
     if scope:
-        return run.say(
+        return run.echo(
             f"Success! Reloading {subject}, reload_id: {((response or {}).get('data') or {}).get('reload_id')}"
         )
-    return run.say(f"Success! Reloaded {subject}")
+    return run.echo(f"Success! Reloaded {subject}")
 
 
 def reload_status(run: Invocation) -> int:
     reload_id = run.args[0].strip()
-    with run.failing("Error retrieving plugin reload status"):
-        status = run.client.answer("GET", "sys/plugins/reload/backend/status", query={"reload_id": reload_id})
+    with run.on_error("Error retrieving plugin reload status"):
+        status = run.client.request_data("GET", "sys/plugins/reload/backend/status", query={"reload_id": reload_id})
     nodes = status.get("results") or {}
-    rows = [[node, *(values.text(result.get(key)) for key in _STATUS)] for node, result in sorted(nodes.items())]
-    return run.rows(rows, ("Node", "Time", "Success", "Message"))
+    rows = [
+        [node, *(values.to_text(result.get(key)) for key in _RELOAD_STATUS_FIELDS)]
+        for node, result in sorted(nodes.items())
+    ]
+    return run.print_table(rows, ("Node", "Time", "Success", "Message"))
 
 
-def _place(run: Invocation) -> tuple[str, str]:
+def _catalog_path_and_name(run: Invocation) -> tuple[str, str]:
     """Return the catalog path and the name of the plugin in the arguments, which are ``TYPE NAME`` or ``NAME``."""
     *kinds, name = (argument.strip() for argument in run.args)
     for kind in kinds:

@@ -11,7 +11,7 @@ from ..flags import Flag
 from ..invocation import Invocation
 
 _CATALOG = "sys/plugins/runtimes/catalog"
-_NUMBERS = {"container": 1}  # runtime types as Vault's Go client encodes them
+_TYPE_CODES = {"container": 1}  # runtime types as Vault's Go client encodes them
 _COLUMNS = {
     "name": "Name", "type": "Type", "oci_runtime": "OCI Runtime", "cgroup_parent": "Parent Cgroup",
     "cpu_nanos": "CPU Nanos", "memory_bytes": "Memory Bytes",
@@ -19,60 +19,62 @@ _COLUMNS = {
 
 
 def list_(run: Invocation) -> int:
-    kind = _kind(run, required=False)
-    with run.failing("Error listing available plugin runtimes"):
-        runtimes = run.client.answer("GET", _CATALOG).get("runtimes") or []
+    kind = _runtime_type(run, required=False)
+    with run.on_error("Error listing available plugin runtimes"):
+        runtimes = run.client.request_data("GET", _CATALOG).get("runtimes") or []
     matching = [runtime for runtime in runtimes if kind in ("", runtime.get("type"))]
-    if not run.table:
-        return run.data(matching)
-    return run.rows(
-        [[values.text(runtime.get(key)) for key in _COLUMNS] for runtime in matching], list(_COLUMNS.values())
+    if not run.is_table:
+        return run.print_data(matching)
+    return run.print_table(
+        [[values.to_text(runtime.get(key)) for key in _COLUMNS] for runtime in matching], list(_COLUMNS.values())
     )
 
 
 def info(run: Invocation) -> int:
-    path, name = _place(run)
-    with run.failing(f"Error reading plugin runtime named {name}"):
-        runtime = run.client.answer("GET", path)
-    if field := run.flags.text("field"):
-        return run.field(runtime.get(field), field, "plugin runtime")
-    return run.rows(envelope.data_rows(runtime)) if run.table else run.data(dict(sorted(runtime.items())))
+    path, name = _catalog_path_and_name(run)
+    with run.on_error(f"Error reading plugin runtime named {name}"):
+        runtime = run.client.request_data("GET", path)
+    if field := run.flags.get_string("field"):
+        return run.print_field(runtime.get(field), field, "plugin runtime")
+    return (
+        run.print_table(envelope.data_rows(runtime)) if run.is_table else run.print_data(dict(sorted(runtime.items())))
+    )
 
 
 def register(run: Invocation) -> int:
-    path, name = _place(run)
+    path, name = _catalog_path_and_name(run)
     flags = run.flags
-    body: dict[str, Any] = {"type": _NUMBERS[_kind(run)]}
-    body |= {key: flags.text(key) for key in ("oci_runtime", "cgroup_parent") if flags.text(key)}
-    body |= {key: flags.number(key) for key in ("cpu_nanos", "memory_bytes") if flags.number(key)}
-    if flags.on("rootless"):
+    body: dict[str, Any] = {"type": _TYPE_CODES[_runtime_type(run)]}
+    body |= {key: flags.get_string(key) for key in ("oci_runtime", "cgroup_parent") if flags.get_string(key)}
+    body |= {key: flags.get_int(key) for key in ("cpu_nanos", "memory_bytes") if flags.get_int(key)}
+    if flags.get_bool("rootless"):
         body["rootless"] = True
-    with run.failing(f"Error registering plugin runtime {name}"):
+    with run.on_error(f"Error registering plugin runtime {name}"):
         run.client.write(path, body)
-    return run.say(f"Success! Registered plugin runtime: {name}")
+    return run.echo(f"Success! Registered plugin runtime: {name}")
 
 
 def deregister(run: Invocation) -> int:
-    path, name = _place(run)
-    with run.failing(f"Error deregistering plugin runtime named {name}"):
+    path, name = _catalog_path_and_name(run)
+    with run.on_error(f"Error deregistering plugin runtime named {name}"):
         run.client.delete(path)
-    return run.say(f"Success! Deregistered plugin runtime: {name}")
+    return run.echo(f"Success! Deregistered plugin runtime: {name}")
 
 
-def _kind(run: Invocation, *, required: bool = True) -> str:
+def _runtime_type(run: Invocation, *, required: bool = True) -> str:
     """Return the ``-type`` flag. Raises CommandError if it is unsupported, or is missing although ``required``."""
-    kind = run.flags.text("type").strip()
+    kind = run.flags.get_string("type").strip()
     if not kind and required:
         raise CommandError("-type is required: use -type=container", 1)
-    if kind and kind not in _NUMBERS:
+    if kind and kind not in _TYPE_CODES:
         raise CommandError(f'"{kind}" is not a supported plugin runtime type: use container')
     return kind
 
 
-def _place(run: Invocation) -> tuple[str, str]:
+def _catalog_path_and_name(run: Invocation) -> tuple[str, str]:
     """Return the catalog path and the name of the runtime in the first argument."""
     name = run.args[0].strip()
-    return f"{_CATALOG}/{_kind(run)}/{name}", name
+    return f"{_CATALOG}/{_runtime_type(run)}/{name}", name
 
 
 _TYPE = Flag("type", "string", "Type of the runtime: container.")

@@ -6,20 +6,20 @@ import asyncio
 import os
 
 from .. import files, terminal
-from ..client import opened
+from ..client import response_data
 from ..command import ONE, Arity, Command, Group
 from ..errors import CommandError
 from ..invocation import Invocation
-from .apply import FLAGS, described
+from .apply import FLAGS, load_configuration
 
 
 def read(run: Invocation) -> int:
     name = run.args[0].strip().lower()
-    with run.failing(f"Error reading policy named {name}"):
-        rules = opened(run.client.read(f"sys/policies/acl/{name}")).get("policy")
+    with run.on_error(f"Error reading policy named {name}"):
+        rules = response_data(run.client.read(f"sys/policies/acl/{name}")).get("policy")
     if not rules:
         raise CommandError(f"No policy named: {name}")
-    return run.say(str(rules).strip()) if run.table else run.data({"policy": rules})
+    return run.echo(str(rules).strip()) if run.is_table else run.print_data({"policy": rules})
 
 
 def write(run: Invocation) -> int:
@@ -28,25 +28,25 @@ def write(run: Invocation) -> int:
     if lower != name:
         terminal.warn(f'Policy name was converted from "{name}" to "{lower}"')
     try:
-        rules = files.text(path)
+        rules = files.read_text(path)
     except files.Unreadable as e:
         raise CommandError(f"Error opening policy file: {e}") from e
-    with run.failing("Error uploading policy"):
-        run.warnings(run.client.write(f"sys/policies/acl/{lower}", {"policy": rules}))
-    return run.say(f"Success! Uploaded policy: {lower}")
+    with run.on_error("Error uploading policy"):
+        run.print_warnings(run.client.write(f"sys/policies/acl/{lower}", {"policy": rules}))
+    return run.echo(f"Success! Uploaded policy: {lower}")
 
 
 def list_(run: Invocation) -> int:
-    with run.failing("Error listing policies"):
-        names = opened(run.client.list("sys/policies/acl")).get("keys") or []
-    return run.say("\n".join(names)) if run.table else run.data(names)
+    with run.on_error("Error listing policies"):
+        names = response_data(run.client.list("sys/policies/acl")).get("keys") or []
+    return run.echo("\n".join(names)) if run.is_table else run.print_data(names)
 
 
 def delete(run: Invocation) -> int:
     name = run.args[0].strip().lower()
-    with run.failing(f"Error deleting {name}"):
+    with run.on_error(f"Error deleting {name}"):
         run.client.delete(f"sys/policies/acl/{name}")
-    return run.say(f"Success! Deleted policy: {name}")
+    return run.echo(f"Success! Deleted policy: {name}")
 
 
 def format_(run: Invocation) -> int:
@@ -57,40 +57,40 @@ def format_(run: Invocation) -> int:
     from ...framework.errors import InvalidRequest
     from ...server.policy import parse_policy
     from .. import outputs
-    from ..hcl_format import formatted, same
+    from ..hcl_format import format_hcl, is_equivalent
 
     path = os.path.expanduser(run.args[0].strip())
     try:
-        source = files.text(path)
+        source = files.read_text(path)
     except files.Unreadable as e:
         raise CommandError(f"Error reading source file: {e}", 1) from e
     if hcl.is_json(source):
         raise CommandError(f"{path} is JSON, but only HCL can be formatted", 1)
     try:
         parse_policy("", source)
-        formatted_source = formatted(source)
-        if not same(source, formatted_source):
+        formatted_source = format_hcl(source)
+        if not is_equivalent(source, formatted_source):
             raise CommandError(f"{path} was not changed: formatting would change its meaning", 1)
     except (InvalidRequest, hcl.HclError) as e:
         raise CommandError(str(e), 1) from e
     try:
-        with outputs.writing(path) as file:
+        with outputs.open_output(path) as file:
             file.write(formatted_source.encode())
     except OSError as e:
         raise CommandError(f"Error writing result: open {path}: {(e.strerror or str(e)).lower()}", 1) from e
-    return 0 if path == "-" else run.say(f"Success! Formatted policy: {path}")
+    return 0 if path == "-" else run.echo(f"Success! Formatted policy: {path}")
 
 
 def test(run: Invocation) -> int:
     """Run the policy tests in a configuration directory, without a server."""
-    from ...server.apply.entry import FolderError
+    from ...server.apply.entry import ConfigFilesError
     from ...server.apply.permissions import check_files
 
     try:
-        count = asyncio.run(check_files(described(run)))
-    except FolderError as e:
+        count = asyncio.run(check_files(load_configuration(run)))
+    except ConfigFilesError as e:
         raise CommandError(str(e), 1) from e
-    return run.say(f"Success! All {count} permissions are as the tests say")
+    return run.echo(f"Success! All {count} permissions are as the tests say")
 
 
 POLICY = Group(

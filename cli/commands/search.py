@@ -11,36 +11,36 @@ from ..invocation import Invocation
 def search(run: Invocation) -> int:
     """Search for KV secrets by path and metadata with ``sys/search``, and print the matches."""
     flags = run.flags
-    query = {"query": " ".join(run.args), "folder": flags.text("folder"), "limit": str(flags.number("limit"))}
-    if flags.given("expires-within"):
-        query["expires_within"] = str(flags.number("expires-within") // durations.SECOND)
-    if flags.on("data"):
+    query = {"query": " ".join(run.args), "folder": flags.get_string("folder"), "limit": str(flags.get_int("limit"))}
+    if flags.is_set("expires-within"):
+        query["expires_within"] = str(flags.get_int("expires-within") // durations.SECOND)
+    if flags.get_bool("data"):
         query["data"] = "true"
-    if flags.on("invalid-names"):
+    if flags.get_bool("invalid-names"):
         query["invalid_names"] = "true"
-    with run.failing("Error searching"):
+    with run.on_error("Error searching"):
         response = run.client.read("sys/search", query)
     result = (response or {}).get("data") or {}
-    run.warnings(response)
-    if not run.table:
-        return run.data(result["key_info"])
+    run.print_warnings(response)
+    if not run.is_table:
+        return run.print_data(result["key_info"])
     if not result["keys"]:
-        return run.say("No secret found")
+        return run.echo("No secret found")
     columns = {"custom_metadata": "Custom metadata"} | ({"data": "Data"} if "data" in query else {})
     rows = [
-        (_printable(path), *(_line(info.get(column)) for column in columns))
+        (_quote_unprintable(path), *(_format_pairs(info.get(column)) for column in columns))
         for path, info in result["key_info"].items()
     ]
-    return run.rows(rows, ("Path", *columns.values()))
+    return run.print_table(rows, ("Path", *columns.values()))
 
 
-def _printable(path: str) -> str:
+def _quote_unprintable(path: str) -> str:
     """Quote a name with control characters as Bash does, so that it can be pasted into another command."""
     escaped = path.encode("unicode_escape").decode().replace("'", "\\'")
     return path if path.isprintable() else f"$'{escaped}'"
 
 
-def _line(values: dict[str, str] | None) -> str:
+def _format_pairs(values: dict[str, str] | None) -> str:
     return ", ".join(f"{name}={value}" for name, value in sorted((values or {}).items())) or "n/a"
 
 

@@ -19,7 +19,7 @@ from ..errors import CommandError
 from ..flags import Flag
 from ..invocation import Invocation
 
-_KEYS = ("id_ed25519", "id_ecdsa", "id_rsa")
+_DEFAULT_KEY_FILES = ("id_ed25519", "id_ecdsa", "id_rsa")
 _EXTENSIONS = (
     "permit-X11-forwarding", "permit-agent-forwarding", "permit-port-forwarding", "permit-pty", "permit-user-rc",
 )  # fmt: skip
@@ -29,45 +29,45 @@ def ssh(run: Invocation) -> int:
     """Get SSH credentials in the selected ``-mode``, run ssh with them, and return its exit code."""
     user, _, host = run.args[0].rpartition("@")
     user = user or getpass.getuser()
-    if not run.flags.text("role"):
+    if not run.flags.get_string("role"):
         raise CommandError("No -role specified. Name the role of the ssh engine that lets you log in.", 1)
-    match run.flags.text("mode"):
+    match run.flags.get_string("mode"):
         case "ca":
-            return _with_certificate(run, user)
+            return _connect_with_certificate(run, user)
         case "otp":
-            return _with_password(run, user, host)
+            return _connect_with_otp(run, user, host)
         case mode:
             raise CommandError(f"Unknown SSH mode: {mode or '(none)'}. Use -mode=ca or -mode=otp.", 1)
 
 
-def _with_certificate(run: Invocation, user: str) -> int:
+def _connect_with_certificate(run: Invocation, user: str) -> int:
     """Have the user's public key signed, and run ssh with the certificate. ``-no-exec`` only prints it."""
     public, private = _key_files(run)
-    principals = run.flags.text("valid-principals") or user
-    body = {"public_key": files.text(str(public)), "valid_principals": principals, "cert_type": "user"}
-    with run.failing(f"failed to sign public key {public}"):
-        secret = _signed(run, body) or {}
-    if run.flags.on("no-exec"):
-        return run.secret(secret, run.flags.text("field"))
+    principals = run.flags.get_string("valid-principals") or user
+    body = {"public_key": files.read_text(str(public)), "valid_principals": principals, "cert_type": "user"}
+    with run.on_error(f"failed to sign public key {public}"):
+        secret = _sign_key(run, body) or {}
+    if run.flags.get_bool("no-exec"):
+        return run.print_secret(secret, run.flags.get_string("field"))
     with tempfile.TemporaryDirectory() as directory:
         certificate = Path(directory, "certificate.pub")
-        certificate.write_text(_value(secret, "signed_key"))
+        certificate.write_text(_require_field(secret, "signed_key"))
         options = ["-i", str(private), "-o", f"CertificateFile={certificate}"]
-        if mount := run.flags.text("host-key-mount-point").strip("/"):
-            with run.failing("failed to get host signing key"):
+        if mount := run.flags.get_string("host-key-mount-point").strip("/"):
+            with run.on_error("failed to get host signing key"):
                 key = run.client.request("GET", f"{mount}/public_key").body.decode()
             known_hosts = Path(directory, "known_hosts")
-            known_hosts.write_text(f"@cert-authority {run.flags.text('host-key-hostnames')} {key}")
-            return _connect(run, [*options, *_checking("yes", str(known_hosts))])
-        return _connect(run, [*options, *_as_asked(run)])
+            known_hosts.write_text(f"@cert-authority {run.flags.get_string('host-key-hostnames')} {key}")
+            return _run_ssh(run, [*options, *_host_key_options("yes", str(known_hosts))])
+        return _run_ssh(run, [*options, *_host_key_options_from_flags(run)])
 
 
-def _signed(run: Invocation, body: dict[str, str]) -> Secret | None:
+def _sign_key(run: Invocation, body: dict[str, str]) -> Secret | None:
     """Request an SSH certificate with all the usual extensions, as the Vault CLI does.
 
     If the role rejects them, retry without extensions so that its defaults apply.
     """
-    path = f"{_mount(run)}/sign/{run.flags.text('role')}"
+    path = f"{_mount_path(run)}/sign/{run.flags.get_string('role')}"
     try:
         return run.client.write(path, body | {"extensions": dict.fromkeys(_EXTENSIONS, "")})
     except APIError as e:
@@ -76,43 +76,45 @@ def _signed(run: Invocation, body: dict[str, str]) -> Secret | None:
         return run.client.write(path, body)
 
 
-def _with_password(run: Invocation, user: str, host: str) -> int:
+def _connect_with_otp(run: Invocation, user: str, host: str) -> int:
     """Generate a one-time password for the host, and run ssh with it, through sshpass if that is installed."""
     try:
         address = socket.getaddrinfo(host, None)[0][4][0]
     except OSError as e:
         raise CommandError(f"Error resolving the ssh hostname: {host}: {e.strerror}", 1) from e
-    with run.failing("failed to generate credential"):
-        path = f"{_mount(run)}/creds/{run.flags.text('role')}"
+    with run.on_error("failed to generate credential"):
+        path = f"{_mount_path(run)}/creds/{run.flags.get_string('role')}"
         secret = run.client.write(path, {"ip": address, "username": user}) or {}
-    if run.flags.on("no-exec"):
-        return run.secret(secret, run.flags.text("field"))
-    options = ["-p", _value(secret, "port"), *_as_asked(run)]
-    password = _value(secret, "key")
+    if run.flags.get_bool("no-exec"):
+        return run.print_secret(secret, run.flags.get_string("field"))
+    options = ["-p", _require_field(secret, "port"), *_host_key_options_from_flags(run)]
+    password = _require_field(secret, "key")
     if sshpass := shutil.which("sshpass"):
-        return _connect(run, options, [sshpass, "-e"], {"SSHPASS": password})
+        return _run_ssh(run, options, [sshpass, "-e"], {"SSHPASS": password})
     terminal.error("Enter this password when SSH asks for it. With sshpass installed, this is done for you.")
     print(f"OTP for the session is: {password}", flush=True)
-    return _connect(run, options)
+    return _run_ssh(run, options)
 
 
-def _connect(
+def _run_ssh(
     run: Invocation, options: list[str], wrapper: list[str] | None = None, extra_env: dict[str, str] | None = None
 ) -> int:
     """Run ssh, prefixed by the ``wrapper`` command if there is one, and return its exit code."""
-    command = [*(wrapper or []), run.flags.text("ssh-executable"), *options, *run.args]
+    command = [*(wrapper or []), run.flags.get_string("ssh-executable"), *options, *run.args]
     try:
         return subprocess.run(command, env=os.environ | (extra_env or {}), check=False).returncode  # noqa: S603
     except OSError as e:
         raise CommandError(f"failed to run ssh command: {command[0]}: {e.strerror}") from e
 
 
-def _as_asked(run: Invocation) -> list[str]:
+def _host_key_options_from_flags(run: Invocation) -> list[str]:
     """Return the ssh options for host key checking that the flags specify."""
-    return _checking(run.flags.text("strict-host-key-checking"), run.flags.text("user-known-hosts-file"))
+    return _host_key_options(
+        run.flags.get_string("strict-host-key-checking"), run.flags.get_string("user-known-hosts-file")
+    )
 
 
-def _checking(strict: str, known_hosts: str) -> list[str]:
+def _host_key_options(strict: str, known_hosts: str) -> list[str]:
     """Return the ssh options that set StrictHostKeyChecking and, if given, UserKnownHostsFile."""
     file = ["-o", f"UserKnownHostsFile={known_hosts}"] if known_hosts else []
     return ["-o", f"StrictHostKeyChecking={strict}", *file]
@@ -123,20 +125,22 @@ def _key_files(run: Invocation) -> tuple[Path, Path]:
 
     If only one is given, the other is derived from it. If neither is, a key in ``~/.ssh`` is used.
     """
-    public, private = (run.flags.text(f"{kind}-key-path") for kind in ("public", "private"))
+    public, private = (run.flags.get_string(f"{kind}-key-path") for kind in ("public", "private"))
     if not public and not private:
         ssh_directory = Path.home() / ".ssh"
-        private = next((str(ssh_directory / name) for name in _KEYS if (ssh_directory / f"{name}.pub").exists()), "")
+        private = next(
+            (str(ssh_directory / name) for name in _DEFAULT_KEY_FILES if (ssh_directory / f"{name}.pub").exists()), ""
+        )
         if not private:
             raise CommandError("Could not find an SSH public key. Specify with -public-key-path.", 1)
     return Path(public or f"{private}.pub"), Path(private or public.removesuffix(".pub"))
 
 
-def _mount(run: Invocation) -> str:
-    return run.flags.text("mount-point").strip("/")
+def _mount_path(run: Invocation) -> str:
+    return run.flags.get_string("mount-point").strip("/")
 
 
-def _value(secret: Secret, name: str) -> str:
+def _require_field(secret: Secret, name: str) -> str:
     """Return a field of the response data as a string. Raises CommandError if it is missing."""
     data: dict[str, Any] = secret.get("data") or {}
     if name not in data:
@@ -150,7 +154,7 @@ SSH = Command(
     "creates a one-time password (-mode=otp). Arguments after the machine are for SSH.\n\n"
     "    $ caveau ssh -mode=ca -role=admins ann@web.example.com",
     usage="[options] username@ip [ssh options]", arity=Arity(1, None, "1-n"), formats=True, field=True,
-    passes_on=True,
+    forwards_args=True,
     flags=(
         Flag("mode", "string", "How to log in: ca or otp."),
         Flag("mount-point", "string", "Path of the ssh engine. The default is ssh/.", "ssh/"),

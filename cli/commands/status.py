@@ -23,26 +23,26 @@ _LEADER_KEYS = ("is_self", "active_time", "leader_address", "leader_cluster_addr
 def status(run: Invocation) -> int:
     """Print the server's seal and HA status. The exit code is 0 if it is unsealed, 2 if sealed, and 1 on error."""
     try:
-        with run.failing("Error checking seal status"):
-            seal = run.client.answer("GET", "sys/seal-status")
+        with run.on_error("Error checking seal status"):
+            seal = run.client.request_data("GET", "sys/seal-status")
     except CommandError as e:
         raise CommandError(str(e), 1) from e
     leader: dict[str, Any] = {}
     if not seal.get("sealed"):
         try:
-            leader = run.client.answer("GET", "sys/leader")
+            leader = run.client.request_data("GET", "sys/leader")
         except ClientError as e:
             raise CommandError(f"Error checking leader status: {e}", 1) from e
     code = 2 if seal.get("sealed") else 0
-    field = run.flags.text("field")
+    field = run.flags.get_string("field")
     try:
         show_seal_status(run, seal, leader, field)
     except CommandError as e:
         raise CommandError(str(e), code) from e
     if code and sys.stdout.isatty():
-        from ..hints import next_step
+        from ..hints import hint_for_seal_status
 
-        terminal.warn(f"\n{next_step(seal)}")
+        terminal.warn(f"\n{hint_for_seal_status(seal)}")
     return code
 
 
@@ -51,23 +51,23 @@ def show_seal_status(run: Invocation, seal: dict[str, Any], leader: dict[str, An
     output = {key: seal.get(key) for key in _SEAL_KEYS}
     output |= {key: seal[key] for key in _OPTIONAL_KEYS if key in seal}
     output.setdefault("build_date", "")
-    output["ha_enabled"] = _is_cluster(seal, leader)
+    output["ha_enabled"] = _is_ha_enabled(seal, leader)
     output |= {key: leader[key] for key in _LEADER_KEYS if leader.get(key)}
     if not output["ha_enabled"]:
         output = {key: value for key, value in output.items() if key not in ("is_self", "active_time")}
     if field:
-        return run.field(output.get(field), field, "seal status")
-    if not run.table:
-        return run.data(output)
-    return run.rows(_rows(seal, leader))
+        return run.print_field(output.get(field), field, "seal status")
+    if not run.is_table:
+        return run.print_data(output)
+    return run.print_table(_status_rows(seal, leader))
 
 
-def _is_cluster(seal: dict[str, Any], leader: dict[str, Any]) -> bool:
+def _is_ha_enabled(seal: dict[str, Any], leader: dict[str, Any]) -> bool:
     """Return whether HA is enabled. A sealed server does not report this, so Raft storage is taken to imply it."""
     return bool(leader.get("ha_enabled") or (seal.get("sealed") and seal.get("storage_type") == "raft"))
 
 
-def _rows(seal: dict[str, Any], leader: dict[str, Any]) -> list[tuple[str, str]]:
+def _status_rows(seal: dict[str, Any], leader: dict[str, Any]) -> list[tuple[str, str]]:
     """Build the rows of the status table from the ``sys/seal-status`` and ``sys/leader`` responses."""
     recovery = seal.get("recovery_seal")
     sealed = bool(seal.get("sealed"))
@@ -96,7 +96,7 @@ def _rows(seal: dict[str, Any], leader: dict[str, Any]) -> list[tuple[str, str]]
         if seal.get(key)
     ]  # fmt: skip
     if "version" in seal:
-        rows.append(("HA Enabled", _is_cluster(seal, leader)))
+        rows.append(("HA Enabled", _is_ha_enabled(seal, leader)))
     if leader.get("ha_enabled"):
         rows += _ha_rows(leader)
     rows += [
@@ -105,7 +105,7 @@ def _rows(seal: dict[str, Any], leader: dict[str, Any]) -> list[tuple[str, str]]
                            ("Raft Applied Index", "raft_applied_index"), ("Last WAL", "last_wal"))
         if leader.get(key)
     ]  # fmt: skip
-    return [(title, values.text(value)) for title, value in rows]
+    return [(title, values.to_text(value)) for title, value in rows]
 
 
 def _ha_rows(leader: dict[str, Any]) -> list[tuple[str, Any]]:
@@ -122,13 +122,13 @@ def _ha_rows(leader: dict[str, Any]) -> list[tuple[str, Any]]:
 
 
 def version_history(run: Invocation) -> int:
-    with run.failing("Error reading version history"):
+    with run.on_error("Error reading version history"):
         secret = run.client.list("sys/version-history")
     if secret is None:
         raise CommandError("Error reading version history: this server does not record one")
-    if not run.table:
-        return run.secret(secret)
-    run.warnings(secret)
+    if not run.is_table:
+        return run.print_secret(secret)
+    run.print_warnings(secret)
     data = secret.get("data") or {}
     key_info, versions = data.get("key_info") or {}, data.get("keys") or []
     date_field = "commit_date" if any("commit_date" in info for info in key_info.values()) else "build_date"
@@ -136,19 +136,19 @@ def version_history(run: Invocation) -> int:
     rows = [header, ["-" * len(word) for word in header]]
     for version in versions:
         info = key_info.get(version) or {}
-        rows.append([version, *(values.text(info.get(key) or "n/a") for key in ("timestamp_installed", date_field))])
-    text = values.columns(rows, gap="  ")
+        rows.append([version, *(values.to_text(info.get(key) or "n/a") for key in ("timestamp_installed", date_field))])
+    text = values.format_columns(rows, gap="  ")
     caveau_versions = [
         info["caveau_versions"] for info in key_info.values() if isinstance(info.get("caveau_versions"), dict)
     ]
     if caveau_versions:
         builds = [
-            (build, values.text(installed_at))
+            (build, values.to_text(installed_at))
             for installed in caveau_versions
             for build, installed_at in installed.items()
         ]
-        text += "\n\n" + values.table(("Caveau Version", "Installation Time"), builds)
-    return run.say(text)
+        text += "\n\n" + values.format_table(("Caveau Version", "Installation Time"), builds)
+    return run.echo(text)
 
 
 STATUS = Command(

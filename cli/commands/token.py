@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from .. import durations
-from ..client import opened
+from ..client import response_data
 from ..command import Arity, Command, Group
 from ..envelope import Secret
 from ..errors import CommandError
@@ -18,51 +18,51 @@ ACCESSOR = Flag("accessor", "bool", "The argument is an accessor, not a token.")
 def create(run: Invocation) -> int:
     flags = run.flags
     body: dict[str, Any] = {
-        "id": flags.text("id"),
-        "policies": flags.texts("policy"),
-        "meta": flags.pairs("metadata"),
-        "ttl": durations.text(flags.number("ttl")),
-        "explicit_max_ttl": durations.text(flags.number("explicit-max-ttl")),
-        "period": durations.text(flags.number("period")),
-        "no_parent": flags.on("orphan"),
-        "no_default_policy": flags.on("no-default-policy"),
-        "display_name": flags.text("display-name"),
-        "num_uses": flags.number("use-limit"),
-        "renewable": flags.on("renewable") and flags.text("type") != "batch",
-        "type": flags.text("type"),
-        "entity_alias": flags.text("entity-alias"),
+        "id": flags.get_string("id"),
+        "policies": flags.get_strings("policy"),
+        "meta": flags.get_pairs("metadata"),
+        "ttl": durations.format_go(flags.get_int("ttl")),
+        "explicit_max_ttl": durations.format_go(flags.get_int("explicit-max-ttl")),
+        "period": durations.format_go(flags.get_int("period")),
+        "no_parent": flags.get_bool("orphan"),
+        "no_default_policy": flags.get_bool("no-default-policy"),
+        "display_name": flags.get_string("display-name"),
+        "num_uses": flags.get_int("use-limit"),
+        "renewable": flags.get_bool("renewable") and flags.get_string("type") != "batch",
+        "type": flags.get_string("type"),
+        "entity_alias": flags.get_string("entity-alias"),
     }
     for optional in ("id", "policies", "meta", "no_parent", "no_default_policy"):
         if not body[optional]:
             del body[optional]
-    role = flags.text("role")
-    with run.failing("Error creating token"):
+    role = flags.get_string("role")
+    with run.on_error("Error creating token"):
         secret = run.client.write(f"auth/token/create/{role}" if role else "auth/token/create", body, "POST")
-    return run.secret(secret or {}, flags.text("field"))
+    return run.print_secret(secret or {}, flags.get_string("field"))
 
 
 def lookup(run: Invocation) -> int:
-    accessor = run.flags.on("accessor")
+    accessor = run.flags.get_bool("accessor")
     if accessor and not run.args:
         raise CommandError("Not enough arguments with -accessor (expected 1, got 0)", 1)
-    with run.failing("Error looking up token"):
+    with run.on_error("Error looking up token"):
         secret: Secret | None
         if accessor:
             secret = run.client.write("auth/token/lookup-accessor", {"accessor": run.args[0].strip()}, "POST")
         elif run.args:
             secret = run.client.write("auth/token/lookup", {"token": run.args[0].strip()}, "POST")
         else:
-            secret = run.client.secret("GET", "auth/token/lookup-self")
-    return run.secret(secret or {}, run.flags.text("field"))
+            secret = run.client.request_secret("GET", "auth/token/lookup-self")
+    return run.print_secret(secret or {}, run.flags.get_string("field"))
 
 
 def renew(run: Invocation) -> int:
-    increment = run.flags.number("increment") // durations.SECOND
-    accessor = run.flags.on("accessor")
+    increment = run.flags.get_int("increment") // durations.SECOND
+    accessor = run.flags.get_bool("accessor")
     if accessor and not run.args:
         raise CommandError("Not enough arguments with -accessor (expected 1, got 0)", 1)
     body: dict[str, Any] = {"increment": increment}
-    with run.failing("Error renewing token"):
+    with run.on_error("Error renewing token"):
         if accessor:
             body = {"accessor": run.args[0].strip()} | body
             secret = run.client.write("auth/token/renew-accessor", body, "POST")
@@ -70,25 +70,29 @@ def renew(run: Invocation) -> int:
             secret = run.client.write("auth/token/renew", body | {"token": run.args[0].strip()})
         else:
             secret = run.client.write("auth/token/renew-self", body)
-        if run.flags.on("fail-if-not-fulfilled"):
-            opened(secret)  # raises if the response is wrapped, because the granted TTL is then unknown
+        if run.flags.get_bool("fail-if-not-fulfilled"):
+            response_data(secret)  # raises if the response is wrapped, because the granted TTL is then unknown
             _check_fulfilled(secret or {}, increment)
-    return run.secret(secret or {})
+    return run.print_secret(secret or {})
 
 
 def _check_fulfilled(renewed: Secret, increment: int) -> None:
     """Raise CommandError if the renewal granted less than ``increment`` seconds."""
     granted = (renewed.get("auth") or {}).get("lease_duration") or 0
     if granted < increment:
-        requested_text, granted_text = durations.human(increment), durations.human(granted)
+        requested_text, granted_text = durations.format_compact(increment), durations.format_compact(granted)
         raise CommandError(f"The token was renewed, but only for {granted_text} instead of {requested_text}", 1)
 
 
 def revoke(run: Invocation) -> int:
-    mode, revoke_self, accessor = run.flags.text("mode"), run.flags.on("self"), run.flags.on("accessor")
+    mode, revoke_self, accessor = (
+        run.flags.get_string("mode"),
+        run.flags.get_bool("self"),
+        run.flags.get_bool("accessor"),
+    )
     _check_revoke(run, mode, revoke_self, accessor)
     token = run.args[0].strip() if run.args else ""
-    with run.failing("Error revoking token"):
+    with run.on_error("Error revoking token"):
         if revoke_self:
             run.client.write("auth/token/revoke-self")
         elif accessor:
@@ -99,7 +103,7 @@ def revoke(run: Invocation) -> int:
             run.client.write(f"sys/leases/revoke-prefix/{token}")
         else:
             run.client.write("auth/token/revoke", {"token": token})
-    return run.say("Success! Revoked token (if it existed)")
+    return run.echo("Success! Revoked token (if it existed)")
 
 
 def _check_revoke(run: Invocation, mode: str, revoke_self: bool, accessor: bool) -> None:
@@ -126,10 +130,10 @@ def _check_revoke(run: Invocation, mode: str, revoke_self: bool, accessor: bool)
 
 def capabilities(run: Invocation) -> int:
     """Print the capabilities on a path of the current token, or of the given token or accessor."""
-    path, accessor = run.args[-1].strip(), run.flags.on("accessor")
+    path, accessor = run.args[-1].strip(), run.flags.get_bool("accessor")
     if accessor and len(run.args) != 2:
         raise CommandError("Not enough arguments with -accessor (expected 2, got 1)", 1)
-    with run.failing("Error listing capabilities"):
+    with run.on_error("Error listing capabilities"):
         if accessor:
             body = {"path": path, "accessor": run.args[0].strip()}
             secret = run.client.write("sys/capabilities-accessor", body, "POST")
@@ -138,9 +142,9 @@ def capabilities(run: Invocation) -> int:
         else:
             body = {"path": path, "token": run.client.settings.token}
             secret = run.client.write("sys/capabilities-self", body, "POST")
-        data = opened(secret) or secret or {}
+        data = response_data(secret) or secret or {}
     granted = sorted(data.get("capabilities") or data.get(path) or [])
-    return run.say(", ".join(granted)) if run.table else run.data(granted)
+    return run.echo(", ".join(granted)) if run.is_table else run.print_data(granted)
 
 
 TOKEN = Group(

@@ -14,47 +14,47 @@ from ..command import Command, Group
 from ..errors import CommandError
 from ..invocation import Invocation
 
-_PATH = re.compile(r"(?P<mount>.+)/keys/(?P<name>[^/]+)")
-_REFUSED = 3
+_KEY_PATH = re.compile(r"(?P<mount>.+)/keys/(?P<name>[^/]+)")
+_EXIT_REQUEST_FAILED = 3
 
 
 def import_key(run: Invocation) -> int:
-    return _send(run, "import")
+    return _wrap_and_import(run, "import")
 
 
 def import_version(run: Invocation) -> int:
-    return _send(run, "import_version")
+    return _wrap_and_import(run, "import_version")
 
 
-def _send(run: Invocation, operation: str) -> int:
+def _wrap_and_import(run: Invocation, operation: str) -> int:
     """Wrap the key in the second argument with the mount's wrapping key, and send it to the endpoint ``operation``."""
     if len(run.args) < 2:
         expectation = f"(expected 2+, got {len(run.args)}). Wanted PATH to import into and KEY material."
         raise CommandError(f"Incorrect argument count {expectation}", 1)
     path, material, *rest = run.args
-    match = _PATH.fullmatch(path.lstrip("/"))
+    match = _KEY_PATH.fullmatch(path.lstrip("/"))
     if match is None:
         raise CommandError("expected transit path and key name in the form :path:/keys/:name:", 1)
-    key = _key(material)
-    run.say("Retrieving wrapping key.")
-    wrapping_key_pem = _wrapping_key(run, match["mount"])
-    run.say("Wrapping source key with ephemeral key.\nEncrypting ephemeral key with wrapping key.")
+    key = _decode_key(material)
+    run.echo("Retrieving wrapping key.")
+    wrapping_key_pem = _fetch_wrapping_key(run, match["mount"])
+    run.echo("Wrapping source key with ephemeral key.\nEncrypting ephemeral key with wrapping key.")
     try:
         options = pairs.parse(rest)
     except pairs.PairError as e:
         raise CommandError(f"Failed to parse extra K=V data: {e}", 1) from e
-    options["ciphertext"] = _wrapped(key, wrapping_key_pem, options.setdefault("hash_function", "SHA256"))
-    run.say("Submitting wrapped key.")
-    with _refused("failed to call import"):
+    options["ciphertext"] = _wrap_key(key, wrapping_key_pem, options.setdefault("hash_function", "SHA256"))
+    run.echo("Submitting wrapped key.")
+    with _handle_errors("failed to call import"):
         run.client.write(f"{match['mount']}/keys/{match['name']}/{operation}", options)
-    return run.say("Success!")
+    return run.echo("Success!")
 
 
-def _key(material: str) -> bytes:
+def _decode_key(material: str) -> bytes:
     """Decode the key in an argument: base64, or ``@`` and a file with base64."""
     if material.startswith("@"):
         try:
-            material = files.text(material[1:])
+            material = files.read_text(material[1:])
         except files.Unreadable as e:
             raise CommandError(f"error reading key material file: {e}", 1) from e
     try:
@@ -66,17 +66,17 @@ def _key(material: str) -> bytes:
     return key
 
 
-def _wrapping_key(run: Invocation, mount: str) -> str:
+def _fetch_wrapping_key(run: Invocation, mount: str) -> str:
     """Fetch the public wrapping key of a transit mount, as PEM."""
-    with _refused("failed to fetch wrapping key"):
+    with _handle_errors("failed to fetch wrapping key"):
         secret = run.client.read_strict(f"{mount}/wrapping_key")
     public = ((secret or {}).get("data") or {}).get("public_key")
     if not isinstance(public, str):
-        raise CommandError(f"failed to fetch wrapping key: no mount found at {mount}", _REFUSED)
+        raise CommandError(f"failed to fetch wrapping key: no mount found at {mount}", _EXIT_REQUEST_FAILED)
     return public
 
 
-def _wrapped(key: bytes, wrapping_key_pem: str, hash_function: Any) -> str:
+def _wrap_key(key: bytes, wrapping_key_pem: str, hash_function: Any) -> str:
     """Wrap ``key`` for import with the RSA wrapping key (AES key wrap and RSA-OAEP), and return it in base64."""
     from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
     from cryptography.hazmat.primitives.serialization import load_pem_public_key
@@ -95,15 +95,15 @@ def _wrapped(key: bytes, wrapping_key_pem: str, hash_function: Any) -> str:
 
 
 @contextmanager
-def _refused(prefix: str) -> Iterator[None]:
+def _handle_errors(prefix: str) -> Iterator[None]:
     """Convert a ClientError raised in the block to a CommandError with exit code 3, as the transit commands use."""
     try:
         yield
     except ClientError as e:
-        raise CommandError(f"{prefix}: {e}", _REFUSED) from e
+        raise CommandError(f"{prefix}: {e}", _EXIT_REQUEST_FAILED) from e
 
 
-_NOTE = (
+_KEY_HELP = (
     "KEY is a symmetric key, or a private key as PKCS #8 in DER, in base64.\n"
     "@FILE reads the key from a file, so that it is not in the process list.\n"
     "If a device can wrap keys itself (CKM_RSA_AES_KEY_WRAP in PKCS #11), use that\n"
@@ -118,13 +118,13 @@ TRANSIT = Group(
             "import", import_key,
             "Wraps a key, and imports it into a transit engine. The arguments after KEY are\n"
             "settings of the new key.\n\n"
-            f"    $ caveau transit import transit/keys/orders @key.b64 type=rsa-2048\n\n{_NOTE}",
+            f"    $ caveau transit import transit/keys/orders @key.b64 type=rsa-2048\n\n{_KEY_HELP}",
             summary="Import a key", usage="PATH KEY [options...]", arity=None,
         ),
         Command(
             "import-version", import_version,
             "Imports another version of an imported key.\n\n"
-            f"    $ caveau transit import-version transit/keys/orders @newer.b64\n\n{_NOTE}",
+            f"    $ caveau transit import-version transit/keys/orders @newer.b64\n\n{_KEY_HELP}",
             summary="Import another version of a key", usage="PATH KEY [...]", arity=None,
         ),
     ),

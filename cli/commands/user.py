@@ -16,38 +16,42 @@ if TYPE_CHECKING:
     from ..client import Client
 
 _INVITATION_PAGE = "/ui/#/invitation/"
-_INCOMPLETE = 3  # exit code of offboard
+_EXIT_INCOMPLETE = 3  # exit code of offboard
 
 
 def add(run: Invocation) -> int:
     """Create a userpass user with an entity, and print the invitation link if there is one."""
     name = run.args[0]
-    body = _login_fields(run) | {"name": name, "policies": run.flags.texts("policy")}
-    with run.failing(f"Error adding {name}"):
-        body["group_ids"] = [_id(run, "group", group) for group in run.flags.texts("group")]
-        user = _data(run, run.client.write("identity/user", body))
-    return run.once(lambda: _hand_over(run, user, f"Added {name}."))
+    body = _login_fields(run) | {"name": name, "policies": run.flags.get_strings("policy")}
+    with run.on_error(f"Error adding {name}"):
+        body["group_ids"] = [_lookup_id(run, "group", group) for group in run.flags.get_strings("group")]
+        user = _extract_data(run, run.client.write("identity/user", body))
+    return run.print_once(lambda: _print_user_result(run, user, f"Added {name}."))
 
 
 def reset_password(run: Invocation) -> int:
-    user = _on_entity(run, "reset-password", _login_fields(run), "resetting the password of")
-    return run.once(lambda: _hand_over(run, user, f"Reset the password. Revoked sessions: {user['revoked_sessions']}"))
+    user = _call_entity_action(run, "reset-password", _login_fields(run), "resetting the password of")
+    return run.print_once(
+        lambda: _print_user_result(run, user, f"Reset the password. Revoked sessions: {user['revoked_sessions']}")
+    )
 
 
 def accept(run: Invocation) -> int:
     """Accept an invitation link: prompt for a new password, set it, and print the login command."""
     link = sys.stdin.readline().strip() if run.args[0] == "-" else run.args[0]
     token, _, namespace = link.rpartition(_INVITATION_PAGE)[2].partition("/")
-    client = _unwrapped(run).with_(token="", namespace=unquote(namespace) or run.client.settings.namespace)
-    with run.failing("Error accepting the invitation"):
-        account = _data(run, client.write("identity/invitation/lookup", {"token": token}))
+    client = _client_without_wrapping(run).with_settings(
+        token="", namespace=unquote(namespace) or run.client.settings.namespace
+    )
+    with run.on_error("Error accepting the invitation"):
+        account = _extract_data(run, client.write("identity/invitation/lookup", {"token": token}))
         name = account["username"] + (f" in the namespace {account['namespace']}" if account["namespace"] else "")
-        body = {"token": token, "password": _new_password(run, f"New password for {name}")}
+        body = {"token": token, "password": _read_new_password(run, f"New password for {name}")}
         client.write("identity/invitation/accept", body)
     options = f"-namespace={account['namespace']} " if account["namespace"] else ""
     if account["mount"] != "userpass/":
         options += f"-path={account['mount']} "
-    return run.success(
+    return run.print_success(
         f"Set the password of {name}. Log in with:\n\n"
         f"    caveau login -method=userpass {options}username={account['username']}"
     )
@@ -55,30 +59,32 @@ def accept(run: Invocation) -> int:
 
 def change_password(run: Invocation) -> int:
     """Change the caller's own userpass password, after prompting for the current and the new one."""
-    with run.failing("Error changing your password"):
-        login_path = _data(run, _unwrapped(run).read("auth/token/lookup-self", preflight=True))["path"]
+    with run.on_error("Error changing your password"):
+        login_path = _extract_data(run, _client_without_wrapping(run).read("auth/token/lookup-self", preflight=True))[
+            "path"
+        ]
         mount, separator, username = login_path.rpartition("/login/")
         if not separator:
             raise CommandError("This token is not from a login with a user name and a password.", 1)
         body = {
-            "password": _password(run, "Current password"),
-            "new_password": _new_password(run, "New password"),
-            "keep_sessions": run.flags.on("keep-sessions"),
+            "password": _read_password(run, "Current password"),
+            "new_password": _read_new_password(run, "New password"),
+            "keep_sessions": run.flags.get_bool("keep-sessions"),
         }
         run.client.write(f"{mount}/users/{username}/change-password", body)
-    return run.success(
+    return run.print_success(
         "Changed your password" + ("." if body["keep_sessions"] else ", and revoked your other sessions.")
     )
 
 
 def sessions(run: Invocation) -> int:
     """List the sessions of the named user, or of the caller."""
-    with run.failing("Error listing sessions"):
-        active_sessions = _data(run, run.client.read(_sessions_path(run)))["sessions"]
-    if not run.table:
-        return run.data(active_sessions)
+    with run.on_error("Error listing sessions"):
+        active_sessions = _extract_data(run, run.client.read(_sessions_path(run)))["sessions"]
+    if not run.is_table:
+        return run.print_data(active_sessions)
     if not active_sessions:
-        return run.say("No sessions")
+        return run.echo("No sessions")
     rows = [
         (
             session["accessor"],
@@ -89,42 +95,44 @@ def sessions(run: Invocation) -> int:
         )
         for session in active_sessions
     ]
-    return run.rows(rows, ("Accessor", "Client", "Issued", "Expires", "Current"))
+    return run.print_table(rows, ("Accessor", "Client", "Issued", "Expires", "Current"))
 
 
 def revoke_sessions(run: Invocation) -> int:
-    body = {"accessor": run.flags.text("accessor"), "all": run.flags.on("all")}
+    body = {"accessor": run.flags.get_string("accessor"), "all": run.flags.get_bool("all")}
     if bool(body["accessor"]) == body["all"]:
         raise CommandError("Provide either -accessor or -all.", 1)
-    with run.failing("Error revoking sessions"):
-        result = _data(run, run.client.write(f"{_sessions_path(run)}/revoke", body))
-    return run.success(f"Revoked sessions: {result['revoked_sessions']}") if run.table else run.data(result)
+    with run.on_error("Error revoking sessions"):
+        result = _extract_data(run, run.client.write(f"{_sessions_path(run)}/revoke", body))
+    return (
+        run.print_success(f"Revoked sessions: {result['revoked_sessions']}") if run.is_table else run.print_data(result)
+    )
 
 
 def lost_phone(run: Invocation) -> int:
     """Remove a user's authenticator and revoke their sessions. Print new keys if their logins require MFA."""
-    result = _on_entity(run, "lost-phone", {}, "removing the authenticator of")
+    result = _call_entity_action(run, "lost-phone", {}, "removing the authenticator of")
 
     def show() -> int:
-        if not run.table:
-            return run.data(result)
-        run.success(f"Removed the authenticator of {run.args[0]}. Revoked sessions: {result['revoked_sessions']}")
+        if not run.is_table:
+            return run.print_data(result)
+        run.print_success(f"Removed the authenticator of {run.args[0]}. Revoked sessions: {result['revoked_sessions']}")
         for key in result["new_keys"]:
-            run.say(f"\nTheir logins require a code. Give them this key for a new authenticator:\n\n    {key['url']}")
+            run.echo(f"\nTheir logins require a code. Give them this key for a new authenticator:\n\n    {key['url']}")
         return 0
 
-    return run.once(show)
+    return run.print_once(show)
 
 
 def offboard(run: Invocation) -> int:
     """Delete a user, revoke their access, and print a report. Returns 3 if something could not be revoked."""
-    report = _on_entity(run, "offboard", {}, "offboarding")
-    run.once(lambda: _print_report(run, report) if run.table else run.data(report))
-    return _INCOMPLETE if report["not_revoked"] else 0
+    report = _call_entity_action(run, "offboard", {}, "offboarding")
+    run.print_once(lambda: _print_report(run, report) if run.is_table else run.print_data(report))
+    return _EXIT_INCOMPLETE if report["not_revoked"] else 0
 
 
 def _print_report(run: Invocation, report: dict[str, Any]) -> int:
-    run.say(
+    run.echo(
         f"Offboarded {report['name']}. Revoked sessions: {report['revoked_sessions']}. "
         f"Revoked leases: {report['revoked_leases']}."
     )
@@ -135,53 +143,61 @@ def _print_report(run: Invocation, report: dict[str, Any]) -> int:
         ("Rotate these secrets, which they could read", report["readable_secrets"]),
     ):
         if lines:  # users choose these names, so control characters must not reach the terminal
-            run.say(f"\n{heading}:\n" + "\n".join(f"  {line if line.isprintable() else ascii(line)}" for line in lines))
+            run.echo(
+                f"\n{heading}:\n" + "\n".join(f"  {line if line.isprintable() else ascii(line)}" for line in lines)
+            )
     return 0
 
 
-def _data(run: Invocation, response: dict[str, Any] | None) -> dict[str, Any]:
+def _extract_data(run: Invocation, response: dict[str, Any] | None) -> dict[str, Any]:
     """Print the warnings of a response, and return its data. A wrapped response is printed and stops the command."""
     if response and response.get("wrap_info"):
-        raise CommandError("", run.secret(response))
-    run.warnings(response)
+        raise CommandError("", run.print_secret(response))
+    run.print_warnings(response)
     data: dict[str, Any] = (response or {}).get("data") or {}
     return data
 
 
-def _unwrapped(run: Invocation) -> Client:
+def _client_without_wrapping(run: Invocation) -> Client:
     """Return the client for lookups that precede a command's request. -wrap-ttl does not apply to them."""
     headers = run.client.settings.headers
-    return run.client.with_(headers={name: headers[name] for name in headers if name != "X-Vault-Wrap-TTL"})
+    return run.client.with_settings(headers={name: headers[name] for name in headers if name != "X-Vault-Wrap-TTL"})
 
 
-def _id(run: Invocation, kind: str, name: str) -> str:
+def _lookup_id(run: Invocation, kind: str, name: str) -> str:
     """Return the ID of the entity or group with this name."""
-    if (response := _unwrapped(run).read(f"identity/{kind}/name/{name}", preflight=True)) is None:
+    if (response := _client_without_wrapping(run).read(f"identity/{kind}/name/{name}", preflight=True)) is None:
         raise CommandError(f'There is no {kind} called "{name}". List them with: caveau list identity/{kind}/name')
-    return str(_data(run, response)["id"])
+    return str(_extract_data(run, response)["id"])
 
 
-def _on_entity(run: Invocation, action: str, body: dict[str, Any], description: str) -> dict[str, Any]:
+def _call_entity_action(run: Invocation, action: str, body: dict[str, Any], description: str) -> dict[str, Any]:
     """Write ``body`` to the endpoint ``action`` of the entity named by the first argument, and return the data.
 
     ``description`` names the action in error messages.
     """
     name = run.args[0]
-    with run.failing(f"Error {description} {name}"):
-        return _data(run, run.client.write(f"identity/entity/id/{_id(run, 'entity', name)}/{action}", body))
+    with run.on_error(f"Error {description} {name}"):
+        return _extract_data(
+            run, run.client.write(f"identity/entity/id/{_lookup_id(run, 'entity', name)}/{action}", body)
+        )
 
 
 def _sessions_path(run: Invocation) -> str:
-    return f"identity/entity/id/{_id(run, 'entity', run.args[0])}/sessions" if run.args else "identity/self/sessions"
+    return (
+        f"identity/entity/id/{_lookup_id(run, 'entity', run.args[0])}/sessions"
+        if run.args
+        else "identity/self/sessions"
+    )
 
 
 def _login_fields(run: Invocation) -> dict[str, Any]:
     """Return the ``mount`` and ``password`` request fields, prompting for the password if ``-ask-password`` is set."""
-    password = _new_password(run, "Temporary password") if run.flags.on("ask-password") else ""
-    return {"mount": run.flags.text("mount"), "password": password}
+    password = _read_new_password(run, "Temporary password") if run.flags.get_bool("ask-password") else ""
+    return {"mount": run.flags.get_string("mount"), "password": password}
 
 
-def _password(run: Invocation, label: str) -> str:
+def _read_password(run: Invocation, label: str) -> str:
     """Prompt for a password, or read a line if standard input is not a terminal."""
     if sys.stdin.isatty():
         password = run.prompt(f"{label} (will be hidden): ", lambda reason: f"Cannot ask for the password: {reason}")
@@ -192,24 +208,24 @@ def _password(run: Invocation, label: str) -> str:
     return password
 
 
-def _new_password(run: Invocation, label: str) -> str:
+def _read_new_password(run: Invocation, label: str) -> str:
     """Read a new password. On a terminal, it must be entered twice."""
-    password = _password(run, label)
-    if sys.stdin.isatty() and _password(run, "Repeat it") != password:
+    password = _read_password(run, label)
+    if sys.stdin.isatty() and _read_password(run, "Repeat it") != password:
         raise CommandError("The passwords do not match.", 1)
     return password
 
 
-def _hand_over(run: Invocation, user: dict[str, Any], success_message: str) -> int:
+def _print_user_result(run: Invocation, user: dict[str, Any], success_message: str) -> int:
     """Print the result of adding a user or resetting a password, with the link to the invitation if there is one."""
     if invitation := user["invitation"]:
         fragment = f"{invitation['token']}/{quote(user['namespace'])}".rstrip("/")
         invitation["link"] = f"{run.client.settings.address.text}{_INVITATION_PAGE}{fragment}"
-    if not run.table:
-        return run.data(user)
-    run.success(success_message)
+    if not run.is_table:
+        return run.print_data(user)
+    run.print_success(success_message)
     if invitation:
-        run.say(
+        run.echo(
             terminal.wrap(
                 f"\nSend this link to {user['username']}. It works once, until {invitation['expire_time']}, "
                 'in a browser or with "caveau user accept":'
@@ -230,16 +246,23 @@ USER = Group(
     "If standard input is not a terminal, passwords are read from it, one per line.",
     (
         Command(
-            "accept", accept,
+            "accept",
+            accept,
             'Accepts an invitation, and prompts for your password. "-" reads the link from standard input.\n\n'
             "    $ caveau user accept https://vault.example.com:8200/ui/#/invitation/...",
-            summary="Accept an invitation", usage="[options] LINK", arity=ONE,
+            summary="Accept an invitation",
+            usage="[options] LINK",
+            arity=ONE,
         ),
         Command(
-            "add", add,
+            "add",
+            add,
             "Creates a userpass user with an entity, and prints an invitation link for choosing a password.\n\n"
             "    $ caveau user add -group=family mia",
-            summary="Add a user", usage="[options] NAME", arity=ONE, formats=True,
+            summary="Add a user",
+            usage="[options] NAME",
+            arity=ONE,
+            formats=True,
             flags=(
                 *_LOGIN_FLAGS,
                 Flag("group", "strings", "Name of a group that the user joins. Can be repeated."),
@@ -247,43 +270,66 @@ USER = Group(
             ),
         ),
         Command(
-            "change-password", change_password,
+            "change-password",
+            change_password,
             "Changes your own userpass password, and revokes your other sessions.\n\n    $ caveau user change-password",
             summary="Change your password",
             flags=(Flag("keep-sessions", "bool", "Do not revoke your other sessions."),),
         ),
         Command(
-            "lost-phone", lost_phone,
+            "lost-phone",
+            lost_phone,
             "Removes a user's authenticator and revokes their sessions.\n\n    $ caveau user lost-phone mia",
-            summary="Remove a user's authenticator", usage="[options] NAME", arity=ONE, formats=True,
+            summary="Remove a user's authenticator",
+            usage="[options] NAME",
+            arity=ONE,
+            formats=True,
         ),
         Command(
-            "offboard", offboard,
+            "offboard",
+            offboard,
             "Deletes a user, revokes their tokens, leases and invitation, and disables their webhooks.\n"
-            f"Prints the secrets that they could read. The exit code is {_INCOMPLETE} if something was not revoked.\n\n"
+            f"Prints the secrets that they could read. The exit code is {_EXIT_INCOMPLETE} if something was not "
+            "revoked.\n\n"
             "    $ caveau user offboard tom",
-            summary="Delete a user and revoke their access", usage="[options] NAME", arity=ONE, formats=True,
+            summary="Delete a user and revoke their access",
+            usage="[options] NAME",
+            arity=ONE,
+            formats=True,
         ),
         Command(
-            "reset-password", reset_password,
+            "reset-password",
+            reset_password,
             "Replaces a user's password, unlocks them, revokes their sessions, and prints a new invitation link.\n\n"
             "    $ caveau user reset-password mia",
-            summary="Reset a user's password", usage="[options] NAME", arity=ONE, formats=True, flags=_LOGIN_FLAGS,
+            summary="Reset a user's password",
+            usage="[options] NAME",
+            arity=ONE,
+            formats=True,
+            flags=_LOGIN_FLAGS,
         ),
         Command(
-            "revoke-sessions", revoke_sessions,
+            "revoke-sessions",
+            revoke_sessions,
             "Revokes sessions of a user, by default your own, with their child tokens and leases.\n\n"
             "    $ caveau user revoke-sessions -all",
-            summary="Revoke sessions", usage="[options] [NAME]", arity=Arity(0, 1), formats=True,
+            summary="Revoke sessions",
+            usage="[options] [NAME]",
+            arity=Arity(0, 1),
+            formats=True,
             flags=(
                 Flag("accessor", "string", "Accessor of the session to revoke."),
                 Flag("all", "bool", "Revoke all sessions except the one that runs this command."),
             ),
         ),
         Command(
-            "sessions", sessions,
+            "sessions",
+            sessions,
             "Lists the sessions of a user, by default your own.\n\n    $ caveau user sessions mia",
-            summary="List sessions", usage="[options] [NAME]", arity=Arity(0, 1), formats=True,
+            summary="List sessions",
+            usage="[options] [NAME]",
+            arity=Arity(0, 1),
+            formats=True,
         ),
     ),
-)  # fmt: skip
+)

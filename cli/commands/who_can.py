@@ -10,19 +10,21 @@ from ..invocation import Invocation
 def who_can(run: Invocation) -> int:
     """Print the entities, roles, users and tokens that may perform ``-operation`` on a path."""
     path = run.args[0]
-    with run.failing(f"Error asking who can access {path}"):
-        response = run.client.read("sys/internal/acl/who-can", {"path": path, "operation": run.flags.text("operation")})
+    with run.on_error(f"Error asking who can access {path}"):
+        response = run.client.read(
+            "sys/internal/acl/who-can", {"path": path, "operation": run.flags.get_string("operation")}
+        )
     result = (response or {}).get("data") or {}
-    run.warnings(response)
-    if not run.table:
-        return run.data(result)
+    run.print_warnings(response)
+    if not run.is_table:
+        return run.print_data(result)
     if not result["holders"]:
-        return run.say(f"Nobody's policies allow to {result['operation']} {result['path']}")
+        return run.echo(f"Nobody's policies allow to {result['operation']} {result['path']}")
     rows = [
         (holder["namespace"] + holder["kind"], holder["name"], ", ".join(holder["policies"]))
         for holder in result["holders"]
     ]
-    return run.rows(rows, ("Who", "Name", "Policies"))
+    return run.print_table(rows, ("Who", "Name", "Policies"))
 
 
 WHO_CAN = Command(

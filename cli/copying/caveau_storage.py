@@ -28,10 +28,10 @@ async def read_as_vault(read: Callable[[str], Awaitable[Data]], path: str) -> Da
         case ["policy", _]:
             return {}  # Caveau stores transit keys in a different format
         case ["config", "key", id]:
-            return {"private_key": _pem(_with_id((await read(f"{mount}/authorities"))["keys"], id)["pkcs8"])}
+            return {"private_key": _to_pem(_find_by_id((await read(f"{mount}/authorities"))["keys"], id)["pkcs8"])}
         case ["config", "issuer", id]:
-            issuer = _with_id((await read(f"{mount}/issuers"))["issuers"], id)
-            return issuer | {"private_key": _pem(issuer["key"])}
+            issuer = _find_by_id((await read(f"{mount}/issuers"))["issuers"], id)
+            return issuer | {"private_key": _to_pem(issuer["key"])}
         case ["config", name] if name not in ("access", "client", "connection", "root"):
             connection = await read(f"{mount}/config/{name}")
             return connection | {
@@ -45,17 +45,17 @@ async def read_as_vault(read: Callable[[str], Awaitable[Data]], path: str) -> Da
     return config | {"LDAP": config | tls, "CredentialsRaw": config.get("credentials")}
 
 
-def folder_as_caveau(path: str) -> str:
+def to_caveau_prefix(path: str) -> str:
     """Translate Vault's storage prefix for TOTP MFA keys, ``sys/mfa/totpkeys``, to Caveau's."""
     return path.replace("sys/mfa/totpkeys", _TOTP_KEYS)
 
 
-def _with_id(items: list[Data], id: str) -> Data:
+def _find_by_id(items: list[Data], id: str) -> Data:
     """Return the item with the given ID, or an empty dict."""
     return next((item for item in items if item["id"] == id), {})
 
 
-def _pem(key: str) -> str:
+def _to_pem(key: str) -> str:
     """Convert a base64 PKCS #8 private key to PEM. Raises KeyError if it is empty because it is stored externally."""
     if not key:
         raise KeyError("private_key")

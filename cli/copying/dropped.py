@@ -10,9 +10,9 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final
 
-from ...framework.adoption import restricts
-from ...server.apply.compare import same
-from ...server.apply.description import Description
+from ...framework.adoption import is_restriction as restricts
+from ...server.apply.api_schema import ApiSchema
+from ...server.apply.compare import is_equivalent
 
 Fields = Mapping[str, Mapping[str, Any]]
 
@@ -22,10 +22,10 @@ _RESTRICTING_WORD: Final = re.compile(
 )
 _OPERATIONAL_WORDS: Final = frozenset({"backoff", "cache", "cas", "entries", "retries", "retry", "versions"})
 """Limits with these words in their names are operational. Losing them does not widen anyone's access."""
-_DEFAULTS_TO: Final = {"revoked_safety_buffer": "safety_buffer"}
+_DEFAULT_SOURCES: Final = {"revoked_safety_buffer": "safety_buffer"}
 """Maps a setting to the setting whose value is its default."""
 _NO_LIMIT: Final = "permit"  # e.g. in not_after_bound of PKI roles
-_SLASHES: Final = "allow_slashes_in_identity_templates"
+_ALLOW_SLASHES_FIELD: Final = "allow_slashes_in_identity_templates"
 _FREE_TEXT_TEMPLATE: Final = re.compile(r"\{\{(?![^}]*\.id\s*\}\})")  # an ID never contains a slash
 
 
@@ -37,7 +37,7 @@ def is_restriction(name: str, value: Any) -> bool:
     return _OPERATIONAL_WORDS.isdisjoint(words) and (restricts(name) or any(map(_RESTRICTING_WORD.fullmatch, words)))
 
 
-def described_fields(description: Description | None, path: str, data: Mapping[str, Any]) -> Fields:
+def described_fields(description: ApiSchema | None, path: str, data: Mapping[str, Any]) -> Fields:
     """Return the fields that the OpenAPI document lists for ``path``, or an empty mapping if they are unknown.
 
     OpenBao documents some paths with the fields of others, so a schema is used only if it has at least half of the
@@ -45,7 +45,9 @@ def described_fields(description: Description | None, path: str, data: Mapping[s
     """
     if description is None:
         return {}
-    set_fields = {name for name, value in data.items() if name not in ("name", _SLASHES) and not _is_empty(value)}
+    set_fields = {
+        name for name, value in data.items() if name not in ("name", _ALLOW_SLASHES_FIELD) and not _is_empty(value)
+    }
     parent, _, last = path.rpartition("/")
     for template in (path, f"{description.template(parent)}/{last}", description.template(path)):
         fields = description.fields(template)
@@ -61,20 +63,22 @@ def settings_in_effect(data: Mapping[str, Any], source_fields: Fields) -> dict[s
     """
     settings = {}
     for name, value in data.items():
-        if name == _SLASHES:
+        if name == _ALLOW_SLASHES_FIELD:
             matters = value is False and _FREE_TEXT_TEMPLATE.search(data.get("policy", "")) is not None
         elif name == "name" or (source_fields and name not in source_fields):
             matters = False
         else:
-            default = data.get(_DEFAULTS_TO.get(name, ""), source_fields.get(name, {}).get("default"))
+            default = data.get(_DEFAULT_SOURCES.get(name, ""), source_fields.get(name, {}).get("default"))
             is_check = value is True and is_restriction(name, value)
-            matters = not _is_empty(value) and (is_check or not (same(value, default) or same(default, value)))
+            matters = not _is_empty(value) and (
+                is_check or not (is_equivalent(value, default) or is_equivalent(default, value))
+            )
         if matters:
             settings[name] = value
     return settings
 
 
-def unknown(settings: Mapping[str, Any], actual: Mapping[str, Any], target_fields: Fields) -> set[str]:
+def unsupported_fields(settings: Mapping[str, Any], actual: Mapping[str, Any], target_fields: Fields) -> set[str]:
     """Return the settings that are neither in the new server's response (``actual``) nor in its OpenAPI schema.
 
     The schema is consulted because some fields are write-only.
@@ -82,7 +86,7 @@ def unknown(settings: Mapping[str, Any], actual: Mapping[str, Any], target_field
     return settings.keys() - actual.keys() - target_fields.keys()
 
 
-def not_applied(data: Mapping[str, Any], actual: Mapping[str, Any]) -> set[str]:
+def weakened_fields(data: Mapping[str, Any], actual: Mapping[str, Any]) -> set[str]:
     """Return the fields whose value as read back (``actual``) has less effect than the value that was written."""
     return {name for name, value in data.items() if name in actual and _is_weaker(name, value, actual[name])}
 
@@ -90,7 +94,7 @@ def not_applied(data: Mapping[str, Any], actual: Mapping[str, Any]) -> set[str]:
 def _is_weaker(name: str, written: Any, actual: Any) -> bool:
     """Return whether a value was lost or changed in substance by the server, rather than only normalized."""
     # Differences not handled below are the server's normalization, such as lower case or another time format.
-    if same(written, actual):
+    if is_equivalent(written, actual):
         return False
     if _is_empty(written):
         return written is False and actual is True and is_restriction(name, written)
@@ -102,4 +106,4 @@ def _is_weaker(name: str, written: Any, actual: Any) -> bool:
 
 
 def _is_empty(value: Any) -> bool:
-    return same(value, None) or value == _NO_LIMIT
+    return is_equivalent(value, None) or value == _NO_LIMIT

@@ -20,10 +20,10 @@ from ...server.policy.kv_grants import (
     MountGrants,
     is_folder,
     parent_folders,
-    reduces,
+    reduces_access,
 )
 from ...server.policy.paths import PathRules, has_wild_segment, specificity
-from .servers import Mount, NotCopied, Servers
+from .servers import Mount, NotCopied, ServerPair
 
 _ONLY_IN_CAVEAU = ("detailed-metadata/", "deleted/", "restore/")
 _POLICY_SYNTAX = re.compile(r"\*|\{\{|\$\{")
@@ -33,27 +33,34 @@ Rules = dict[str, list[str]]
 """Capabilities by the path of a policy rule."""
 
 
-async def copy_grants(servers: Servers, mounts: Iterable[Mount]) -> None:
+async def copy_grants(servers: ServerPair, mounts: Iterable[Mount]) -> None:
     """Copy the KV grants of all entities and groups. ``mounts`` are those that exist on the new server.
 
     Identities must already have been copied.
     """
-    if "sys/grants/entity/name" not in (await servers.description()).lists():
+    if "sys/grants/entity/name" not in (await servers.source_description()).listable_paths():
         return
     kv_mounts = [mount for mount in mounts if mount.kind == "kv"]
-    has_grants = servers.known is not None and "sys/grants/entity/name" in servers.known.lists()
+    has_grants = (
+        servers.target_description is not None
+        and "sys/grants/entity/name" in servers.target_description.listable_paths()
+    )
     holders = [f"{kind}/name/{name}" for kind in ("entity", "group")
-               for name in await servers.names(f"sys/grants/{kind}/name")]  # fmt: skip
+               for name in await servers.list_source(f"sys/grants/{kind}/name")]  # fmt: skip
     restrictions = {} if has_grants or not holders else await _restricting_rules(servers)
 
     async def paths() -> AsyncIterator[str]:
         for holder in holders:
             yield f"sys/grants/{holder}"
 
-    await servers.each(partial(_copy, servers, kv_mounts, None if has_grants else restrictions), paths())
+    await servers.copy_each(
+        partial(_copy_holder_grants, servers, kv_mounts, None if has_grants else restrictions), paths()
+    )
 
 
-async def _copy(servers: Servers, mounts: list[Mount], restrictions: Mapping[str, str] | None, path: str) -> None:
+async def _copy_holder_grants(
+    servers: ServerPair, mounts: list[Mount], restrictions: Mapping[str, str] | None, path: str
+) -> None:
     """Copy the grants of one entity or group: as grants if ``restrictions`` is None, and otherwise as a policy.
 
     ``restrictions`` is the result of ``_restricting_rules``.
@@ -69,24 +76,26 @@ async def _copy(servers: Servers, mounts: list[Mount], restrictions: Mapping[str
     ]
     if restrictions is None:
         body = {"grants": {f"{grant.mount}/{grant.path}": grant.level for grant in grants}}
-        if grants and body != await servers.present(path):
+        if grants and body != await servers.read_target(path):
             await servers.send(path, body)
         return
     rules: Rules = {}
     for mount in mounts:
-        with servers.noting(path):
+        with servers.record_errors(path):
             mount_grants = [grant for grant in grants if grant.mount == mount.path]
-            rules |= _checked(_rules(_expressible(servers, path, mount_grants), mount), restrictions)
+            rules |= _check_no_override(
+                _to_policy_rules(_filter_expressible(servers, path, mount_grants), mount), restrictions
+            )
     if rules:
-        await _attach(servers, path.replace("sys/grants/", "identity/", 1), rules)
+        await _attach_policy(servers, path.replace("sys/grants/", "identity/", 1), rules)
 
 
-def _expressible(servers: Servers, holder_path: str, grants: list[KvGrant]) -> list[KvGrant]:
+def _filter_expressible(servers: ServerPair, holder_path: str, grants: list[KvGrant]) -> list[KvGrant]:
     """Return the grants of one mount whose paths are literal in a policy too, and report the others."""
     literal = [grant for grant in grants if _is_literal(f"{grant.mount}/{grant.path}")]
     for grant in sorted({*grants} - {*literal}, key=lambda grant: grant.path):
         problem = f"a policy cannot express the literal path {grant.mount}/{grant.path}"
-        if reduces(MountGrants(literal, grant.mount).level(grant.path), grant.level):
+        if reduces_access(MountGrants(literal, grant.mount).level(grant.path), grant.level):
             raise NotCopied(f"{problem}, whose grant restricts another one. No grants in {grant.mount}/ were copied")
         servers.report(holder_path, f"{problem}, so its grant was not copied")
     return literal
@@ -96,7 +105,7 @@ def _is_literal(path: str) -> bool:
     return not (_POLICY_SYNTAX.search(path) or has_wild_segment(path))
 
 
-def _rules(grants: list[KvGrant], mount: Mount) -> Rules:
+def _to_policy_rules(grants: list[KvGrant], mount: Mount) -> Rules:
     """Translate the grants of one KV mount to the equivalent ACL policy rules."""
     rules: Rules = {}
     endpoints = V2_ENDPOINTS if mount.version == "2" else V1_ENDPOINTS
@@ -117,10 +126,10 @@ def _rules(grants: list[KvGrant], mount: Mount) -> Rules:
     return rules
 
 
-async def _restricting_rules(servers: Servers) -> dict[str, str]:
+async def _restricting_rules(servers: ServerPair) -> dict[str, str]:
     """Return the names of the old server's policies by the paths of their rules that restrict requests."""
     restrictions = {}
-    for name in await servers.names("sys/policies/acl"):
+    for name in await servers.list_source("sys/policies/acl"):
         text = (await servers.old.read(f"sys/policies/acl/{name}") or {}).get("policy", "") if name != "root" else ""
         try:
             rules = parse_policy(name, text).rules if text else ()
@@ -134,31 +143,33 @@ async def _restricting_rules(servers: Servers) -> dict[str, str]:
     return restrictions
 
 
-def _checked(rules: Rules, restrictions: Mapping[str, str]) -> Rules:
+def _check_no_override(rules: Rules, restrictions: Mapping[str, str]) -> Rules:
     """Return ``rules``, or raise NotCopied if one would take priority over a restricting rule, which no grant does."""
     for restricting, policy in restrictions.items():
-        for path in _overriding(rules, restricting):
+        for path in _overriding_paths(rules, restricting):
             raise NotCopied(f'a rule for {path} would override the restricting rule "{restricting}" of policy {policy}')
     return rules
 
 
-def _overriding(rules: Rules, restricting: str) -> Iterator[str]:
+def _overriding_paths(rules: Rules, restricting: str) -> Iterator[str]:
     """Yield the paths of the allowing ``rules`` that overlap the pattern ``restricting`` and are more specific."""
     pattern = _TEMPLATE_AND_REST.sub("*", restricting)  # a template may have any value
     matcher = PathRules({pattern: True})
     for path, capabilities in rules.items():
         if capabilities == ["deny"] or path == restricting:  # rules for the same path are merged
             continue
-        overlaps = any(matcher.below(path[:-1])) if path.endswith("*") else matcher.find(path)
+        overlaps = any(matcher.matching_prefix(path[:-1])) if path.endswith("*") else matcher.find(path)
         if overlaps and specificity(path) > specificity(pattern):
             yield path
 
 
-async def _attach(servers: Servers, holder_path: str, rules: Rules) -> None:
+async def _attach_policy(servers: ServerPair, holder_path: str, rules: Rules) -> None:
     """Write ``rules`` as a policy on the new server, and attach it to the entity or group at ``holder_path``."""
-    holder = await servers.present(holder_path)
+    holder = await servers.read_target(holder_path)
     name = f"grant-{holder['id']}"
     # JSON, so that quotes in a name are escaped and stay part of the path
     document = {"path": {path: {"capabilities": capabilities} for path, capabilities in sorted(rules.items())}}
-    await servers.update(f"sys/policies/acl/{name}", {"policy": json.dumps(document, ensure_ascii=False, indent=2)})
-    await servers.update(holder_path, {"policies": sorted({*(holder.get("policies") or ()), name})})
+    await servers.write_if_changed(
+        f"sys/policies/acl/{name}", {"policy": json.dumps(document, ensure_ascii=False, indent=2)}
+    )
+    await servers.write_if_changed(holder_path, {"policies": sorted({*(holder.get("policies") or ()), name})})

@@ -8,16 +8,16 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
-from ...server.apply.api import Refused
+from ...server.apply.api import ApiError
 from .. import values
-from .servers import Data, Mount, NotCopied, Servers
+from .servers import Data, Mount, NotCopied, ServerPair
 
 _KEY_SETTINGS = ("min_decryption_version", "min_encryption_version", "deletion_allowed", "auto_rotate_period")
-_HMAC_TYPES = (10, 11)
+_HMAC_TYPE_CODES = (10, 11)
 """The numeric code of the HMAC key type in OpenBao and Caveau, and in Vault."""
 
 
-async def copy_transit_key(servers: Servers, mount: Mount, path: str) -> None:
+async def copy_transit_key(servers: ServerPair, mount: Mount, path: str) -> None:
     """Copy a transit key by backup and restore. The new key is exportable only if the old one was.
 
     If raw storage cannot be used, the key is permanently made exportable on the old server, subject to
@@ -25,82 +25,84 @@ async def copy_transit_key(servers: Servers, mount: Mount, path: str) -> None:
     key.
     """
     name = path.removeprefix(f"{mount.path}/keys/")
-    old, new = await servers.get(path), await servers.present(path)
+    old, new = await servers.read_source(path), await servers.read_target(path)
     versions = new.get("keys", {}).keys() & old.get("keys", {}).keys()  # HMAC keys do not list their versions
-    if any(_made(old, version) != _made(new, version) for version in versions):
+    if any(_version_fingerprint(old, version) != _version_fingerprint(new, version) for version in versions):
         raise NotCopied("the key has other versions on the new server")
     if not new or new["latest_version"] < old["latest_version"]:
-        if not (backup := await _stored_backup(servers, mount, name)):
+        if not (backup := await _backup_from_storage(servers, mount, name)):
             if not (old["exportable"] and old["allow_plaintext_backup"]):
                 if servers.may_export is not None and not await servers.may_export(f"{servers.namespace}{path}"):
                     raise NotCopied("it would have to become exportable on the old server")
                 await servers.old.write(f"{path}/config", {"exportable": True, "allow_plaintext_backup": True})
             backup = (await servers.old.read(f"{mount.path}/backup/{name}") or {})["backup"]
         export_settings = {setting: (new or old)[setting] for setting in ("exportable", "allow_plaintext_backup")}
-        backup = _with(backup, **export_settings)
+        backup = _patch_backup(backup, **export_settings)
         await servers.send(f"{mount.path}/restore/{name}", {"backup": backup, "force": bool(new)})
-        for type_code in _HMAC_TYPES if old["type"] == "hmac" else ():
+        for type_code in _HMAC_TYPE_CODES if old["type"] == "hmac" else ():
             if await _is_hmac(servers, path):
                 break
-            backup = _with(backup, type=type_code)
+            backup = _patch_backup(backup, type=type_code)
             await servers.send(f"{mount.path}/restore/{name}", {"backup": backup, "force": True})
-    await servers.update(f"{path}/config", {key: old[key] for key in _KEY_SETTINGS if key in old}, shown_at=path)
+    await servers.write_if_changed(
+        f"{path}/config", {key: old[key] for key in _KEY_SETTINGS if key in old}, shown_at=path
+    )
 
 
-async def _stored_backup(servers: Servers, mount: Mount, name: str) -> str:
+async def _backup_from_storage(servers: ServerPair, mount: Mount, name: str) -> str:
     """Build a transit key backup from the old server's raw storage, so that the key need not be made exportable.
 
     Returns "" if raw storage is unavailable, or if the old server is Caveau, which stores keys in another format.
     """
     with suppress(NotCopied):
-        if policy := await servers.raw(f"{mount.storage}/policy/{name}"):
-            archived = await servers.raw(f"{mount.storage}/archive/{name}")
-            return b64encode(values.wire({"policy": policy, "archived_keys": archived}).encode()).decode()
+        if policy := await servers.read_raw(f"{mount.storage_prefix}/policy/{name}"):
+            archived = await servers.read_raw(f"{mount.storage_prefix}/archive/{name}")
+            return b64encode(values.encode_json({"policy": policy, "archived_keys": archived}).encode()).decode()
     return ""
 
 
-async def _is_hmac(servers: Servers, path: str) -> bool:
+async def _is_hmac(servers: ServerPair, path: str) -> bool:
     """Return whether the new server reads the restored key as an HMAC key. Vault returns an error if it does not."""
-    with suppress(Refused):
-        return (await servers.present(path)).get("type") == "hmac"
+    with suppress(ApiError):
+        return (await servers.read_target(path)).get("type") == "hmac"
     return False
 
 
-def _with(backup: str, **settings: Any) -> str:
+def _patch_backup(backup: str, **settings: Any) -> str:
     """Return a copy of a base64 transit key backup with the given policy fields replaced."""
     key = json.loads(b64decode(backup))
     key["policy"] |= settings
     return b64encode(json.dumps(key).encode()).decode()
 
 
-def _made(key: Data, version: str) -> Any:
+def _version_fingerprint(key: Data, version: str) -> Any:
     """Return a value that identifies a key version: its public key, or its creation time."""
     info = key["keys"][version]
     return info.get("public_key") if isinstance(info, dict) else info
 
 
-async def import_pki(servers: Servers, mount: Mount) -> None:
+async def import_pki(servers: ServerPair, mount: Mount) -> None:
     """Copy the keys and issuers of a PKI mount. This runs first, because settings and roles refer to them."""
-    for key in await servers.names(f"{mount.path}/keys"):
-        with servers.noting(f"{mount.path}/key/{key}"):
-            private_key = (await servers.raw(f"{mount.storage}/config/key/{key}"))["private_key"]
-            servers.ids.add(key, await _imported(servers, mount, private_key, "keys"))
-    issuers = await servers.names(f"{mount.path}/issuers")
+    for key in await servers.list_source(f"{mount.path}/keys"):
+        with servers.record_errors(f"{mount.path}/key/{key}"):
+            private_key = (await servers.read_raw(f"{mount.storage_prefix}/config/key/{key}"))["private_key"]
+            servers.ids.add(key, await _import_pem(servers, mount, private_key, "keys"))
+    issuers = await servers.list_source(f"{mount.path}/issuers")
     for issuer in issuers:
-        with servers.noting(f"{mount.path}/issuer/{issuer}"):
-            certificate = (await servers.get(f"{mount.path}/issuer/{issuer}"))["certificate"]
-            servers.ids.add(issuer, await _imported(servers, mount, certificate, "issuers"))
+        with servers.record_errors(f"{mount.path}/issuer/{issuer}"):
+            certificate = (await servers.read_source(f"{mount.path}/issuer/{issuer}"))["certificate"]
+            servers.ids.add(issuer, await _import_pem(servers, mount, certificate, "issuers"))
     for issuer in issuers:  # a second pass, because an issuer's chain can refer to other issuers
-        with servers.noting(f"{mount.path}/issuer/{issuer}"):
-            source = await servers.get(f"{mount.path}/issuer/{issuer}")
+        with servers.record_errors(f"{mount.path}/issuer/{issuer}"):
+            source = await servers.read_source(f"{mount.path}/issuer/{issuer}")
             revocation = ("revoked", "revocation_time")  # see revoke_pki
             settings = {name: value for name, value in source.items() if not name.startswith(revocation)}
             if not settings.get("issuer_name"):  # Vault returns an empty name, but rejects it on write
                 settings.pop("issuer_name", None)
-            await servers.update(f"{mount.path}/issuer/{servers.ids.renamed(issuer)}", settings)
+            await servers.write_if_changed(f"{mount.path}/issuer/{servers.ids.translate(issuer)}", settings)
 
 
-async def _imported(servers: Servers, mount: Mount, pem: str, kind: str) -> str:
+async def _import_pem(servers: ServerPair, mount: Mount, pem: str, kind: str) -> str:
     """Import a PEM key or certificate (``kind`` is "keys" or "issuers"), and return its ID on the new server."""
     path = f"{mount.path}/issuers/import/bundle"
     response = await servers.new.write(path, {"pem_bundle": pem})
@@ -109,69 +111,73 @@ async def _imported(servers: Servers, mount: Mount, pem: str, kind: str) -> str:
     return str((imported or response[f"existing_{kind}"])[0])
 
 
-async def revoke_pki(servers: Servers, mount: Mount) -> None:
+async def revoke_pki(servers: ServerPair, mount: Mount) -> None:
     """Revoke on the new server the issuers and certificates that are revoked on the old one.
 
     Issuers have their own revocation endpoint.
     """
     revoked_issuers = set[str]()
-    for id in await servers.names(f"{mount.path}/issuers"):
+    for id in await servers.list_source(f"{mount.path}/issuers"):
         path = f"{mount.path}/issuer/{id}"
-        with servers.noting(path):
-            issuer, target_path = await servers.get(path), servers.ids.renamed(path)
+        with servers.record_errors(path):
+            issuer, target_path = await servers.read_source(path), servers.ids.translate(path)
             if issuer.get("revoked"):
                 revoked_issuers.add(issuer["certificate"].strip())
-                if not (await servers.present(target_path)).get("revoked"):
+                if not (await servers.read_target(target_path)).get("revoked"):
                     await servers.send(f"{target_path}/revoke", {})
     folder = f"{mount.path}/certs/revoked"
-    for serial in sorted({*await servers.names(folder)} - {*await servers.new.list(folder)}):
-        with servers.noting(f"{mount.path}/cert/{serial}"):
-            certificate = (await servers.get(f"{mount.path}/cert/{serial}"))["certificate"]
+    for serial in sorted({*await servers.list_source(folder)} - {*await servers.new.list(folder)}):
+        with servers.record_errors(f"{mount.path}/cert/{serial}"):
+            certificate = (await servers.read_source(f"{mount.path}/cert/{serial}"))["certificate"]
             if certificate.strip() not in revoked_issuers:
                 await servers.send(f"{mount.path}/revoke", {"certificate": certificate})
 
 
-async def import_ssh(servers: Servers, mount: Mount) -> None:
+async def import_ssh(servers: ServerPair, mount: Mount) -> None:
     """Copy the CA keys of an SSH mount. Vault has a single key and no issuer list, so nothing is copied from it."""
     folder = f"{mount.path}/issuers"
     existing = {issuer["public_key"].strip(): id for id, issuer in (await servers.new.list(folder)).items()}
-    if issuers := await servers.names(folder):
-        default = (await servers.get(f"{mount.path}/config/issuers")).get("default")
+    if issuers := await servers.list_source(folder):
+        default = (await servers.read_source(f"{mount.path}/config/issuers")).get("default")
         for id in issuers:
-            with servers.noting(f"{mount.path}/issuer/{id}"):
-                issuer = await servers.raw(f"{mount.storage}/config/issuer/{id}")
+            with servers.record_errors(f"{mount.path}/issuer/{id}"):
+                issuer = await servers.read_raw(f"{mount.storage_prefix}/config/issuer/{id}")
                 new_id = existing.get(issuer["public_key"].strip())
                 servers.ids.add(id, new_id or await _import_ssh_key(servers, mount, issuer, default=id == default))
 
 
-async def copy_ssh_authority(servers: Servers, mount: Mount, path: str) -> None:
+async def check_ssh_ca(servers: ServerPair, mount: Mount, path: str) -> None:
     """Raise NotCopied if the old server has Vault's single SSH CA key, which cannot be read, and the new one has
     none.
     """
-    if not await servers.names(f"{mount.path}/issuers") and not await servers.present(path) and await servers.get(path):
+    if (
+        not await servers.list_source(f"{mount.path}/issuers")
+        and not await servers.read_target(path)
+        and await servers.read_source(path)
+    ):
         raise NotCopied("Vault does not show this key. Import it, or create a new one")
 
 
-async def copy_ssh_default(servers: Servers, mount: Mount, path: str) -> None:
+async def copy_ssh_default_issuer(servers: ServerPair, mount: Mount, path: str) -> None:
     """Copy the default issuer setting of an SSH mount."""
-    issuers = await servers.get(path)
+    issuers = await servers.read_source(path)
     if issuers.get("default"):  # empty if the new server is Vault, whose single key has no ID
-        await servers.update(path, issuers)
+        await servers.write_if_changed(path, issuers)
 
 
-async def _import_ssh_key(servers: Servers, mount: Mount, issuer: Mapping[str, Any], *, default: bool) -> str:
+async def _import_ssh_key(servers: ServerPair, mount: Mount, issuer: Mapping[str, Any], *, default: bool) -> str:
     """Import an SSH CA key, and return the ID of its issuer, or "" on Vault, which has a single key without an ID."""
     key = {name: issuer[name] for name in ("private_key", "public_key")}
     try:
         path = f"{mount.path}/issuers/import"
         response = await servers.send(path, key | {"issuer_name": issuer["name"], "set_default": default})
         return str(response["issuer_id"])
-    except Refused as error:
-        if not error.unsupported:
+    except ApiError as error:
+        if not error.is_unsupported:
             raise
     if not default:
         raise NotCopied("Vault has only one key for each mount")
-    existing_key = (await servers.present(f"{mount.path}/config/ca")).get("public_key") or ""
+    existing_key = (await servers.read_target(f"{mount.path}/config/ca")).get("public_key") or ""
     if existing_key.strip() != key["public_key"].strip():
         await servers.send(f"{mount.path}/config/ca", key)
     return ""

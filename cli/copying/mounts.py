@@ -11,13 +11,13 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from ...server.apply.objects import as_written, request_for
-from .keys import copy_ssh_authority, copy_ssh_default, copy_transit_key, import_pki, import_ssh, revoke_pki
+from .keys import check_ssh_ca, copy_ssh_default_issuer, copy_transit_key, import_pki, import_ssh, revoke_pki
 from .secrets import copy_kv
-from .servers import Data, Mount, NotCopied, Servers, Written
+from .servers import Data, Mount, NotCopied, RequestConverter, ServerPair
 
-Copy = Callable[[Servers, Mount, str], Awaitable[None]]
+Copy = Callable[[ServerPair, Mount, str], Awaitable[None]]
 
-_KNOWN: Final = frozenset((
+_SUPPORTED_TYPES: Final = frozenset((
     "aws", "azure", "consul", "database", "gcp", "kubernetes", "kv", "ldap", "nomad", "openldap", "pki", "rabbitmq",
     "ssh", "totp", "transit", "auth/approle", "auth/aws", "auth/azure", "auth/cert", "auth/gcp", "auth/github",
     "auth/jwt", "auth/kubernetes", "auth/ldap", "auth/oidc", "auth/okta", "auth/radius", "auth/userpass",
@@ -25,51 +25,51 @@ _KNOWN: Final = frozenset((
 """The mount types that can be copied, including their passwords and keys."""
 
 
-async def copy_mount(servers: Servers, mount: Mount) -> None:
+async def copy_mount(servers: ServerPair, mount: Mount) -> None:
     """Copy all objects in a mount. Raises NotCopied if its type is not supported."""
-    if mount.kind not in _KNOWN:
+    if mount.kind not in _SUPPORTED_TYPES:
         raise NotCopied(f"this command does not know what is in mounts of type {mount.kind.removeprefix('auth/')}")
     if mount.kind == "kv":
         await copy_kv(servers, mount.path, mount.version)
         return
-    if before_hook := _BEFORE.get(mount.kind):
+    if before_hook := _BEFORE_HOOKS.get(mount.kind):
         await before_hook(servers, mount)
-    description = await servers.description()
+    description = await servers.source_description()
     settings = {path: path.replace(mount.path, mount.kind, 1) for path in description.settings(mount.path)}
     for path, template in settings.items():
-        if template not in _NAMES_ROLES:
-            with servers.noting(path):
+        if template not in _SETTINGS_REFERRING_TO_ROLES:
+            with servers.record_errors(path):
                 await _copy_object(servers, mount, template, path)
     for folder in description.folders(mount.path):
         template = f"{folder.replace(mount.path, mount.kind, 1)}/{{}}"
-        await servers.each(partial(_copy_object, servers, mount, template), servers.below(folder))
+        await servers.copy_each(partial(_copy_object, servers, mount, template), servers.walk_source(folder))
     for path, template in settings.items():
-        if template in _NAMES_ROLES:
-            with servers.noting(path):
+        if template in _SETTINGS_REFERRING_TO_ROLES:
+            with servers.record_errors(path):
                 await _copy_object(servers, mount, template, path)
-    if after_hook := _AFTER.get(mount.kind):
+    if after_hook := _AFTER_HOOKS.get(mount.kind):
         await after_hook(servers, mount)
 
 
-async def _copy_object(servers: Servers, mount: Mount, template: str, path: str) -> None:
+async def _copy_object(servers: ServerPair, mount: Mount, template: str, path: str) -> None:
     """Copy one object of a mount, using the special handling registered for ``template``, if any.
 
     ``template`` is ``path`` with the mount's type in place of its path, and ``{}`` in place of the object's name.
     """
-    if reason := _LATER.get(template):
-        if not await servers.present(path):
+    if reason := _SKIP_REASONS.get(template):
+        if not await servers.read_target(path):
             raise NotCopied(f"{reason}. Create it when you switch")
-    elif copy := _SPECIAL.get(template):
+    elif copy := _CUSTOM_COPIERS.get(template):
         await copy(servers, mount, path)
-    elif hidden := _HIDDEN.get(template):
-        await _copy_with_secrets(servers, mount, path, hidden, partial(_written, template))
+    elif hidden := _WRITE_ONLY_FIELDS.get(template):
+        await _copy_with_secrets(servers, mount, path, hidden, partial(_to_request, template))
     else:
-        await servers.copy(path, partial(_written, template))
+        await servers.copy(path, partial(_to_request, template))
 
 
-_NAMES_ROLES: Final = ("pki/config/acme", "ssh/config/zeroaddress")
+_SETTINGS_REFERRING_TO_ROLES: Final = ("pki/config/acme", "ssh/config/zeroaddress")
 """Settings that refer to roles, and must therefore be copied after them."""
-_LATER: Final = {
+_SKIP_REASONS: Final = {
     "aws/static-roles/{}": "creating it replaces an access key",
     "azure/static-roles/{}": "creating it adds a secret to the application",
     "database/static-roles/{}": "creating it changes the password",
@@ -81,7 +81,7 @@ _LATER: Final = {
 # -- write-only secrets -----------------------------------------------------------------------------
 
 
-class _Hidden(NamedTuple):
+class _WriteOnlyFields(NamedTuple):
     """The write-only fields of an object, which must be read from raw storage.
 
     ``indicator`` is a readable field that is set only if the object has secrets. ``names`` maps API field names to
@@ -94,40 +94,42 @@ class _Hidden(NamedTuple):
 
 
 _TLS: Final = {"client_tls_cert": "ClientTLSCert", "client_tls_key": "ClientTLSKey"}
-_OF_DIRECTORIES: Final = _Hidden("binddn", {"bindpass": "bindpass", **_TLS})
-_OF_HASHICORP: Final = _Hidden("address", {name: name for name in ("token", "ca_cert", "client_cert", "client_key")})
-_OF_OIDC: Final = _Hidden("oidc_client_id", {"oidc_client_secret": "oidc_client_secret"})
-_HIDDEN: Final = {
-    "aws/config/root": _Hidden("access_key", {"secret_key": "secret_key"}),
-    "azure/config": _Hidden("client_id", {"client_secret": "client_secret"}),
-    "consul/config/access": _OF_HASHICORP,
-    "gcp/config": _Hidden("", {"credentials": "CredentialsRaw"}),
-    "kubernetes/config": _Hidden("kubernetes_host", {"service_account_jwt": "service_account_jwt"}),
-    "ldap/config": _OF_DIRECTORIES,
-    "nomad/config/access": _OF_HASHICORP,
-    "openldap/config": _OF_DIRECTORIES,
-    "totp/keys/{}": _Hidden("account_name", {"key": "key"}, "key"),
-    "auth/aws/config/client": _Hidden("access_key", {"secret_key": "secret_key"}),
-    "auth/azure/config": _Hidden("client_id", {"client_secret": "client_secret"}),
-    "auth/gcp/config": _Hidden("client_email", {"credentials": "credentials"}),
-    "auth/jwt/config": _OF_OIDC,
-    "auth/kubernetes/config": _Hidden("token_reviewer_jwt_set", {"token_reviewer_jwt": "token_reviewer_jwt"}),
-    "auth/ldap/config": _OF_DIRECTORIES,
-    "auth/oidc/config": _OF_OIDC,
-    "auth/okta/config": _Hidden("org_name", {"api_token": "token"}),
-    "auth/radius/config": _Hidden("host", {"secret": "secret"}),
-    "auth/userpass/users/{}": _Hidden("", {"password_hash": "PasswordHash"}, "user"),
+_LDAP_SECRETS: Final = _WriteOnlyFields("binddn", {"bindpass": "bindpass", **_TLS})
+_CONSUL_NOMAD_SECRETS: Final = _WriteOnlyFields(
+    "address", {name: name for name in ("token", "ca_cert", "client_cert", "client_key")}
+)
+_OIDC_SECRETS: Final = _WriteOnlyFields("oidc_client_id", {"oidc_client_secret": "oidc_client_secret"})
+_WRITE_ONLY_FIELDS: Final = {
+    "aws/config/root": _WriteOnlyFields("access_key", {"secret_key": "secret_key"}),
+    "azure/config": _WriteOnlyFields("client_id", {"client_secret": "client_secret"}),
+    "consul/config/access": _CONSUL_NOMAD_SECRETS,
+    "gcp/config": _WriteOnlyFields("", {"credentials": "CredentialsRaw"}),
+    "kubernetes/config": _WriteOnlyFields("kubernetes_host", {"service_account_jwt": "service_account_jwt"}),
+    "ldap/config": _LDAP_SECRETS,
+    "nomad/config/access": _CONSUL_NOMAD_SECRETS,
+    "openldap/config": _LDAP_SECRETS,
+    "totp/keys/{}": _WriteOnlyFields("account_name", {"key": "key"}, "key"),
+    "auth/aws/config/client": _WriteOnlyFields("access_key", {"secret_key": "secret_key"}),
+    "auth/azure/config": _WriteOnlyFields("client_id", {"client_secret": "client_secret"}),
+    "auth/gcp/config": _WriteOnlyFields("client_email", {"credentials": "credentials"}),
+    "auth/jwt/config": _OIDC_SECRETS,
+    "auth/kubernetes/config": _WriteOnlyFields("token_reviewer_jwt_set", {"token_reviewer_jwt": "token_reviewer_jwt"}),
+    "auth/ldap/config": _LDAP_SECRETS,
+    "auth/oidc/config": _OIDC_SECRETS,
+    "auth/okta/config": _WriteOnlyFields("org_name", {"api_token": "token"}),
+    "auth/radius/config": _WriteOnlyFields("host", {"secret": "secret"}),
+    "auth/userpass/users/{}": _WriteOnlyFields("", {"password_hash": "PasswordHash"}, "user"),
 }
 
 
 async def _copy_with_secrets(
-    servers: Servers, mount: Mount, path: str, write_only: _Hidden, to_request: Written
+    servers: ServerPair, mount: Mount, path: str, write_only: _WriteOnlyFields, to_request: RequestConverter
 ) -> None:
     """Copy an object together with its write-only fields, which are read from the old server's raw storage.
 
     Raises NotCopied if raw storage is unavailable. An auth method's configuration is then still copied without them.
     """
-    source = await servers.get(path)
+    source = await servers.read_source(path)
     if not source or (write_only.shown and not source.get(write_only.shown)):
         await servers.copy(path, to_request)
         return
@@ -135,7 +137,7 @@ async def _copy_with_secrets(
         f"{write_only.folder}/{path.rpartition('/')[2]}" if write_only.folder else path.removeprefix(f"{mount.path}/")
     )
     try:
-        stored = await servers.raw(f"{mount.storage}/{storage_key}")
+        stored = await servers.read_raw(f"{mount.storage_prefix}/{storage_key}")
     except NotCopied as reason:
         if write_only.folder or not mount.kind.startswith("auth/"):
             raise
@@ -143,11 +145,11 @@ async def _copy_with_secrets(
         raise NotCopied(f"without its {' and '.join(write_only.names)}: {reason}") from None
     stored |= stored.get("LDAP") or {}
     secrets = {name: stored.get(name) or stored.get(stored_name) for name, stored_name in write_only.names.items()}
-    encoded = {name: _text(name, value) for name, value in secrets.items() if value}
-    await servers.put(path, to_request(source), hidden=encoded, written=to_request)
+    encoded = {name: _secret_for_api(name, value) for name, value in secrets.items() if value}
+    await servers.write_verified(path, to_request(source), write_only=encoded, to_request=to_request)
 
 
-def _text(name: str, secret: Any) -> Any:
+def _secret_for_api(name: str, secret: Any) -> Any:
     """Convert a secret from its form in Vault's storage to the form that the API accepts."""
     if name == "password_hash":
         return b64decode(secret).decode()
@@ -157,32 +159,32 @@ def _text(name: str, secret: Any) -> Any:
 # -- converting read responses to write requests ----------------------------------------------------
 
 
-def _written(template: str, data: Data) -> Data:
+def _to_request(template: str, data: Data) -> Data:
     """Convert an object as read from a server to the request body that recreates it."""
-    converter = _GIVEN.get(template)
+    converter = _CONVERTERS.get(template)
     data = as_written(template, data)
     return request_for(template, converter(data) if converter else data)
 
 
-def _without(*names: str) -> Written:
+def _drop_fields(*names: str) -> RequestConverter:
     """Return a converter that removes the given fields."""
     return lambda data: {name: value for name, value in data.items() if name not in names}
 
 
-def _azure_role(data: Data) -> Data:
+def _convert_azure_role(data: Data) -> Data:
     """Return an Azure role unchanged. Raises NotCopied for ``persist_app``, which would create another application."""
     if data.get("persist_app"):
         raise NotCopied("creating it creates another application. Create it when you switch")
     return data
 
 
-def _aws_role(data: Data) -> Data:
+def _convert_aws_role(data: Data) -> Data:
     """Convert an AWS auth role to a request: drop ``role_id``, and the EC2-only fields that are unset."""
     only_ec2 = "allow_instance_migration", "disallow_reauthentication", "role_tag"
     return {name: value for name, value in data.items() if name != "role_id" and (value or name not in only_ec2)}
 
 
-def _gcp_role(data: Data) -> Data:
+def _convert_gcp_role(data: Data) -> Data:
     """Convert a GCP auth role to a request: drop ``role_id`` and empty fields.
 
     Vault rejects unknown fields even if they are empty. ``allow_gce_inference`` is kept because it defaults to true.
@@ -191,74 +193,74 @@ def _gcp_role(data: Data) -> Data:
             if name == "allow_gce_inference" or (value and name != "role_id")}  # fmt: skip
 
 
-def _roleset(data: Data) -> Data:
+def _convert_gcp_roleset(data: Data) -> Data:
     """Convert a GCP roleset to a request. The new server creates its own service account for it."""
     fields: Data = {name: data[name] for name in ("secret_type", "bindings", "token_scopes") if name in data}
     return {"project": data.get("project") or data["service_account_project"], **fields}
 
 
-_GIVEN: Final[dict[str, Written]] = {
-    "azure/roles/{}": _azure_role,
-    "gcp/roleset/{}": _roleset,
-    "auth/aws/role/{}": _aws_role,
-    "auth/gcp/config": _without("client_email", "client_id", "private_key_id", "project_id"),  # they are in the key
-    "auth/gcp/role/{}": _gcp_role,
+_CONVERTERS: Final[dict[str, RequestConverter]] = {
+    "azure/roles/{}": _convert_azure_role,
+    "gcp/roleset/{}": _convert_gcp_roleset,
+    "auth/aws/role/{}": _convert_aws_role,
+    "auth/gcp/config": _drop_fields("client_email", "client_id", "private_key_id", "project_id"),  # they are in the key
+    "auth/gcp/role/{}": _convert_gcp_role,
 }
 
 # -- objects that need more than one request -------------------------------------------------------
 
 
-async def _copy_database(servers: Servers, mount: Mount, path: str) -> None:
+async def _copy_database(servers: ServerPair, mount: Mount, path: str) -> None:
     """Copy a database connection, with its credentials from raw storage, without verifying the connection."""
-    stored = await servers.raw(f"{mount.storage}/config/{path.rpartition('/')[2]}")
-    await servers.put(path, {
+    stored = await servers.read_raw(f"{mount.storage_prefix}/config/{path.rpartition('/')[2]}")
+    await servers.write_verified(path, {
         "plugin_name": stored["plugin_name"],
         "allowed_roles": stored["allowed_roles"],
         "password_policy": stored.get("password_policy"),
         "root_rotation_statements": stored.get("root_credentials_rotate_statements"),
-    }, hidden=stored["connection_details"] | {"verify_connection": False},
-       written=partial(as_written, "database/config/{}"))  # fmt: skip
+    }, write_only=stored["connection_details"] | {"verify_connection": False},
+       to_request=partial(as_written, "database/config/{}"))  # fmt: skip
 
 
-async def _copy_rabbitmq(servers: Servers, mount: Mount) -> None:
+async def _copy_rabbitmq(servers: ServerPair, mount: Mount) -> None:
     """Copy the RabbitMQ connection from raw storage, because the API cannot read it."""
     path = f"{mount.path}/config/connection"
-    with servers.noting(path):
-        connection = await servers.raw(f"{mount.storage}/config/connection")
+    with servers.record_errors(path):
+        connection = await servers.read_raw(f"{mount.storage_prefix}/config/connection")
         if connection.get("connection_uri"):
             await servers.send(path, connection | {"verify_connection": False})
 
 
-async def _copy_approle(servers: Servers, mount: Mount, path: str) -> None:
+async def _copy_approle(servers: ServerPair, mount: Mount, path: str) -> None:
     """Copy an AppRole role and its role ID."""
     await servers.copy(path)
     await servers.copy(f"{path}/role-id")
 
 
-async def _copy_aws_logins(servers: Servers, mount: Mount) -> None:
+async def _copy_aws_auth_config(servers: ServerPair, mount: Mount) -> None:
     """Copy the certificates and tidy settings of an AWS auth method, which the generic listing misses."""
-    names = await servers.names(f"{mount.path}/config/certificates")
+    names = await servers.list_source(f"{mount.path}/config/certificates")
     for path in (*(f"certificate/{name}" for name in names), "tidy/identity-accesslist", "tidy/roletag-denylist"):
-        with servers.noting(f"{mount.path}/config/{path}"):
+        with servers.record_errors(f"{mount.path}/config/{path}"):
             await servers.copy(f"{mount.path}/config/{path}")
 
 
-async def _copy_crl(servers: Servers, mount: Mount, path: str) -> None:
+async def _copy_crl(servers: ServerPair, mount: Mount, path: str) -> None:
     """Copy a CRL of the cert auth method by its URL. Raises NotCopied for an uploaded CRL that the new server lacks."""
-    if url := ((await servers.get(path)).get("cdp") or {}).get("url"):
-        if url != ((await servers.present(path)).get("cdp") or {}).get("url"):
+    if url := ((await servers.read_source(path)).get("cdp") or {}).get("url"):
+        if url != ((await servers.read_target(path)).get("cdp") or {}).get("url"):
             await servers.send(path, {"url": url})
-    elif not await servers.present(path):
+    elif not await servers.read_target(path):
         raise NotCopied("servers do not show such lists. Upload it again, or revoked certificates can log in")
 
 
-_SPECIAL: Final[dict[str, Copy]] = {
+_CUSTOM_COPIERS: Final[dict[str, Copy]] = {
     "database/config/{}": _copy_database,
-    "ssh/config/ca": copy_ssh_authority,
-    "ssh/config/issuers": copy_ssh_default,
+    "ssh/config/ca": check_ssh_ca,
+    "ssh/config/issuers": copy_ssh_default_issuer,
     "transit/keys/{}": copy_transit_key,
     "auth/approle/role/{}": _copy_approle,
     "auth/cert/crls/{}": _copy_crl,
 }
-_BEFORE: Final = {"pki": import_pki, "rabbitmq": _copy_rabbitmq, "ssh": import_ssh}
-_AFTER: Final = {"pki": revoke_pki, "auth/aws": _copy_aws_logins}
+_BEFORE_HOOKS: Final = {"pki": import_pki, "rabbitmq": _copy_rabbitmq, "ssh": import_ssh}
+_AFTER_HOOKS: Final = {"pki": revoke_pki, "auth/aws": _copy_aws_auth_config}

@@ -8,10 +8,10 @@ from __future__ import annotations
 import re
 from collections.abc import Collection
 
-from .servers import NotCopied, Servers
+from .servers import NotCopied, ServerPair
 
 _SETTINGS = ("identity/oidc/config", "sys/quotas/config", "sys/rotate/config")
-_STAYS = re.compile(
+_UNREPORTED_PATHS = re.compile(
     r"auth/token/accessors|identity/(alias|persona|entity-alias|group-alias)/id|identity/(entity|group)/name"
     r"|identity/mfa/(method(/\w+)?|status)|sys/(grants/.*|leases/lookup|raw|version-history|policy|policies/detailed/acl)"
     r"|sys/(config/ui/headers|namespaces|quotas/rate-limit|quotas/lease-count|plugins/.*)|.*/certs(/detailed|/revoked)?|.*/eab|.*/detailed-metadata"
@@ -20,7 +20,7 @@ _STAYS = re.compile(
 elsewhere."""
 
 
-async def copy_remaining(servers: Servers, only: Collection[str], mounts: Collection[str]) -> None:
+async def copy_remaining(servers: ServerPair, only: Collection[str], mounts: Collection[str]) -> None:
     """Copy the global settings, and report listable objects that no earlier step has read. Call this last.
 
     ``mounts`` are the mounts that were copied. If ``only`` names mounts, only those are checked and no settings are
@@ -28,22 +28,22 @@ async def copy_remaining(servers: Servers, only: Collection[str], mounts: Collec
     """
     if not only:
         for path in _SETTINGS[: 1 if servers.namespace else None]:
-            with servers.noting(path):
+            with servers.record_errors(path):
                 await servers.copy(path)
         if not servers.namespace:
-            with servers.noting("sys/config/cors"):
+            with servers.record_errors("sys/config/cors"):
                 await _copy_cors(servers)
             await _copy_headers(servers)
-            with servers.noting("sys/audit"):
-                await _name_audit_devices(servers)
+            with servers.record_errors("sys/audit"):
+                await _report_audit_devices(servers)
     prefixes = tuple(f"{mount}/" for mount in (only or [*mounts, "identity", "sys"]))
-    for path in (await servers.description()).lists():
-        if f"{path}/".startswith(prefixes) and path not in servers.read and not _STAYS.fullmatch(path):
-            with servers.noting(path):
-                await _name_missing(servers, path)
+    for path in (await servers.source_description()).listable_paths():
+        if f"{path}/".startswith(prefixes) and path not in servers.visited and not _UNREPORTED_PATHS.fullmatch(path):
+            with servers.record_errors(path):
+                await _report_missing(servers, path)
 
 
-async def _name_missing(servers: Servers, folder: str) -> None:
+async def _report_missing(servers: ServerPair, folder: str) -> None:
     """Raise NotCopied if the old server lists names under ``folder`` that the new server lacks."""
     existing = await servers.new.list(folder)
     if missing := [name for name in await servers.old.list(folder) if name not in existing]:
@@ -51,32 +51,34 @@ async def _name_missing(servers: Servers, folder: str) -> None:
         raise NotCopied(f"this command does not copy {', '.join(missing[:3])}{more}. Set them up again")
 
 
-async def _name_audit_devices(servers: Servers) -> None:
+async def _report_audit_devices(servers: ServerPair) -> None:
     """Raise NotCopied if the new server lacks audit devices. They are not copied, because they are host-specific."""
-    if missing := (await servers.get("sys/audit")).keys() - (await servers.present("sys/audit")).keys():
+    if missing := (await servers.read_source("sys/audit")).keys() - (await servers.read_target("sys/audit")).keys():
         raise NotCopied(f"the new server has no audit devices at {', '.join(sorted(missing))}. Enable them again")
 
 
-async def _copy_cors(servers: Servers) -> None:
-    cors, existing = await servers.get("sys/config/cors"), await servers.present("sys/config/cors")
+async def _copy_cors(servers: ServerPair) -> None:
+    cors, existing = await servers.read_source("sys/config/cors"), await servers.read_target("sys/config/cors")
     target_headers = existing.get("allowed_headers") or []  # each server adds its own
     if set(cors.get("allowed_headers") or []) <= set(target_headers):
         cors["allowed_headers"] = target_headers
-    await servers.update("sys/config/cors", cors)
+    await servers.write_if_changed("sys/config/cors", cors)
 
 
-async def _copy_headers(servers: Servers) -> None:
+async def _copy_headers(servers: ServerPair) -> None:
     """Copy the custom UI response headers, and the request headers that audit devices record."""
-    for name in await servers.names("sys/config/ui/headers"):
+    for name in await servers.list_source("sys/config/ui/headers"):
         path = f"sys/config/ui/headers/{name}"
-        with servers.noting(path):
+        with servers.record_errors(path):
             old, new = [(await server.read(path, {"multivalue": "true"}) or {}).get("values")
                         for server in (servers.old, servers.new)]  # fmt: skip
             if old != new:
                 await servers.send(path, {"values": old})
     path = "sys/config/auditing/request-headers"
-    existing = (await servers.present(path)).get("headers") or {}
-    for name, settings in ((await servers.get(path)).get("headers") or {}).items():
+    existing = (await servers.read_target(path)).get("headers") or {}
+    for name, settings in ((await servers.read_source(path)).get("headers") or {}).items():
         if settings != existing.get(name):
-            with servers.noting(f"{path}/{name}"):
-                await servers.put(f"{path}/{name}", settings, written=lambda data: next(iter(data.values())))
+            with servers.record_errors(f"{path}/{name}"):
+                await servers.write_verified(
+                    f"{path}/{name}", settings, to_request=lambda data: next(iter(data.values()))
+                )

@@ -8,23 +8,23 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iter
 from contextlib import contextmanager
 from typing import Any, NamedTuple
 
-from ...server.apply.api import AT_ONCE, Refused
-from ...server.apply.compare import same
-from ...server.apply.description import Description
-from ...server.apply.objects import Plain
-from ...server.apply.owned import names
+from ...server.apply.api import MAX_CONCURRENT_REQUESTS, ApiError
+from ...server.apply.api_schema import ApiSchema
+from ...server.apply.compare import is_equivalent
+from ...server.apply.objects import Resource
+from ...server.apply.owned import list_names
 from .. import values
 from ..http_api import HttpApi
 from . import dropped
-from .caveau_storage import folder_as_caveau, read_as_vault
+from .caveau_storage import read_as_vault, to_caveau_prefix
 
 _UUID = r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}"
-_COUNTED = ("version", "modified")  # set by the server, for policies
-_OLD_NAMES = ("bound_cidrs", "explicit_max_ttl", "max_ttl", "num_uses", "period", "policies", "ttl")
+_SERVER_MANAGED_FIELDS = ("version", "modified")  # set by the server, for policies
+_DEPRECATED_TOKEN_FIELDS = ("bound_cidrs", "explicit_max_ttl", "max_ttl", "num_uses", "period", "policies", "ttl")
 """Deprecated aliases of the ``token_*`` role fields. If both are written, the old name can lose its value."""
 
 Data = dict[str, Any]
-Written = Callable[[Data], Data]
+RequestConverter = Callable[[Data], Data]
 """Converts an object as it is read to the request body that writes it."""
 
 
@@ -51,12 +51,12 @@ class Mount(NamedTuple):
     version: str = "1"  # of a kv engine
 
     @property
-    def storage(self) -> str:
+    def storage_prefix(self) -> str:
         """The prefix of the mount's data in Vault's storage."""
         return f"{'auth' if self.kind.startswith('auth/') else 'logical'}/{self.uuid}"
 
 
-class Ids:
+class IdMap:
     """Maps the old server's IDs (of mounts, entities, groups, issuers and so on) to those of the new server."""
 
     def __init__(self) -> None:
@@ -71,17 +71,17 @@ class Ids:
     def __contains__(self, old: str) -> bool:
         return old in self._new
 
-    def renamed(self, text: str) -> str:
+    def translate(self, text: str) -> str:
         """Return ``text`` with all known old IDs replaced by the new ones."""
         return self._pattern.sub(lambda match: self._new.get(match[0], match[0]), text)
 
-    def renamed_in(self, data: Data) -> Data:
+    def translate_data(self, data: Data) -> Data:
         """Return a copy of ``data`` with all known old IDs replaced, in keys and values at any depth."""
-        changed: Data = values.loads(self.renamed(values.wire(data)))
+        changed: Data = values.loads(self.translate(values.encode_json(data)))
         return changed
 
 
-class Servers:
+class ServerPair:
     """One namespace on the old and the new server, and the state of the copy.
 
     ``ids``, ``written``, ``problems`` and ``missing_enforcements`` are shared by all namespaces.
@@ -96,24 +96,24 @@ class Servers:
         self.new = new
         self.allow_lost_restrictions = allow_lost_restrictions
         self.may_export = may_export
-        self.ids = Ids()
+        self.ids = IdMap()
         self.written: list[str] = []
-        self.read: set[str] = set()  # paths read from the old server in this namespace
+        self.visited: set[str] = set()  # paths read from the old server in this namespace
         self.problems: list[str] = []
-        self.missing_rules: list[str] = []
+        self.missing_enforcements: list[str] = []
         """Paths of MFA login enforcements that could not be copied. If there are any, no auth methods are copied."""
         self.missing_denials: list[str] = []
         """Paths of restricting policies that could not be copied. If there are any, no auth methods are copied."""
-        self._description: Description | None = None
-        self.known: Description | None = None  # the new server's API, loaded after its mounts are created
+        self._description: ApiSchema | None = None
+        self.target_description: ApiSchema | None = None  # the new server's API, loaded after its mounts are created
         self._storage: tuple[str, bool] | None = None
 
-    def inside(self, namespace: str) -> Servers:
+    def for_child_namespace(self, namespace: str) -> ServerPair:
         """Return a ServerPair for the child namespace ``namespace``."""
         path = f"{self.namespace}{namespace.strip('/')}/"
-        child = Servers(self.old.inside(path), self.new.inside(path))
+        child = ServerPair(self.old.inside(path), self.new.inside(path))
         child.ids, child.written, child.problems = self.ids, self.written, self.problems
-        child.missing_rules = self.missing_rules
+        child.missing_enforcements = self.missing_enforcements
         child.allow_lost_restrictions, child.may_export = self.allow_lost_restrictions, self.may_export
         return child
 
@@ -123,35 +123,38 @@ class Servers:
 
     # -- reading and writing -----------------------------------------------------------------------
 
-    async def description(self) -> Description:
+    async def source_description(self) -> ApiSchema:
         """Return the old server's OpenAPI description, which is fetched once."""
-        self._description = self._description or Description(await self.old.openapi())
+        self._description = self._description or ApiSchema(await self.old.openapi())
         return self._description
 
-    async def names(self, folder: str) -> list[str]:
+    async def list_source(self, folder: str) -> list[str]:
         """List the keys under ``folder`` on the old server."""
-        self.read.add(folder)
+        self.visited.add(folder)
         return list(await self.old.list(folder))
 
-    async def below(self, folder: str) -> AsyncIterator[str]:
+    async def walk_source(self, folder: str) -> AsyncIterator[str]:
         """Yield the paths of all objects under ``folder`` on the old server, recursively."""
-        self.read.add(folder)
-        async for name in names(self.old, folder):
+        self.visited.add(folder)
+        async for name in list_names(self.old, folder):
             yield f"{folder}/{name}"
 
-    async def get(self, path: str) -> Data:
+    async def read_source(self, path: str) -> Data:
         """Read an object from the old server, with its IDs translated, or return ``{}`` if it does not exist.
 
         Server-managed fields and the deprecated aliases of ``token_*`` fields are removed.
         """
-        self.read.add(path)
-        data = self.ids.renamed_in(await Plain(self.old, path).read() or {})
-        return {name: value for name, value in data.items()
-                if name not in _COUNTED and not (name in _OLD_NAMES and f"token_{name}" in data)}  # fmt: skip
+        self.visited.add(path)
+        data = self.ids.translate_data(await Resource(self.old, path).read() or {})
+        return {
+            name: value
+            for name, value in data.items()
+            if name not in _SERVER_MANAGED_FIELDS and not (name in _DEPRECATED_TOKEN_FIELDS and f"token_{name}" in data)
+        }
 
-    async def present(self, path: str) -> Data:
+    async def read_target(self, path: str) -> Data:
         """Read an object from the new server, or return ``{}`` if it does not exist."""
-        return await Plain(self.new, path).read() or {}
+        return await Resource(self.new, path).read() or {}
 
     async def send(self, path: str, data: Data) -> Data:
         """Write to the new server without verification, and return the response data.
@@ -162,8 +165,14 @@ class Servers:
         self.written.append(path)
         return response
 
-    async def put(
-        self, path: str, data: Data, *, shown_at: str = "", hidden: Data | None = None, written: Written = dict
+    async def write_verified(
+        self,
+        path: str,
+        data: Data,
+        *,
+        read_path: str = "",
+        write_only: Data | None = None,
+        to_request: RequestConverter = dict,
     ) -> None:
         """Write an object to the new server, read it back, and report the fields that the server dropped.
 
@@ -173,12 +182,12 @@ class Servers:
         """
 
         async def read() -> Data:
-            actual = await self.present(shown_at or path)
-            return written(actual) if actual else {}
+            actual = await self.read_target(read_path or path)
+            return to_request(actual) if actual else {}
 
-        before, body = await read(), data | (hidden or {})
-        if target_fields := dropped.described_fields(self.known, path, data):
-            lost = dropped.unknown(self._in_effect(path, data), before, target_fields)
+        before, body = await read(), data | (write_only or {})
+        if target_fields := dropped.described_fields(self.target_description, path, data):
+            lost = dropped.unsupported_fields(self._settings_in_effect(path, data), before, target_fields)
             restrictions = {name for name in lost if dropped.is_restriction(name, data[name])}
             if restrictions and not self.allow_lost_restrictions:
                 raise RestrictionLost(restrictions)
@@ -201,14 +210,16 @@ class Servers:
         If one of them is a restriction, call ``undo`` and raise RestrictionLost, unless there is no ``undo`` or lost
         restrictions are allowed.
         """
-        target_fields = dropped.described_fields(self.known, path, data)
-        lost = dropped.unknown(self._in_effect(path, data), actual, target_fields) | dropped.not_applied(data, actual)
+        target_fields = dropped.described_fields(self.target_description, path, data)
+        lost = dropped.unsupported_fields(
+            self._settings_in_effect(path, data), actual, target_fields
+        ) | dropped.weakened_fields(data, actual)
         restrictions = {name for name in lost if dropped.is_restriction(name, data[name])}
         note = ""
         if restrictions and undo is not None and not self.allow_lost_restrictions:
             try:
                 await undo()
-            except Refused as error:
+            except ApiError as error:
                 note = f". Remove it from the new server, because the write could not be undone: {error}"
             else:
                 raise RestrictionLost(restrictions)
@@ -217,25 +228,25 @@ class Servers:
         if others := lost - restrictions:
             self.report(path, f"the new server dropped {', '.join(sorted(others))}")
 
-    def _in_effect(self, path: str, data: Data) -> Data:
+    def _settings_in_effect(self, path: str, data: Data) -> Data:
         """Return the settings in ``data`` whose loss would matter, according to the old server's schema."""
         return dropped.settings_in_effect(data, dropped.described_fields(self._description, path, data))
 
-    async def update(self, path: str, data: Data, shown_at: str = "") -> None:
+    async def write_if_changed(self, path: str, data: Data, shown_at: str = "") -> None:
         """Write and verify ``data`` unless the new server already has it at ``read_path`` (by default, ``path``)."""
-        if differs(data, await self.present(shown_at or path)):
-            await self.put(path, data, shown_at=shown_at)
+        if differs(data, await self.read_target(shown_at or path)):
+            await self.write_verified(path, data, read_path=shown_at)
 
-    async def copy(self, path: str, to_request: Written = lambda data: data) -> None:
+    async def copy(self, path: str, to_request: RequestConverter = lambda data: data) -> None:
         """Copy the object at ``path`` if it is missing or differs. ``to_request`` converts a response to a request
         body.
         """
-        if data := await self.get(path):
-            existing = await self.present(path)
+        if data := await self.read_source(path):
+            existing = await self.read_target(path)
             if not existing or differs(to_request(data), to_request(existing)):
-                await self.put(path, to_request(data), written=to_request)
+                await self.write_verified(path, to_request(data), to_request=to_request)
 
-    async def raw(self, path: str) -> Data:
+    async def read_raw(self, path: str) -> Data:
         """Read an entry from the old server's storage through ``sys/raw``, or return ``{}`` if it does not exist.
 
         This exposes the passwords and keys that no other endpoint returns. ``path`` and the result use Vault's storage
@@ -253,16 +264,16 @@ class Servers:
         if is_caveau:
             return await read_as_vault(stored, path)
         if not (data := await stored(path)):
-            await _check_raw(root)
+            await _require_raw_endpoint(root)
         return data
 
-    async def raw_names(self, path: str) -> list[str]:
+    async def list_raw(self, path: str) -> list[str]:
         """List the names under a path of Vault's storage layout. Raises NotCopied if the raw endpoint is disabled."""
         root = self.old.inside("")
         self._storage = self._storage or await self._find_storage(root)
         prefix, is_caveau = self._storage
-        if not (entries := await root.list(f"{prefix}/{folder_as_caveau(path) if is_caveau else path}")):
-            await _check_raw(root)
+        if not (entries := await root.list(f"{prefix}/{to_caveau_prefix(path) if is_caveau else path}")):
+            await _require_raw_endpoint(root)
         return [name.rstrip("/") for name in entries]
 
     async def _find_storage(self, root: HttpApi) -> tuple[str, bool]:
@@ -281,14 +292,14 @@ class Servers:
         self.problems.append(f"{self.namespace}{path}: {problem}")
 
     @contextmanager
-    def noting(self, path: str) -> Iterator[None]:
+    def record_errors(self, path: str) -> Iterator[None]:
         """Record an API error or NotCopied raised in the block as a problem of ``path``, and continue after the
         block.
         """
         try:
             yield
-        except (Refused, NotCopied) as e:
-            if isinstance(e, Refused) and not e.status:  # there was no response, so further requests would fail too
+        except (ApiError, NotCopied) as e:
+            if isinstance(e, ApiError) and not e.status:  # there was no response, so further requests would fail too
                 raise
             self.report(path, str(e))
         except KeyError as e:  # e.g. the object was deleted after it was listed
@@ -298,18 +309,18 @@ class Servers:
     def step(self, label: str) -> Iterator[None]:
         """Run a step of the copy: record its errors under ``label``, and print the number of writes, if any."""
         before = len(self.written)
-        with self.noting(label):
+        with self.record_errors(label):
             yield
         if written := len(self.written) - before:
             print(f"{self.namespace}{label}: {written} written", flush=True)
 
-    async def each(self, copy: Callable[[str], Awaitable[None]], paths: AsyncIterator[str]) -> None:
+    async def copy_each(self, copy: Callable[[str], Awaitable[None]], paths: AsyncIterator[str]) -> None:
         """Call ``copy`` for all ``paths`` with bounded concurrency, and record each failure as a problem."""
-        slots = asyncio.Semaphore(AT_ONCE)
+        slots = asyncio.Semaphore(MAX_CONCURRENT_REQUESTS)
 
         async def attempt(path: str) -> None:
             try:
-                with self.noting(path):
+                with self.record_errors(path):
                     await copy(path)
             finally:
                 slots.release()
@@ -323,7 +334,7 @@ class Servers:
             raise failed.exceptions[0] from None
 
 
-async def _check_raw(root: HttpApi) -> None:
+async def _require_raw_endpoint(root: HttpApi) -> None:
     """Raise NotCopied if the ``sys/raw`` endpoint is not enabled on the server."""
     if not await root.list("sys/raw/core") and not await root.list("sys/raw/namespaces"):
         raise NotCopied("the old server needs raw_storage_endpoint = true in its configuration")
@@ -331,4 +342,4 @@ async def _check_raw(root: HttpApi) -> None:
 
 def differs(data: Data, existing: Data) -> bool:
     """Return whether ``existing`` is empty, or differs from ``data`` in any field of ``data``."""
-    return not existing or any(not same(value, existing.get(name)) for name, value in data.items())
+    return not existing or any(not is_equivalent(value, existing.get(name)) for name, value in data.items())

@@ -15,9 +15,9 @@ from ..command import Command
 from ..errors import CommandError
 from ..flags import Flag
 from ..invocation import Invocation
-from . import configuration, plan, program, recovery, report
-from .first_login import Server
-from .service import Service, service
+from . import configuration, installation, plan, recovery, report
+from .first_login import LocalServer
+from .service import Service, select_service
 from .site import Site
 from .undo import undo
 
@@ -40,11 +40,11 @@ _FLAGS = (
 
 def setup(run: Invocation) -> int:
     """Set up a server on this machine or, with ``-undo``, remove it."""
-    site = Site.of(run.flags)
+    site = Site.from_flags(run.flags)
     try:
-        if run.flags.on("undo"):
-            return undo(run, site, confirmed)
-        if run.flags.on("delete-data"):
+        if run.flags.get_bool("undo"):
+            return undo(run, site, confirm_plan)
+        if run.flags.get_bool("delete-data"):
             raise CommandError("-delete-data needs -undo", 1)
         return _setup(run, site)
     except OSError as error:
@@ -53,13 +53,13 @@ def setup(run: Invocation) -> int:
         raise CommandError(str(error)) from None
 
 
-def confirmed(run: Invocation) -> bool:
+def confirm_plan(run: Invocation) -> bool:
     """Ask the user to confirm the plan, unless ``-yes`` is set. Raises CommandError if stdin is not a terminal."""
-    if run.flags.on("yes"):
+    if run.flags.get_bool("yes"):
         return True
     if not sys.stdin.isatty():
         raise CommandError("Nobody can answer, because standard input is not a terminal: use -yes", 1)
-    return terminal.agreed("\nGo on?")
+    return terminal.confirm("\nGo on?")
 
 
 def _setup(run: Invocation, site: Site) -> int:
@@ -67,12 +67,12 @@ def _setup(run: Invocation, site: Site) -> int:
 
     This is idempotent: running it again resumes an interrupted setup or upgrades the server.
     """
-    runner = service(site)
+    runner = select_service(site)
     if site.system:
         os.umask(0o022)  # the service and other users read most files; those with keys have modes of their own
-    plan.check(site)
-    snapshot = Path(run.flags.text("restore")) if run.flags.text("restore") else None
-    complete = configuration.is_ours(site) and not site.password.exists()
+    plan.check_preconditions(site)
+    snapshot = Path(run.flags.get_string("restore")) if run.flags.get_string("restore") else None
+    complete = configuration.is_generated(site) and not site.password_file.exists()
     data_lost = complete and not (site.data.exists() and any(site.data.iterdir()))
     if data_lost and not snapshot:
         raise CommandError(f"The data of the server is not in {site.data}: put it back, or begin with a snapshot, with "
@@ -82,40 +82,41 @@ def _setup(run: Invocation, site: Site) -> int:
                            "-force FILE\nIf nobody can log in: caveau setup -new-password", 1)  # fmt: skip
     if snapshot and not snapshot.is_file():
         raise CommandError(f"-restore: there is no file {snapshot}", 1)
-    print(plan.text(site, runner, snapshot), flush=True)  # flush so that the plan precedes messages on standard error
-    if run.flags.on("new-password"):
+    # flush so that the plan precedes messages on standard error
+    print(plan.describe(site, runner, snapshot), flush=True)
+    if run.flags.get_bool("new-password"):
         print("\nThe user admin gets a new password. Their authenticator is removed, and their sessions are revoked.",
               flush=True)  # fmt: skip
-    if run.flags.on("dry-run") or not confirmed(run):
+    if run.flags.get_bool("dry-run") or not confirm_plan(run):
         return 0
-    if not site.unseal_key.exists() and (snapshot or site.file.exists()):
+    if not site.unseal_key.exists() and (snapshot or site.config_file.exists()):
         _ask_unseal_key(run, site)
-    changed = program.install() if site.system else False
-    configuration.write(site)
+    changed = installation.install() if site.system else False
+    configuration.write_missing_files(site)
     if data_lost:  # the configuration and the key were restored from a backup
-        configuration.write_secret(site, site.password, configuration.new_password())
-    if snapshot and site.password.exists():
-        _try_unseal_key(site, snapshot)
-    if run.flags.on("new-password"):
-        configuration.write_secret(site, site.password, configuration.new_password())
-    local_server = Server(site)
+        configuration.write_secret(site, site.password_file, configuration.generate_password())
+    if snapshot and site.password_file.exists():
+        _verify_unseal_key(site, snapshot)
+    if run.flags.get_bool("new-password"):
+        configuration.write_secret(site, site.password_file, configuration.generate_password())
+    local_server = LocalServer(site)
     print("\nThe server starts ...", file=sys.stderr)
-    runner.start(again=changed or data_lost)
+    runner.start(restart=changed or data_lost)
     try:
-        local_server.wait(runner)
+        local_server.wait_until_ready(runner)
         if local_server.version() != __version__:  # upgraded in place while the server was running
-            runner.start(again=True)
-            local_server.wait(runner)
+            runner.start(restart=True)
+            local_server.wait_until_ready(runner)
         if site.system:
-            program.remove_old()
-        if site.password.exists():
+            installation.remove_old_copies()
+        if site.password_file.exists():
             _first_login(run, site, local_server, runner, snapshot)
-        write_private(site.authority, local_server.authority(), 0o644)
-        local_server.wait(runner, site.authority)
+        write_private(site.ca_file, local_server.fetch_ca_certificate(), 0o644)
+        local_server.wait_until_ready(runner, site.ca_file)
     finally:
         runner.finish()
     if site.system:
-        report.PROFILE.write_text(f"{report.settings(site, local_server)}\n")
+        report.PROFILE_PATH.write_text(f"{report.shell_exports(site, local_server)}\n")
     print(report.next_steps(site, local_server, runner))
     return 0
 
@@ -135,7 +136,7 @@ def _ask_unseal_key(run: Invocation, site: Site) -> None:
     configuration.write_secret(site, site.unseal_key, key)
 
 
-def _try_unseal_key(site: Site, snapshot: Path) -> None:
+def _verify_unseal_key(site: Site, snapshot: Path) -> None:
     """Check that the unseal key opens the snapshot. Raises CommandError if it does not.
 
     This must happen before the server first starts, because it cannot switch to another key afterwards.
@@ -143,11 +144,11 @@ def _try_unseal_key(site: Site, snapshot: Path) -> None:
     from ...framework.errors import CaveauError
     from ...server.config import load
     from ...server.process.parts import make_seal
-    from ...server.snapshots.opened import opened
+    from ...server.snapshots.reader import open_snapshot
 
     async def read() -> None:
-        async with opened(snapshot) as opened_snapshot:
-            await opened_snapshot.unseal(await asyncio.to_thread(lambda: make_seal(load([str(site.file)]))), ())
+        async with open_snapshot(snapshot) as opened_snapshot:
+            await opened_snapshot.unseal(await asyncio.to_thread(lambda: make_seal(load([str(site.config_file)]))), ())
 
     try:
         asyncio.run(read())
@@ -157,37 +158,43 @@ def _try_unseal_key(site: Site, snapshot: Path) -> None:
         raise CommandError(f"{snapshot} cannot be opened with this unseal key: {error}", 1) from None
 
 
-def _first_login(run: Invocation, site: Site, local_server: Server, runner: Service, snapshot: Path | None) -> None:
+def _first_login(
+    run: Invocation, site: Site, local_server: LocalServer, runner: Service, snapshot: Path | None
+) -> None:
     """Finish the setup with the saved admin password, and then delete the password file so that this runs once.
 
     Restores the snapshot if there is one. Otherwise shows the credentials and the recovery key, after resetting the
     admin's access if the password does not work.
     """
-    password = site.password.read_text()
+    password = site.password_file.read_text()
     logged_in = local_server.log_in(password)
     if snapshot:
         if logged_in:  # otherwise the snapshot is already restored, with its own passwords
             local_server.restore(snapshot)
-            runner.start(again=True)  # restart to get a certificate from the restored CA immediately
-            local_server.wait(runner)
+            runner.start(restart=True)  # restart to get a certificate from the restored CA immediately
+            local_server.wait_until_ready(runner)
         print("\nThe server has the contents of the snapshot. Passwords and recovery keys are those of that time.")
     elif logged_in:
-        local_server.recovery_key(lambda key: report.keep(run, site, local_server, password, key, []))
+        local_server.create_recovery_key(
+            lambda key: report.deliver_credentials(run, site, local_server, password, key, [])
+        )
         local_server.log_out()
     else:
-        _recover(run, site, local_server, runner, password)
-    site.password.unlink()
+        _recover_admin(run, site, local_server, runner, password)
+    site.password_file.unlink()
 
 
-def _recover(run: Invocation, site: Site, local_server: Server, runner: Service, password: str) -> None:
+def _recover_admin(run: Invocation, site: Site, local_server: LocalServer, runner: Service, password: str) -> None:
     """Set the administrator's password, remove their authenticator, and revoke their sessions."""
     with recovery.password_reset(site, local_server, runner):
-        if not local_server.has("auth/userpass/users/admin"):
-            raise CommandError(f"The server has no administrator.\n{runner.problem()}")
-        totp_urls = local_server.reset_second_factor()
+        if not local_server.path_exists("auth/userpass/users/admin"):
+            raise CommandError(f"The server has no administrator.\n{runner.diagnostics()}")
+        totp_urls = local_server.reset_mfa()
         if not local_server.admin_policy_works():  # it was deleted or changed
-            recovery.repeat("policy", site, local_server, runner)
-        local_server.recovery_key(lambda key: report.keep(run, site, local_server, password, key, totp_urls))
+            recovery.rerun_initialize_request("policy", site, local_server, runner)
+        local_server.create_recovery_key(
+            lambda key: report.deliver_credentials(run, site, local_server, password, key, totp_urls)
+        )
     print("\nThe sessions of admin were revoked, and any previous authenticator and recovery codes no longer work.")
     if totp_urls:
         print("A login enforcement requires a second factor: add the new authenticator key to your app.")

@@ -14,10 +14,10 @@ from ..transport import TLS, parse_address
 from .service import Service
 from .site import Site
 
-_PATIENCE = 180.0  # long enough for the first start on a slow machine
+_START_TIMEOUT_SECONDS = 180.0  # long enough for the first start on a slow machine
 
 
-class Server:
+class LocalServer:
     """A client for the server on this machine, configured from the site's current configuration file.
 
     Raises CommandError if that file is invalid.
@@ -27,7 +27,7 @@ class Server:
         from ...server.config import ConfigError, check, load
 
         try:
-            config = check(load([str(site.file)]))
+            config = check(load([str(site.config_file)]))
         except ConfigError as error:
             raise CommandError(str(error), 1) from None
         listener = config.listeners[0]
@@ -38,20 +38,20 @@ class Server:
         self.local, self.address = local, config.api_addr
         self._certificate = listener.tls_cert_file if listener.tls_acme_domains else ""
 
-    def wait(self, service: Service, ca_file: Path | None = None) -> None:
+    def wait_until_ready(self, service: Service, ca_file: Path | None = None) -> None:
         """Wait until the server is unsealed, self-initialized and has its final certificate.
 
         With ``ca_file``, also wait until that CA verifies the certificate. Raises CommandError if the service stops or
         the timeout expires.
         """
-        from ...server.certificates.pair import Pair
+        from ...server.certificates.pair import CertificatePair
 
         client = self._client
         if ca_file and ca_file.read_bytes():
-            client = client.with_(tls=TLS(ca_cert=str(ca_file)))
-        deadline = time.monotonic() + _PATIENCE
+            client = client.with_settings(tls=TLS(ca_cert=str(ca_file)))
+        deadline = time.monotonic() + _START_TIMEOUT_SECONDS
         while True:
-            pair = Pair.read(self._certificate) if self._certificate else None
+            pair = CertificatePair.read(self._certificate) if self._certificate else None
             problem = "it has no certificate yet"
             if not (pair and pair.is_temporary):
                 try:
@@ -59,13 +59,13 @@ class Server:
                     return
                 except ClientError as error:
                     problem = str(error)
-            if not service.runs() or time.monotonic() > deadline:
-                raise CommandError(f"The server does not work: {problem}\n{service.problem()}")
+            if not service.is_running() or time.monotonic() > deadline:
+                raise CommandError(f"The server does not work: {problem}\n{service.diagnostics()}")
             time.sleep(0.2)
 
     def version(self) -> str:
         """Return the version of the running server, or "" if it is too old to report one."""
-        return str(self._ask("GET", "sys/health").get("caveau_version", ""))
+        return str(self._request("GET", "sys/health").get("caveau_version", ""))
 
     def log_in(self, password: str) -> bool:
         """Log in as ``admin``. Returns False if the password is wrong or MFA is required."""
@@ -75,13 +75,13 @@ class Server:
             if error.status in (400, 403):
                 return False
             raise
-        self._client = self._client.with_(token=response["auth"]["client_token"])
+        self._client = self._client.with_settings(token=response["auth"]["client_token"])
         return bool(response["auth"]["client_token"])
 
     @contextmanager
-    def using(self, token: str) -> Iterator[None]:
+    def use_token(self, token: str) -> Iterator[None]:
         """Send the requests of the block with ``token``, and revoke it afterwards."""
-        self._client = self._client.with_(token=token)
+        self._client = self._client.with_settings(token=token)
         try:
             yield
         except BaseException:
@@ -90,18 +90,18 @@ class Server:
             raise
         self.log_out()
 
-    def has(self, path: str) -> bool:
+    def path_exists(self, path: str) -> bool:
         """Return whether reading the API path returns a value."""
         return self._client.read(path) is not None
 
-    def reset_second_factor(self) -> list[str]:
+    def reset_mfa(self) -> list[str]:
         """Remove the administrator's TOTP keys and revoke their sessions. Returns the URLs of new keys, if a login
         enforcement requires them."""
-        alias = {"alias_name": "admin", "alias_mount_accessor": self._ask("GET", "sys/auth/userpass")["accessor"]}
+        alias = {"alias_name": "admin", "alias_mount_accessor": self._request("GET", "sys/auth/userpass")["accessor"]}
         entity = self._client.write("identity/lookup/entity", alias)
         if not entity:  # admin has never logged in
             return []
-        reset = self._ask("POST", f"identity/entity/id/{entity['data']['id']}/lost-phone", {})
+        reset = self._request("POST", f"identity/entity/id/{entity['data']['id']}/lost-phone", {})
         return [key["url"] for key in reset["new_keys"]]
 
     def admin_policy_works(self) -> bool:
@@ -109,7 +109,7 @@ class Server:
         body = {"policies": ["admin"], "no_default_policy": True, "ttl": "1m"}  # revoked with its parent
         token = (self._client.write("auth/token/create", body) or {})["auth"]["client_token"]
         try:
-            self._client.with_(token=token).request("GET", "sys/rotate/recovery/init")
+            self._client.with_settings(token=token).request("GET", "sys/rotate/recovery/init")
         except APIError as error:
             if error.status == 403:
                 return False
@@ -124,11 +124,11 @@ class Server:
         with snapshot.open("rb") as content:
             self._client.upload("sys/storage/raft/snapshot-force", content)
 
-    def authority(self) -> bytes:
+    def fetch_ca_certificate(self) -> bytes:
         """Return the PEM certificate of the CA that issues the server's certificate, or empty bytes if there is
         none.
         """
-        deadline = time.monotonic() + _PATIENCE
+        deadline = time.monotonic() + _START_TIMEOUT_SECONDS
         while True:
             try:
                 return self._client.request("GET", "pki/ca/pem").body
@@ -139,23 +139,23 @@ class Server:
                     raise
             time.sleep(0.2)
 
-    def recovery_key(self, show: Callable[[str], None]) -> None:
+    def create_recovery_key(self, show: Callable[[str], None]) -> None:
         """Create the recovery key and pass it to ``show``, or pass "" if one already exists.
 
         The key is activated only after ``show`` returns, so the server never has a key that the user has not seen.
         """
         path = "sys/rotate/recovery"
-        status = self._ask("GET", f"{path}/init")
+        status = self._request("GET", f"{path}/init")
         if status["started"]:
             self._client.delete(f"{path}/init")
         if status["required"]:
             show("")
             return
         body = {"secret_shares": 1, "secret_threshold": 1, "require_verification": True}
-        rotation = self._ask("POST", f"{path}/init", body)
+        rotation = self._request("POST", f"{path}/init", body)
         (key,) = rotation["keys_base64"]
         show(key)
-        self._ask("POST", f"{path}/verify", {"key": key, "nonce": rotation["verification_nonce"]})
+        self._request("POST", f"{path}/verify", {"key": key, "nonce": rotation["verification_nonce"]})
 
-    def _ask(self, method: str, path: str, body: Any = None) -> dict[str, Any]:
-        return self._client.answer(method, path, body=body)
+    def _request(self, method: str, path: str, body: Any = None) -> dict[str, Any]:
+        return self._client.request_data(method, path, body=body)

@@ -7,30 +7,39 @@ import sys
 from pathlib import Path
 
 from ..errors import CommandError
-from . import configuration, program
+from . import configuration, installation
 from .service import Service
-from .site import Site, is_taken
+from .site import Site, is_port_in_use
 
 
-def check(site: Site) -> None:
+def check_preconditions(site: Site) -> None:
     """Raise CommandError if the installation is unusable, or if another server's files or ports are in the way."""
     if site.system:
-        program.check()
-    if configuration.is_ours(site):
+        installation.check()
+    if configuration.is_generated(site):
         return
-    if site.file.exists():
-        raise CommandError(f"{site.file} is from a server that was set up by hand: look after it as before, or move "
-                           "the file away", 1)  # fmt: skip
+    if site.config_file.exists():
+        raise CommandError(
+            f"{site.config_file} is from a server that was set up by hand: look after it as before, or move "
+            "the file away",
+            1,
+        )
     if site.data.exists() and any(site.data.iterdir()):
-        raise CommandError(f"{site.data} has the data of a server, but its configuration {site.file} is missing: put "
-                           "it back, with its key, or move the data away", 1)  # fmt: skip
+        raise CommandError(
+            f"{site.data} has the data of a server, but its configuration {site.config_file} is missing: put "
+            "it back, with its key, or move the data away",
+            1,
+        )
     for port in (site.port, site.port + 1):  # the second is the cluster port
-        if is_taken(port):
-            raise CommandError(f"Port {port} is in use by {_user_of(port)}: stop that, or choose another port, such as "
-                               "-port=8300", 1)  # fmt: skip
+        if is_port_in_use(port):
+            raise CommandError(
+                f"Port {port} is in use by {_describe_listener(port)}: stop that, or choose another port, such as "
+                "-port=8300",
+                1,
+            )
 
 
-def _user_of(port: int) -> str:
+def _describe_listener(port: int) -> str:
     """Describe the process that listens on ``port``, for an error message."""
     import psutil
 
@@ -46,20 +55,22 @@ def _user_of(port: int) -> str:
     return "another program"
 
 
-def text(site: Site, runner: Service, snapshot: Path | None) -> str:
+def describe(site: Site, runner: Service, snapshot: Path | None) -> str:
     """Return the summary of what the setup will install, which is shown before the confirmation."""
     rows = [
-        ("Configuration", f"{site.file}"),
+        ("Configuration", f"{site.config_file}"),
         ("Unseal key", f"{site.unseal_key}, with which the server unseals itself"),
         ("Data", f"{site.state}, with a snapshot every day" + (f"; begins with {snapshot}" if snapshot else "")),
-        ("Service", runner.about),
+        ("Service", runner.description),
         ("Address", f"{site.address}, with a certificate of its own"),
         ("Administrator", "admin, with a password that is shown at the end" if not snapshot else "as in the snapshot"),
     ]
     if site.system:
-        copied = "" if program.is_usable() else f", a copy of {Path(sys.prefix)} in {program.COPIES}"
-        rows.insert(0, ("Program", f"{program.LINK}{copied}"))
-    if configuration.is_ours(site):
+        copied = (
+            "" if installation.is_usable() else f", a copy of {Path(sys.prefix)} in {installation.COPIES_DIRECTORY}"
+        )
+        rows.insert(0, ("Program", f"{installation.LINK_PATH}{copied}"))
+    if configuration.is_generated(site):
         rows[-2:] = []
         heading = "There is a server of this command already. What is missing will be added, and nothing is deleted:"
     else:

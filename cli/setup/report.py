@@ -11,17 +11,17 @@ from pathlib import Path
 from ...framework.files import write_private
 from .. import terminal
 from ..invocation import Invocation
-from . import program
-from .first_login import Server
+from . import installation
+from .first_login import LocalServer
 from .service import Service
 from .site import Site
 
-PROFILE = Path("/etc/profile.d/caveau.sh")
+PROFILE_PATH = Path("/etc/profile.d/caveau.sh")
 """The shell profile script that sets the server's address and CA certificate for new login shells."""
 
 
-def keep(
-    run: Invocation, site: Site, local_server: Server, password: str, recovery_key: str, totp_urls: list[str]
+def deliver_credentials(
+    run: Invocation, site: Site, local_server: LocalServer, password: str, recovery_key: str, totp_urls: list[str]
 ) -> None:
     """Print the password and the keys, or write them to the file in ``-save``.
 
@@ -34,34 +34,34 @@ def keep(
         f"Recovery key    {recovery_key or 'was shown before'}\n"
         f"Unseal key      {site.unseal_key.read_text()}\n"
     ) + "".join(f"Authenticator   {url}\n" for url in totp_urls)
-    if saved := run.flags.text("save"):
+    if saved := run.flags.get_string("save"):
         write_private(Path(saved), text.encode(), user=int(os.environ.get("SUDO_UID", -1)))
-        run.say(f"\nThe password and the keys are in {saved}. Move it to a safe place outside this machine.")
-    elif run.once(
-        lambda: run.say(f"\nKeep this in a safe place outside this machine. It is shown only once:\n\n{text}")
+        run.echo(f"\nThe password and the keys are in {saved}. Move it to a safe place outside this machine.")
+    elif run.print_once(
+        lambda: run.echo(f"\nKeep this in a safe place outside this machine. It is shown only once:\n\n{text}")
     ):
         raise OSError
 
 
-def settings(site: Site, local_server: Server) -> str:
+def shell_exports(site: Site, local_server: LocalServer) -> str:
     """Return the shell command that exports VAULT_ADDR and VAULT_CACERT for clients on this machine."""
-    return f"export VAULT_ADDR={local_server.local} VAULT_CACERT={site.authority}"
+    return f"export VAULT_ADDR={local_server.local} VAULT_CACERT={site.ca_file}"
 
 
-def next_steps(site: Site, local_server: Server, runner: Service) -> str:
+def next_steps(site: Site, local_server: LocalServer, runner: Service) -> str:
     """Return the closing message: how to log in, trust the CA, and back up the snapshots."""
-    trust_advice = f"Other machines have to trust {site.authority}."
-    if site.authority.read_bytes():
+    trust_advice = f"Other machines have to trust {site.ca_file}."
+    if site.ca_file.read_bytes():
         trust_advice += f""" Phones find the steps here, after a
 warning, because they do not know the server yet:
 
-{_to_scan(f"{local_server.address}/ui/#/trust/pki")}"""
-    caveau = "caveau" if site.system or shutil.which("caveau") else shlex.quote(str(program.script()))
-    return f"""{runner.state()}
+{_url_with_qr_code(f"{local_server.address}/ui/#/trust/pki")}"""
+    caveau = "caveau" if site.system or shutil.which("caveau") else shlex.quote(str(installation.executable_path()))
+    return f"""{runner.status_message()}
 
 Log in and save a secret, here or at {local_server.address}/ui/:
 
-  {settings(site, local_server)}
+  {shell_exports(site, local_server)}
   {caveau} login -method=userpass username=admin
   {caveau} kv put -mount=secret wifi password=hunter2
 
@@ -73,8 +73,8 @@ Copy {site.snapshots} to another machine regularly, and keep the unseal key else
 whoever has both can read every secret, and nobody can open a snapshot without the key."""
 
 
-def _to_scan(address: str) -> str:
+def _url_with_qr_code(address: str) -> str:
     """Format a URL for output, followed by its QR code if stdout is a terminal that can show one."""
-    if not terminal.shows_blocks(sys.stdout):
+    if not terminal.supports_qr_code(sys.stdout):
         return f"  {address}"
     return f"  {address}\n\n{terminal.qr_code(address)}"

@@ -17,10 +17,10 @@ from pathlib import Path
 from typing import Protocol
 
 from ..errors import CommandError
-from .program import LINK
-from .site import USER, Site, is_taken
+from .installation import LINK_PATH
+from .site import SERVICE_USER, Site, is_port_in_use
 
-_UNIT = Path(__file__).resolve().parents[2] / "systemd" / "caveau.service"
+_SYSTEM_UNIT_PATH = Path(__file__).resolve().parents[2] / "systemd" / "caveau.service"
 _USER_UNIT = """[Unit]
 Description=Caveau secrets server
 
@@ -37,126 +37,133 @@ LimitCORE=0
 WantedBy=default.target
 """
 _PR_SET_PDEATHSIG = 1
-_ENDING_SECONDS = 10.0
+_SHUTDOWN_TIMEOUT_SECONDS = 10.0
 # A machine without a battery-backed clock boots with an old time, so new tokens would expire too early.
-_CLOCK = "[Unit]\nWants=systemd-time-wait-sync.service\n"
-_CLOCK_LIMIT = "[Service]\nTimeoutStartSec=2min\n"  # the network may be down
+_TIME_SYNC_DROP_IN = "[Unit]\nWants=systemd-time-wait-sync.service\n"
+_TIME_SYNC_TIMEOUT_DROP_IN = "[Service]\nTimeoutStartSec=2min\n"  # the network may be down
 
 
 class Service(Protocol):
     """A way to run the server. All methods are idempotent, and may raise CommandError or OSError."""
 
-    about: str
+    description: str
 
-    def start(self, *, again: bool) -> None:
+    def start(self, *, restart: bool) -> None:
         """Start the server, and enable it at boot if possible. With ``restart``, also restart a running one."""
 
     def stop(self) -> None:
         """Stop the server until the next ``start``."""
 
-    def runs(self) -> bool: ...
+    def is_running(self) -> bool: ...
 
-    def problem(self) -> str:
+    def diagnostics(self) -> str:
         """Return log output that helps to explain why the server is not responding."""
 
     def finish(self) -> None:
         """Clean up at the end of the setup, stopping the server if it was only started temporarily."""
 
-    def state(self) -> str:
+    def status_message(self) -> str:
         """Return a message that tells the user whether the server is running after the setup, and how it is started."""
 
     def remove(self) -> None:
         """Stop the server, and uninstall the service."""
 
 
-class Systemd:
+class SystemdService:
     """A systemd system service or, without root, a user service."""
 
     def __init__(self, site: Site) -> None:
         self._site = site
         self._systemctl = site.systemctl.split()
         if site.system:
-            self._folder = Path("/etc/systemd/system")
-            self.about = f"caveau.service, which starts now and after every boot, as the user {USER}"
+            self._unit_directory = Path("/etc/systemd/system")
+            self.description = f"caveau.service, which starts now and after every boot, as the user {SERVICE_USER}"
         else:
-            self._folder = Path(os.environ.get("XDG_CONFIG_HOME") or Path.home() / ".config", "systemd", "user")
-            self.about = "caveau.service of this user, which starts now and after every boot"
-        self._unit = self._folder / "caveau.service"
-        self._clock = self._folder / "caveau.service.d" / "clock.conf"
-        self._clock_limit = self._folder / "systemd-time-wait-sync.service.d" / "caveau.conf"
-        self._lingers = Path("/var/lib/systemd/linger", pwd.getpwuid(os.geteuid()).pw_name)
+            self._unit_directory = Path(os.environ.get("XDG_CONFIG_HOME") or Path.home() / ".config", "systemd", "user")
+            self.description = "caveau.service of this user, which starts now and after every boot"
+        self._unit = self._unit_directory / "caveau.service"
+        self._time_sync_drop_in = self._unit_directory / "caveau.service.d" / "clock.conf"
+        self._timeout_drop_in = self._unit_directory / "systemd-time-wait-sync.service.d" / "caveau.conf"
+        self._linger_file = Path("/var/lib/systemd/linger", pwd.getpwuid(os.geteuid()).pw_name)
 
-    def start(self, *, again: bool) -> None:
-        self._folder.mkdir(parents=True, exist_ok=True)
+    def start(self, *, restart: bool) -> None:
+        self._unit_directory.mkdir(parents=True, exist_ok=True)
         if self._site.system:
-            self._unit.write_text(_UNIT.read_text())
-            if not any(Path("/sys/class/rtc").glob("*")) or _is_raspberry():
-                for file, text in ((self._clock, _CLOCK), (self._clock_limit, _CLOCK_LIMIT)):
+            self._unit.write_text(_SYSTEM_UNIT_PATH.read_text())
+            if not any(Path("/sys/class/rtc").glob("*")) or _is_raspberry_pi():
+                for file, text in (
+                    (self._time_sync_drop_in, _TIME_SYNC_DROP_IN),
+                    (self._timeout_drop_in, _TIME_SYNC_TIMEOUT_DROP_IN),
+                ):
                     file.parent.mkdir(exist_ok=True)
                     file.write_text(text)
         else:
-            command = " ".join(f'"{_escaped(word)}"' for word in _command(self._site))
+            command = " ".join(f'"{_escape_unit_word(word)}"' for word in _server_command(self._site))
             self._unit.write_text(_USER_UNIT.format(command=command))
-            if not self._lingers.exists():  # without lingering, a user service runs only during a login session
+            if not self._linger_file.exists():  # without lingering, a user service runs only during a login session
                 with contextlib.suppress(CommandError):  # not every system allows this without root
-                    run_tool("loginctl", "enable-linger", self._lingers.name)
+                    run_tool("loginctl", "enable-linger", self._linger_file.name)
         run_tool(*self._systemctl, "daemon-reload")
         run_tool(*self._systemctl, "enable", "--quiet", "caveau")
         try:
-            run_tool(*self._systemctl, "restart" if again else "start", "caveau")
+            run_tool(*self._systemctl, "restart" if restart else "start", "caveau")
         except CommandError:
-            raise CommandError(f"The service does not start.\n{self.problem()}") from None
+            raise CommandError(f"The service does not start.\n{self.diagnostics()}") from None
 
     def stop(self) -> None:
         run_tool(*self._systemctl, "stop", "caveau")
 
-    def runs(self) -> bool:
+    def is_running(self) -> bool:
         return not subprocess.run([*self._systemctl, "is-active", "--quiet", "caveau"], check=False).returncode  # noqa: S603
 
-    def problem(self) -> str:
+    def diagnostics(self) -> str:
         journal = ["journalctl", *([] if self._site.system else ["--user"]), "--unit=caveau"]
         command = [*journal, "--lines=30", "--output=cat", "--no-pager"]
         # ours
         result = subprocess.run(command, capture_output=True, text=True, errors="replace", check=False)  # noqa: S603
-        return f"{_told(result.stdout)}\nAll of it: {' '.join(journal)}"
+        return f"{_format_log(result.stdout)}\nAll of it: {' '.join(journal)}"
 
     def finish(self) -> None:
         pass
 
-    def state(self) -> str:
-        if self._site.system or self._lingers.exists():
+    def status_message(self) -> str:
+        if self._site.system or self._linger_file.exists():
             return "The server runs, and starts again after every boot."
-        command = f"sudo loginctl enable-linger {self._lingers.name}"
+        command = f"sudo loginctl enable-linger {self._linger_file.name}"
         return f"The server runs while you are logged in. Let it start with the machine: {command}"
 
     def remove(self) -> None:
         if self._unit.exists():
             run_tool(*self._systemctl, "disable", "--quiet", "--now", "caveau")
-        for file in (self._unit, self._clock, self._clock_limit):
+        for file in (self._unit, self._time_sync_drop_in, self._timeout_drop_in):
             file.unlink(missing_ok=True)
             if file != self._unit and file.parent.is_dir() and not any(file.parent.iterdir()):
                 file.parent.rmdir()
         run_tool(*self._systemctl, "daemon-reload")
 
 
-class ByHand:
+class ChildProcessService:
     """Runs the server as a child process until the setup is complete. Afterwards, the user starts it manually."""
 
     def __init__(self, site: Site, *arguments: str) -> None:
         """``arguments`` are appended to the server's command line."""
         self._site = site
-        self._command = [*_command(site), *arguments]
+        self._command = [*_server_command(site), *arguments]
         if site.system:
-            self._command[:0] = ["runuser", "-u", USER, "--"]
-        self.about = "none: no systemd runs for this user. You start the server, with the command shown at the end"
+            self._command[:0] = ["runuser", "-u", SERVICE_USER, "--"]
+        self.description = (
+            "none: no systemd runs for this user. You start the server, with the command shown at the end"
+        )
         self._process: subprocess.Popen[bytes] | None = None
         self._log = tempfile.TemporaryFile()  # noqa: SIM115  # as long as the process
 
-    def start(self, *, again: bool) -> None:
-        if again:
+    def start(self, *, restart: bool) -> None:
+        if restart:
             self.stop()
-        deadline = time.monotonic() + _ENDING_SECONDS
-        while is_taken(self._site.port + 1) and not is_taken(self._site.port) and time.monotonic() < deadline:
+        deadline = time.monotonic() + _SHUTDOWN_TIMEOUT_SECONDS
+        while (
+            is_port_in_use(self._site.port + 1) and not is_port_in_use(self._site.port) and time.monotonic() < deadline
+        ):
             time.sleep(0.05)  # a killed setup's server is still exiting, and releases this port last
         libc, parent_pid = ctypes.CDLL(None), os.getpid()
 
@@ -174,12 +181,12 @@ class ByHand:
             preexec_fn=exit_with_parent,  # there is only one thread
         )  # fmt: skip
 
-    def runs(self) -> bool:
+    def is_running(self) -> bool:
         return self._process is not None and self._process.poll() is None
 
-    def problem(self) -> str:
+    def diagnostics(self) -> str:
         self._log.seek(0)
-        return _told(self._log.read().decode(errors="replace"))
+        return _format_log(self._log.read().decode(errors="replace"))
 
     def finish(self) -> None:
         self.stop()
@@ -189,43 +196,43 @@ class ByHand:
             self._process.terminate()
             self._process.wait()
 
-    def state(self) -> str:
+    def status_message(self) -> str:
         return f"Start the server with this command, now and after every boot:\n\n  {shlex.join(self._command)}"
 
     def remove(self) -> None:
         pass
 
 
-def service(site: Site) -> Service:
+def select_service(site: Site) -> Service:
     """Return the way to run the server on this machine: with systemd if available, or else as a child process."""
     if site.system:
-        return Systemd(site)
+        return SystemdService(site)
     runtime = Path("/run/user", str(os.geteuid()))
     if os.geteuid() and (runtime / "systemd").is_dir():
         os.environ["XDG_RUNTIME_DIR"] = str(runtime)  # for systemctl; su and sudo unset it or keep another user's
-        return Systemd(site)
-    return ByHand(site)
+        return SystemdService(site)
+    return ChildProcessService(site)
 
 
-def _told(log: str) -> str:
+def _format_log(log: str) -> str:
     """Format a server log for an error message, without the INFO lines that a failing server may repeat."""
     return "Its log says:\n" + "\n".join(line for line in log.splitlines() if " [INFO] " not in line)
 
 
-def _command(site: Site) -> list[str]:
+def _server_command(site: Site) -> list[str]:
     """Return the command line that starts the server."""
-    executable = [str(LINK)] if site.system else [sys.executable, "-P", "-m", "caveau"]
-    return [*executable, "server", f"-config={site.file}"]
+    executable = [str(LINK_PATH)] if site.system else [sys.executable, "-P", "-m", "caveau"]
+    return [*executable, "server", f"-config={site.config_file}"]
 
 
-def _escaped(word: str) -> str:
+def _escape_unit_word(word: str) -> str:
     """Escape a word for use inside double quotes in a unit file; see systemd.service(5)."""
     for special, escaped in (("\\", "\\\\"), ('"', '\\"'), ("%", "%%"), ("$", "$$")):
         word = word.replace(special, escaped)
     return word
 
 
-def _is_raspberry() -> bool:
+def _is_raspberry_pi() -> bool:
     """Return whether this is a Raspberry Pi. Even models with a real-time clock ship without its battery."""
     try:
         return b"Raspberry Pi" in Path("/proc/device-tree/model").read_bytes()

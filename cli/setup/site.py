@@ -12,7 +12,7 @@ from typing import NamedTuple
 from ..errors import CommandError
 from ..flags import Flags
 
-USER = "caveau"
+SERVICE_USER = "caveau"
 _NAME = re.compile(r"[A-Za-z0-9]([A-Za-z0-9.-]*[A-Za-z0-9])?|[0-9a-fA-F:]*:[0-9a-fA-F:.]*")
 
 
@@ -29,20 +29,20 @@ class Site(NamedTuple):
     port: int
 
     @classmethod
-    def of(cls, flags: Flags) -> Site:
+    def from_flags(cls, flags: Flags) -> Site:
         """Build the site from the flags: system-wide for root with systemd, and otherwise in the user's XDG
         directories.
 
         Raises CommandError if ``-name`` or ``-port`` is invalid.
         """
-        names = flags.texts("name")
+        names = flags.get_strings("name")
         for name in names:
             if not _NAME.fullmatch(name):
                 raise CommandError(f"-name must be a name or an address, such as vault.home or 192.168.1.5: {name}", 1)
-        port = flags.number("port") or 8200
+        port = flags.get_int("port") or 8200
         if not 1024 <= port < 65535:
             raise CommandError("-port must be from 1024 to 65534", 1)
-        names = list(dict.fromkeys([*names, *_own_names()]))
+        names = list(dict.fromkeys([*names, *_machine_names()]))
         if os.geteuid() == 0 and Path("/run/systemd/system").is_dir():
             return cls(Path("/etc/caveau"), Path("/var/lib/caveau"), True, tuple(names), port)
         config = os.environ.get("XDG_CONFIG_HOME") or "~/.config"
@@ -51,7 +51,7 @@ class Site(NamedTuple):
         return cls(directories[0], directories[1], False, tuple(names), port)
 
     @property
-    def file(self) -> Path:
+    def config_file(self) -> Path:
         """The path of the configuration file."""
         return self.config / "caveau.hcl"
 
@@ -60,12 +60,12 @@ class Site(NamedTuple):
         return self.config / "unseal.key"
 
     @property
-    def password(self) -> Path:
+    def password_file(self) -> Path:
         """The file with the initial admin password. It exists until the password has been shown to the user."""
         return self.config / "admin.password"
 
     @property
-    def authority(self) -> Path:
+    def ca_file(self) -> Path:
         """The file with the certificate of the CA that issues the server's certificates."""
         return self.config / "ca.pem"
 
@@ -82,7 +82,7 @@ class Site(NamedTuple):
         return "systemctl" if self.system else "systemctl --user"
 
     @property
-    def local(self) -> str:
+    def local_address(self) -> str:
         """The address for clients on this machine."""
         return f"https://127.0.0.1:{self.port}"
 
@@ -93,7 +93,7 @@ class Site(NamedTuple):
         return f"https://{f'[{host}]' if ':' in host else host}:{self.port}"
 
 
-def is_taken(port: int) -> bool:
+def is_port_in_use(port: int) -> bool:
     """Return whether a TCP port is already in use."""
     with socket.socket() as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -106,7 +106,7 @@ def is_taken(port: int) -> bool:
     return False
 
 
-def _own_names() -> list[str]:
+def _machine_names() -> list[str]:
     """Return this machine's host names and IP addresses, with the most suitable for clients first."""
     host = socket.gethostname()
     if not _NAME.fullmatch(host) or host == "localhost":
@@ -114,10 +114,10 @@ def _own_names() -> list[str]:
     names = [host] if "." in host else []
     if host and not names and Path("/run/avahi-daemon/pid").exists():  # Avahi publishes this name with mDNS
         names.append(f"{host}.local")
-    return [*names, *_addresses(), *([host] if host and host not in names else [])]
+    return [*names, *_default_route_addresses(), *([host] if host and host not in names else [])]
 
 
-def _addresses() -> list[str]:
+def _default_route_addresses() -> list[str]:
     """Return the IPv4 addresses of the interfaces with a default route, which excludes container networks."""
     import psutil
 

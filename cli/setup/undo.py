@@ -8,9 +8,9 @@ from pathlib import Path
 
 from ..errors import CommandError
 from ..invocation import Invocation
-from . import configuration, program, report
-from .service import run_tool, service
-from .site import USER, Site
+from . import configuration, installation, report
+from .service import run_tool, select_service
+from .site import SERVICE_USER, Site
 
 
 def undo(run: Invocation, site: Site, confirm: Callable[[Invocation], bool]) -> int:
@@ -18,26 +18,26 @@ def undo(run: Invocation, site: Site, confirm: Callable[[Invocation], bool]) -> 
 
     Raises CommandError if the server was not installed by ``caveau setup``, and OSError if a file cannot be removed.
     """
-    if not configuration.is_ours(site):
-        raise CommandError(f"There is nothing to undo: {site.file} is not from this command", 1)
-    runner, delete_data = service(site), run.flags.on("delete-data")
+    if not configuration.is_generated(site):
+        raise CommandError(f"There is nothing to undo: {site.config_file} is not from this command", 1)
+    runner, delete_data = select_service(site), run.flags.get_bool("delete-data")
     kept = f"{site.state} and {site.config}"
     removed = ["the service"] + ["the program"] * site.system
-    run.say(f"This stops the server, and removes {' and '.join(removed)}.")
-    run.say(f"It DELETES ALL SECRETS, snapshots and keys in {kept}." if delete_data else f"{kept} stay as they are.")
-    if run.flags.on("dry-run") or not confirm(run):
+    run.echo(f"This stops the server, and removes {' and '.join(removed)}.")
+    run.echo(f"It DELETES ALL SECRETS, snapshots and keys in {kept}." if delete_data else f"{kept} stay as they are.")
+    if run.flags.get_bool("dry-run") or not confirm(run):
         return 0
     runner.remove()
     if site.system:
-        report.PROFILE.unlink(missing_ok=True)
+        report.PROFILE_PATH.unlink(missing_ok=True)
     if delete_data:
-        _delete(site)
+        _delete_data(site)
     if site.system:
-        program.remove()
-    return run.say("Done." if delete_data else "Done. To go on with the same data, run caveau setup again.")
+        installation.remove()
+    return run.echo("Done." if delete_data else "Done. To go on with the same data, run caveau setup again.")
 
 
-def _delete(site: Site) -> None:
+def _delete_data(site: Site) -> None:
     """Delete the data, logs, service user and configuration.
 
     The configuration is deleted last, so that an interrupted undo can be run again.
@@ -45,5 +45,5 @@ def _delete(site: Site) -> None:
     shutil.rmtree(site.state, ignore_errors=False) if site.state.exists() else None
     if site.system:
         shutil.rmtree(Path("/var/log/caveau"), ignore_errors=True)
-        run_tool("userdel", USER)
+        run_tool("userdel", SERVICE_USER)
     shutil.rmtree(site.config)

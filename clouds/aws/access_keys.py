@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from ...framework.clock import parse_rfc3339
-from .api import MISSING, AssumedRole, AwsApi, AwsError, C
+from .api import NO_SUCH_ENTITY, AssumedRole, AwsApi, AwsError, C
 from .signature import Credentials
 
-_SOON = 600  # A key is created within this time of its request, allowing for clock skew.
+_CREATION_WINDOW_SECONDS = 600  # A key is created within this time of its request, allowing for clock skew.
 
 
-async def access_keys(api: AwsApi[C], user: str, role: AssumedRole | None = None) -> dict[str, float]:
+async def list_access_keys(api: AwsApi[C], user: str, role: AssumedRole | None = None) -> dict[str, float]:
     """Return the creation time of each of a user's access keys, by key ID. Raises AwsError on failure."""
     items = await api.iam_list("ListAccessKeys", "AccessKeyMetadata", role, UserName=user)
     return {item.findtext("AccessKeyId", ""): parse_rfc3339(item.findtext("CreateDate", "")) for item in items}
@@ -29,17 +29,17 @@ async def delete_access_key(api: AwsApi[C], user: str, key: str, role: AssumedRo
     try:
         await api.iam("DeleteAccessKey", role, UserName=user, AccessKeyId=key)
     except AwsError as error:
-        if error.code != MISSING:
+        if error.code != NO_SUCH_ENTITY:
             raise
 
 
-async def delete_unknown_keys(
+async def delete_orphaned_keys(
     api: AwsApi[C], user: str, stored_keys: set[str], started_at: float, role: AssumedRole | None = None
 ) -> None:
     """Delete access keys that an interrupted request created but did not store.
 
     These are the keys that are not in ``stored_keys`` and were created around ``started_at``, the time of the request.
     """
-    for key, created in (await access_keys(api, user, role)).items():
-        if key not in stored_keys and abs(created - started_at) < _SOON:
+    for key, created in (await list_access_keys(api, user, role)).items():
+        if key not in stored_keys and abs(created - started_at) < _CREATION_WINDOW_SECONDS:
             await delete_access_key(api, user, key, role)

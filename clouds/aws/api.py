@@ -17,31 +17,31 @@ from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest, ServiceFailed
 from ...framework.http_client import BaseHttpClient, TransportError
 from ...framework.records import dataclass
-from ...framework.retries import FAULTS, AwsRetries
-from ..aws_hosts import partition, regional_host
-from ..own_credentials import Permission, check_recipients
+from ...framework.retries import TRANSIENT_STATUSES, AwsRetries
+from ..aws_hosts import get_partition, regional_host
+from ..server_credentials import Permission, check_recipients
 from .arn import Principal
-from .config import AwsConfig, url
-from .identity import OwnCredentials
-from .signature import Credentials, signed
+from .config import AwsConfig, normalize_url
+from .identity import AmbientCredentials
+from .signature import Credentials, sign_request
 
 Element = ElementTree.Element
 C = TypeVar("C", bound=AwsConfig)
 
-FORM = "application/x-www-form-urlencoded; charset=utf-8"
-MISSING = "NoSuchEntity"
+FORM_CONTENT_TYPE = "application/x-www-form-urlencoded; charset=utf-8"
+NO_SUCH_ENTITY = "NoSuchEntity"
 """The error code for a user, key or policy that does not exist."""
 
 _VERSIONS = {"sts": "2011-06-15", "iam": "2010-05-08", "ec2": "2016-11-15"}
 _NAMESPACE = re.compile(r"""\sxmlns=("[^"]*"|'[^']*')""")
-_ONCE = frozenset({"CreateUser", "CreateAccessKey"})
+_NON_IDEMPOTENT_ACTIONS = frozenset({"CreateUser", "CreateAccessKey"})
 """Actions that must not be retried if they may have taken effect."""
-_OF_OLD_THINGS = ("Delete", "Detach", "List", "Remove")
+_EXISTING_ENTITY_ACTIONS = ("Delete", "Detach", "List", "Remove")
 """Prefixes of the actions for which a missing entity is not retried as an eventual consistency delay."""
-_RETRIES = 3
-_SESSION = 900  # Lifetime of assumed role credentials.
-_RESERVE = 60
-_MOST_PAGES = 1000
+_DEFAULT_MAX_RETRIES = 3
+_SESSION_TTL_SECONDS = 900  # Lifetime of assumed role credentials.
+_EXPIRY_MARGIN_SECONDS = 60
+_MAX_PAGES = 1000
 
 
 class AwsError(ServiceFailed):
@@ -54,7 +54,7 @@ class AwsError(ServiceFailed):
     def __init__(self, message: str, code: str = "", *, status: int = 0) -> None:
         super().__init__(message, temporary=AwsRetries(0, awaits_new=False).is_temporary(status, code.encode()))
         self.code = code
-        self.refused = status not in (0, *FAULTS)
+        self.refused = status not in (0, *TRANSIENT_STATUSES)
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +74,7 @@ class AwsApi(Generic[C]):
         self.config = config
         self.now = clock.time
         self._clock, self._http = clock, http
-        self._own, self._may_use_own = OwnCredentials(), server_credentials
+        self._ambient_credentials, self._ambient_permission = AmbientCredentials(), server_credentials
         self._assumed: dict[AssumedRole, tuple[Credentials, float]] = {}
 
     async def iam(
@@ -85,10 +85,10 @@ class AwsApi(Generic[C]):
         ``partition_name`` defaults to the partition of the configured region. Raises AwsError or InvalidRequest on
         failure.
         """
-        target = partition(partition_name or self.config.partition)
-        address = url(self.config.iam_endpoint) or f"https://{target.iam}"
-        credentials = await self._credentials(role, address)
-        response = await self._ask("iam", address, target.home, credentials, action, parameters)
+        target = get_partition(partition_name or self.config.partition)
+        address = normalize_url(self.config.iam_endpoint) or f"https://{target.iam}"
+        credentials = await self._request_credentials(role, address)
+        response = await self._call("iam", address, target.home, credentials, action, parameters)
         result = response.find(f"{action}Result")
         return response if result is None else result  # Many actions have no result element.
 
@@ -97,7 +97,7 @@ class AwsApi(Generic[C]):
     ) -> list[Element]:
         """Call a paginated IAM action, and return the members of the list named ``items`` from all pages."""
         members: list[Element] = []
-        for _ in range(_MOST_PAGES):
+        for _ in range(_MAX_PAGES):
             result = await self.iam(action, role, **parameters)
             members += result.iterfind(f"{items}/member")
             if result.findtext("IsTruncated") != "true":
@@ -112,98 +112,114 @@ class AwsApi(Generic[C]):
 
         Raises AwsError or InvalidRequest on failure.
         """
-        address = url(endpoint) or f"https://{regional_host('ec2', region)}"
-        return await self._ask("ec2", address, region, await self._credentials(role, address), action, parameters)
+        address = normalize_url(endpoint) or f"https://{regional_host('ec2', region)}"
+        return await self._call(
+            "ec2", address, region, await self._request_credentials(role, address), action, parameters
+        )
 
     async def sts(self, action: str, **parameters: str) -> Element:
         """Call an STS action with the configured credentials and return its result element.
 
         Raises AwsError or InvalidRequest on failure.
         """
-        endpoints = self.config.sts_places(self.config.partition)
-        return await self._ask_sts(
-            endpoints, await self._configured(*(endpoint for endpoint, _ in endpoints)), action, parameters
+        endpoints = self.config.sts_endpoints(self.config.partition)
+        return await self._call_sts(
+            endpoints, await self._base_credentials(*(endpoint for endpoint, _ in endpoints)), action, parameters
         )
 
     async def send(self, address: str, headers: Mapping[str, str], body: bytes, action: str = "") -> Element:
         """Send a signed request, with retries, and return the parsed XML response. Raises AwsError on failure."""
         retries = partial(
             AwsRetries,
-            most=_RETRIES if self.config.max_retries < 0 else self.config.max_retries,
-            repeatable=action not in _ONCE,
-            awaits_new=not action.startswith(_OF_OLD_THINGS),
+            most=_DEFAULT_MAX_RETRIES if self.config.max_retries < 0 else self.config.max_retries,
+            repeatable=action not in _NON_IDEMPOTENT_ACTIONS,
+            awaits_new=not action.startswith(_EXISTING_ENTITY_ACTIONS),
         )
         try:
             response = await self._http.request("POST", address, headers=headers, body=body, retries=retries)
         except TransportError as error:
             raise AwsError(f"AWS cannot be reached: {error}") from None
-        root = _parse(response.body)
+        root = _parse_xml(response.body)
         if response.status != 200 or root is None:
-            code, reason = _reason(root)
+            code, reason = _parse_error(root)
             raise AwsError(f"received error code {response.status} from AWS: {reason}", code, status=response.status)
         return root
 
-    async def _configured(self, *urls: str) -> Credentials:
+    async def _base_credentials(self, *urls: str) -> Credentials:
         """Return the configured credentials, or else the server's ambient credentials if they may be sent to
         ``urls``.
         """
-        return self.config.credentials() or await own_credentials(
-            self._own, self._clock, self._http, *urls, allowed=self._may_use_own
+        return self.config.credentials() or await get_ambient_credentials(
+            self._ambient_credentials, self._clock, self._http, *urls, allowed=self._ambient_permission
         )
 
-    async def _credentials(self, role: AssumedRole | None, address: str) -> Credentials:
+    async def _request_credentials(self, role: AssumedRole | None, address: str) -> Credentials:
         """Return the credentials for a request to ``address``, assuming ``role`` if one is given."""
         if role is None:
-            return await self._configured(address)
-        endpoints = self.config.sts_places(Principal.parse(role.arn).partition)
-        source_credentials = await self._configured(address, *(endpoint for endpoint, _ in endpoints))
+            return await self._base_credentials(address)
+        endpoints = self.config.sts_endpoints(Principal.parse(role.arn).partition)
+        source_credentials = await self._base_credentials(address, *(endpoint for endpoint, _ in endpoints))
         now = self._clock.time()
         cached = self._assumed.get(role)
         if cached is None or cached[1] <= now:
-            parameters = {"RoleArn": role.arn, "RoleSessionName": role.session, "DurationSeconds": str(_SESSION)}
+            parameters = {
+                "RoleArn": role.arn,
+                "RoleSessionName": role.session,
+                "DurationSeconds": str(_SESSION_TTL_SECONDS),
+            }
             if role.external_id:
                 parameters["ExternalId"] = role.external_id
-            result = await self._ask_sts(endpoints, source_credentials, "AssumeRole", parameters)
-            cached = self._assumed[role] = temporary(result), now + _SESSION - _RESERVE
+            result = await self._call_sts(endpoints, source_credentials, "AssumeRole", parameters)
+            cached = self._assumed[role] = (
+                parse_sts_credentials(result),
+                now + _SESSION_TTL_SECONDS - _EXPIRY_MARGIN_SECONDS,
+            )
         return cached[0]
 
-    async def _ask_sts(
+    async def _call_sts(
         self, endpoints: Sequence[tuple[str, str]], credentials: Credentials, action: str, parameters: Mapping[str, str]
     ) -> Element:
         """Call an STS action, failing over to the next endpoint if one is unavailable."""
         for address, region in endpoints[:-1]:
             try:
-                return await self._result_of_sts(address, region, credentials, action, parameters)
+                return await self._call_sts_endpoint(address, region, credentials, action, parameters)
             except AwsError as error:
                 if error.refused:
                     raise
-        return await self._result_of_sts(*endpoints[-1], credentials, action, parameters)
+        return await self._call_sts_endpoint(*endpoints[-1], credentials, action, parameters)
 
-    async def _result_of_sts(
+    async def _call_sts_endpoint(
         self, address: str, region: str, credentials: Credentials, action: str, parameters: Mapping[str, str]
     ) -> Element:
         """Call an action at one STS endpoint and return its result element."""
-        response = await self._ask("sts", address, region, credentials, action, parameters)
+        response = await self._call("sts", address, region, credentials, action, parameters)
         result = response.find(f"{action}Result")
         if result is None:
             raise AwsError(f"AWS has answered {action} without a result")
         return result
 
-    async def _ask(
+    async def _call(
         self, service: str, address: str, region: str, credentials: Credentials, action: str,
         parameters: Mapping[str, str],
     ) -> Element:  # fmt: skip
         """Sign and send a Query API request, and return the parsed response."""
         body = urlencode({"Action": action, "Version": _VERSIONS[service], **parameters}).encode()
-        headers = signed(
-            credentials, region, self._clock.time(), "POST", "/", {},
-            {"host": urlsplit(address).netloc, "content-type": FORM}, hashlib.sha256(body).hexdigest(), service,
-        )  # fmt: skip
+        headers = sign_request(
+            credentials,
+            region,
+            self._clock.time(),
+            "POST",
+            "/",
+            {},
+            {"host": urlsplit(address).netloc, "content-type": FORM_CONTENT_TYPE},
+            hashlib.sha256(body).hexdigest(),
+            service,
+        )
         return await self.send(address.rstrip("/") + "/", headers, body, action)
 
 
-async def own_credentials(
-    provider: OwnCredentials, clock: Clock, http: BaseHttpClient, *urls: str, allowed: Permission
+async def get_ambient_credentials(
+    provider: AmbientCredentials, clock: Clock, http: BaseHttpClient, *urls: str, allowed: Permission
 ) -> Credentials:
     """Return the server's ambient credentials for requests to ``urls``.
 
@@ -219,7 +235,7 @@ async def own_credentials(
     return credentials
 
 
-def temporary(result: Element) -> Credentials:
+def parse_sts_credentials(result: Element) -> Credentials:
     """Extract the temporary credentials from an STS result. Raises AwsError if they are missing."""
     key, secret, token = (
         result.findtext(f"Credentials/{name}", "") for name in ("AccessKeyId", "SecretAccessKey", "SessionToken")
@@ -229,7 +245,7 @@ def temporary(result: Element) -> Credentials:
     return Credentials(key, secret, token)
 
 
-def _parse(raw: bytes) -> Element | None:
+def _parse_xml(raw: bytes) -> Element | None:
     """Parse an XML response and strip its namespace. Return None if it is malformed or contains declarations."""
     text = raw.decode("utf-8", "replace")
     if "<!" in text:  # AWS never sends DTD declarations, and they would allow entity expansion attacks.
@@ -240,7 +256,7 @@ def _parse(raw: bytes) -> Element | None:
         return None
 
 
-def _reason(response: Element | None) -> tuple[str, str]:
+def _parse_error(response: Element | None) -> tuple[str, str]:
     """Return the error code and message of an error response."""
     error = None if response is None else response.find(".//Error")
     if error is None:

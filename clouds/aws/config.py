@@ -8,10 +8,10 @@ from typing import Annotated, Self
 
 from ...framework.params import Field, Params
 from ...framework.records import dataclass
-from ...framework.schedules import AutomatedRotation, given_schedule
-from ...framework.stored_config import check_url, still_sent
+from ...framework.schedules import AutomatedRotation, normalize_schedule_changes
+from ...framework.stored_config import changed_address_warnings, check_url
 from ...framework.wire import LINE
-from ..aws_hosts import is_host_of, partition, partition_of, regional_host
+from ..aws_hosts import get_partition, is_service_host, partition_of, regional_host
 from .signature import Credentials
 
 
@@ -43,25 +43,25 @@ class AwsConfig(AutomatedRotation):
         """Return the name and value of each custom endpoint setting."""
         return [("iam_endpoint", self.iam_endpoint), ("sts_endpoint", self.sts_endpoint)]
 
-    def sts_places(self, partition_name: str) -> list[tuple[str, str]]:
+    def sts_endpoints(self, partition_name: str) -> list[tuple[str, str]]:
         """Return the URL and region of each STS endpoint, in failover order.
 
         Raises InvalidRequest if the partition or region is unknown.
         """
-        region = self.sts_region or partition(partition_name).home
-        return [(url(self.sts_endpoint) or f"https://{regional_host('sts', region)}", region)]
+        region = self.sts_region or get_partition(partition_name).home
+        return [(normalize_url(self.sts_endpoint) or f"https://{regional_host('sts', region)}", region)]
 
-    def written(self, p: Params, now: float) -> Self:
+    def apply_update(self, p: Params, now: float) -> Self:
         """Return the configuration with a request's changes applied. Raises InvalidRequest if the result is invalid."""
         updates = {name: getattr(p, name) for name in p.given & self.specs().keys()}
-        config = replace(self, **given_schedule(updates))
+        config = replace(self, **normalize_schedule_changes(updates))
         config.check()
-        config = config.scheduled(self, now)
+        config = config.with_next_rotation(self, now)
         if "access_key" in p.given and not config.access_key and "secret_key" not in p.given:
             config = replace(config, secret_key="")  # This is how Terraform removes credentials.
         for name, address in config.endpoints():
             if address and (name, address) not in self.endpoints():
-                check_url(name, url(address))
+                check_url(name, normalize_url(address))
         return config
 
     def warnings(self) -> list[str]:
@@ -71,7 +71,7 @@ class AwsConfig(AutomatedRotation):
         missing = "secret_key" if self.access_key else "access_key"
         return [f"{missing} is missing: until it is set, the server's own credentials are used."]
 
-    def warnings_after(self, old: Self, p: Params) -> list[str]:
+    def update_warnings(self, old: Self, p: Params) -> list[str]:
         """Return the warnings for an update from ``old``, including one for each new endpoint that gets the stored
         key.
         """
@@ -80,15 +80,20 @@ class AwsConfig(AutomatedRotation):
             for name, address in self.endpoints()
             if address
             and (name, address) not in old.endpoints()
-            and not is_host_of("sts|iam|ec2", address.removeprefix("https://").rstrip("/"))
+            and not is_service_host("sts|iam|ec2", address.removeprefix("https://").rstrip("/"))
         ]
         has_credentials = old.credentials() and self.credentials()
         return [
             *self.warnings(),
-            *(warning for name in changed if has_credentials for warning in still_sent(p, name, "secret_key")),
+            *(
+                warning
+                for name in changed
+                if has_credentials
+                for warning in changed_address_warnings(p, name, "secret_key")
+            ),
         ]
 
 
-def url(address: str) -> str:
+def normalize_url(address: str) -> str:
     """Return an endpoint setting as a URL, adding ``https://`` if it is only a host."""
     return f"https://{address}" if address and "://" not in address else address

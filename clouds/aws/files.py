@@ -11,13 +11,13 @@ from collections.abc import Mapping
 from ...framework.optional_packages import MissingExtra, extra
 from .signature import Credentials
 
-_OF_LIBRARY = frozenset({
+_BOTOCORE_SETTINGS = frozenset({
     "credential_process", "login_session", "role_arn", "sso_account_id", "sso_session", "web_identity_token_file",
 })  # fmt: skip
 """Profile settings that name a credential source for which botocore is needed."""
 
 
-def profile(name: str = "", file: str = "") -> Mapping[str, str]:
+def load_profile(name: str = "", file: str = "") -> Mapping[str, str]:
     """Return the settings of a profile, by default the one in AWS_PROFILE. ``file`` overrides the credentials file.
 
     Raises ValueError if a file cannot be parsed or a named profile does not exist.
@@ -40,22 +40,22 @@ def profile(name: str = "", file: str = "") -> Mapping[str, str]:
     return settings
 
 
-def credentials(name: str = "", file: str = "", *, access_keys: bool = True) -> Credentials | None:
+def load_credentials(name: str = "", file: str = "", *, access_keys: bool = True) -> Credentials | None:
     """Return the credentials of a profile, or None. Raises ValueError if they cannot be obtained.
 
     With ``access_keys`` false, static keys in the file are ignored, because a pod's IAM role takes precedence over
     them.
     """
-    settings = profile(name, file)
-    if not _OF_LIBRARY.isdisjoint(settings):
-        return _of_library(name, file)
+    settings = load_profile(name, file)
+    if not _BOTOCORE_SETTINGS.isdisjoint(settings):
+        return _credentials_from_botocore(name, file)
     key, secret, session = (
         settings.get(f"aws_{name}", "") for name in ("access_key_id", "secret_access_key", "session_token")
     )
     return Credentials(key, secret, session) if key and secret and access_keys else None
 
 
-def _of_library(name: str, file: str) -> Credentials | None:
+def _credentials_from_botocore(name: str, file: str) -> Credentials | None:
     """Resolve a profile's credentials with botocore, which supports assumed roles, SSO and credential processes."""
     try:
         with extra("awskms", "this kind of credentials in ~/.aws"):

@@ -16,7 +16,7 @@ from ...framework.params import NoParams
 from ...framework.routes import update
 from ...framework.storage import ReadView
 from ..rotated_secret import RotatedSecret
-from .access_keys import access_keys, create_access_key, delete_access_key, delete_unknown_keys
+from .access_keys import create_access_key, delete_access_key, delete_orphaned_keys, list_access_keys
 from .api import AwsApi, C
 
 
@@ -29,7 +29,7 @@ class AwsRoot(RotatedSecret[C]):
         super().__init__(context)
         self._http = HttpClient()
         self._api: AwsApi[C] | None = None
-        self._rotating = asyncio.Lock()
+        self._rotation_lock = asyncio.Lock()
 
     async def cleanup(self) -> None:
         await self._http.close()
@@ -38,10 +38,10 @@ class AwsRoot(RotatedSecret[C]):
         """Return the AWS client, which is cached until the configuration changes."""
         config: Any = await self.config(storage) or self.record()
         if self._api is None or self._api.config != config:
-            self._api = self._client(config)
+            self._api = self._create_client(config)
         return self._api
 
-    def _client(self, config: C) -> AwsApi[C]:
+    def _create_client(self, config: C) -> AwsApi[C]:
         return AwsApi(config, self.clock, self._http, server_credentials=self.context.server_credentials)
 
     @update("config/rotate-root", external=True)
@@ -55,30 +55,30 @@ class AwsRoot(RotatedSecret[C]):
 
     async def rotate_secret(self) -> str:
         """Create a new access key, store it as pending, and return its ID."""
-        async with self._rotating:
-            config = await self.system.transact(self.to_rotate)
-            api = self._client(config)
+        async with self._rotation_lock:
+            config = await self.system.transact(self.config_for_rotation)
+            api = self._create_client(config)
             user = (await api.iam("GetUser")).findtext("User/UserName", "")
-            if list(await access_keys(api, user)) != [config.access_key]:
+            if list(await list_access_keys(api, user)) != [config.access_key]:
                 raise InvalidRequest(f"access_key must be the only access key of the user {user}: delete the other one")
             async with self.system.intend("rotation", {"user": user}) as intent:
                 new_key = await create_access_key(api, user)
                 pending = {"user": user, "old": config.access_key, "new": new_key.key_id, "secret": new_key.secret}
-                await self.store_new(config, pending, intent)
+                await self.store_pending(config, pending, intent)
         return new_key.key_id
 
     @recover("rotation")
     async def settle_rotation(self, req: Request, intent: Intent) -> None:
         """Recover from an interrupted rotation by deleting the access key that was created but not stored."""
-        async with self._rotating:
+        async with self._rotation_lock:
             config = await self.config(req.storage)
             if config is None:  # There are no credentials left to delete it with.
                 return
             await self.check_no_rotation(req.storage)  # The new key of a pending rotation must not be deleted.
             api, user = await self.api(req.storage), intent.details["user"]
             # Otherwise the configuration now belongs to another IAM user.
-            if config.access_key in await access_keys(api, user):
-                await delete_unknown_keys(api, user, {config.access_key}, intent.time)
+            if config.access_key in await list_access_keys(api, user):
+                await delete_orphaned_keys(api, user, {config.access_key}, intent.time)
 
     def with_new_secret(self, config: C, pending: Mapping[str, Any]) -> C | None:
         # Earlier versions stored the new key in the configuration immediately.
@@ -87,6 +87,6 @@ class AwsRoot(RotatedSecret[C]):
         return config if config.access_key == pending["new"] else None
 
     async def delete_old_secret(self, config: C, pending: Mapping[str, Any]) -> None:
-        api = self._client(config)
-        if pending["old"] in await access_keys(api, pending["user"]):
+        api = self._create_client(config)
+        if pending["old"] in await list_access_keys(api, pending["user"]):
             await delete_access_key(api, pending["user"], pending["old"])

@@ -11,7 +11,7 @@ from urllib.parse import quote
 
 from ...framework.records import dataclass
 
-EMPTY = hashlib.sha256().hexdigest()
+EMPTY_BODY_DIGEST = hashlib.sha256().hexdigest()
 """The digest of an empty body."""
 
 
@@ -27,7 +27,7 @@ def query_string(query: Mapping[str, str]) -> str:
     return "&".join(f"{quote(name, safe='')}={quote(value, safe='')}" for name, value in sorted(query.items()))
 
 
-def signed(
+def sign_request(
     credentials: Credentials,
     region: str,
     now: float,

@@ -13,14 +13,14 @@ from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest
 from ...framework.http_client import DEFAULT_TIMEOUT_SECONDS, BaseHttpClient
 from ...framework.messages import NOTHING
-from ..own_credentials import Permission, check_recipients
+from ..server_credentials import Permission, check_recipients
 from . import identity
 from .config import AzureAccess
 
-_RESERVE = 60
-_PAGES = 20
-_LONGEST_NAME = 260
-_BUSY = b"Directory_ConcurrencyViolation"  # Entra ID rejected a change because of concurrent changes.
+_EXPIRY_MARGIN_SECONDS = 60
+_MAX_PAGES = 20
+_MAX_NAME_LENGTH = 260
+_CONCURRENCY_ERROR = b"Directory_ConcurrencyViolation"  # Entra ID rejected a change because of concurrent changes.
 
 
 class AzureClient:
@@ -39,11 +39,11 @@ class AzureClient:
         are passed to ``json_api``. Note that Azure's error details can name directory objects.
         """
         self.access, self._clock, self._client = access, clock, client
-        self._may_use_own, self._metadata = server_credentials, metadata
+        self._ambient_permission, self._metadata = server_credentials, metadata
         self._service, self._explains = service, explains
         self._tokens: dict[str, tuple[str, float]] = {}  # Access tokens and their refresh times, by audience.
 
-    async def ask(
+    async def request(
         self, method: str, api: str, path: str, query: Mapping[str, str] = NOTHING,
         body: Mapping[str, Any] | None = None, *, audience: str = "", seconds: float = DEFAULT_TIMEOUT_SECONDS,
         **retries: Any,
@@ -54,11 +54,11 @@ class AzureClient:
         ApiRetries. Raises ApiError or InvalidRequest on failure.
         """
         parts = path.strip("/").split("/")
-        if not all(part.strip(".") and part.isprintable() and len(part) <= _LONGEST_NAME for part in parts):
+        if not all(part.strip(".") and part.isprintable() and len(part) <= _MAX_NAME_LENGTH for part in parts):
             raise InvalidRequest("a name of an Azure resource has other characters")
         url = f"{api}{quote(path, safe='/$')}" + (f"?{urlencode(query)}" if query else "")
-        retries["temporary"] = (_BUSY, *retries.get("temporary", ()))
-        token = await self._token(api, audience or api)
+        retries["temporary"] = (_CONCURRENCY_ERROR, *retries.get("temporary", ()))
+        token = await self._get_token(api, audience or api)
         return await self._send(method, url, token=token, body=body, seconds=seconds, **retries)
 
     async def _send(
@@ -66,52 +66,52 @@ class AzureClient:
         form: bytes | None = None, headers: Mapping[str, str] = NOTHING, seconds: float = DEFAULT_TIMEOUT_SECONDS,
         **retries: Any,
     ) -> dict[str, Any]:  # fmt: skip
-        return await json_api.ask(
+        return await json_api.request_json(
             self._client, self._service, method, url, token=token, body=body, form=form, headers=headers,
             retries={**self.access.retries, **retries}, seconds=seconds, explains=self._explains,
         )  # fmt: skip
 
-    async def each(self, api: str, path: str, query: Mapping[str, str]) -> AsyncIterator[Mapping[str, Any]]:
+    async def paginate(self, api: str, path: str, query: Mapping[str, str]) -> AsyncIterator[Mapping[str, Any]]:
         """Yield the items of a paginated list, following its next-page links. Raises ApiError on failure."""
-        for _ in range(_PAGES):
-            response = await self.ask("GET", api, path, query)
+        for _ in range(_MAX_PAGES):
+            response = await self.request("GET", api, path, query)
             for item in response.get("value", ()):
                 yield item
             if not (next_link := response.get("nextLink") or response.get("@odata.nextLink")):
                 return
             query = dict(parse_qsl(urlsplit(next_link).query))
 
-    async def _token(self, api: str, audience: str) -> str:
+    async def _get_token(self, api: str, audience: str) -> str:
         """Return an access token for an API. It is cached until shortly before it expires."""
         token, refresh_at = self._tokens.get(audience, ("", 0.0))
         if refresh_at > self._clock.time():
             return token
         try:
-            response = await self._new_token(api, audience)
+            response = await self._fetch_token(api, audience)
         except json_api.ApiError as error:
             raise json_api.NoToken("Azure", error) from None
         token, lifetime = json_api.access_token("Azure", response)
-        self._tokens[audience] = token, self._clock.time() + lifetime - _RESERVE
+        self._tokens[audience] = token, self._clock.time() + lifetime - _EXPIRY_MARGIN_SECONDS
         return token
 
-    async def _new_token(self, api: str, audience: str) -> Mapping[str, Any]:
+    async def _fetch_token(self, api: str, audience: str) -> Mapping[str, Any]:
         """Request an access token as the configured application, or else with the server's ambient credentials."""
         access, scope = self.access, f"{audience}/.default"
         if access.client_secret:
-            return await self.token_of(access.client_id, {"client_secret": access.client_secret}, scope)
+            return await self.request_client_token(access.client_id, {"client_secret": access.client_secret}, scope)
         secret = os.environ.get("AZURE_CLIENT_SECRET", "")
         is_application = access.client_id and (secret or "AZURE_FEDERATED_TOKEN_FILE" in os.environ)
         env_metadata = os.environ.get("AZURE_POD_IDENTITY_AUTHORITY_HOST")
         metadata, uses_host_identity = env_metadata or self._metadata, not (env_metadata or is_application)
-        needs_library = uses_host_identity and await asyncio.to_thread(identity.needs_library, metadata)
+        needs_library = uses_host_identity and await asyncio.to_thread(identity.needs_msal, metadata)
         if not (is_application or metadata or needs_library):
             raise InvalidRequest("there are no credentials for Azure: set client_id and client_secret in config")
-        check_recipients("Azure", access.login_endpoint, api, allowed=self._may_use_own)
+        check_recipients("Azure", access.login_endpoint, api, allowed=self._ambient_permission)
         if is_application:
-            credential = {"client_secret": secret} if secret else await asyncio.to_thread(identity.assertion)
-            return await self.token_of(access.client_id, credential, scope)
+            credential = {"client_secret": secret} if secret else await asyncio.to_thread(identity.client_assertion)
+            return await self.request_client_token(access.client_id, credential, scope)
         if needs_library:
-            return await asyncio.to_thread(identity.ask_library, audience, access.client_id)
+            return await asyncio.to_thread(identity.request_msal_token, audience, access.client_id)
         # learn.microsoft.com/entra/identity/managed-identities-azure-resources/how-to-use-vm-token
         query = {"api-version": "2018-02-01", "resource": audience}
         if access.client_id:  # Selects one of several user-assigned identities.
@@ -119,7 +119,9 @@ class AzureClient:
         url = f"{metadata.rstrip('/')}/metadata/identity/oauth2/token?{urlencode(query)}"
         return await self._send("GET", url, headers={"Metadata": "true"})
 
-    async def token_of(self, client_id: str, credential: Mapping[str, str], scope: str) -> Mapping[str, Any]:
+    async def request_client_token(
+        self, client_id: str, credential: Mapping[str, str], scope: str
+    ) -> Mapping[str, Any]:
         """Request an access token with the client credentials grant. Raises ApiError on failure.
 
         ``credential`` holds the form fields of the client secret or client assertion.

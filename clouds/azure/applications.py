@@ -14,7 +14,7 @@ from ...framework.json_api import ApiError
 from ...framework.records import dataclass
 from .api import AzureClient
 
-MISSING = b"Request_ResourceNotFound"
+RESOURCE_NOT_FOUND = b"Request_ResourceNotFound"
 """The error code that Microsoft Graph returns for an unknown object."""
 
 
@@ -37,13 +37,13 @@ class Applications:
     def __init__(self, azure: AzureClient) -> None:
         self._azure, self._api = azure, azure.access.graph_endpoint
 
-    async def named(self, field: str, value: str) -> Mapping[str, Any] | None:
+    async def find_by(self, field: str, value: str) -> Mapping[str, Any] | None:
         """Return the application whose ``field`` (``appId`` or ``displayName``) equals ``value``, or None.
 
         Raises ApiError on failure.
         """
         quoted = value.replace("'", "''")
-        async for application in self._azure.each(
+        async for application in self._azure.paginate(
             self._api, "/v1.0/applications", {"$filter": f"{field} eq '{quoted}'"}
         ):
             return application
@@ -52,9 +52,9 @@ class Applications:
     async def get(self, id: str) -> Mapping[str, Any] | None:
         """Return an application, or None if it does not exist. Raises ApiError on failure."""
         try:
-            return await self._azure.ask("GET", self._api, f"/v1.0/applications/{id}")
+            return await self._azure.request("GET", self._api, f"/v1.0/applications/{id}")
         except ApiError as error:
-            if error.answered == 404:
+            if error.upstream_status == 404:
                 return None
             raise
 
@@ -66,9 +66,9 @@ class Applications:
         credential = {"displayName": name, "endDateTime": rfc3339(int(expires_at))}
         if starts_at:
             credential["startDateTime"] = rfc3339(int(starts_at))
-        response = await self._azure.ask(
+        response = await self._azure.request(
             "POST", self._api, f"/v1.0/applications/{id}/addPassword", body={"passwordCredential": credential},
-            repeatable=False, temporary=(MISSING,),
+            repeatable=False, temporary=(RESOURCE_NOT_FOUND,),
         )  # fmt: skip
         if not (response.get("secretText") and response.get("keyId")):
             raise ApiError("Azure has created no secret")
@@ -77,11 +77,13 @@ class Applications:
     async def remove_secret(self, id: str, key_id: str) -> None:
         """Remove a client secret if it still exists. Raises ApiError on failure."""
         try:
-            await self._azure.ask("POST", self._api, f"/v1.0/applications/{id}/removePassword", body={"keyId": key_id})
+            await self._azure.request(
+                "POST", self._api, f"/v1.0/applications/{id}/removePassword", body={"keyId": key_id}
+            )
         except ApiError as error:
-            if error.answered not in (400, 404):
+            if error.upstream_status not in (400, 404):
                 raise
-            if any(credential.get("keyId") == key_id for credential in secrets_of(await self.get(id) or {})):
+            if any(credential.get("keyId") == key_id for credential in password_credentials(await self.get(id) or {})):
                 raise
 
     async def remove_secret_named(self, id: str, name: str) -> None:
@@ -89,11 +91,11 @@ class Applications:
 
         Raises ApiError on failure.
         """
-        for credential in secrets_of(await self.get(id) or {}):
+        for credential in password_credentials(await self.get(id) or {}):
             if credential.get("displayName") == name:
                 await self.remove_secret(id, credential["keyId"])
 
 
-def secrets_of(application: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+def password_credentials(application: Mapping[str, Any]) -> list[Mapping[str, Any]]:
     """Return the metadata of an application's client secrets, which includes only the first characters of each."""
     return application.get("passwordCredentials") or []

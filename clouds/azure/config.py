@@ -11,16 +11,20 @@ from ...framework.errors import InvalidRequest
 from ...framework.messages import NOTHING
 from ...framework.params import Field, Params
 from ...framework.records import dataclass
-from ...framework.schedules import AutomatedRotation, given_schedule
-from ...framework.stored_config import check_url, still_sent
+from ...framework.schedules import AutomatedRotation, normalize_schedule_changes
+from ...framework.stored_config import changed_address_warnings, check_url
 from ...framework.wire import LINE, SECONDS
-from ..azure_hosts import cloud
+from ..azure_hosts import get_cloud
 
 _ENDPOINTS = ("login_endpoint", "management_endpoint", "graph_endpoint")
-_ENVIRONMENT = {"tenant_id": "AZURE_TENANT_ID", "environment": "AZURE_ENVIRONMENT", "client_id": "AZURE_CLIENT_ID"}
+_ENVIRONMENT_VARIABLES = {
+    "tenant_id": "AZURE_TENANT_ID",
+    "environment": "AZURE_ENVIRONMENT",
+    "client_id": "AZURE_CLIENT_ID",
+}
 """The environment variables that provide defaults for missing settings."""
 
-HALF_A_YEAR = 4380 * 3600
+DEFAULT_SECRET_TTL_SECONDS = 4380 * 3600
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,47 +37,48 @@ class AzureAccess(AutomatedRotation):
     client_secret: Annotated[str, Field("Its secret.", LINE, sensitive=True)] = field(default="", repr=False)
     root_password_ttl: Annotated[
         int, Field("Lifetime of the secrets that rotate-root creates; 0: half a year, the default.", SECONDS)
-    ] = HALF_A_YEAR
+    ] = DEFAULT_SECRET_TTL_SECONDS
     login_endpoint: Annotated[str, Field("URL of Microsoft's identity platform, instead of that of the cloud.")] = ""
     management_endpoint: Annotated[str, Field("URL of the Resource Manager, instead of that of the cloud.")] = ""
     graph_endpoint: Annotated[str, Field("URL of Microsoft Graph, instead of that of the cloud.")] = ""
     client_secret_key_id: str = ""  # Azure's ID of the secret, known after a rotation.
     client_secret_ends: float = 0.0  # Unix time at which the secret expires, or 0 if unknown.
 
-    def written(self, p: Params, now: float) -> Self:
+    def apply_update(self, p: Params, now: float) -> Self:
         """Return the settings with a request's changes applied. Raises InvalidRequest if the result is invalid."""
         updates = {name: getattr(p, name) for name in p.given & self.specs().keys()}
-        settings = replace(self, **given_schedule(updates))
+        settings = replace(self, **normalize_schedule_changes(updates))
         settings.check()
         for name in _ENDPOINTS:
             if url := getattr(settings, name):
                 check_url(name, url)
         if settings.client_secret != self.client_secret:
             settings = replace(settings, client_secret_key_id="", client_secret_ends=0.0)
-        cloud(settings.environment)
-        return settings.scheduled(self, now)
+        get_cloud(settings.environment)
+        return settings.with_next_rotation(self, now)
 
-    def moved(self, old: Self, p: Params) -> list[str]:
+    def endpoint_warnings(self, old: Self, p: Params) -> list[str]:
         """Return a warning if an update from ``old`` has changed where the stored client secret is sent."""
         changed = old.client_secret and self.login_endpoint != old.login_endpoint
-        return still_sent(p, "login_endpoint", "client_secret") if changed else []
+        return changed_address_warnings(p, "login_endpoint", "client_secret") if changed else []
 
     @property
     def retries(self) -> Mapping[str, Any]:
         """Keyword arguments for ApiRetries."""
         return NOTHING
 
-    def complete(self) -> Self:
+    def with_defaults(self) -> Self:
         """Return the settings with missing values taken from the environment and from the cloud's default endpoints.
 
         Raises InvalidRequest if there is no tenant ID or the cloud is unknown.
         """
         values: dict[str, Any] = {
-            name: getattr(self, name) or os.environ.get(variable, "") for name, variable in _ENVIRONMENT.items()
+            name: getattr(self, name) or os.environ.get(variable, "")
+            for name, variable in _ENVIRONMENT_VARIABLES.items()
         }
         if not values["tenant_id"]:
             raise InvalidRequest("tenant_id is required")
-        hosts = cloud(values["environment"])
+        hosts = get_cloud(values["environment"])
         login = "" if self.client_secret else os.environ.get("AZURE_AUTHORITY_HOST", "")
         default_urls = login or f"https://{hosts.login}", f"https://{hosts.management}", f"https://{hosts.graph}"
         urls: dict[str, Any] = {

@@ -10,15 +10,15 @@ from typing import Any
 from ...framework.errors import InvalidRequest
 from ...framework.optional_packages import extra
 
-METADATA = "http://169.254.169.254"
+METADATA_URL = "http://169.254.169.254"
 """The metadata service of a virtual machine."""
 
-_OTHERS = ("IDENTITY_ENDPOINT", "MSI_ENDPOINT")
+_MSAL_VARIABLES = ("IDENTITY_ENDPOINT", "MSI_ENDPOINT")
 """Variables set by App Service, Service Fabric, Machine Learning and Azure Arc, which each have their own protocol."""
-_ARC = Path("/opt/azcmagent/bin/himds")  # Exists on Azure Arc machines, regardless of their environment.
+_ARC_AGENT_PATH = Path("/opt/azcmagent/bin/himds")  # Exists on Azure Arc machines, regardless of their environment.
 
 
-def assertion() -> dict[str, str]:
+def client_assertion() -> dict[str, str]:
     """Return the client assertion parameters for the pod's Azure Workload Identity.
 
     Raises InvalidRequest if the federated token file cannot be read.
@@ -33,12 +33,12 @@ def assertion() -> dict[str, str]:
     }
 
 
-def needs_library(metadata: str) -> bool:
+def needs_msal(metadata: str) -> bool:
     """Return whether this host's managed identity can only be used through MSAL. See AzureClient for ``metadata``."""
-    return any(map(os.environ.get, _OTHERS)) or bool(metadata and _ARC.exists())
+    return any(map(os.environ.get, _MSAL_VARIABLES)) or bool(metadata and _ARC_AGENT_PATH.exists())
 
 
-def ask_library(audience: str, client_id: str) -> Mapping[str, Any]:
+def request_msal_token(audience: str, client_id: str) -> Mapping[str, Any]:
     """Request a managed identity token with MSAL. ``client_id`` selects a user-assigned identity.
 
     Raises InvalidRequest on failure.

@@ -16,12 +16,12 @@ from ...framework.routes import update
 from ..eventual_consistency import EventuallyConsistent
 from ..rotated_secret import RotatedSecret
 from .api import AzureClient
-from .applications import Applications, secrets_of, unique_name
-from .config import HALF_A_YEAR, AzureAccess
+from .applications import Applications, password_credentials, unique_name
+from .config import DEFAULT_SECRET_TTL_SECONDS, AzureAccess
 
 A = TypeVar("A", bound=AzureAccess)
 
-_SEVERAL = (
+_AMBIGUOUS_SECRET_WARNING = (
     "The old secret stays valid, because the application has several that begin like it. Delete it yourself in a few"
     " minutes, when the new one is in use."
 )
@@ -39,13 +39,15 @@ class RotatedApplication(EventuallyConsistent, RotatedSecret[A]):
     async def cleanup(self) -> None:
         await self._http.close()
 
-    def azure_as(self, config: A, *, explains: bool = True) -> AzureClient:
+    def create_azure_client(self, config: A, *, explains: bool = True) -> AzureClient:
         """Create an Azure client for a configuration. See AzureClient for ``explains``.
 
         Raises InvalidRequest if the configuration is incomplete.
         """
         allowed = self.context.server_credentials
-        return AzureClient(config.complete(), self.clock, self._http, server_credentials=allowed, explains=explains)
+        return AzureClient(
+            config.with_defaults(), self.clock, self._http, server_credentials=allowed, explains=explains
+        )
 
     @update("rotate-root", external=True)
     async def rotate_root(self, req: Request, p: NoParams) -> Response | None:
@@ -55,11 +57,11 @@ class RotatedApplication(EventuallyConsistent, RotatedSecret[A]):
 
     async def rotate_secret(self) -> list[str]:
         """Create a new client secret and store it as pending. Return a warning if the old one cannot be identified."""
-        config = await self.system.transact(self.to_rotate)
-        applications = Applications(self.azure_as(config))
-        application = await _own(applications, config)
-        old = _used(application, config)
-        name, expires_at = unique_name(), self.clock.time() + (config.root_password_ttl or HALF_A_YEAR)
+        config = await self.system.transact(self.config_for_rotation)
+        applications = Applications(self.create_azure_client(config))
+        application = await _configured_application(applications, config)
+        old = _current_key_ids(application, config)
+        name, expires_at = unique_name(), self.clock.time() + (config.root_password_ttl or DEFAULT_SECRET_TTL_SECONDS)
         async with self.system.intend("rotation", {"name": name}) as intent:
             secret = await applications.add_secret(application["id"], name, expires_at)
             pending = {
@@ -69,8 +71,8 @@ class RotatedApplication(EventuallyConsistent, RotatedSecret[A]):
                 "ends": expires_at,
                 "old": old,
             }
-            await self.store_new(config, pending, intent)
-        return [] if old else [_SEVERAL]
+            await self.store_pending(config, pending, intent)
+        return [] if old else [_AMBIGUOUS_SECRET_WARNING]
 
     @recover("rotation")
     async def settle_rotation(self, req: Request, intent: Intent) -> None:
@@ -78,8 +80,8 @@ class RotatedApplication(EventuallyConsistent, RotatedSecret[A]):
         config = await self.config(req.storage)
         if config is None:  # There are no credentials left to delete it with.
             return
-        applications = Applications(self.azure_as(config))
-        application = await _own(applications, config)
+        applications = Applications(self.create_azure_client(config))
+        application = await _configured_application(applications, config)
         await applications.remove_secret_named(application["id"], intent.details["name"])
 
     def with_new_secret(self, config: A, pending: Mapping[str, Any]) -> A | None:
@@ -92,23 +94,23 @@ class RotatedApplication(EventuallyConsistent, RotatedSecret[A]):
         )
 
     async def delete_old_secret(self, config: A, pending: Mapping[str, Any]) -> None:
-        applications = Applications(self.azure_as(config))
-        application = await _own(applications, config)
+        applications = Applications(self.create_azure_client(config))
+        application = await _configured_application(applications, config)
         if len(pending["old"]) == 1:
             await applications.remove_secret(application["id"], pending["old"][0])
 
 
-async def _own(applications: Applications, config: AzureAccess) -> Mapping[str, Any]:
+async def _configured_application(applications: Applications, config: AzureAccess) -> Mapping[str, Any]:
     """Look up the application with the configured ``client_id``. Raises InvalidRequest if it does not exist."""
-    application = await applications.named("appId", config.client_id)
+    application = await applications.find_by("appId", config.client_id)
     if application is None:
         raise InvalidRequest("Azure does not know the application in client_id")
     return application
 
 
-def _used(application: Mapping[str, Any], config: AzureAccess) -> list[str]:
+def _current_key_ids(application: Mapping[str, Any], config: AzureAccess) -> list[str]:
     """Return the key ID of the configured secret as a list of one element, or an empty list if it is ambiguous."""
-    credentials = secrets_of(application)
+    credentials = password_credentials(application)
     if any(credential["keyId"] == config.client_secret_key_id for credential in credentials):
         return [config.client_secret_key_id]
     candidates = [

@@ -18,24 +18,24 @@ from ...framework.clock import Clock
 from ...framework.engine import Context
 from ...framework.errors import InvalidRequest
 from ...framework.http_client import DEFAULT_TIMEOUT_SECONDS, BaseHttpClient, HttpClient
-from ...framework.jsontext import object_in
+from ...framework.jsontext import parse_object
 from ...framework.messages import NOTHING
 from ...framework.optional_packages import extra
 from ...framework.records import dataclass
 from ...framework.storage import ReadView
 from ...framework.stored_config import StoredConfig
-from ..own_credentials import Permission, check_recipients
-from .config import TOKENS, GoogleConfig, parse_key
+from ..server_credentials import Permission, check_recipients
+from .config import TOKEN_URL, GoogleConfig, parse_key
 
 _SCOPE = "https://www.googleapis.com/auth/cloud-platform"
 _GRANT = "urn:ietf:params:oauth:grant-type:jwt-bearer"
-_LIFETIME, _RESERVE = 3600, 60
-_OF_LIBRARY = 300  # Assumed lifetime of any access token from google-auth.
-_ACCOUNT = "service_account"
-_UNKNOWN_YET = (b"NOT_FOUND", b"gserviceaccount.com does not exist", b"invalid_grant")
+_TOKEN_TTL_SECONDS, _EXPIRY_MARGIN_SECONDS = 3600, 60
+_GOOGLE_AUTH_TTL_SECONDS = 300  # Assumed lifetime of any access token from google-auth.
+_SERVICE_ACCOUNT_TYPE = "service_account"
+_PROPAGATION_ERRORS = (b"NOT_FOUND", b"gserviceaccount.com does not exist", b"invalid_grant")
 """Errors for requests about a newly created account or key, which can take a minute to propagate
 (cloud.google.com/iam/docs/service-accounts-create)."""
-_FRESH_SECONDS, _FRESH_REPETITIONS = 40.0, 20  # Retry limits for such requests.
+_FRESH_TIMEOUT_SECONDS, _FRESH_MAX_RETRIES = 40.0, 20  # Retry limits for such requests.
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +58,7 @@ def account_path(email_or_id: str, project: str = "-") -> str:
     return f"/v1/projects/{quote(project, safe=':')}/serviceAccounts/{quote(email_or_id, safe='@')}"
 
 
-class Google:
+class GoogleClient:
     """A Google Cloud API client that caches its access token."""
 
     def __init__(
@@ -74,22 +74,22 @@ class Google:
         ``json_api``.
         """
         self.config = config
-        self._may_use_own, self._file, self._metadata = server_credentials, file, metadata
+        self._ambient_permission, self._file, self._metadata = server_credentials, file, metadata
         self._clock = clock
-        self._send = partial(json_api.ask, client, service, explains=explains, seconds=seconds)
-        self._token, self._ends = "", 0.0
+        self._send = partial(json_api.request_json, client, service, explains=explains, seconds=seconds)
+        self._token, self._refresh_at = "", 0.0
 
     async def service_account(self, email_or_id: str, project: str = "-", *, fresh: bool = False) -> ServiceAccount:
         """Look up a service account. See ``request`` for ``fresh``.
 
         Raises InvalidRequest if the account is disabled, and ApiError if the lookup fails.
         """
-        account = await self.ask("GET", "iam", account_path(email_or_id, project), fresh=fresh)
+        account = await self.request("GET", "iam", account_path(email_or_id, project), fresh=fresh)
         if account.get("disabled"):
             raise InvalidRequest("the service account is disabled")
         return ServiceAccount(str(account.get("uniqueId")), str(account.get("email")), str(account.get("projectId")))
 
-    async def ask(
+    async def request(
         self,
         method: str,
         service: str,
@@ -107,12 +107,12 @@ class Google:
         created object, so "not found" errors are retried. Raises ApiError or InvalidRequest on failure.
         """
         url = self.config.url(service) + path + (f"?{urlencode(query)}" if query else "")
-        options = _options(fresh=fresh, repeatable=repeatable)
+        options = _request_options(fresh=fresh, repeatable=repeatable)
         return await self._send(
-            method, url, token=await self._access(), body=body, headers=headers or NOTHING, **options
+            method, url, token=await self._get_access_token(), body=body, headers=headers or NOTHING, **options
         )
 
-    async def token_of(
+    async def request_access_token(
         self, key: Mapping[str, str], scopes: Sequence[str] = (_SCOPE,), *, fresh: bool = False
     ) -> tuple[str, int]:
         """Request an access token with a service account key (RFC 7523). Return it and its lifetime in seconds.
@@ -120,8 +120,8 @@ class Google:
         Raises ApiError or InvalidRequest on failure.
         """
         now = int(self._clock.time())
-        claims = {"iss": key["client_email"], "scope": " ".join(scopes), "aud": TOKENS, "iat": now,
-                  "exp": now + _LIFETIME}  # fmt: skip
+        claims = {"iss": key["client_email"], "scope": " ".join(scopes), "aud": TOKEN_URL, "iat": now,
+                  "exp": now + _TOKEN_TTL_SECONDS}  # fmt: skip
         import jwt  # Slow to import.
 
         try:
@@ -131,31 +131,33 @@ class Google:
         except (ValueError, TypeError, jwt.PyJWTError):
             raise InvalidRequest("the private key in credentials cannot be used") from None
         form = urlencode({"grant_type": _GRANT, "assertion": assertion}).encode()
-        response = await self._send("POST", key["token_uri"], form=form, **_options(fresh=fresh))
+        response = await self._send("POST", key["token_uri"], form=form, **_request_options(fresh=fresh))
         return json_api.access_token("Google", response)
 
-    async def _access(self) -> str:
+    async def _get_access_token(self) -> str:
         """Return an access token. It is cached until shortly before it expires."""
         now = self._clock.time()
-        if self._ends <= now:
+        if self._refresh_at <= now:
             key = self.config.credentials
             try:
-                token, lifetime = await (self.token_of(parse_key(key)) if key else self._own_token())
+                token, lifetime = await (
+                    self.request_access_token(parse_key(key)) if key else self._request_ambient_token()
+                )
             except json_api.ApiError as error:
                 raise json_api.NoToken("Google", error) from None
-            self._token, self._ends = token, now + lifetime - _RESERVE
+            self._token, self._refresh_at = token, now + lifetime - _EXPIRY_MARGIN_SECONDS
         return self._token
 
-    async def _own_token(self) -> tuple[str, int]:
+    async def _request_ambient_token(self) -> tuple[str, int]:
         """Request an access token with the server's ambient credentials, from a file or from the metadata service."""
         env_metadata, metadata = os.environ.get("GCE_METADATA_HOST"), self._metadata
         file = self._file or os.environ.get("GOOGLE_APPLICATION_CREDENTIALS")
         if not file and (metadata or not env_metadata):  # Mounts prefer a metadata service that the environment names.
-            file = await asyncio.to_thread(_of_gcloud)
+            file = await asyncio.to_thread(_gcloud_credentials_file)
         metadata = env_metadata or metadata
         if not (file or metadata):
             raise InvalidRequest("there are no credentials for Google Cloud: set credentials in config")
-        check_recipients("Google Cloud", *self.config.recipients, allowed=self._may_use_own)
+        check_recipients("Google Cloud", *self.config.recipients, allowed=self._ambient_permission)
         if not file:  # cloud.google.com/compute/docs/metadata/overview
             url = f"http://{metadata}/computeMetadata/v1/instance/service-accounts/default/token"
             return json_api.access_token("Google", await self._send("GET", url, headers={"Metadata-Flavor": "Google"}))
@@ -163,12 +165,15 @@ class Google:
             text = await asyncio.to_thread(Path(file).read_text)
         except (OSError, UnicodeDecodeError) as error:
             raise InvalidRequest(f"Google's credentials cannot be used: {error}") from None
-        if self._file or (object_in(text.encode()) or {}).get("type", _ACCOUNT) == _ACCOUNT:
-            return await self.token_of(parse_key(text))
-        return await asyncio.to_thread(_token_of_library)
+        if (
+            self._file
+            or (parse_object(text.encode()) or {}).get("type", _SERVICE_ACCOUNT_TYPE) == _SERVICE_ACCOUNT_TYPE
+        ):
+            return await self.request_access_token(parse_key(text))
+        return await asyncio.to_thread(_request_google_auth_token)
 
 
-def _of_gcloud() -> str:
+def _gcloud_credentials_file() -> str:
     """Return the path of the file from ``gcloud auth application-default login``, or an empty string if it is
     absent.
     """
@@ -177,7 +182,7 @@ def _of_gcloud() -> str:
     return file if os.path.isfile(file) else ""
 
 
-def _token_of_library() -> tuple[str, int]:
+def _request_google_auth_token() -> tuple[str, int]:
     """Request an access token with google-auth, which supports all credential types, such as users and federation.
 
     Raises InvalidRequest on failure.
@@ -190,16 +195,17 @@ def _token_of_library() -> tuple[str, int]:
         credentials.refresh(Request())
     except (exceptions.GoogleAuthError, ValueError) as error:
         raise InvalidRequest(f"Google's credentials cannot be used: {error}") from None
-    return str(credentials.token), _OF_LIBRARY
+    return str(credentials.token), _GOOGLE_AUTH_TTL_SECONDS
 
 
-def _options(*, fresh: bool, **retries: Any) -> dict[str, Any]:
+def _request_options(*, fresh: bool, **retries: Any) -> dict[str, Any]:
     """Return the retry and timeout arguments for a ``json_api`` request."""
     if not fresh:
         return {"retries": retries}
     return {
-        "retries": {"temporary": _UNKNOWN_YET, "most": _FRESH_REPETITIONS, **retries}, "seconds": _FRESH_SECONDS
-    }  # fmt: skip
+        "retries": {"temporary": _PROPAGATION_ERRORS, "most": _FRESH_MAX_RETRIES, **retries},
+        "seconds": _FRESH_TIMEOUT_SECONDS,
+    }
 
 
 G = TypeVar("G", bound=GoogleConfig)
@@ -213,9 +219,9 @@ class GoogleMount(StoredConfig[G]):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._client = HttpClient()
-        self._google: Google | None = None
+        self._google: GoogleClient | None = None
 
-    async def configured(self, storage: ReadView) -> G:
+    async def config_or_default(self, storage: ReadView) -> G:
         """Return the stored configuration, or the defaults."""
         config = await self.config(storage)
         if config is None:
@@ -223,16 +229,16 @@ class GoogleMount(StoredConfig[G]):
             return default  # type: ignore[no-any-return]
         return config
 
-    async def google(self, storage: ReadView) -> Google:
+    async def google(self, storage: ReadView) -> GoogleClient:
         """Return the Google Cloud client, which is cached until the configuration changes."""
-        config = await self.configured(storage)
+        config = await self.config_or_default(storage)
         if self._google is None or self._google.config != config:
-            self._google = self.google_with(config)
+            self._google = self.create_google_client(config)
         return self._google
 
-    def google_with(self, config: GoogleConfig) -> Google:
+    def create_google_client(self, config: GoogleConfig) -> GoogleClient:
         allowed = self.context.server_credentials
-        return Google(config, self.clock, self._client, server_credentials=allowed, explains=self.explains)
+        return GoogleClient(config, self.clock, self._client, server_credentials=allowed, explains=self.explains)
 
     async def cleanup(self) -> None:
         await self._client.close()

@@ -13,14 +13,14 @@ from ...framework.errors import InvalidRequest
 from ...framework.messages import NOTHING
 from ...framework.params import Field, Params
 from ...framework.records import dataclass
-from ...framework.schedules import AutomatedRotation, given_schedule
-from ...framework.stored_config import check_url, still_sent
+from ...framework.schedules import AutomatedRotation, normalize_schedule_changes
+from ...framework.stored_config import changed_address_warnings, check_url
 from ...framework.wire import PAIRS
 
-TOKENS = "https://oauth2.googleapis.com/token"
+TOKEN_URL = "https://oauth2.googleapis.com/token"
 """Google's OAuth token endpoint. Assertions always have this audience, even if they are sent to another URL."""
 
-_SHOWN = ("client_email", "client_id", "private_key_id", "project_id")
+_PUBLIC_KEY_FIELDS = ("client_email", "client_id", "private_key_id", "project_id")
 _HOSTS = {"api": "www", "crm": "cloudresourcemanager"}
 _SERVICE = re.compile(r"[a-z][a-z0-9-]{0,62}")
 
@@ -59,17 +59,19 @@ class GoogleConfig(AutomatedRotation):
 
     def changed(self, p: Params, data: Mapping[str, Any] = NOTHING) -> Self:
         """Apply a request as ``Settings.changed`` does, but merge ``custom_endpoint`` instead of replacing it."""
-        schedule = given_schedule({name: getattr(p, name) for name in p.given & AutomatedRotation.specs().keys()})
+        schedule = normalize_schedule_changes(
+            {name: getattr(p, name) for name in p.given & AutomatedRotation.specs().keys()}
+        )
         config = AutomatedRotation.changed(replace(self, **schedule), p, data)
         if "custom_endpoint" in p.given:
             merged = self.custom_endpoint | config.custom_endpoint
             config = replace(config, custom_endpoint={service: url for service, url in merged.items() if url})
         return config
 
-    def moved(self, old: Self, p: Params) -> list[str]:
+    def endpoint_warnings(self, old: Self, p: Params) -> list[str]:
         """Return a warning if an update from ``old`` adds a URL that receives tokens for the stored credentials."""
         changed = old.credentials and not self.recipients <= old.recipients
-        return still_sent(p, "custom_endpoint", "credentials") if changed else []
+        return changed_address_warnings(p, "custom_endpoint", "credentials") if changed else []
 
     def wire(self) -> dict[str, Any]:
         data = AutomatedRotation.wire(self)
@@ -77,28 +79,28 @@ class GoogleConfig(AutomatedRotation):
             del data["custom_endpoint"]
         if self.credentials:
             key = parse_key(self.credentials)
-            data |= {name: key[name] for name in _SHOWN if name in key}
+            data |= {name: key[name] for name in _PUBLIC_KEY_FIELDS if name in key}
         return data
 
     def url(self, service: str) -> str:
         """Return the base URL of a service: its custom endpoint, or Google's default."""
-        url = self.custom_endpoint.get(service) or usual_url(service)
+        url = self.custom_endpoint.get(service) or default_url(service)
         return (url if "://" in url else f"https://{url}").rstrip("/")
 
     @property
     def recipients(self) -> set[str]:
         """The custom endpoint URLs that receive access tokens."""
-        return {url for service in self.custom_endpoint if (url := self.url(service)) != usual_url(service)}
+        return {url for service in self.custom_endpoint if (url := self.url(service)) != default_url(service)}
 
 
-def usual_url(service: str) -> str:
+def default_url(service: str) -> str:
     return f"https://{_HOSTS.get(service, service)}.googleapis.com"
 
 
 def parse_key(text: str) -> Mapping[str, str]:
     """Parse the JSON key of a service account. Raises InvalidRequest if it is malformed."""
     try:
-        fields = {"token_uri": TOKENS} | orjson.loads(text.strip().removeprefix("\ufeff"))
+        fields = {"token_uri": TOKEN_URL} | orjson.loads(text.strip().removeprefix("\ufeff"))
         if all(
             isinstance(fields[name], str) for name in ("client_email", "private_key", "private_key_id", "token_uri")
         ):

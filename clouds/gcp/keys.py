@@ -12,45 +12,50 @@ from typing import Any
 from ...framework.clock import parse_rfc3339
 from ...framework.errors import InvalidRequest
 from ...framework.json_api import ApiError
-from .api import Google
+from .api import GoogleClient
 
-ALGORITHM, FILE = "KEY_ALG_RSA_2048", "TYPE_GOOGLE_CREDENTIALS_FILE"
-_MOST = 10  # Google's limit on user-managed keys per account.
-_SOON = 600  # A key is created within this time of its request, allowing for clock skew.
+DEFAULT_KEY_ALGORITHM, DEFAULT_KEY_TYPE = "KEY_ALG_RSA_2048", "TYPE_GOOGLE_CREDENTIALS_FILE"
+_MAX_KEYS = 10  # Google's limit on user-managed keys per account.
+_CREATION_WINDOW_SECONDS = 600  # A key is created within this time of its request, allowing for clock skew.
 
 
-async def keys_of(google: Google, account: str) -> dict[str, float]:
+async def list_keys(google: GoogleClient, account: str) -> dict[str, float]:
     """Return the Unix time from which each of an account's user-managed keys is valid, by key ID.
 
     Raises ApiError or InvalidRequest on failure.
     """
-    response = await google.ask("GET", "iam", f"{account}/keys", {"keyTypes": "USER_MANAGED"})
+    response = await google.request("GET", "iam", f"{account}/keys", {"keyTypes": "USER_MANAGED"})
     return {key["name"].rpartition("/")[2]: parse_rfc3339(key["validAfterTime"]) for key in response.get("keys", ())}
 
 
-async def keys_before(google: Google, account: str) -> list[str]:
+async def list_keys_before_create(google: GoogleClient, account: str) -> list[str]:
     """Return the IDs of an account's keys, after checking that there is room for another.
 
     Raises InvalidRequest if the account is at Google's limit, and ApiError if the request fails.
     """
-    key_ids = [*await keys_of(google, account)]
-    if len(key_ids) >= _MOST:
+    key_ids = [*await list_keys(google, account)]
+    if len(key_ids) >= _MAX_KEYS:
         raise InvalidRequest(
-            f"the service account has {_MOST} keys already, and Google allows no more: revoke leases that are not"
+            f"the service account has {_MAX_KEYS} keys already, and Google allows no more: revoke leases that are not"
             " needed any more, or delete other keys"
         )
     return key_ids
 
 
 async def create_key(
-    google: Google, account: str, algorithm: str = ALGORITHM, type: str = FILE, *, fresh: bool = False
+    google: GoogleClient,
+    account: str,
+    algorithm: str = DEFAULT_KEY_ALGORITHM,
+    type: str = DEFAULT_KEY_TYPE,
+    *,
+    fresh: bool = False,
 ) -> Mapping[str, Any]:
     """Create a key and return Google's response. Set ``fresh`` if the account was just created.
 
     Raises ApiError or InvalidRequest on failure.
     """
     body = {"keyAlgorithm": algorithm, "privateKeyType": type}
-    response = await google.ask("POST", "iam", f"{account}/keys", body=body, repeatable=False, fresh=fresh)
+    response = await google.request("POST", "iam", f"{account}/keys", body=body, repeatable=False, fresh=fresh)
     if not (isinstance(response.get("name"), str) and isinstance(response.get("privateKeyData"), str)):
         raise InvalidRequest("Google has created no key")
     return response
@@ -61,15 +66,15 @@ def key_file(response: Mapping[str, Any]) -> str:
     return b64decode(response["privateKeyData"]).decode()
 
 
-async def delete_key(google: Google, account: str, id: str) -> None:
+async def delete_key(google: GoogleClient, account: str, id: str) -> None:
     """Delete a key if it still exists. Raises ApiError or InvalidRequest on failure."""
     try:
-        await google.ask("DELETE", "iam", f"{account}/keys/{id}")
+        await google.request("DELETE", "iam", f"{account}/keys/{id}")
     except ApiError as error:
-        if error.answered != 404:
+        if error.upstream_status != 404:
             raise
 
 
-def is_from(created: float, time: float) -> bool:
+def was_created_around(created: float, time: float) -> bool:
     """Return whether a key created at ``created`` could have come from a request made at ``time``."""
-    return abs(created - time) < _SOON
+    return abs(created - time) < _CREATION_WINDOW_SECONDS

@@ -14,7 +14,7 @@ from ..eventual_consistency import EventuallyConsistent
 from ..rotated_secret import RotatedSecret
 from .api import G, GoogleMount, account_path
 from .config import GoogleConfig, parse_key
-from .keys import create_key, delete_key, is_from, key_file, keys_before, keys_of
+from .keys import create_key, delete_key, key_file, list_keys, list_keys_before_create, was_created_around
 
 
 class GoogleRotation(EventuallyConsistent, GoogleMount[G], RotatedSecret[G]):
@@ -31,10 +31,10 @@ class GoogleRotation(EventuallyConsistent, GoogleMount[G], RotatedSecret[G]):
 
     async def rotate_secret(self) -> str:
         """Create a new service account key, store it as pending, and return its ID."""
-        config = await self.system.transact(self.to_rotate)
-        google, old = self.google_with(config), parse_key(config.credentials)
-        account = _account(old)
-        others = await keys_before(google, account)
+        config = await self.system.transact(self.config_for_rotation)
+        google, old = self.create_google_client(config), parse_key(config.credentials)
+        account = _account_path_for_key(old)
+        others = await list_keys_before_create(google, account)
         async with self.system.intend("rotation", {"email": old["client_email"], "others": others}) as intent:
             credentials = key_file(await create_key(google, account))
             new = parse_key(credentials)
@@ -43,21 +43,21 @@ class GoogleRotation(EventuallyConsistent, GoogleMount[G], RotatedSecret[G]):
                 "email": old["client_email"], "old": old["private_key_id"], "new": new["private_key_id"],
                 "credentials": credentials,
             }  # fmt: skip
-            await self.store_new(config, pending, intent)
+            await self.store_pending(config, pending, intent)
         return new["private_key_id"]
 
     @recover("rotation")
     async def settle_rotation(self, req: Request, intent: Intent) -> None:
         """Recover from an interrupted rotation by deleting the key that was created but not stored."""
-        config = await self.configured(req.storage)
+        config = await self.config_or_default(req.storage)
         if not config.credentials:  # There are no credentials left to delete it with.
             return
         google, current_key = await self.google(req.storage), parse_key(config.credentials)
         email = intent.details["email"]
-        account = _account(current_key) if current_key["client_email"] == email else account_path(email)
+        account = _account_path_for_key(current_key) if current_key["client_email"] == email else account_path(email)
         keys_to_keep = {current_key["private_key_id"], *intent.details.get("others", ())}
-        for key, created in (await keys_of(google, account)).items():
-            if key not in keys_to_keep and is_from(created, intent.time):
+        for key, created in (await list_keys(google, account)).items():
+            if key not in keys_to_keep and was_created_around(created, intent.time):
                 await delete_key(google, account, key)
 
     def with_new_secret(self, config: G, pending: Mapping[str, Any]) -> G | None:
@@ -68,10 +68,10 @@ class GoogleRotation(EventuallyConsistent, GoogleMount[G], RotatedSecret[G]):
         return config if current_id == pending["new"] else None
 
     async def delete_old_secret(self, config: GoogleConfig, pending: Mapping[str, Any]) -> None:
-        google, account = self.google_with(config), _account(parse_key(config.credentials))
-        if pending["old"] in await keys_of(google, account):
+        google, account = self.create_google_client(config), _account_path_for_key(parse_key(config.credentials))
+        if pending["old"] in await list_keys(google, account):
             await delete_key(google, account, pending["old"])
 
 
-def _account(key: Mapping[str, str]) -> str:
+def _account_path_for_key(key: Mapping[str, str]) -> str:
     return account_path(key["client_email"], key.get("project_id") or "-")

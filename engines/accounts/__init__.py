@@ -4,9 +4,16 @@
 schedule, and recovers interrupted rotations.
 """
 
-from .changes import AccountEngine, Event, PasswordChanges
-from .pending import Account, AccountFailed, Pending, Refused, accepted
+from .pending import Account, AccountError, ChangeRejected, PendingPasswords, find_accepted_password
+from .rotation import AccountEngine, PasswordRotator, RotationEvent
 
 __all__ = [
-    "Account", "AccountEngine", "AccountFailed", "Event", "PasswordChanges", "Pending", "Refused", "accepted",
+    "Account",
+    "AccountEngine",
+    "AccountError",
+    "ChangeRejected",
+    "PasswordRotator",
+    "PendingPasswords",
+    "RotationEvent",
+    "find_accepted_password",
 ]  # fmt: skip

@@ -15,14 +15,14 @@ from ...framework.errors import CaveauError, InvalidRequest
 from ...framework.storage import ReadView, View
 
 
-class AccountFailed(CaveauError):
+class AccountError(CaveauError):
     """An operation on an external system failed with an unknown outcome, for example because the connection was lost.
 
     The rotation may still take effect, so the new password must be kept. The message never contains a password.
     """
 
 
-class Refused(AccountFailed):
+class ChangeRejected(AccountError):
     """The external system has definitely rejected the change, and would reject it again on a retry."""
 
 
@@ -32,30 +32,30 @@ class Account(Protocol):
     The methods raise AccountError if the operation fails, and InvalidRequest if a setting is invalid.
     """
 
-    async def accepts(self, password: str) -> bool:
+    async def accepts_password(self, password: str) -> bool:
         """Return whether the account can log in with this password."""
         ...
 
-    async def change(self, password: str) -> None:
+    async def set_password(self, password: str) -> None:
         """Set the password of the account in the external system."""
         ...
 
 
-class Pending:
+class PendingPasswords:
     """Stores the pending passwords of one kind of account, by account name."""
 
     def __init__(self, kind: str) -> None:
-        self._folder = f"pending/{kind}/"
+        self._prefix = f"pending/{kind}/"
 
     async def passwords(self, storage: ReadView, name: str) -> list[str]:
         """Return the pending passwords, oldest first. There are several if earlier rotations are incomplete."""
-        raw = await storage.get(self._folder + name)
+        raw = await storage.get(self._prefix + name)
         passwords: list[str] = [] if raw is None else orjson.loads(raw)
         return passwords
 
     async def add(self, storage: View, name: str, password: str) -> None:
         """Append a password to the pending passwords of the account ``name``."""
-        storage.put(self._folder + name, orjson.dumps([*await self.passwords(storage, name), password]))
+        storage.put(self._prefix + name, orjson.dumps([*await self.passwords(storage, name), password]))
 
     async def remove(self, storage: View, name: str, password: str) -> None:
         """Remove a password whose rotation has completed or failed, together with all older ones."""
@@ -63,24 +63,24 @@ class Pending:
         if password not in passwords:
             return
         if remaining := passwords[passwords.index(password) + 1 :]:
-            storage.put(self._folder + name, orjson.dumps(remaining))
+            storage.put(self._prefix + name, orjson.dumps(remaining))
         else:
-            storage.delete(self._folder + name)
+            storage.delete(self._prefix + name)
 
     def clear(self, storage: View, name: str) -> None:
         """Delete all pending passwords of the account ``name``."""
-        storage.delete(self._folder + name)
+        storage.delete(self._prefix + name)
 
 
-async def accepted(account: Account, passwords: Sequence[str]) -> str | None:
+async def find_accepted_password(account: Account, passwords: Sequence[str]) -> str | None:
     """Return the newest of ``passwords`` that the account accepts, or None. Raises AccountError."""
     for password in reversed(passwords):
-        if await account.accepts(password):
+        if await account.accepts_password(password):
             return password
     return None
 
 
-async def complete(account: Account, new: str, old: str) -> bool:
+async def complete_rotation(account: Account, new: str, old: str) -> bool:
     """Complete an interrupted rotation from the password ``old`` to ``new``.
 
     Returns False if the external system rejects the change and still accepts the old password. Raises CaveauError if
@@ -89,15 +89,15 @@ async def complete(account: Account, new: str, old: str) -> bool:
     A working old password is not conclusive: the external system may still be processing the first attempt and finish
     it later. Repeating the change waits for that attempt.
     """
-    if await account.accepts(new):
+    if await account.accepts_password(new):
         return True
     try:
-        await account.change(new)
-    except (AccountFailed, InvalidRequest) as error:
+        await account.set_password(new)
+    except (AccountError, InvalidRequest) as error:
         # The first attempt has just finished. For a root user, that also makes the retry fail.
-        if await account.accepts(new):
+        if await account.accepts_password(new):
             return True
-        if isinstance(error, Refused | InvalidRequest) and await account.accepts(old):
+        if isinstance(error, ChangeRejected | InvalidRequest) and await account.accepts_password(old):
             return False
         raise
     return True

@@ -16,11 +16,11 @@ from ...framework import Context, Field, Intent, Params, Request, Response, reco
 from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
 from ...framework.settings import Settings
-from ...framework.stored_config import KEY, StoredConfig, check_url, still_sent
+from ...framework.stored_config import KEY, StoredConfig, changed_address_warnings, check_url
 from ...framework.stored_record import from_stored, tuples
 from ...framework.wire import LINE
 from ..client_tls import tls_context
-from .api import AclApi, Refused
+from .api import AclApi, RequestRejected
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,7 +56,7 @@ class Access(Settings):
 A = TypeVar("A", bound=Access)
 
 
-def url(address: str, scheme: str = "http") -> str:
+def build_base_url(address: str, scheme: str = "http") -> str:
     """Return the base URL for ``address``, adding ``scheme`` if the address has none."""
     return (address if "://" in address else f"{scheme}://{address}").rstrip("/")
 
@@ -68,15 +68,15 @@ class AccessRoutes(StoredConfig[A]):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._known: tuple[Access, AclApi] | None = None
-        self._opening = asyncio.Lock()
-        self._refused = set[str]()
+        self._cached_client: tuple[Access, AclApi] | None = None
+        self._client_lock = asyncio.Lock()
+        self._rejected = set[str]()
 
     async def cleanup(self) -> None:
-        if self._known is not None:
-            await self._known[1].close()
+        if self._cached_client is not None:
+            await self._cached_client[1].close()
 
-    async def server(self) -> AclApi:
+    async def get_client(self) -> AclApi:
         """Return the cached API client for the configured server. Raises InvalidRequest if none is configured.
 
         The configuration is read outside the request's transaction. Otherwise, token requests would fail whenever it
@@ -85,14 +85,14 @@ class AccessRoutes(StoredConfig[A]):
         access: A | None = await self.system.transact(self.config)
         if access is None:
             raise InvalidRequest(f"there is no {self.service} server yet: write its address and token to config/access")
-        async with self._opening:
-            if self._known is None or self._known[0] != access:
-                old, self._known = self._known, (access, await self._open(access))
+        async with self._client_lock:
+            if self._cached_client is None or self._cached_client[0] != access:
+                old, self._cached_client = self._cached_client, (access, await self._create_client(access))
                 if old is not None:
                     await old[1].close()
-            return self._known[1]
+            return self._cached_client[1]
 
-    async def keep_access(self, req: Request, p: Params, access: A) -> Response | None:
+    async def store_access(self, req: Request, p: Params, access: A) -> Response | None:
         """Store the connection settings. Raises InvalidRequest if they cannot be used.
 
         If ``access`` has no token and the address is unchanged, the stored token is kept. If there is no valid token,
@@ -102,24 +102,24 @@ class AccessRoutes(StoredConfig[A]):
         address_changed = old is None or access.url != old.url
         warnings = access.warnings()
         if old is not None and address_changed and access.token:
-            warnings += still_sent(p, "address", "token")
+            warnings += changed_address_warnings(p, "address", "token")
         # Terraform never sends a token that was bootstrapped here.
         if not access.token and old is not None and not address_changed:
             access = replace(access, token=old.token)
-            async with self._connected(access) as server:
+            async with self._temporary_client(access) as server:
                 if not await server.is_token_valid():
                     access = replace(access, token="")
         if not access.token:
-            access = await self._bootstrapped(req, access)
+            access = await self._bootstrap_acl(req, access)
         try:
-            await (await self._open(access)).close()
+            await (await self._create_client(access)).close()
         except InvalidRequest as error:  # Only a warning, as in Vault: valid certificates may be written later.
             warnings.append(str(error))
         req.storage.put(KEY, access.dump())
         req.notify(f"{self.service.lower()}/config-write")
         return Response(warnings=warnings) if warnings else None
 
-    async def _open(self, access: Access) -> AclApi:
+    async def _create_client(self, access: Access) -> AclApi:
         """Create an API client. Raises InvalidRequest if the TLS certificates are invalid."""
         tls = None
         if access.url.startswith("https:"):
@@ -129,55 +129,55 @@ class AccessRoutes(StoredConfig[A]):
         return AclApi(self.service, access.url, access.token, tls)
 
     @asynccontextmanager
-    async def _connected(self, access: Access) -> AsyncIterator[AclApi]:
+    async def _temporary_client(self, access: Access) -> AsyncIterator[AclApi]:
         """Yield a temporary API client for ``access``, and close it afterwards."""
-        server = await self._open(access)
+        server = await self._create_client(access)
         try:
             yield server
         finally:
             await server.close()
 
     @contextmanager
-    def noting_refusal(self, intent_key: str) -> Iterator[None]:
+    def track_rejection(self, intent_key: str) -> Iterator[None]:
         """Record it if the server rejects the request in the block, so that recovery can skip its intent.
 
         ``intent_key`` is the value that identifies the request in that intent.
         """
         try:
             yield
-        except Refused:
-            self._refused.add(intent_key)
+        except RequestRejected:
+            self._rejected.add(intent_key)
             raise
 
-    def was_refused(self, intent_key: str) -> bool:
+    def pop_rejection(self, intent_key: str) -> bool:
         """Return whether a rejection was recorded for ``intent_key``, and clear that record."""
-        rejected = intent_key in self._refused
-        self._refused.discard(intent_key)
+        rejected = intent_key in self._rejected
+        self._rejected.discard(intent_key)
         return rejected
 
     # ACL bootstrap
 
-    async def _bootstrapped(self, req: Request, access: A) -> A:
+    async def _bootstrap_acl(self, req: Request, access: A) -> A:
         """Bootstrap the ACL system, and return ``access`` with the new management token.
 
         Raises InvalidRequest if the server rejects the bootstrap.
         """
         access = replace(access, token=str(uuid4()))
-        async with self._connected(access) as server:
+        async with self._temporary_client(access) as server:
             try:
-                with self.noting_refusal(access.token):
+                with self.track_rejection(access.token):
                     await req.intend("bootstrap", orjson.loads(access.dump()))
                     return replace(access, token=await server.bootstrap(access.token))
-            except Refused as error:
+            except RequestRejected as error:
                 raise InvalidRequest(f"without a token, the ACL system must be bootstrapped: {error}") from None
 
     @recover("bootstrap")
-    async def keep_first_token(self, req: Request, intent: Intent) -> None:
+    async def recover_bootstrap_token(self, req: Request, intent: Intent) -> None:
         """Store the bootstrap token if the request that created it failed, because bootstrapping works only once."""
         access: A = cast("A", from_stored(self.record, tuples(intent.details)))
-        if self.was_refused(access.token):
+        if self.pop_rejection(access.token):
             return
-        async with self._connected(access) as server:
+        async with self._temporary_client(access) as server:
             exists = await server.is_token_valid()
         current: A | None = await self.config(req.storage)
         if exists and (current is None or current.url == access.url):

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from base64 import b64encode
 
-from ...framework.adoption import NewMount, OldMount, report_unknown, reported, seconds
+from ...framework.adoption import NewMount, OldMount, report_unknown, seconds, skip_on_error
 from ...framework.stored_config import KEY
 from .consul import Consul, ConsulAccess
 from .consul import Role as ConsulRole
-from .nomad import LEASE, Lifetime, Nomad, NomadAccess
+from .nomad import LEASE_CONFIG_KEY, LeaseConfig, Nomad, NomadAccess
 from .nomad import Role as NomadRole
 
-_ACCESS, _LIFETIME = "config/access", "config/lease"
-_OF_CONSUL_ROLES = {*ConsulRole.specs(), "lease", "policies"}
-_OF_NOMAD_ROLES = {"global", "policies", "type"}
+_ACCESS_KEY, _LEASE_CONFIG_KEY = "config/access", "config/lease"
+_CONSUL_ROLE_FIELDS = {*ConsulRole.specs(), "lease", "policies"}
+_NOMAD_ROLE_FIELDS = {"global", "policies", "type"}
 
 
 async def adopt(engine: Consul | Nomad, old: OldMount, new: NewMount) -> None:
@@ -23,14 +23,14 @@ async def adopt(engine: Consul | Nomad, old: OldMount, new: NewMount) -> None:
 
 async def _adopt_consul(old: OldMount, new: NewMount) -> None:
     """Migrate the connection settings and roles of a Consul mount."""
-    if stored := old.json(_ACCESS):
-        with reported(new, _ACCESS):
+    if stored := old.json(_ACCESS_KEY):
+        with skip_on_error(new, _ACCESS_KEY):
             await new.put(KEY, ConsulAccess(**{name: stored.get(name) or "" for name in ConsulAccess.specs()}).dump())
     for key in old.keys("policy/"):
         name = key.removeprefix("policy/")
-        with reported(new, f"roles/{name}"):
+        with skip_on_error(new, f"roles/{name}"):
             stored = old.json(key)
-            report_unknown(new, f"roles/{name}", stored, _OF_CONSUL_ROLES)
+            report_unknown(new, f"roles/{name}", stored, _CONSUL_ROLE_FIELDS)
             services = stored.get("service_identities") or ()  # A string before Vault 1.11.
             role = ConsulRole(
                 consul_policies=tuple(stored.get("policies") or ()),
@@ -50,18 +50,18 @@ async def _adopt_consul(old: OldMount, new: NewMount) -> None:
 
 async def _adopt_nomad(old: OldMount, new: NewMount) -> None:
     """Migrate the connection settings, lease settings and roles of a Nomad mount."""
-    if stored := old.json(_ACCESS):
-        with reported(new, _ACCESS):
+    if stored := old.json(_ACCESS_KEY):
+        with skip_on_error(new, _ACCESS_KEY):
             length = stored.get("max_token_name_length") or 0
             settings = {name: stored.get(name) or "" for name in NomadAccess.specs()}
             await new.put(KEY, NomadAccess(**settings | {"max_token_name_length": length}).dump())
-    if stored := old.json(_LIFETIME):
-        with reported(new, _LIFETIME):
-            lifetime = Lifetime(seconds(stored.get("ttl")), seconds(stored.get("max_ttl")))
-            await new.put(LEASE, lifetime.dump())
+    if stored := old.json(_LEASE_CONFIG_KEY):
+        with skip_on_error(new, _LEASE_CONFIG_KEY):
+            lifetime = LeaseConfig(seconds(stored.get("ttl")), seconds(stored.get("max_ttl")))
+            await new.put(LEASE_CONFIG_KEY, lifetime.dump())
     for key in old.keys("role/"):
-        with reported(new, key):
+        with skip_on_error(new, key):
             stored = old.json(key)
-            report_unknown(new, key, stored, _OF_NOMAD_ROLES)
+            report_unknown(new, key, stored, _NOMAD_ROLE_FIELDS)
             role = NomadRole(tuple(stored.get("policies") or ()), bool(stored.get("global")), stored["type"])
             await new.put(key, role.dump())

@@ -19,13 +19,13 @@ from ...framework.messages import NOTHING
 from ...framework.retries import ApiRetries
 
 _FORBIDDEN, _NOT_FOUND = 403, 404
-_GONE = re.compile("ACL not found|nonexistent token")  # Consul and Nomad have no status code for this.
-_NO_TOKEN = "failed to parse signed token"  # Nomad returns 500 for a malformed token.
-_LONGEST_REASON = 500
-_LONGEST_LIST = 256 << 20  # bytes; about half a million tokens
+_TOKEN_NOT_FOUND = re.compile("ACL not found|nonexistent token")  # Consul and Nomad have no status code for this.
+_MALFORMED_TOKEN = "failed to parse signed token"  # Nomad returns 500 for a malformed token.
+_MAX_REASON_LENGTH = 500
+_MAX_TOKEN_LIST_BYTES = 256 << 20  # bytes; about half a million tokens
 
 
-class Refused(ApiError):
+class RequestRejected(ApiError):
     """The request was rejected or never sent, so it definitely had no effect."""
 
 
@@ -42,7 +42,7 @@ class AclApi:
 
     async def create_token(self, token: Mapping[str, Any]) -> dict[str, Any]:
         """Create a token and return it with its ``AccessorID`` and ``SecretID``. Raises ApiError."""
-        created = await self.ask("PUT", "acl/token", token)
+        created = await self.request("PUT", "acl/token", token)
         if not isinstance(created, dict) or not created.get("SecretID"):
             raise ApiError(f"{self._service} has answered without a token")
         return created
@@ -50,23 +50,23 @@ class AclApi:
     async def delete_token(self, accessor: str, scope: Mapping[str, str] = NOTHING) -> None:
         """Delete a token if it exists. ``scope`` has its namespace and partition. Raises ApiError."""
         try:
-            await self.ask("DELETE", f"acl/token/{quote(accessor, safe='')}", place=scope)
+            await self.request("DELETE", f"acl/token/{quote(accessor, safe='')}", place=scope)
         except ApiError as error:
             # Consul returns the same error if the token that authenticates this request is unknown.
-            if not _GONE.search(str(error)) or not await self.is_token_valid():
+            if not _TOKEN_NOT_FOUND.search(str(error)) or not await self.is_token_valid():
                 raise
 
     async def create_legacy_token(self, secret: str, name: str, rules: str) -> None:
         """Create a legacy Consul token with inline rules. Raises ApiError; Consul 1.11 and later reject this."""
-        await self.ask("PUT", "acl/create", {"ID": secret, "Name": name, "Type": "client", "Rules": rules})
+        await self.request("PUT", "acl/create", {"ID": secret, "Name": name, "Type": "client", "Rules": rules})
 
     async def delete_legacy_token(self, secret: str) -> None:
         """Delete a legacy Consul token if it exists. Raises ApiError."""
-        await self.ask("PUT", f"acl/destroy/{quote(secret, safe='')}")
+        await self.request("PUT", f"acl/destroy/{quote(secret, safe='')}")
 
-    async def token_names(self) -> dict[str, str]:
+    async def accessors_by_name(self) -> dict[str, str]:
         """Return a mapping from name to accessor for all tokens. Raises ApiError."""
-        tokens = await self.ask("GET", "acl/tokens", longest=_LONGEST_LIST)
+        tokens = await self.request("GET", "acl/tokens", longest=_MAX_TOKEN_LIST_BYTES)
         return {token["Name"]: token["AccessorID"] for token in tokens}
 
     async def bootstrap(self, secret: str) -> str:
@@ -75,20 +75,20 @@ class AclApi:
         The token gets ``secret``, unless the server is too old to support that and generates its own. Raises ApiError,
         for example if the ACL system has already been bootstrapped.
         """
-        created = await self.ask("PUT", "acl/bootstrap", {"BootstrapSecret": secret})
+        created = await self.request("PUT", "acl/bootstrap", {"BootstrapSecret": secret})
         return str(created["SecretID"])
 
     async def is_token_valid(self) -> bool:
         """Return whether the server accepts the token of this client. Raises ApiError."""
         try:
-            await self.ask("GET", "acl/token/self")
+            await self.request("GET", "acl/token/self")
         except ApiError as error:
-            if error.answered not in (_FORBIDDEN, _NOT_FOUND) and _NO_TOKEN not in str(error):
+            if error.upstream_status not in (_FORBIDDEN, _NOT_FOUND) and _MALFORMED_TOKEN not in str(error):
                 raise
             return False
         return True
 
-    async def ask(
+    async def request(
         self, method: str, path: str, body: Mapping[str, Any] | None = None, *, place: Mapping[str, str] = NOTHING,
         longest: int = 1 << 20,
     ) -> Any:  # fmt: skip
@@ -105,11 +105,11 @@ class AclApi:
                 retries=partial(ApiRetries, repeatable=False),
             )  # fmt: skip
         except TransportError as error:
-            error_type = Refused if isinstance(error, ConnectError) else ApiError
+            error_type = RequestRejected if isinstance(error, ConnectError) else ApiError
             raise error_type(f"{self._service} cannot be reached: {error}") from None
         if response.status >= 300:
-            reason = " ".join(response.body.decode(errors="replace").split())[:_LONGEST_REASON]
-            error_type = Refused if response.status < 500 else ApiError
+            reason = " ".join(response.body.decode(errors="replace").split())[:_MAX_REASON_LENGTH]
+            error_type = RequestRejected if response.status < 500 else ApiError
             raise error_type(f"{self._service} answered {response.status}: {reason}", response.status)
         try:
             return orjson.loads(response.body) if response.body else None

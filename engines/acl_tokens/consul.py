@@ -14,10 +14,10 @@ from ...framework.records import dataclass
 from ...framework.settings import Settings
 from ...framework.wire import SECONDS, STRINGS, Wire
 from ..stored_roles import RoleName
-from .access import Access, url
+from .access import Access, build_base_url
 from .tokens import TokenRoutes
 
-_GLOBAL_MANAGEMENT = "00000000-0000-0000-0000-000000000001"
+_GLOBAL_MANAGEMENT_POLICY_ID = "00000000-0000-0000-0000-000000000001"
 """The ID of Consul's built-in global-management policy, which allows everything."""
 
 
@@ -27,14 +27,14 @@ class ConsulAccess(Access):
 
     @property
     def url(self) -> str:
-        return url(self.address or "127.0.0.1:8500", self.scheme or "http")
+        return build_base_url(self.address or "127.0.0.1:8500", self.scheme or "http")
 
 
 class AccessParams(Params, fields_of=ConsulAccess):
     pass
 
 
-def _identities(raw: Any) -> list[str]:
+def _parse_identities(raw: Any) -> list[str]:
     """Parse a list of service identities, in which each string may hold several separated by semicolons."""
     return [identity.strip() for text in STRINGS.parse(raw) for identity in text.split(";") if identity.strip()]
 
@@ -49,7 +49,7 @@ class Role(Settings):
         tuple[str, ...],
         Field(
             "Services as which the tokens may act, such as web or web:dc1,dc2. Several are separated by semicolons.",
-            Wire(STRINGS.name, STRINGS.schema, _identities, list),
+            Wire(STRINGS.name, STRINGS.schema, _parse_identities, list),
         ),
     ] = ()
     node_identities: Annotated[
@@ -88,27 +88,27 @@ class Role(Settings):
     def wire(self) -> dict[str, Any]:
         """Return the role as API response data, omitting most empty fields."""
         data = Settings.wire(self) | {"lease": self.ttl}
-        return {name: value for name, value in data.items() if value not in ((), "") or name in _ALWAYS_SHOWN}
+        return {name: value for name, value in data.items() if value not in ((), "") or name in _ALWAYS_RETURNED_FIELDS}
 
     @property
-    def place(self) -> dict[str, str]:
+    def scope(self) -> dict[str, str]:
         """The query parameters (namespace and partition) that requests for this role's existing tokens need."""
         scope = {"ns": self.consul_namespace, "partition": self.partition}
         return {name: value for name, value in scope.items() if value}
 
-    def token(self) -> dict[str, Any]:
+    def token_body(self) -> dict[str, Any]:
         """Return the request body that creates a token for this role.
 
         Empty fields are omitted, because older Consul versions reject fields that they do not know.
         """
         policies = [{"Name": name} for name in self.consul_policies]
         if self.token_type == "management":
-            policies = [{"ID": _GLOBAL_MANAGEMENT}]
+            policies = [{"ID": _GLOBAL_MANAGEMENT_POLICY_ID}]
         token = {
             "Policies": policies,
             "Roles": [{"Name": name} for name in self.consul_roles],
-            "ServiceIdentities": [_service(text) for text in self.service_identities],
-            "NodeIdentities": [_node(text) for text in self.node_identities],
+            "ServiceIdentities": [_service_identity(text) for text in self.service_identities],
+            "NodeIdentities": [_node_identity(text) for text in self.node_identities],
             "Local": self.local,
             "Namespace": self.consul_namespace,
             "Partition": self.partition,
@@ -116,16 +116,16 @@ class Role(Settings):
         return {name: value for name, value in token.items() if value}
 
 
-_ALWAYS_SHOWN = ("consul_namespace", "partition")
+_ALWAYS_RETURNED_FIELDS = ("consul_namespace", "partition")
 
 
-def _service(text: str) -> dict[str, Any]:
+def _service_identity(text: str) -> dict[str, Any]:
     """Convert ``NAME`` or ``NAME:DC1,DC2`` to a service identity for the Consul API."""
     name, _, datacenters = text.partition(":")
     return {"ServiceName": name} | ({"Datacenters": datacenters.split(",")} if datacenters else {})
 
 
-def _node(text: str) -> dict[str, Any]:
+def _node_identity(text: str) -> dict[str, Any]:
     """Convert ``NAME:DATACENTER`` to a node identity for the Consul API."""
     name, _, datacenter = text.partition(":")
     return {"NodeName": name, "Datacenter": datacenter}
@@ -162,7 +162,7 @@ class Consul(TokenRoutes[ConsulAccess, Role]):
     @update("config/access", external=True)
     async def write_access(self, req: Request, p: AccessParams) -> Response | None:
         """Configure the connection to Consul. Omitted settings are reset to their defaults."""
-        return await self.keep_access(req, p, ConsulAccess.given(p))
+        return await self.store_access(req, p, ConsulAccess.given(p))
 
     @update("roles/{name:account}", exists="role_exists")
     async def write_role(self, req: Request, p: RoleParams) -> Response | None:
@@ -172,20 +172,20 @@ class Consul(TokenRoutes[ConsulAccess, Role]):
         warnings = role.warnings()
         return Response(warnings=warnings) if warnings else None
 
-    async def issue(self, req: Request, name: str, role: Role) -> Response:
-        server, description = await self.server(), self.token_name("Vault {} {} {}", name, req)
+    async def issue_token(self, req: Request, name: str, role: Role) -> Response:
+        server, description = await self.get_client(), self.token_name("Vault {} {} {}", name, req)
         if role.policy and role.token_type == "client":
             secret = str(uuid4())
             internal: dict[str, Any] = {"token": secret, "role": name}
-            with self.noting_refusal(secret):
+            with self.track_rejection(secret):
                 await req.intend("legacy", internal)
                 await server.create_legacy_token(secret, description, decode(role.policy).decode())
             return Response(data={"token": secret}, lease=Lease("legacy", role.ttl, role.max_ttl, internal=internal))
         accessor = str(uuid4())
-        internal = {"accessor": accessor, "role": name, "place": role.place}
-        with self.noting_refusal(accessor):
+        internal = {"accessor": accessor, "role": name, "place": role.scope}
+        with self.track_rejection(accessor):
             await req.intend("token", internal)
-            token = await server.create_token({"AccessorID": accessor, "Description": description, **role.token()})
+            token = await server.create_token({"AccessorID": accessor, "Description": description, **role.token_body()})
         data = {
             "token": token["SecretID"],
             "accessor": accessor,
@@ -206,18 +206,18 @@ class Consul(TokenRoutes[ConsulAccess, Role]):
     async def delete_token(self, req: Request, lease: Lease) -> None:
         """Delete the Consul token of a lease."""
         accessor, scope = lease.internal["accessor"], lease.internal["place"]
-        if self.was_refused(accessor):
+        if self.pop_rejection(accessor):
             return
         if scope is None:  # A migrated lease: the old server did not store the scope.
             role = await self.role(req.storage, lease.internal["role"])
-            scope = role.place if role else {}
-        await (await self.server()).delete_token(accessor, scope)
+            scope = role.scope if role else {}
+        await (await self.get_client()).delete_token(accessor, scope)
 
     @revoke("legacy", external=True)
     async def delete_legacy_token(self, req: Request, lease: Lease) -> None:
         """Delete the legacy Consul token (one with inline rules) of a lease."""
-        if not self.was_refused(lease.internal["token"]):
-            await (await self.server()).delete_legacy_token(lease.internal["token"])
+        if not self.pop_rejection(lease.internal["token"]):
+            await (await self.get_client()).delete_legacy_token(lease.internal["token"])
 
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:
         token, role = internal.get("token"), internal.get("role", "")

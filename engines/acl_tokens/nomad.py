@@ -29,13 +29,13 @@ from ...framework.settings import Settings
 from ...framework.storage import ReadView
 from ...framework.stored_config import KEY
 from ...framework.wire import SECONDS
-from ..name_templates import shortened
+from ..name_templates import shorten_name
 from ..stored_roles import RoleName
-from .access import Access, url
+from .access import Access, build_base_url
 from .tokens import TokenRoutes
 
-LEASE = "lease"
-_LONGEST_NAME = 256  # in Nomad 0.8.4 and later
+LEASE_CONFIG_KEY = "lease"
+_MAX_TOKEN_NAME_LENGTH = 256  # in Nomad 0.8.4 and later
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +44,7 @@ class NomadAccess(Access):
 
     @property
     def url(self) -> str:
-        return url(self.address or "127.0.0.1:4646")
+        return build_base_url(self.address or "127.0.0.1:4646")
 
 
 class AccessParams(Params, fields_of=NomadAccess):
@@ -52,14 +52,14 @@ class AccessParams(Params, fields_of=NomadAccess):
 
 
 @dataclass(frozen=True, slots=True)
-class Lifetime(Settings):
+class LeaseConfig(Settings):
     """The stored lease settings (``config/lease``), which apply to all tokens."""
 
     ttl: Annotated[int, Field("Lifetime of a token; 0: that of the mount.", SECONDS)] = 0
     max_ttl: Annotated[int, Field("Maximum lifetime of a token; 0: that of the mount.", SECONDS)] = 0
 
 
-class LifetimeParams(Params, fields_of=Lifetime):
+class LeaseConfigParams(Params, fields_of=LeaseConfig):
     pass
 
 
@@ -112,32 +112,32 @@ class Nomad(TokenRoutes[NomadAccess, Role]):
     async def write_access(self, req: Request, p: AccessParams) -> Response | None:
         """Configure the connection to Nomad. Omitted settings keep their values, except ``max_token_name_length``."""
         old = await self.config(req.storage) or NomadAccess()
-        return await self.keep_access(req, p, replace(old, max_token_name_length=0).changed(p))
+        return await self.store_access(req, p, replace(old, max_token_name_length=0).changed(p))
 
     @delete("config/access")
     async def delete_access(self, req: Request, p: NoParams) -> None:
         """Delete the Nomad connection settings. Tokens can then no longer be revoked, even when their leases expire."""
         req.storage.delete(KEY)
 
-    async def lifetime(self, storage: ReadView) -> Lifetime | None:
+    async def load_lease_config(self, storage: ReadView) -> LeaseConfig | None:
         """Return the stored lease settings, or None if there are none."""
-        raw = await storage.get(LEASE)
-        return None if raw is None else Lifetime.load(raw)
+        raw = await storage.get(LEASE_CONFIG_KEY)
+        return None if raw is None else LeaseConfig.load(raw)
 
     @read("config/lease")
     async def read_lifetime(self, req: Request, p: NoParams) -> dict[str, Any]:
         """Read the TTL and maximum TTL of tokens."""
-        return existing(await self.lifetime(req.storage)).wire()
+        return existing(await self.load_lease_config(req.storage)).wire()
 
     @update("config/lease")
-    async def write_lifetime(self, req: Request, p: LifetimeParams) -> None:
+    async def write_lifetime(self, req: Request, p: LeaseConfigParams) -> None:
         """Set the TTL and maximum TTL of tokens. Omitted settings are reset to their defaults."""
-        req.storage.put(LEASE, Lifetime.given(p).dump())
+        req.storage.put(LEASE_CONFIG_KEY, LeaseConfig.given(p).dump())
 
     @delete("config/lease")
     async def delete_lifetime(self, req: Request, p: NoParams) -> None:
         """Delete the lease settings, so that tokens use the TTLs of the mount again."""
-        req.storage.delete(LEASE)
+        req.storage.delete(LEASE_CONFIG_KEY)
 
     @list_("role")
     async def list_role(self, req: Request, p: PageParams) -> dict[str, Any]:
@@ -161,17 +161,19 @@ class Nomad(TokenRoutes[NomadAccess, Role]):
         base_role = replace(old, type=p.type, policies=old.policies if p.type == "client" else ())
         self.store_role(req, p.name, base_role.changed(p))
 
-    async def issue(self, req: Request, name: str, role: Role) -> Response:
-        server = await self.server()
+    async def issue_token(self, req: Request, name: str, role: Role) -> Response:
+        server = await self.get_client()
         access = await self.system.transact(self.config)
-        max_name_length = access.max_token_name_length if access and access.max_token_name_length > 0 else _LONGEST_NAME
-        token_name = shortened(self.token_name("vault-{}-{}-{}", name, req), max_name_length)
-        with self.noting_refusal(token_name):
+        max_name_length = (
+            access.max_token_name_length if access and access.max_token_name_length > 0 else _MAX_TOKEN_NAME_LENGTH
+        )
+        token_name = shorten_name(self.token_name("vault-{}-{}-{}", name, req), max_name_length)
+        with self.track_rejection(token_name):
             await req.intend("token", {"name": token_name})
             token = await server.create_token(
                 {"Name": token_name, "Type": role.type, "Policies": role.policies, "Global": role.global_}
             )
-        lease_config = await self.system.transact(self.lifetime) or Lifetime()
+        lease_config = await self.system.transact(self.load_lease_config) or LeaseConfig()
         return Response(
             data={"secret_id": token["SecretID"], "accessor_id": token["AccessorID"]},
             lease=Lease(
@@ -187,25 +189,25 @@ class Nomad(TokenRoutes[NomadAccess, Role]):
         """Renew a lease with the current lease settings. This needs no request to Nomad."""
         if "role" in lease.internal:  # Older leases do not record their role.
             await self.role_to_renew(req.storage, lease.internal["role"])
-        lease_config = await self.lifetime(req.storage) or Lifetime()
+        lease_config = await self.load_lease_config(req.storage) or LeaseConfig()
         return replace(lease, ttl=lease_config.ttl, max_ttl=lease_config.max_ttl)
 
     @revoke("token", external=True)
     async def delete_token(self, req: Request, lease: Lease) -> None:
         """Delete the Nomad token of a lease."""
-        await (await self.server()).delete_token(lease.internal["accessor"])
+        await (await self.get_client()).delete_token(lease.internal["accessor"])
 
     @recover("token")
-    async def delete_lost_token(self, req: Request, intent: Intent) -> None:
+    async def delete_orphaned_token(self, req: Request, intent: Intent) -> None:
         """Delete the token that a failed request may have created.
 
         The token is looked up by name, because Nomad chooses the accessor.
         """
         name = intent.details["name"]
-        if self.was_refused(name):
+        if self.pop_rejection(name):
             return
-        server = await self.server()
-        if accessor := (await server.token_names()).get(name):
+        server = await self.get_client()
+        if accessor := (await server.accessors_by_name()).get(name):
             await server.delete_token(accessor)
 
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:

@@ -9,7 +9,7 @@ from typing import Generic, TypeVar
 from ...framework import Request, Response, read
 from ...framework.errors import InvalidRequest
 from ...framework.settings import Settings
-from ..failures import telling_failure
+from ..failures import notify_on_failure
 from ..stored_roles import RoleName, RoleRoutes
 from .access import A, AccessRoutes
 
@@ -23,16 +23,16 @@ class TokenRoutes(AccessRoutes[A], RoleRoutes[R], Generic[A, R]):
     async def create_token(self, req: Request, p: RoleName) -> Response:
         """Generate a token for a role. The token is deleted when its lease expires or is revoked."""
         event = f"{self.event_family}/creds-create"
-        with telling_failure(self.system, [event], req.path, {"name": p.name}):
+        with notify_on_failure(self.system, [event], req.path, {"name": p.name}):
             role = await self.system.transact(lambda view: self.role(view, p.name))
             if role is None:
                 raise InvalidRequest(f'role "{p.name}" not found')
-            response = await self.issue(req, p.name, role)
+            response = await self.issue_token(req, p.name, role)
         req.notify(event, lambda: {"name": p.name})
         return response
 
     @abstractmethod
-    async def issue(self, req: Request, name: str, role: R) -> Response:
+    async def issue_token(self, req: Request, name: str, role: R) -> Response:
         """Create a token for the role ``name``, and return it with its lease."""
 
     def token_name(self, template: str, role: str, req: Request) -> str:

@@ -6,7 +6,7 @@ import os
 from collections.abc import Sequence
 from typing import Annotated, Any
 
-from ...clouds.aws.config import AwsConfig, url
+from ...clouds.aws.config import AwsConfig, normalize_url
 from ...clouds.aws.rotation import AwsRoot
 from ...clouds.aws_hosts import PARTITIONS, partition_of, regional_host
 from ...framework import Field, NoParams, Params, Request, Response, read, update
@@ -17,22 +17,22 @@ from ...framework.storage import ReadView
 from ...framework.wire import SECONDS, format_duration
 from ..name_templates import render
 
-USERNAMES = (
+DEFAULT_USERNAME_TEMPLATE = (
     '{{if (eq .Type "STS")}}{{printf "vault-%s-%s" (unix_time) (random 20) | truncate 32}}{{else}}'
     '{{printf "vault-%s-%s-%s" (printf "%s-%s" .DisplayName .PolicyName | truncate 42) (unix_time) (random 20)'
     " | truncate 64}}{{end}}"
 )
 """The default username template, the same as Vault's."""
 
-_NO_FEDERATION = (
+_NO_FEDERATION_WARNING = (
     "identity_token_audience has no effect: Caveau has no workload identity federation. Without access_key, the "
     "server's own credentials are used."
 )
-LEASE = "lease"
+LEASE_CONFIG_KEY = "lease"
 
 
 @dataclass(frozen=True, slots=True)
-class Root(AwsConfig):
+class RootConfig(AwsConfig):
     """The configuration as stored."""
 
     region: Annotated[
@@ -42,7 +42,9 @@ class Root(AwsConfig):
         tuple[str, ...], Field("URLs of STS that are tried in this order if sts_endpoint cannot be reached.")
     ] = ()
     sts_fallback_regions: Annotated[tuple[str, ...], Field("The region of each of these URLs.")] = ()
-    username_template: Annotated[str, Field("Template for the names of users and sessions.")] = USERNAMES
+    username_template: Annotated[str, Field("Template for the names of users and sessions.")] = (
+        DEFAULT_USERNAME_TEMPLATE
+    )
     role_arn: Annotated[str, Field("Accepted, but without effect: a role for workload identity federation.")] = ""
     identity_token_audience: Annotated[str, Field("Accepted, but without effect, like role_arn.")] = ""
     identity_token_ttl: Annotated[int, Field("Accepted, but without effect, like role_arn.", SECONDS)] = 0
@@ -60,32 +62,37 @@ class Root(AwsConfig):
         fallback = [("sts_fallback_endpoints", endpoint) for endpoint in self.sts_fallback_endpoints]
         return [*AwsConfig.endpoints(self), *fallback]
 
-    def sts_places(self, partition_name: str) -> list[tuple[str, str]]:
+    def sts_endpoints(self, partition_name: str) -> list[tuple[str, str]]:
         """Return the STS endpoints to try, in order, each with its region."""
         region = self.sts_region or self.home_region
-        first = url(self.sts_endpoint) or f"https://{regional_host('sts', region)}"
-        return [(first, region), *zip(map(url, self.sts_fallback_endpoints), self.sts_fallback_regions, strict=True)]
+        first = normalize_url(self.sts_endpoint) or f"https://{regional_host('sts', region)}"
+        return [
+            (first, region),
+            *zip(map(normalize_url, self.sts_fallback_endpoints), self.sts_fallback_regions, strict=True),
+        ]
 
     def check(self) -> None:
         AwsConfig.check(self)
         if len(self.sts_fallback_endpoints) != len(self.sts_fallback_regions):
             raise InvalidRequest("sts_fallback_endpoints and sts_fallback_regions must have the same length")
         for kind in ("IAM", "STS"):
-            username(self.username_template, kind, "token", "role", 0.0)
+            generate_username(self.username_template, kind, "token", "role", 0.0)
 
     def warnings(self) -> list[str]:
-        return AwsConfig.warnings(self) + [_NO_FEDERATION] * bool(self.identity_token_audience)
+        return AwsConfig.warnings(self) + [_NO_FEDERATION_WARNING] * bool(self.identity_token_audience)
 
 
-def username(template: str, kind: str, display_name: str, role: str, now: float) -> str:
+def generate_username(template: str, kind: str, display_name: str, role: str, now: float) -> str:
     """Generate the name of a new user or session. ``kind`` is IAM or STS. Raises InvalidRequest if the template
     fails.
     """
-    return render(template or USERNAMES, {"Type": kind, "DisplayName": display_name, "PolicyName": role}, now)
+    return render(
+        template or DEFAULT_USERNAME_TEMPLATE, {"Type": kind, "DisplayName": display_name, "PolicyName": role}, now
+    )
 
 
 @dataclass(frozen=True, slots=True)
-class Lifetime(Settings):
+class LeaseConfig(Settings):
     """``config/lease`` as stored."""
 
     lease: Annotated[int, Field("Lifetime of IAM users; 0: that of the mount.", SECONDS, answered="string")] = 0
@@ -94,16 +101,16 @@ class Lifetime(Settings):
     ] = 0
 
 
-class RootParams(Params, fields_of=Root):
+class RootParams(Params, fields_of=RootConfig):
     pass
 
 
-class LifetimeParams(Params, fields_of=Lifetime):
+class LifetimeParams(Params, fields_of=LeaseConfig):
     pass
 
 
-class ConfigRoutes(AwsRoot[Root]):
-    record = Root
+class ConfigRoutes(AwsRoot[RootConfig]):
+    record = RootConfig
 
     @read("config/root")
     async def read_root(self, req: Request, p: NoParams) -> dict[str, Any]:
@@ -116,28 +123,28 @@ class ConfigRoutes(AwsRoot[Root]):
     @update("config/root", exists="is_configured")
     async def write_root(self, req: Request, p: RootParams) -> Response | None:
         """Configure the connection to AWS. Settings that are omitted keep their values."""
-        old = await self.config(req.storage) or Root()
-        config = old.written(p, self.clock.time())
-        self.keep(req.storage, old, config)
+        old = await self.config(req.storage) or RootConfig()
+        config = old.apply_update(p, self.clock.time())
+        self.store_config(req.storage, old, config)
         req.notify("aws/config-write")
-        warnings = config.warnings_after(old, p)
+        warnings = config.update_warnings(old, p)
         return Response(warnings=warnings) if warnings else None
 
-    async def lifetime(self, storage: ReadView) -> Lifetime:
-        raw = await storage.get(LEASE)
-        return Lifetime() if raw is None else Lifetime.load(raw)
+    async def lease_config(self, storage: ReadView) -> LeaseConfig:
+        raw = await storage.get(LEASE_CONFIG_KEY)
+        return LeaseConfig() if raw is None else LeaseConfig.load(raw)
 
     @read("config/lease")
     async def read_lease(self, req: Request, p: NoParams) -> dict[str, Any]:
         """Read the default and maximum lease durations of IAM users."""
-        if await req.storage.get(LEASE) is None:
+        if await req.storage.get(LEASE_CONFIG_KEY) is None:
             raise NotFound
-        return {name: format_duration(value) for name, value in (await self.lifetime(req.storage)).wire().items()}
+        return {name: format_duration(value) for name, value in (await self.lease_config(req.storage)).wire().items()}
 
     @update("config/lease")
     async def write_lease(self, req: Request, p: LifetimeParams) -> None:
         """Set the default and maximum lease durations of IAM users."""
-        for name in Lifetime.specs():
+        for name in LeaseConfig.specs():
             if name not in p.given:
                 raise InvalidRequest(f"'{name}' is a required parameter")
-        req.storage.put(LEASE, Lifetime.given(p).dump())
+        req.storage.put(LEASE_CONFIG_KEY, LeaseConfig.given(p).dump())

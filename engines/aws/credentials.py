@@ -13,16 +13,16 @@ from ...framework.errors import InvalidRequest
 from ...framework.leases import recover as recovers
 from ...framework.storage import View
 from ...framework.wire import SECONDS
-from ..failures import telling_failure
+from ..failures import notify_on_failure
 from ..stored_roles import RoleName
 from . import sessions, users
-from .config import ConfigRoutes, Root, username
+from .config import ConfigRoutes, RootConfig, generate_username
 from .roles import ASSUMED, FEDERATION, SESSION, USER, AwsRoles, Role
 
-_CREATE = "aws/creds-create"
-_LONGEST_NAME = 64  # of a user or session
-_HOUR = 3600
-_SOON = 600  # allows for request duration and clock skew
+_CREATE_EVENT = "aws/creds-create"
+_MAX_NAME_LENGTH = 64  # of a user or session
+_DEFAULT_STS_TTL_SECONDS = 3600
+_CREATION_WINDOW_SECONDS = 600  # allows for request duration and clock skew
 
 
 class CredentialParams(RoleName):
@@ -35,7 +35,7 @@ class CredentialParams(RoleName):
 class CredentialRoutes(EventuallyConsistent, ConfigRoutes, AwsRoles):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._refused = set[str]()  # users whose creation IAM rejected
+        self._rejected_users = set[str]()  # users whose creation IAM rejected
 
     @read("creds/{name:account}", writes=True, external=True)
     @update("creds/{name:account}", external=True)
@@ -47,34 +47,36 @@ class CredentialRoutes(EventuallyConsistent, ConfigRoutes, AwsRoles):
         The creds and sts paths are equivalent, except for roles that were created with policy or arn. An IAM user is
         deleted when its lease expires or is revoked. Temporary credentials expire automatically.
         """
-        with telling_failure(self.system, [_CREATE], req.path, {"name": p.name}):
+        with notify_on_failure(self.system, [_CREATE_EVENT], req.path, {"name": p.name}):
             response = await self._create_credentials(req, p)
-        req.notify(_CREATE, lambda: {"name": p.name})
+        req.notify(_CREATE_EVENT, lambda: {"name": p.name})
         return response
 
     async def _create_credentials(self, req: Request, p: CredentialParams) -> Response:
         role, api = await self.system.transact(lambda view: self._role_and_api(view, p.name))
-        kind = _kind(role, is_sts=req.path.startswith("sts/"))
+        kind = _credential_type(role, is_sts=req.path.startswith("sts/"))
         display_name = req.client.display_name if req.client else ""
-        client, name = _normal(display_name), _normal(p.name)
+        client, name = _sanitize_name(display_name), _sanitize_name(p.name)
 
         def new_name(type_: str) -> str:
-            return username(api.config.username_template, type_, client, name, self.clock.time())
+            return generate_username(api.config.username_template, type_, client, name, self.clock.time())
 
         if kind == USER:
             return await self._create_user(req, p.name, role, api, new_name("IAM"))
         mount_max_ttl = self.system.max_ttl()
-        ttl = min(p.ttl or role.default_sts_ttl or _HOUR, role.max_sts_ttl or mount_max_ttl, mount_max_ttl)
+        ttl = min(
+            p.ttl or role.default_sts_ttl or _DEFAULT_STS_TTL_SECONDS, role.max_sts_ttl or mount_max_ttl, mount_max_ttl
+        )
         if kind == ASSUMED:
-            session = _normal(p.role_session_name) or new_name("IAM")
-            data = await sessions.assume(api, role, _arn(role, p), session[:_LONGEST_NAME], ttl)
+            session = _sanitize_name(p.role_session_name) or new_name("IAM")
+            data = await sessions.assume_role(api, role, _select_role_arn(role, p), session[:_MAX_NAME_LENGTH], ttl)
         elif kind == FEDERATION:
-            data = await sessions.federate(api, role, new_name("STS"), ttl)
+            data = await sessions.get_federation_token(api, role, new_name("STS"), ttl)
         else:
-            data = await sessions.session(api, role, p.mfa_code, ttl)
+            data = await sessions.get_session_token(api, role, p.mfa_code, ttl)
         return Response(data, lease=Lease("sts", data["ttl"], renewable=False))
 
-    async def _role_and_api(self, view: View, name: str) -> tuple[Role, AwsApi[Root]]:
+    async def _role_and_api(self, view: View, name: str) -> tuple[Role, AwsApi[RootConfig]]:
         """Load a role and the API client. Raises InvalidRequest if the role does not exist.
 
         Call this outside the request's transaction, which would fail if the configuration changed.
@@ -84,49 +86,51 @@ class CredentialRoutes(EventuallyConsistent, ConfigRoutes, AwsRoles):
             raise InvalidRequest(f'Role "{name}" not found')
         return role, await self.api(view)
 
-    async def _create_user(self, req: Request, name: str, role: Role, api: AwsApi[Root], user: str) -> Response:
+    async def _create_user(self, req: Request, name: str, role: Role, api: AwsApi[RootConfig], user: str) -> Response:
         """Create the IAM user ``user`` for the role ``name``, and return its access key with a lease."""
-        if len(user) > _LONGEST_NAME:
+        if len(user) > _MAX_NAME_LENGTH:
             raise InvalidRequest(
-                f"username_template makes a name with more than {_LONGEST_NAME} characters: use truncate"
+                f"username_template makes a name with more than {_MAX_NAME_LENGTH} characters: use truncate"
             )
         await req.intend("creds", {"username": user})
         try:
             await users.create(api, user, role)
         except AwsError as error:
             if error.refused:
-                self._refused.add(user)
+                self._rejected_users.add(user)
             if error.code == "EntityAlreadyExists":
                 raise InvalidRequest(
                     f"the user {user} exists already: add {{{{random 20}}}} to username_template"
                 ) from None
             raise
-        key = await users.equip(api, user, role, name)
+        key = await users.provision(api, user, role, name)
         data = {"access_key": key.key_id, "secret_key": key.secret, "session_token": None, "security_token": None}
-        return Response(data, lease=await self._lasting(Lease("creds", internal={"username": user, "role": name})))
+        return Response(
+            data, lease=await self._with_configured_ttl(Lease("creds", internal={"username": user, "role": name}))
+        )
 
-    async def _lasting(self, lease: Lease) -> Lease:
+    async def _with_configured_ttl(self, lease: Lease) -> Lease:
         """Return the lease with the TTL and maximum TTL from ``config/lease``."""
-        lifetime = await self.system.transact(self.lifetime)
+        lifetime = await self.system.transact(self.lease_config)
         return replace(lease, ttl=lifetime.lease, max_ttl=lifetime.lease_max)
 
     @renew("creds")
-    async def extend_user(self, req: Request, lease: Lease, increment: int) -> Lease:
+    async def renew_user(self, req: Request, lease: Lease, increment: int) -> Lease:
         if "role" in lease.internal:  # older leases do not record the role
             await self.role_to_renew(req.storage, lease.internal["role"])
-        return await self._lasting(lease)
+        return await self._with_configured_ttl(lease)
 
     @revoke("creds", external=True)
     async def remove_user(self, req: Request, lease: Lease) -> None:
         await users.remove(await self.system.transact(self.api), lease.internal["username"])
 
     @revoke("sts")
-    async def leave_session(self, req: Request, lease: Lease) -> None:
+    async def revoke_session(self, req: Request, lease: Lease) -> None:
         """Do nothing, because STS credentials cannot be revoked."""
 
     async def recover(self, req: Request, intent: Intent) -> None:
-        if intent.kind == "creds" and intent.details["username"] in self._refused:
-            self._refused.remove(intent.details["username"])  # an existing user with this name is not ours
+        if intent.kind == "creds" and intent.details["username"] in self._rejected_users:
+            self._rejected_users.remove(intent.details["username"])  # an existing user with this name is not ours
         else:
             await super().recover(req, intent)
 
@@ -135,12 +139,12 @@ class CredentialRoutes(EventuallyConsistent, ConfigRoutes, AwsRoles):
         """Delete the IAM user of a failed request, unless it existed before the request."""
         user = intent.details["username"]
         api = await self.system.transact(self.api)
-        created = await users.created(api, user)
-        if created is not None and created > intent.time - _SOON:
+        created = await users.creation_time(api, user)
+        if created is not None and created > intent.time - _CREATION_WINDOW_SECONDS:
             await users.remove(api, user)
 
 
-def _kind(role: Role, *, is_sts: bool) -> str:
+def _credential_type(role: Role, *, is_sts: bool) -> str:
     """Return the credential type for a request.
 
     Legacy roles must not issue an IAM user through ``sts``, because it could have more permissions. Raises
@@ -158,7 +162,7 @@ def _kind(role: Role, *, is_sts: bool) -> str:
     return kinds[0]
 
 
-def _arn(role: Role, p: CredentialParams) -> str:
+def _select_role_arn(role: Role, p: CredentialParams) -> str:
     """Return the ARN of the AWS role to assume. Raises InvalidRequest if it is ambiguous or not allowed."""
     if not p.role_arn and len(role.role_arns) != 1:
         raise InvalidRequest("did not supply a role_arn parameter and unable to determine one")
@@ -167,6 +171,6 @@ def _arn(role: Role, p: CredentialParams) -> str:
     return p.role_arn or role.role_arns[0]
 
 
-def _normal(name: str) -> str:
+def _sanitize_name(name: str) -> str:
     """Replace the characters that AWS does not allow in a name with underscores."""
     return re.sub(r"[^a-zA-Z0-9+=,.@_-]", "_", name)

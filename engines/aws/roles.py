@@ -15,9 +15,9 @@ from ...framework.wire import LIMITS, PAIRS, SECONDS
 from ..stored_roles import RoleName, RoleRoutes
 
 USER, ASSUMED, FEDERATION, SESSION = TYPES = "iam_user", "assumed_role", "federation_token", "session_token"
-_PATH = re.compile(r"/([\x21-\x7f]{0,510}/)?")
-_POLICY = re.compile(r"arn:[\w-]+:iam::\w*:policy/.+")
-_ONLY = {
+_USER_PATH = re.compile(r"/([\x21-\x7f]{0,510}/)?")
+_POLICY_ARN = re.compile(r"arn:[\w-]+:iam::\w*:policy/.+")
+_ALLOWED_TYPES_BY_SETTING = {
     "role_arns": (ASSUMED,),
     "session_tags": (ASSUMED,),
     "external_id": (ASSUMED,),
@@ -30,7 +30,9 @@ _ONLY = {
     "iam_groups": (USER, ASSUMED, FEDERATION),
 }
 """The credential types for which each setting is allowed."""
-_LEGACY = "policy and arn are old parameters: use policy_document, policy_arns or role_arns, with a credential_type"
+_LEGACY_WARNING = (
+    "policy and arn are old parameters: use policy_document, policy_arns or role_arns, with a credential_type"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,10 +68,10 @@ class Role(Settings):
     legacy: bool = False
 
     @classmethod
-    def of_legacy(cls, text: str) -> Role:
+    def from_legacy(cls, text: str) -> Role:
         """Build a role from the deprecated ``policy`` or ``arn`` parameter. Raises InvalidRequest if it is invalid."""
         if not text.startswith("arn:"):
-            return cls((USER, FEDERATION), policy_document=compact(text), legacy=True)
+            return cls((USER, FEDERATION), policy_document=minify_policy(text), legacy=True)
         kind = text.split(":", 5)[-1].partition("/")[0]
         if kind == "role":
             return cls((ASSUMED,), role_arns=(text,), legacy=True)
@@ -80,20 +82,20 @@ class Role(Settings):
     def check(self) -> None:
         if not self.credential_types:
             raise InvalidRequest("did not supply credential_type")
-        for name, types in _ONLY.items():
+        for name, types in _ALLOWED_TYPES_BY_SETTING.items():
             if getattr(self, name) and not set(types) & set(self.credential_types):
                 raise InvalidRequest(f"{name} parameter only valid for the credential type {' or '.join(types)}")
         if 0 < self.max_sts_ttl < self.default_sts_ttl:
             raise InvalidRequest("default_sts_ttl must be less than or equal to max_sts_ttl")
-        if self.user_path and not _PATH.fullmatch(self.user_path):
+        if self.user_path and not _USER_PATH.fullmatch(self.user_path):
             raise InvalidRequest("user_path must begin and end with a slash, such as /apps/")
-        if self.permissions_boundary_arn and not _POLICY.fullmatch(self.permissions_boundary_arn):
+        if self.permissions_boundary_arn and not _POLICY_ARN.fullmatch(self.permissions_boundary_arn):
             raise InvalidRequest("permissions_boundary_arn must be the ARN of a policy")
 
     def warnings(self) -> list[str]:
         warnings = []
         if self.legacy:
-            warnings.append(_LEGACY)
+            warnings.append(_LEGACY_WARNING)
         elif self.credential_types == (ASSUMED,) and not self.role_arns:
             warnings.append("role_arns is missing: until it is set, nobody gets credentials.")
         elif self.credential_types == (USER,) and not (self.policy_document or self.policy_arns or self.iam_groups):
@@ -127,7 +129,7 @@ class AwsRoles(RoleRoutes[Role]):
                 role = replace(role, credential_types=(p.credential_type,))
             role = replace(role, legacy=False).changed(p)
             if "policy_document" in p.given and role.policy_document:
-                role = replace(role, policy_document=compact(role.policy_document))
+                role = replace(role, policy_document=minify_policy(role.policy_document))
         self.store_role(req, p.name, role)
         warnings = role.warnings()
         return Response(warnings=warnings) if warnings else None
@@ -140,10 +142,10 @@ def _legacy_role(p: RoleParams, text: str) -> Role:
     others = sorted(name for name in p.given - {"name", "policy", "arn"} if getattr(p, name))
     if others:
         raise InvalidRequest(f"cannot supply deprecated policy or arn parameters with {others[0]}")
-    return Role.of_legacy(text)
+    return Role.from_legacy(text)
 
 
-def compact(document: str) -> str:
+def minify_policy(document: str) -> str:
     """Minify a policy document, because whitespace counts toward AWS's size limits.
 
     Raises InvalidRequest if it is not a JSON object.

@@ -6,19 +6,19 @@ from collections.abc import Iterable
 from typing import Any
 from urllib.parse import unquote
 
-from ...clouds.aws.api import AwsApi, AwsError, Element, temporary
+from ...clouds.aws.api import AwsApi, AwsError, Element, parse_sts_credentials
 from ...framework.clock import parse_rfc3339
 from ...framework.errors import InvalidRequest
 from ...framework.jsontext import dumps, loads
-from .config import Root
-from .roles import Role, compact
-from .users import tags
+from .config import RootConfig
+from .roles import Role, minify_policy
+from .users import tag_params
 
-_VERSION = "2012-10-17"
-_LONGEST_NAME = 32  # of a federated user
+_POLICY_LANGUAGE_VERSION = "2012-10-17"
+_MAX_NAME_LENGTH = 32  # of a federated user
 
 
-async def assume(api: AwsApi[Root], role: Role, arn: str, session: str, ttl: int) -> dict[str, Any]:
+async def assume_role(api: AwsApi[RootConfig], role: Role, arn: str, session: str, ttl: int) -> dict[str, Any]:
     """Call AssumeRole, and return the credentials. ``session`` is the session name, and ``ttl`` is in seconds.
 
     Raises InvalidRequest on failure.
@@ -26,27 +26,29 @@ async def assume(api: AwsApi[Root], role: Role, arn: str, session: str, ttl: int
     external = {"ExternalId": role.external_id} if role.external_id else {}
     result = await api.sts(
         "AssumeRole", RoleArn=arn, RoleSessionName=session, DurationSeconds=str(ttl),
-        **external, **tags(role.session_tags), **await _limits(api, role),
+        **external, **tag_params(role.session_tags), **await _session_policy_params(api, role),
     )  # fmt: skip
-    return {**_shown(result, api, ttl), "arn": result.findtext("AssumedRoleUser/Arn", "")}
+    return {**_to_response_data(result, api, ttl), "arn": result.findtext("AssumedRoleUser/Arn", "")}
 
 
-async def federate(api: AwsApi[Root], role: Role, name: str, ttl: int) -> dict[str, Any]:
+async def get_federation_token(api: AwsApi[RootConfig], role: Role, name: str, ttl: int) -> dict[str, Any]:
     """Call GetFederationToken, and return credentials with a subset of the configured user's permissions.
 
     Raises InvalidRequest if the name is too long or the role has no policies.
     """
-    if len(name) > _LONGEST_NAME:
+    if len(name) > _MAX_NAME_LENGTH:
         raise InvalidRequest(
-            f"username_template makes a name with more than {_LONGEST_NAME} characters for .Type STS: use truncate"
+            f"username_template makes a name with more than {_MAX_NAME_LENGTH} characters for .Type STS: use truncate"
         )
-    limits = await _limits(api, role)
+    limits = await _session_policy_params(api, role)
     if not limits:  # the credentials would have all permissions of the configured user
         raise InvalidRequest("must specify at least one of policy_arns or policy_document with federation_token")
-    return _shown(await api.sts("GetFederationToken", Name=name, DurationSeconds=str(ttl), **limits), api, ttl)
+    return _to_response_data(
+        await api.sts("GetFederationToken", Name=name, DurationSeconds=str(ttl), **limits), api, ttl
+    )
 
 
-async def session(api: AwsApi[Root], role: Role, mfa_code: str, ttl: int) -> dict[str, Any]:
+async def get_session_token(api: AwsApi[RootConfig], role: Role, mfa_code: str, ttl: int) -> dict[str, Any]:
     """Call GetSessionToken, and return credentials with all of the configured user's permissions.
 
     Raises InvalidRequest if the role has ``iam_groups``, or if a required MFA code is missing.
@@ -58,12 +60,12 @@ async def session(api: AwsApi[Root], role: Role, mfa_code: str, ttl: int) -> dic
         if not mfa_code:
             raise InvalidRequest("mfa_code is required: the role has an mfa_serial_number")
         code = {"SerialNumber": role.mfa_serial_number, "TokenCode": mfa_code}
-    return _shown(await api.sts("GetSessionToken", DurationSeconds=str(ttl), **code), api, ttl)
+    return _to_response_data(await api.sts("GetSessionToken", DurationSeconds=str(ttl), **code), api, ttl)
 
 
-def _shown(result: Element, api: AwsApi[Root], ttl: int) -> dict[str, Any]:
+def _to_response_data(result: Element, api: AwsApi[RootConfig], ttl: int) -> dict[str, Any]:
     """Convert an STS result to response data. ``security_token`` is the older name of ``session_token``."""
-    credentials = temporary(result)
+    credentials = parse_sts_credentials(result)
     remaining = parse_rfc3339(result.findtext("Credentials/Expiration", "")) - api.now()
     return {
         "access_key": credentials.key_id,
@@ -74,7 +76,7 @@ def _shown(result: Element, api: AwsApi[Root], ttl: int) -> dict[str, Any]:
     }
 
 
-async def _limits(api: AwsApi[Root], role: Role) -> dict[str, str]:
+async def _session_policy_params(api: AwsApi[RootConfig], role: Role) -> dict[str, str]:
     """Return the STS parameters that restrict credentials to the policies of a role and its IAM groups."""
     documents, arns = [role.policy_document] if role.policy_document else [], list(role.policy_arns)
     for group in role.iam_groups:
@@ -82,16 +84,16 @@ async def _limits(api: AwsApi[Root], role: Role) -> dict[str, str]:
         arns += [policy.findtext("PolicyArn", "") for policy in attached]
         for policy in await api.iam_list("ListGroupPolicies", "PolicyNames", GroupName=group):
             result = await api.iam("GetGroupPolicy", GroupName=group, PolicyName=policy.text or "")
-            documents.append(compact(unquote(result.findtext("PolicyDocument", ""))))
+            documents.append(minify_policy(unquote(result.findtext("PolicyDocument", ""))))
     if role.iam_groups and not (arns or documents):  # without any policy, there would be no limit
         raise InvalidRequest("the groups in iam_groups have no policies, so nothing is allowed")
     limits = {f"PolicyArns.member.{number}.arn": arn for number, arn in enumerate(dict.fromkeys(arns), 1)}
     if documents:
-        limits["Policy"] = documents[0] if len(documents) == 1 else _combined(documents)
+        limits["Policy"] = documents[0] if len(documents) == 1 else _merge_policies(documents)
     return limits
 
 
-def _combined(documents: Iterable[str]) -> str:
+def _merge_policies(documents: Iterable[str]) -> str:
     """Merge the statements of several policies into one. Raises AwsError if one has no statement."""
     statements: list[Any] = []
     for document in documents:
@@ -100,4 +102,4 @@ def _combined(documents: Iterable[str]) -> str:
         except (ValueError, TypeError, LookupError):
             raise AwsError("a policy has no Statement", status=400) from None
         statements += statement if isinstance(statement, list) else [statement]
-    return dumps({"Version": _VERSION, "Statement": statements}).decode()
+    return dumps({"Version": _POLICY_LANGUAGE_VERSION, "Statement": statements}).decode()

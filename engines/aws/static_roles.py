@@ -7,30 +7,30 @@ from dataclasses import field, replace
 from functools import partial
 from typing import Annotated, Any
 
-from ...clouds.aws.access_keys import access_keys, create_access_key, delete_access_key, delete_unknown_keys
+from ...clouds.aws.access_keys import create_access_key, delete_access_key, delete_orphaned_keys, list_access_keys
 from ...clouds.aws.api import AssumedRole, AwsApi, AwsError
 from ...clouds.aws.arn import Principal
 from ...framework import Context, Field, Intent, Request, delete, list_, read, recover, update
 from ...framework.clock import rfc3339
 from ...framework.errors import CaveauError, InvalidRequest, existing
-from ...framework.listing import listed
+from ...framework.listing import list_response
 from ...framework.params import PageParams
 from ...framework.records import dataclass
-from ...framework.schedules import Schedule, given_schedule
+from ...framework.schedules import Schedule, normalize_schedule_changes
 from ...framework.storage import ReadView, View
 from ...framework.stored_record import from_stored
 from ...framework.tasks import NamedLocks
 from ...framework.wire import PAIRS
-from ..failures import telling_failure
+from ..failures import notify_on_failure
 from ..stored_roles import RoleName
-from .config import ConfigRoutes, Root
+from .config import ConfigRoutes, RootConfig
 
 _log = logging.getLogger(__name__)
-_DUE = "static/"
-_ROTATE = "aws/rotate"
-_AGAIN_SECONDS = 60.0
-_SHORTEST_PERIOD = 60
-_MOST_KEYS = 2  # the limit per IAM user
+_SCHEDULE_PREFIX = "static/"
+_ROTATE_EVENT = "aws/rotate"
+_RETRY_INTERVAL_SECONDS = 60.0
+_MIN_ROTATION_PERIOD_SECONDS = 60
+_MAX_ACCESS_KEYS = 2  # the limit per IAM user
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,8 +61,8 @@ class StaticRole(Schedule):
             raise InvalidRequest('missing "username" parameter')
         if not (self.rotation_period or self.rotation_schedule):
             raise InvalidRequest('missing "rotation_period" parameter')
-        if 0 < self.rotation_period < _SHORTEST_PERIOD:
-            raise InvalidRequest(f"rotation_period must be {_SHORTEST_PERIOD} seconds or more")
+        if 0 < self.rotation_period < _MIN_ROTATION_PERIOD_SECONDS:
+            raise InvalidRequest(f"rotation_period must be {_MIN_ROTATION_PERIOD_SECONDS} seconds or more")
         Schedule.check(self)
         if bool(self.assume_role_arn) != bool(self.assume_role_session_name):
             raise InvalidRequest("assume_role_arn and assume_role_session_name must be set together")
@@ -86,13 +86,13 @@ class StaticRoleRoutes(ConfigRoutes):
     @list_("static-roles")
     async def list_static_roles(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the static roles."""
-        return await listed(req, "static-role/", p)
+        return await list_response(req, "static-role/", p)
 
     @read("static-roles/{name:account}")
     async def read_static_role(self, req: Request, p: RoleName) -> dict[str, Any]:
         """Read a static role. The access key is not returned."""
         role = existing(await self.static_role(req.storage, p.name))
-        return _shown(p.name, role)
+        return _to_response_data(p.name, role)
 
     async def static_role_exists(self, req: Request, p: RoleName) -> bool:
         return await self.static_role(req.storage, p.name) is not None
@@ -108,24 +108,24 @@ class StaticRoleRoutes(ConfigRoutes):
     async def _write_static_role(self, req: Request, p: StaticRoleParams) -> dict[str, Any]:
         old = await self.system.transact(lambda view: self.static_role(view, p.name))
         changes = {name: getattr(p, name) for name in p.given & StaticRole.specs().keys()}
-        role = replace(old or StaticRole(), **given_schedule(changes))
+        role = replace(old or StaticRole(), **normalize_schedule_changes(changes))
         role.check()
         if old is None:
-            return _shown(p.name, await self._replace_key(p.name, role))
+            return _to_response_data(p.name, await self._rotate_key(p.name, role))
         if (role.username, role.assumed) != (old.username, old.assumed):
             id = await _user_id(await self.system.transact(self.api), role)
             if id != old.id:
                 raise InvalidRequest("username is another user now: create another static role for it")
         if "rotation_period" in changes or "rotation_schedule" in changes:
-            role = replace(role, due=role.following(self.clock.time()))
-        await self.system.transact(partial(self.keep_static_role, name=p.name, old=old, new=role))
-        return _shown(p.name, role)
+            role = replace(role, due=role.next_rotation(self.clock.time()))
+        await self.system.transact(partial(self.store_static_role, name=p.name, old=old, new=role))
+        return _to_response_data(p.name, role)
 
-    async def keep_static_role(self, view: View, name: str, old: StaticRole, new: StaticRole) -> None:
+    async def store_static_role(self, view: View, name: str, old: StaticRole, new: StaticRole) -> None:
         """Store a role, and schedule its next rotation."""
         if old.due:
-            self.system.unschedule(view, old.due, _DUE + name)
-        self.system.schedule(view, new.due, _DUE + name)
+            self.system.unschedule(view, old.due, _SCHEDULE_PREFIX + name)
+        self.system.schedule(view, new.due, _SCHEDULE_PREFIX + name)
         view.put(f"static-role/{name}", new.dump())
 
     @delete("static-roles/{name:account}", external=True, loses="details")
@@ -139,7 +139,7 @@ class StaticRoleRoutes(ConfigRoutes):
             await delete_access_key(api, role.username, role.access_key, role.assumed)
 
             async def forget(view: View) -> None:
-                self.system.unschedule(view, role.due, _DUE + p.name)
+                self.system.unschedule(view, role.due, _SCHEDULE_PREFIX + p.name)
                 view.delete(f"static-role/{p.name}")
 
             await self.system.transact(forget)
@@ -151,18 +151,18 @@ class StaticRoleRoutes(ConfigRoutes):
         return {"access_key": role.access_key, "secret_key": role.secret_key, "expiration": rfc3339(role.due)}
 
     async def due(self, storage: View, id: str) -> None:
-        if not id.startswith(_DUE):
+        if not id.startswith(_SCHEDULE_PREFIX):
             await super().due(storage, id)
             return
-        name = id.removeprefix(_DUE)
+        name = id.removeprefix(_SCHEDULE_PREFIX)
         try:
             async with self._locks(name):
                 role = await self.system.transact(partial(self._due_role, name=name))
                 if role is not None:
-                    await self._replace_key(name, role)
+                    await self._rotate_key(name, role)
         except CaveauError as error:
             _log.warning("the access key of the static role %s was not replaced: %s", name, error)
-            self.system.schedule(storage, self.clock.time() + _AGAIN_SECONDS, id)
+            self.system.schedule(storage, self.clock.time() + _RETRY_INTERVAL_SECONDS, id)
 
     async def _due_role(self, view: View, name: str) -> StaticRole | None:
         """Return the role if it must be rotated now. If the rotation window was missed, reschedule it and return
@@ -171,26 +171,26 @@ class StaticRoleRoutes(ConfigRoutes):
         role, now = await self.static_role(view, name), self.clock.time()
         if role is None or role.due > now:
             return None
-        if role.missed(role.due, now):
+        if role.missed_window(role.due, now):
             _log.warning("the window to replace the access key of the static role %s was missed", name)
-            await self.keep_static_role(view, name, role, replace(role, due=role.following(now)))
+            await self.store_static_role(view, name, role, replace(role, due=role.next_rotation(now)))
             return None
         return role
 
-    async def _replace_key(self, name: str, role: StaticRole) -> StaticRole:
+    async def _rotate_key(self, name: str, role: StaticRole) -> StaticRole:
         """Create a new access key for the user, and store it in the role. The oldest key is deleted if the user has
         two.
         """
         metadata = {"name": name, "data_path": f"static-creds/{name}"}
-        with telling_failure(self.system, [_ROTATE], f"static-roles/{name}", metadata):
+        with notify_on_failure(self.system, [_ROTATE_EVENT], f"static-roles/{name}", metadata):
             api = await self.system.transact(self.api)
             id = await _user_id(api, role)
             if role.id not in ("", id):
                 raise InvalidRequest(f"{role.username} is another user now: create another static role for it")
-            keys = await access_keys(api, role.username, role.assumed)
+            keys = await list_access_keys(api, role.username, role.assumed)
             details = {"name": name, "username": role.username, "role": role.assumed, "others": [*keys]}
             async with self.system.intend("static", details) as intent:
-                if len(keys) >= _MOST_KEYS:
+                if len(keys) >= _MAX_ACCESS_KEYS:
                     await delete_access_key(
                         api, role.username, min(keys, key=lambda key_id: keys[key_id]), role.assumed
                     )
@@ -200,10 +200,12 @@ class StaticRoleRoutes(ConfigRoutes):
                     id=id,
                     access_key=new_key.key_id,
                     secret_key=new_key.secret,
-                    due=role.following(self.clock.time()),
+                    due=role.next_rotation(self.clock.time()),
                 )
-                await self.system.transact(partial(self.keep_static_role, name=name, old=role, new=new), settles=intent)
-        self.system.notify(_ROTATE, f"static-roles/{name}", lambda: metadata)
+                await self.system.transact(
+                    partial(self.store_static_role, name=name, old=role, new=new), settles=intent
+                )
+        self.system.notify(_ROTATE_EVENT, f"static-roles/{name}", lambda: metadata)
         return new
 
     @recover("static")
@@ -215,10 +217,10 @@ class StaticRoleRoutes(ConfigRoutes):
             known_keys = {*details["others"], *([] if role is None else [role.access_key])}
             assumed = from_stored(AssumedRole, details["role"]) if details["role"] else None
             api = await self.system.transact(self.api)
-            await delete_unknown_keys(api, details["username"], known_keys, intent.time, assumed)
+            await delete_orphaned_keys(api, details["username"], known_keys, intent.time, assumed)
 
 
-async def _user_id(api: AwsApi[Root], role: StaticRole) -> str:
+async def _user_id(api: AwsApi[RootConfig], role: StaticRole) -> str:
     """Return the unique ID of a role's IAM user. Raises InvalidRequest if the lookup fails."""
     try:
         user = await api.iam("GetUser", role.assumed, UserName=role.username)
@@ -227,7 +229,7 @@ async def _user_id(api: AwsApi[Root], role: StaticRole) -> str:
     return user.findtext("User/UserId", "")
 
 
-def _shown(name: str, role: StaticRole) -> dict[str, Any]:
+def _to_response_data(name: str, role: StaticRole) -> dict[str, Any]:
     data = {"name": name, "id": role.id, **role.wire()}
     optional = ("metadata", "rotation_schedule", "rotation_window")
     return {key: value for key, value in data.items() if value or key not in optional}

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from ...clouds.aws.access_keys import access_keys, create_access_key, delete_access_key
-from ...clouds.aws.api import MISSING, AwsApi, AwsError
+from ...clouds.aws.access_keys import create_access_key, delete_access_key, list_access_keys
+from ...clouds.aws.api import NO_SUCH_ENTITY, AwsApi, AwsError
 from ...clouds.aws.signature import Credentials
 from ...framework.clock import parse_rfc3339
-from .config import Root
+from .config import RootConfig
 from .roles import Role
 
-_PARTS = (
+_USER_ATTACHMENTS = (
     ("ListAttachedUserPolicies", "AttachedPolicies", "PolicyArn", "DetachUserPolicy"),
     ("ListUserPolicies", "PolicyNames", "", "DeleteUserPolicy"),
     ("ListGroupsForUser", "Groups", "GroupName", "RemoveUserFromGroup"),
@@ -19,14 +19,14 @@ field and the removal action.
 """
 
 
-async def create(api: AwsApi[Root], name: str, role: Role) -> None:
+async def create(api: AwsApi[RootConfig], name: str, role: Role) -> None:
     """Create a user without permissions. Raises AwsError."""
     path = {"Path": role.user_path} if role.user_path else {}
     boundary = {"PermissionsBoundary": role.permissions_boundary_arn} if role.permissions_boundary_arn else {}
     await api.iam("CreateUser", UserName=name, **path, **boundary)
 
 
-async def equip(api: AwsApi[Root], name: str, role: Role, role_name: str) -> Credentials:
+async def provision(api: AwsApi[RootConfig], name: str, role: Role, role_name: str) -> Credentials:
     """Attach a role's policies, groups and tags to a new user, and then create its access key. Raises AwsError."""
     for arn in role.policy_arns:
         await api.iam("AttachUserPolicy", UserName=name, PolicyArn=arn)
@@ -35,47 +35,47 @@ async def equip(api: AwsApi[Root], name: str, role: Role, role_name: str) -> Cre
     for group in role.iam_groups:
         await api.iam("AddUserToGroup", UserName=name, GroupName=group)
     if role.iam_tags:
-        await api.iam("TagUser", UserName=name, **tags(role.iam_tags))
+        await api.iam("TagUser", UserName=name, **tag_params(role.iam_tags))
     return await create_access_key(api, name)
 
 
-async def created(api: AwsApi[Root], name: str) -> float | None:
+async def creation_time(api: AwsApi[RootConfig], name: str) -> float | None:
     """Return when a user was created, in seconds since the epoch, or None if it does not exist. Raises AwsError."""
     try:
-        await access_keys(api, name)  # fails fast; GetUser would retry for a missing user
+        await list_access_keys(api, name)  # fails fast; GetUser would retry for a missing user
         user = await api.iam("GetUser", UserName=name)
     except AwsError as error:
-        if error.code == MISSING:
+        if error.code == NO_SUCH_ENTITY:
             return None
         raise
     return parse_rfc3339(user.findtext("User/CreateDate", ""))
 
 
-async def remove(api: AwsApi[Root], name: str) -> None:
+async def remove(api: AwsApi[RootConfig], name: str) -> None:
     """Delete a user with its access keys, policies and group memberships, if it exists. Raises AwsError."""
     try:
-        for key in await access_keys(api, name):
+        for key in await list_access_keys(api, name):
             await delete_access_key(api, name, key)
-        for action, items, field, removal in _PARTS:
+        for action, items, field, removal in _USER_ATTACHMENTS:
             for item in await api.iam_list(action, items, UserName=name):
                 part = (item.findtext(field, "") if field else item.text) or ""
-                await _gone(api, removal, name, **{field or "PolicyName": part})
+                await _remove_if_exists(api, removal, name, **{field or "PolicyName": part})
         await api.iam("DeleteUser", UserName=name)
     except AwsError as error:
-        if error.code != MISSING:
+        if error.code != NO_SUCH_ENTITY:
             raise
 
 
-async def _gone(api: AwsApi[Root], action: str, name: str, **part: str) -> None:
+async def _remove_if_exists(api: AwsApi[RootConfig], action: str, name: str, **part: str) -> None:
     """Call an IAM removal action for a user, and ignore the error if the item no longer exists."""
     try:
         await api.iam(action, UserName=name, **part)
     except AwsError as error:
-        if error.code != MISSING:
+        if error.code != NO_SUCH_ENTITY:
             raise
 
 
-def tags(tag_values: dict[str, str]) -> dict[str, str]:
+def tag_params(tag_values: dict[str, str]) -> dict[str, str]:
     """Convert tags to AWS query parameters."""
     pairs = [(f"Tags.member.{number}", pair) for number, pair in enumerate(tag_values.items(), 1)]
     return {

@@ -15,7 +15,7 @@ from ...framework.stored_config import KEY
 from ...framework.tasks import NamedLocks
 from ...framework.wire import SECONDS
 
-_NO_FEDERATION = (
+_NO_FEDERATION_WARNING = (
     "identity_token_audience has no effect: Caveau has no workload identity federation. Without client_secret, the "
     "server's own credentials are used."
 )
@@ -39,9 +39,9 @@ class Config(AzureAccess):
 
     def warnings(self) -> list[str]:
         """Return warnings about settings that are missing or have no effect."""
-        warnings = [_NO_FEDERATION] if self.identity_token_audience else []
+        warnings = [_NO_FEDERATION_WARNING] if self.identity_token_audience else []
         try:
-            self.complete()
+            self.with_defaults()
         except InvalidRequest as error:
             warnings.append(f"{error}. Until it is set, this engine cannot be used.")
         return warnings
@@ -57,12 +57,12 @@ class ConfigParams(Params, fields_of=Config):
     pass
 
 
-class Configured(RotatedApplication[Config]):
+class ConfigRoutes(RotatedApplication[Config]):
     record = Config
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._known: tuple[Config, AzureClient] | None = None
+        self._cached_client: tuple[Config, AzureClient] | None = None
         self.locks = NamedLocks()  # serializes changes to each role, by path
 
     async def azure(self) -> AzureClient:
@@ -71,11 +71,11 @@ class Configured(RotatedApplication[Config]):
         The configuration is not read in the transaction of the request, which would fail if the configuration changed.
         """
         config = await self.system.transact(self.config) or Config()
-        if self._known is None or self._known[0] != config:
-            self._known = config, self.azure_as(config)
-        return self._known[1]
+        if self._cached_client is None or self._cached_client[0] != config:
+            self._cached_client = config, self.create_azure_client(config)
+        return self._cached_client[1]
 
-    async def check_not_own(self, client_id: str) -> None:
+    async def reject_root_application(self, client_id: str) -> None:
         """Raise InvalidRequest if ``client_id`` is the application that this server authenticates to Azure as.
 
         A secret for that application would give clients all of the server's permissions in Azure.
@@ -97,15 +97,15 @@ class Configured(RotatedApplication[Config]):
     async def write_config(self, req: Request, p: ConfigParams) -> Response | None:
         """Configure the connection to Azure. Settings that are omitted keep their values."""
         old = await self.config(req.storage) or Config()
-        config = old.written(p, self.clock.time())
-        self.keep(req.storage, old, config)
+        config = old.apply_update(p, self.clock.time())
+        self.store_config(req.storage, old, config)
         req.notify("azure/config-write")
-        warnings = config.warnings() + config.moved(old, p)
+        warnings = config.warnings() + config.endpoint_warnings(old, p)
         return Response(warnings=warnings) if warnings else None
 
     @delete("config")
     async def delete_config(self, req: Request, p: NoParams) -> None:
         """Delete the configuration. Resources that were created in Azure are not deleted."""
-        self.keep(req.storage, await self.config(req.storage) or Config(), Config())
+        self.store_config(req.storage, await self.config(req.storage) or Config(), Config())
         req.storage.delete(KEY)
         req.notify("azure/config-delete")

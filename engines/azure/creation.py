@@ -6,12 +6,12 @@ from collections.abc import Mapping
 from typing import Any
 
 from ...framework import Lease, Request, revoke
-from .config import Configured
+from .config import ConfigRoutes
 from .principals import Principals
 from .role import Role
 
 
-class Creation(Configured):
+class PrincipalLifecycle(ConfigRoutes):
     async def principals(self) -> Principals:
         """Return the service principal API. Raises InvalidRequest if the engine is not configured."""
         return Principals(await self.azure())
@@ -37,7 +37,7 @@ class Creation(Configured):
             "assignments": [*roles], "permanently_delete": role.permanently_delete,
         }  # fmt: skip
 
-    async def delete_principal_of(self, record: Mapping[str, Any]) -> None:
+    async def delete_recorded_principal(self, record: Mapping[str, Any]) -> None:
         """Delete the application and service principal that ``record`` describes. Raises ApiError on failure.
 
         If the ID that Azure assigned was never recorded, the application is looked up by name.
@@ -45,7 +45,7 @@ class Creation(Configured):
         principals = await self.principals()
         application = record.get("application", "")
         if not application:
-            match = await principals.applications.named("displayName", record["name"])
+            match = await principals.applications.find_by("displayName", record["name"])
             application = "" if match is None else match["id"]
         principal, permanently = record.get("principal", ""), record["permanently_delete"]
         await principals.delete(application, principal, record["assignments"], permanently=permanently)
@@ -53,4 +53,4 @@ class Creation(Configured):
     @revoke("service_principal", external=True)
     async def delete_principal(self, req: Request, lease: Lease) -> None:
         """Delete the service principal of a revoked lease or a failed request."""
-        await self.delete_principal_of(lease.internal)
+        await self.delete_recorded_principal(lease.internal)

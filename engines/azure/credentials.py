@@ -14,13 +14,13 @@ from ...clouds.azure.applications import Secret, unique_name
 from ...framework import Field, Lease, Params, Request, Response, read, renew, revoke
 from ...framework.errors import InvalidRequest
 from ...framework.wire import LOWER_NAME
-from ..failures import telling_failure
+from ..failures import notify_on_failure
 from .role import Metadata, Role
 from .roles import AzureRoles
 
-_CREATE = "azure/creds-create"
-_SLACK_SECONDS = 300  # a secret outlives its lease by this much
-_EVER = 1 << 32  # longer than any lease
+_CREATE_EVENT = "azure/creds-create"
+_CLOCK_SKEW_SECONDS = 300  # a secret outlives its lease by this much
+_UNLIMITED_SECONDS = 1 << 32  # longer than any lease
 
 
 class CredentialParams(Params):
@@ -34,19 +34,21 @@ class CredentialRoutes(AzureRoles):
         """Generate Azure credentials. They are deleted when their lease expires or is revoked. They can take a minute
         to propagate in Azure.
         """
-        with telling_failure(self.system, [_CREATE], req.path, {"name": p.role}):
+        with notify_on_failure(self.system, [_CREATE_EVENT], req.path, {"name": p.role}):
             response = await self._create_credentials(req, p)
-        req.notify(_CREATE, lambda: {"name": p.role})
+        req.notify(_CREATE_EVENT, lambda: {"name": p.role})
         return response
 
     async def _create_credentials(self, req: Request, p: CredentialParams) -> Response:
         role = await self.current_role(p.role)
         if role is None:
             raise InvalidRequest(f"role '{p.role}' does not exist")
-        await self.check_not_own(role.client_id)  # config may have changed
-        lease = Lease("secret" if role.existing else "service_principal", role.ttl, role.longest)
-        expires_at = self.clock.time() + self.system.lease_ttl(lease, _EVER) + _SLACK_SECONDS
-        record, secret = await (self._new_secret if role.existing else self._new_principal)(req, role, expires_at)
+        await self.reject_root_application(role.client_id)  # config may have changed
+        lease = Lease("secret" if role.shared_application else "service_principal", role.ttl, role.effective_max_ttl)
+        expires_at = self.clock.time() + self.system.lease_ttl(lease, _UNLIMITED_SECONDS) + _CLOCK_SKEW_SECONDS
+        record, secret = await (self._new_secret if role.shared_application else self._new_principal)(
+            req, role, expires_at
+        )
         data: dict[str, Any] = {"client_id": record["client_id"], "client_secret": secret.text}
         if metadata := {**p.metadata, **role.metadata}:
             data["metadata"] = metadata
@@ -64,7 +66,7 @@ class CredentialRoutes(AzureRoles):
         """Add a secret to the role's existing application. Returns the lease's internal data and the secret."""
         applications, record = (
             (await self.principals()).applications,
-            {"application": role.existing, "name": unique_name()},
+            {"application": role.shared_application, "name": unique_name()},
         )
         await req.intend("secret", record)
         secret = await applications.add_secret(record["application"], record["name"], expires_at)
@@ -72,12 +74,14 @@ class CredentialRoutes(AzureRoles):
 
     @renew("service_principal")
     @renew("secret")
-    async def extend_credentials(self, req: Request, lease: Lease, increment: int) -> Lease:
+    async def renew_credentials(self, req: Request, lease: Lease, increment: int) -> Lease:
         """Renew a lease, but not beyond the expiration of its secret in Azure."""
         role = await self.role_to_renew(req.storage, lease.internal["role"])
         expires_at = lease.internal["ends"]  # 0 in old Vault leases, whose secrets are valid for years
-        secret_max_ttl = max(int(expires_at - lease.issue_time) - _SLACK_SECONDS, 1) if expires_at else 0
-        return replace(lease, ttl=role.ttl, max_ttl=min(filter(None, (role.longest, secret_max_ttl)), default=0))
+        secret_max_ttl = max(int(expires_at - lease.issue_time) - _CLOCK_SKEW_SECONDS, 1) if expires_at else 0
+        return replace(
+            lease, ttl=role.ttl, max_ttl=min(filter(None, (role.effective_max_ttl, secret_max_ttl)), default=0)
+        )
 
     @revoke("secret", external=True)
     async def remove_secret(self, req: Request, lease: Lease) -> None:

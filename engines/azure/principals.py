@@ -11,18 +11,22 @@ from collections.abc import Collection, Coroutine, Mapping, Sequence
 from typing import Any
 
 from ...clouds.azure.api import AzureClient
-from ...clouds.azure.applications import MISSING, Applications
+from ...clouds.azure.applications import RESOURCE_NOT_FOUND, Applications
 from ...framework.errors import InvalidRequest
 from ...framework.json_api import ApiError
 from ...framework.messages import NOTHING
-from .grants import VERSION, Grant
+from .grants import API_VERSION, Grant
 
 _log = logging.getLogger(__name__)
-_SHORT_SECONDS, _LONGEST_SECONDS = 5.0, 45.0  # for all attempts of one request
-_PATIENT: Mapping[str, Any] = {"seconds": _LONGEST_SECONDS, "most": 30, "longest": 4.0}
-_TOO_NEW = (MISSING, b"does not reference a valid application object", b"must in the local tenant")
+_PURGE_RETRY_SECONDS, _PROPAGATION_RETRY_SECONDS = 5.0, 45.0  # for all attempts of one request
+_PROPAGATION_RETRIES: Mapping[str, Any] = {"seconds": _PROPAGATION_RETRY_SECONDS, "most": 30, "longest": 4.0}
+_NOT_PROPAGATED_ERRORS = (
+    RESOURCE_NOT_FOUND,
+    b"does not reference a valid application object",
+    b"must in the local tenant",
+)
 """The errors that Azure returns when a service principal is created for an application that has not propagated yet."""
-_AT_ONCE = 8
+_MAX_CONCURRENT_REQUESTS = 8
 
 
 class Principals:
@@ -35,16 +39,16 @@ class Principals:
     async def create_application(self, name: str, audience: str, tags: Sequence[str]) -> Mapping[str, Any]:
         """Create an application, without credentials or permissions. Raises ApiError on failure."""
         body = {"displayName": name, "signInAudience": audience or "AzureADMyOrg", "tags": list(tags)}
-        created = await self._azure.ask("POST", self._graph, "/v1.0/applications", body=body, repeatable=False)
+        created = await self._azure.request("POST", self._graph, "/v1.0/applications", body=body, repeatable=False)
         if not (created.get("id") and created.get("appId")):
             raise ApiError("Azure has created no application")
         return created
 
     async def create(self, client_id: str) -> str:
         """Create the service principal of an application, and return its id. Raises ApiError."""
-        created = await self._azure.ask(
+        created = await self._azure.request(
             "POST", self._graph, "/v1.0/servicePrincipals", body={"appId": client_id}, repeatable=False,
-            temporary=_TOO_NEW, **_PATIENT,
+            temporary=_NOT_PROPAGATED_ERRORS, **_PROPAGATION_RETRIES,
         )  # fmt: skip
         return str(created["id"])
 
@@ -53,15 +57,15 @@ class Principals:
 
         Existing assignments and memberships are kept. Raises ApiError on failure.
         """
-        await _all(
+        await _run_concurrently(
             *(self._assign(assignment, role, id) for assignment, role in roles.items()),
-            *(self._join(group, id) for group in groups),
+            *(self._add_to_group(group, id) for group in groups),
         )
 
-    async def take(self, id: str, assignments: Collection[str], groups: Collection[str]) -> None:
+    async def revoke_grants(self, id: str, assignments: Collection[str], groups: Collection[str]) -> None:
         """Remove role assignments and group memberships, ignoring missing ones. Raises ApiError on failure."""
-        await _all(
-            *(self._delete(self._manager, assignment, VERSION) for assignment in assignments),
+        await _run_concurrently(
+            *(self._delete(self._manager, assignment, API_VERSION) for assignment in assignments),
             *(self._delete(self._graph, f"/v1.0/groups/{group}/members/{id}/$ref") for group in groups),
         )
 
@@ -75,16 +79,16 @@ class Principals:
             await self._remove("servicePrincipals", id, permanently=True)
         if application:
             await self._remove("applications", application, permanently=permanently)
-        await _all(*(self._clear(assignment) for assignment in assignments))
+        await _run_concurrently(*(self._remove_orphaned_assignment(assignment) for assignment in assignments))
 
-    async def _clear(self, assignment: str) -> None:
+    async def _remove_orphaned_assignment(self, assignment: str) -> None:
         """Remove a role assignment of a deleted principal. If Azure denies that, only log it, since it has no
         effect.
         """
         try:
-            await self._delete(self._manager, assignment, VERSION)
+            await self._delete(self._manager, assignment, API_VERSION)
         except ApiError as error:
-            if error.answered not in (401, 403) and error.code != "ScopeLocked":
+            if error.upstream_status not in (401, 403) and error.code != "ScopeLocked":
                 raise
             _log.warning("Azure keeps a role assignment of a deleted service principal, %s: %s", assignment, error)
 
@@ -92,7 +96,9 @@ class Principals:
         """Soft-delete a directory object and, if ``permanently`` is set, purge it from the deleted items."""
         deleted = await self._delete(self._graph, f"/v1.0/{kind}/{id}")
         if permanently:
-            retries: dict[str, Any] = {"temporary": (MISSING,), "seconds": _SHORT_SECONDS} if deleted else {}
+            retries: dict[str, Any] = (
+                {"temporary": (RESOURCE_NOT_FOUND,), "seconds": _PURGE_RETRY_SECONDS} if deleted else {}
+            )
             removed = await self._delete(self._graph, f"/v1.0/directory/deletedItems/{id}", **retries)
             if deleted and not removed:
                 raise InvalidRequest(
@@ -102,20 +108,20 @@ class Principals:
     async def _assign(self, assignment: str, role: Grant, id: str) -> None:
         properties = {"roleDefinitionId": role["role_id"], "principalId": id, "principalType": "ServicePrincipal"}
         try:
-            await self._azure.ask(
-                "PUT", self._manager, assignment, VERSION, {"properties": properties},
-                temporary=(b"PrincipalNotFound",), **_PATIENT,
+            await self._azure.request(
+                "PUT", self._manager, assignment, API_VERSION, {"properties": properties},
+                temporary=(b"PrincipalNotFound",), **_PROPAGATION_RETRIES,
             )  # fmt: skip
         except ApiError as error:
             if error.code != "RoleAssignmentExists":
                 raise
 
-    async def _join(self, group: str, id: str) -> None:
+    async def _add_to_group(self, group: str, id: str) -> None:
         member = {"@odata.id": f"{self._graph}/v1.0/directoryObjects/{id}"}
         try:
-            await self._azure.ask(
+            await self._azure.request(
                 "POST", self._graph, f"/v1.0/groups/{group}/members/$ref", body=member,
-                temporary=(MISSING,), **_PATIENT,
+                temporary=(RESOURCE_NOT_FOUND,), **_PROPAGATION_RETRIES,
             )  # fmt: skip
         except ApiError as error:
             if "already exist" not in error.details:  # the error code only indicates a bad request
@@ -124,17 +130,17 @@ class Principals:
     async def _delete(self, api: str, path: str, query: Mapping[str, str] = NOTHING, **retries: Any) -> bool:
         """Send a DELETE request, and return whether the object existed."""
         try:
-            await self._azure.ask("DELETE", api, path, query, **retries)
+            await self._azure.request("DELETE", api, path, query, **retries)
         except ApiError as error:
-            if error.answered != 404:
+            if error.upstream_status != 404:
                 raise
             return False
         return True
 
 
-async def _all(*requests: Coroutine[Any, Any, object]) -> None:
+async def _run_concurrently(*requests: Coroutine[Any, Any, object]) -> None:
     """Send requests with limited concurrency. If one fails, the others are cancelled."""
-    semaphore = asyncio.Semaphore(_AT_ONCE)
+    semaphore = asyncio.Semaphore(_MAX_CONCURRENT_REQUESTS)
 
     async def send(request: Coroutine[Any, Any, object]) -> None:
         async with semaphore:

@@ -11,12 +11,12 @@ from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
 from ...framework.settings import Settings
 from ...framework.wire import PAIRS, SECONDS
-from .grants import GRANTS, Grant, assignment
+from .grants import GRANTS, Grant, assignment_id
 
 AUDIENCES = (
     "", "AzureADMyOrg", "AzureADMultipleOrgs", "AzureADandPersonalMicrosoftAccount", "PersonalMicrosoftAccount",
 )  # fmt: skip
-_LONGEST_TAG = 256
+_MAX_TAG_LENGTH = 256
 Metadata = Annotated[Mapping[str, str], Field("Pairs of text that are shown together with credentials.", PAIRS)]
 
 
@@ -53,8 +53,8 @@ class Role(Settings):
         for shorter, longer in (("ttl", "max_ttl"), ("ttl", "explicit_max_ttl"), ("max_ttl", "explicit_max_ttl")):
             if 0 < limits[longer] < limits[shorter]:
                 raise InvalidRequest(f"{shorter} cannot be greater than {longer}")
-        if any(" " in tag or len(tag) > _LONGEST_TAG for tag in self.tags):
-            raise InvalidRequest(f"each of tags has at most {_LONGEST_TAG} characters, and no spaces")
+        if any(" " in tag or len(tag) > _MAX_TAG_LENGTH for tag in self.tags):
+            raise InvalidRequest(f"each of tags has at most {_MAX_TAG_LENGTH} characters, and no spaces")
         if self.application_object_id:
             if self.permanently_delete:
                 raise InvalidRequest("permanently_delete must be false if application_object_id is provided")
@@ -68,12 +68,12 @@ class Role(Settings):
             )
 
     @property
-    def existing(self) -> str:
+    def shared_application(self) -> str:
         """The object ID of the application that gets a secret for each client. Empty if each client gets its own."""
         return self.application_object_id or str(self.persistent.get("application", ""))
 
     @property
-    def longest(self) -> int:
+    def effective_max_ttl(self) -> int:
         """The maximum TTL of credentials, or 0 to use the mount's."""
         return min(filter(None, (self.max_ttl, self.explicit_max_ttl)), default=0)
 
@@ -81,7 +81,7 @@ class Role(Settings):
         """Return the Azure roles, keyed by their assignment IDs for the service principal with the unique name
         ``name``.
         """
-        return {assignment(name, role): role for role in self.azure_roles}
+        return {assignment_id(name, role): role for role in self.azure_roles}
 
     @property
     def groups(self) -> frozenset[str]:
@@ -90,5 +90,5 @@ class Role(Settings):
     def wire(self) -> dict[str, Any]:
         data = Settings.wire(self)
         if self.persistent:
-            data["managed_application_object_id"] = self.existing
+            data["managed_application_object_id"] = self.shared_application
         return data

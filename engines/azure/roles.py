@@ -12,17 +12,17 @@ from typing import Annotated, Any
 from ...clouds.azure.applications import unique_name
 from ...framework import Field, Intent, Request, Response, delete, list_, read, recover, update
 from ...framework.errors import InvalidRequest, existing
-from ...framework.listing import listed
+from ...framework.listing import list_response
 from ...framework.params import PageParams
 from ...framework.storage import View
 from ...framework.wire import LOWER_NAME
-from ..stored_roles import FOLDER, RoleName, StoredRoles
-from .creation import Creation
-from .grants import known_groups, known_roles
+from ..stored_roles import ROLE_PREFIX, RoleName, StoredRoles
+from .creation import PrincipalLifecycle
+from .grants import resolve_groups, resolve_roles
 from .role import Role
 
-_WITHOUT_EFFECT = "azure_roles and azure_groups have no effect, because the application exists already"
-_LONGEST_NAME = 120  # of an application
+_NO_EFFECT_WARNING = "azure_roles and azure_groups have no effect, because the application exists already"
+_MAX_NAME_LENGTH = 120  # of an application
 
 
 class AzureRoleName(RoleName):
@@ -33,14 +33,14 @@ class RoleParams(AzureRoleName, fields_of=Role):
     pass
 
 
-class AzureRoles(Creation, StoredRoles[Role]):
+class AzureRoles(PrincipalLifecycle, StoredRoles[Role]):
     role_record = Role
     event_family = "azure"
 
     @list_("roles")
     async def list_roles(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the roles."""
-        return await listed(req, FOLDER, p)
+        return await list_response(req, ROLE_PREFIX, p)
 
     @read("roles/{name}")
     async def read_role(self, req: Request, p: AzureRoleName) -> dict[str, Any]:
@@ -60,15 +60,15 @@ class AzureRoles(Creation, StoredRoles[Role]):
             old = await self.current_role(p.name) or Role()
             role, azure = old.changed(p), await self.azure()
             if "azure_roles" in p.given:
-                role = replace(role, azure_roles=await known_roles(azure, role.azure_roles))
+                role = replace(role, azure_roles=await resolve_roles(azure, role.azure_roles))
             if "azure_groups" in p.given:
-                role = replace(role, azure_groups=await known_groups(azure, role.azure_groups))
+                role = replace(role, azure_groups=await resolve_groups(azure, role.azure_groups))
             if role.application_object_id != old.application_object_id:
-                role = replace(role, client_id=await self.client_id_of(role.application_object_id))
-            await self._change(p.name, old, role)
+                role = replace(role, client_id=await self.look_up_client_id(role.application_object_id))
+            await self._apply_role(p.name, old, role)
         self.system.notify(f"azure/role-{req.op}", req.path, lambda: {"name": p.name})
         ignored = role.application_object_id and (role.azure_roles or role.azure_groups)
-        return Response(warnings=[_WITHOUT_EFFECT]) if ignored else None
+        return Response(warnings=[_NO_EFFECT_WARNING]) if ignored else None
 
     @delete("roles/{name}", external=True, loses="details")
     async def delete_role(self, req: Request, p: AzureRoleName) -> None:
@@ -79,15 +79,15 @@ class AzureRoles(Creation, StoredRoles[Role]):
             role = await self.current_role(p.name)
             if role is None:
                 return
-            await self._end_persistent(role)
+            await self._delete_persistent_principal(role)
 
             async def forget(view: View) -> None:
-                view.delete(FOLDER + p.name)
+                view.delete(ROLE_PREFIX + p.name)
 
             await self.system.transact(forget)
         self.system.notify("azure/role-delete", req.path, lambda: {"name": p.name})
 
-    async def client_id_of(self, application: str) -> str:
+    async def look_up_client_id(self, application: str) -> str:
         """Return the client ID of an existing application. Raises InvalidRequest if it is unknown or is the server's
         own.
         """
@@ -99,22 +99,22 @@ class AzureRoles(Creation, StoredRoles[Role]):
                 f"Azure knows no application with the object id {application[:64]!r}. Its client id is another one"
             )
         client_id = str(details["appId"])
-        await self.check_not_own(client_id)
+        await self.reject_root_application(client_id)
         return client_id
 
     # Persistent service principals
 
-    async def _change(self, name: str, old: Role, role: Role) -> None:
+    async def _apply_role(self, name: str, old: Role, role: Role) -> None:
         """Store a role, and create, update or delete its persistent service principal to match."""
         if not role.persist_app:
-            await self._end_persistent(old)
+            await self._delete_persistent_principal(old)
             client_id = "" if old.persistent else role.client_id
-            await self._keep_role(name, replace(role, persistent={}, client_id=client_id))
+            await self._save_role(name, replace(role, persistent={}, client_id=client_id))
         elif not old.persistent:
-            unique_app_name = f"{unique_name()}-{name}"[:_LONGEST_NAME]
+            unique_app_name = f"{unique_name()}-{name}"[:_MAX_NAME_LENGTH]
             async with self.system.intend("service_principal", self.planned_principal(unique_app_name, role)) as intent:
                 record = await self.create_principal(unique_app_name, role)
-                await self._keep_role(
+                await self._save_role(
                     name, replace(role, persistent=record, client_id=record["client_id"]), settles=intent
                 )
         elif (old.azure_roles, old.azure_groups) != (role.azure_roles, role.azure_groups):
@@ -123,24 +123,24 @@ class AzureRoles(Creation, StoredRoles[Role]):
             groups = [*old.groups | role.groups]
             details = {"role": name, "assignments": assignments, "groups": groups}
             async with self.system.intend("rights", details) as intent:
-                await self._set_rights(role, assignments, groups)
+                await self._set_permissions(role, assignments, groups)
                 changed = replace(role, persistent={**role.persistent, "assignments": desired})
-                await self._keep_role(name, changed, settles=intent)
+                await self._save_role(name, changed, settles=intent)
         else:
-            await self._keep_role(name, role)
+            await self._save_role(name, role)
 
-    async def _keep_role(self, name: str, role: Role, *, settles: Intent | None = None) -> None:
+    async def _save_role(self, name: str, role: Role, *, settles: Intent | None = None) -> None:
         async def keep(view: View) -> None:
-            view.put(FOLDER + name, role.dump())
+            view.put(ROLE_PREFIX + name, role.dump())
 
         await self.system.transact(keep, settles=settles)
 
-    async def _end_persistent(self, role: Role) -> None:
+    async def _delete_persistent_principal(self, role: Role) -> None:
         if role.persistent:
-            await self.delete_principal_of({**role.persistent, "permanently_delete": role.permanently_delete})
+            await self.delete_recorded_principal({**role.persistent, "permanently_delete": role.permanently_delete})
 
     @recover("rights")
-    async def restore_rights(self, req: Request, intent: Intent) -> None:
+    async def restore_permissions(self, req: Request, intent: Intent) -> None:
         """Reset the permissions of a persistent service principal to those of the stored role, after a failed
         update.
         """
@@ -148,13 +148,13 @@ class AzureRoles(Creation, StoredRoles[Role]):
         async with self.locks(f"roles/{name}"):
             role = await self.current_role(name)
             if role is not None and role.persistent:
-                await self._set_rights(role, intent.details["assignments"], intent.details["groups"])
+                await self._set_permissions(role, intent.details["assignments"], intent.details["groups"])
 
-    async def _set_rights(self, role: Role, assignments: Collection[str], groups: Collection[str]) -> None:
+    async def _set_permissions(self, role: Role, assignments: Collection[str], groups: Collection[str]) -> None:
         """Grant a role's permissions to its service principal, and remove any others in ``assignments`` and
         ``groups``.
         """
         principals, principal = await self.principals(), role.persistent["principal"]
         desired = role.assignments(role.persistent["name"])
-        await principals.take(principal, {*assignments} - desired.keys(), {*groups} - role.groups)
+        await principals.revoke_grants(principal, {*assignments} - desired.keys(), {*groups} - role.groups)
         await principals.grant(principal, desired, role.groups)

@@ -12,7 +12,7 @@ from .role import Metadata
 from .static_role import StaticRole, StaticSecret
 from .static_roles import StaticRoleName, StaticRoleRoutes
 
-_TOKEN = ("token_type", "expires_in", "ext_expires_in", "access_token")
+_TOKEN_FIELDS = ("token_type", "expires_in", "ext_expires_in", "access_token")
 
 
 class StaticCredentialParams(StaticRoleName):
@@ -32,10 +32,10 @@ class StaticCredentialRoutes(StaticRoleRoutes):
             async with self.locks(f"static-roles/{p.name}"):
                 role = await self.current_static_role(p.name)
                 if role is not None and not role.secrets:
-                    role = await self.replace_secret(p.name, role)
+                    role = await self.rotate_static_secret(p.name, role)
         if role is None:
             raise NotFound
-        secret = await self._told(p.name, role)
+        secret = await self._current_secret(p.name, role)
         return {
             "client_id": role.client_id,
             "client_secret": secret["text"],
@@ -52,9 +52,9 @@ class StaticCredentialRoutes(StaticRoleRoutes):
         if not p.scope:
             raise InvalidRequest("missing required field 'scope'")
         role = existing(await self.current_static_role(p.name))
-        azure, secret = await self.azure(), await self._told(p.name, role)
-        response = await azure.token_of(role.client_id, {"client_secret": secret["text"]}, p.scope)
-        return {name: response[name] for name in _TOKEN if name in response}
+        azure, secret = await self.azure(), await self._current_secret(p.name, role)
+        response = await azure.request_client_token(role.client_id, {"client_secret": secret["text"]}, p.scope)
+        return {name: response[name] for name in _TOKEN_FIELDS if name in response}
 
     @update("rotate-role/{name}", external=True)
     async def rotate_role(self, req: Request, p: StaticRoleName) -> None:
@@ -65,13 +65,13 @@ class StaticCredentialRoutes(StaticRoleRoutes):
             role = await self.current_static_role(p.name)
             if role is None:
                 raise InvalidRequest(f"no static role {p.name!r}")
-            await self.replace_secret(p.name, role)
+            await self.rotate_static_secret(p.name, role)
 
-    async def _told(self, name: str, role: StaticRole) -> StaticSecret:
+    async def _current_secret(self, name: str, role: StaticRole) -> StaticSecret:
         """Return the current secret. Raises InvalidRequest if its value is unknown or it is for the server's
         application.
         """
-        await self.check_not_own(role.client_id)
+        await self.reject_root_application(role.client_id)
         secret = role.current(self.clock.time())
         if secret is None or not secret["text"]:  # Terraform looks for a part of this text
             raise InvalidRequest(

@@ -66,11 +66,11 @@ class StaticRole(Settings):
         """Return the newest secret that is valid at ``now``."""
         return next((secret for secret in reversed(self.secrets) if secret["starts"] <= now), None)
 
-    def lacks_next(self, now: float) -> bool:
+    def needs_next_secret(self, now: float) -> bool:
         """Return whether seamless rotation still has to create the next secret."""
         return self.seamless_rotation and bool(self.secrets) and self.secrets[-1]["starts"] <= now
 
-    def without_ended(self, now: float) -> StaticRole:
+    def retire_expired(self, now: float) -> StaticRole:
         """Return the role with its expired secrets moved to ``retired``. The newest secret always stays."""
         remaining = tuple(secret for secret in self.secrets if secret["ends"] > now) or self.secrets[-1:]
         return replace(

@@ -10,23 +10,23 @@ import logging
 from dataclasses import replace
 from typing import Annotated, Any
 
-from ...clouds.azure.applications import secrets_of, unique_name
+from ...clouds.azure.applications import password_credentials, unique_name
 from ...framework import Field, Intent, Params, Request, delete, list_, read, update
 from ...framework.clock import parse_rfc3339
 from ...framework.errors import CaveauError, InvalidRequest, existing
-from ...framework.listing import listed
+from ...framework.listing import list_response
 from ...framework.params import PageParams
 from ...framework.storage import ReadView, View
 from ...framework.wire import LINE, LOWER_NAME
-from ..failures import telling_failure
+from ..failures import notify_on_failure
 from .config import Config
 from .credentials import CredentialRoutes
 from .static_role import StaticRole, StaticSecret
 
 _log = logging.getLogger(__name__)
-_DUE = "static/"
-_ROTATE = "azure/rotate"
-_AGAIN_SECONDS = 60.0
+_SCHEDULE_PREFIX = "static/"
+_ROTATE_EVENT = "azure/rotate"
+_RETRY_INTERVAL_SECONDS = 60.0
 
 
 class StaticRoleName(Params):
@@ -58,7 +58,7 @@ class StaticRoleRoutes(CredentialRoutes):
     @list_("static-roles")
     async def list_static_roles(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the static roles."""
-        return await listed(req, "static-roles/", p)
+        return await list_response(req, "static-roles/", p)
 
     @read("static-roles/{name}")
     async def read_static_role(self, req: Request, p: StaticRoleName) -> dict[str, Any]:
@@ -96,22 +96,22 @@ class StaticRoleRoutes(CredentialRoutes):
         config = await self.system.transact(self.config) or Config()
         role = (old or StaticRole(seamless_rotation=config.seamless_rotation)).changed(p)
         if old is None or role.application_object_id != old.application_object_id:
-            client_id = await self.client_id_of(role.application_object_id)
+            client_id = await self.look_up_client_id(role.application_object_id)
             role = replace(role, client_id=client_id, secrets=(), retired=(*role.retired, *role.secrets))
             imports = True
         if imports and p.secret_id:
-            imported = await self._existing(role.application_object_id, p.secret_id, p.client_secret)
+            imported = await self._find_existing_secret(role.application_object_id, p.secret_id, p.client_secret)
             others = tuple(secret for secret in role.secrets if secret["key_id"] != p.secret_id)
             role = replace(role, secrets=(imported,), retired=(*role.retired, *others))
         if imports and rotates:
-            await self.replace_secret(p.name, role)
+            await self.rotate_static_secret(p.name, role)
         else:
-            await self._complete(p.name, await self._store(p.name, role))
+            await self._reconcile_secrets(p.name, await self._store(p.name, role))
 
-    async def _existing(self, application: str, key_id: str, text: str) -> StaticSecret:
+    async def _find_existing_secret(self, application: str, key_id: str, text: str) -> StaticSecret:
         """Look up an existing secret of an application. Raises InvalidRequest if there is none with ``key_id``."""
         details = await (await self.principals()).applications.get(application)
-        for secret in secrets_of(details or {}):
+        for secret in password_credentials(details or {}):
             if secret["keyId"] == key_id:
                 starts, ends = (parse_rfc3339(secret[name]) for name in ("startDateTime", "endDateTime"))
                 return {"application": application, "key_id": key_id, "text": text, "starts": starts, "ends": ends}
@@ -125,7 +125,7 @@ class StaticRoleRoutes(CredentialRoutes):
             if role is None:
                 return
             role = replace(role, secrets=(), retired=(*role.retired, *role.secrets))
-            await self._complete(p.name, await self._store(p.name, role))
+            await self._reconcile_secrets(p.name, await self._store(p.name, role))
 
             async def forget(view: View) -> None:
                 view.delete(f"static-roles/{p.name}")
@@ -134,25 +134,25 @@ class StaticRoleRoutes(CredentialRoutes):
 
     # Rotation. The caller of each of these methods must hold the role's lock.
 
-    async def replace_secret(self, name: str, role: StaticRole) -> StaticRole:
+    async def rotate_static_secret(self, name: str, role: StaticRole) -> StaticRole:
         """Create and store a secret that is valid immediately, and remove all others. Raises InvalidRequest on
         failure.
         """
-        with telling_failure(self.system, [_ROTATE], f"rotate-role/{name}", _about(name)):
+        with notify_on_failure(self.system, [_ROTATE_EVENT], f"rotate-role/{name}", _event_metadata(name)):
             retired = replace(role, secrets=(), retired=(*role.retired, *role.secrets))
-            role = await self._complete(name, await self._with_new_secret(name, retired, 0.0))
-        self._tell_new_secret(name)
+            role = await self._reconcile_secrets(name, await self._add_static_secret(name, retired, 0.0))
+        self._notify_rotation(name)
         return role
 
-    def _tell_new_secret(self, name: str) -> None:
-        self.system.notify(_ROTATE, f"rotate-role/{name}", lambda: _about(name))
+    def _notify_rotation(self, name: str) -> None:
+        self.system.notify(_ROTATE_EVENT, f"rotate-role/{name}", lambda: _event_metadata(name))
 
-    async def _complete(self, name: str, role: StaticRole) -> StaticRole:
+    async def _reconcile_secrets(self, name: str, role: StaticRole) -> StaticRole:
         """Create a role's next secret if it is missing, and remove retired ones. Raises InvalidRequest on failure."""
         now = self.clock.time()
-        role = role.without_ended(now)
-        if role.lacks_next(now):
-            role = await self._with_new_secret(name, role, max(role.secrets[-1]["ends"] - role.grace, now))
+        role = role.retire_expired(now)
+        if role.needs_next_secret(now):
+            role = await self._add_static_secret(name, role, max(role.secrets[-1]["ends"] - role.grace, now))
         applications = (await self.principals()).applications
         for secret in role.retired:
             await applications.remove_secret(secret["application"], secret["key_id"])
@@ -160,12 +160,12 @@ class StaticRoleRoutes(CredentialRoutes):
             role = await self._store(name, replace(role, retired=remaining), removed=secret)
         return role
 
-    async def _with_new_secret(self, name: str, role: StaticRole, starts: float) -> StaticRole:
+    async def _add_static_secret(self, name: str, role: StaticRole, starts: float) -> StaticRole:
         """Create a secret that is valid from ``starts`` (0 means now), and store the role with it."""
         if role.client_id:
-            await self.check_not_own(role.client_id)  # config may have changed
+            await self.reject_root_application(role.client_id)  # config may have changed
         else:  # migrated from Vault without a secret
-            role = replace(role, client_id=await self.client_id_of(role.application_object_id))
+            role = replace(role, client_id=await self.look_up_client_id(role.application_object_id))
         application, secret_name, now = role.application_object_id, unique_name(), self.clock.time()
         ends = (starts or now) + role.period
         applications = (await self.principals()).applications
@@ -184,40 +184,40 @@ class StaticRoleRoutes(CredentialRoutes):
         gone.
         """
         now = self.clock.time()
-        unfinished = role.retired or role.lacks_next(now)
-        role = replace(role, due=now + _AGAIN_SECONDS if unfinished else role.next_change(now))
+        unfinished = role.retired or role.needs_next_secret(now)
+        role = replace(role, due=now + _RETRY_INTERVAL_SECONDS if unfinished else role.next_change(now))
 
         async def keep(view: View) -> None:
             old = await self.static_role(view, name)
             if old is not None and old.due:
-                self.system.unschedule(view, old.due, _DUE + name)
+                self.system.unschedule(view, old.due, _SCHEDULE_PREFIX + name)
             if role.due:
-                self.system.schedule(view, role.due, _DUE + name)
+                self.system.schedule(view, role.due, _SCHEDULE_PREFIX + name)
             view.put(f"static-roles/{name}", role.dump())
             if removed is not None:
                 details = {"application": removed["application"], "key_id": removed["key_id"]}
-                self.look_again(view, Intent("secret", details, removed["key_id"], removed.get("created", 0.0)))
+                self.schedule_recheck(view, Intent("secret", details, removed["key_id"], removed.get("created", 0.0)))
 
         await self.system.transact(keep, settles=settles)
         return role
 
     async def due(self, storage: View, id: str) -> None:
-        if not id.startswith(_DUE):
+        if not id.startswith(_SCHEDULE_PREFIX):
             await super().due(storage, id)
             return
-        name = id.removeprefix(_DUE)
+        name = id.removeprefix(_SCHEDULE_PREFIX)
         try:
             async with self.locks(f"static-roles/{name}"):
                 role = await self.current_static_role(name)
                 if role is None or not 0 < role.due <= self.clock.time():
                     return
                 if role.secrets and role.secrets[-1]["starts"] == role.due:
-                    self._tell_new_secret(name)
-                await self._complete(name, role)
+                    self._notify_rotation(name)
+                await self._reconcile_secrets(name, role)
         except CaveauError as error:
             _log.warning("the secret of the static role %s was not replaced: %s", name, error)
-            self.system.schedule(storage, self.clock.time() + _AGAIN_SECONDS, id)
+            self.system.schedule(storage, self.clock.time() + _RETRY_INTERVAL_SECONDS, id)
 
 
-def _about(name: str) -> dict[str, str]:
+def _event_metadata(name: str) -> dict[str, str]:
     return {"name": name, "data_path": f"static-creds/{name}"}

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from ...framework.records import dataclass
-from .credential_types import known_part
+from .credential_types import to_database_credential
 from .servers import DatabaseServer, Refused
 
 
@@ -21,20 +21,25 @@ class DatabaseAccount:
     username: str
     statements: Sequence[str] = ()
     credential_type: str = "password"
-    old: str = ""
+    old_password: str = ""
 
-    async def accepts(self, password: str) -> bool:
-        return await self.server.accepts(self.username, password)
+    async def accepts_password(self, password: str) -> bool:
+        return await self.server.can_log_in(self.username, password)
 
-    async def change(self, password: str) -> None:
-        credential = known_part(self.credential_type, password)
+    async def set_password(self, password: str) -> None:
+        credential = to_database_credential(self.credential_type, password)
         await self.server.set_credential(self.statements, self.username, credential)
-        if self.statements and self.old and not self.server.names_users and await self._unchanged(password):
+        if (
+            self.statements
+            and self.old_password
+            and not self.server.generates_usernames
+            and await self._has_old_password(password)
+        ):
             raise Refused(f"the password of {self.username[:64]!r} has not changed: check rotation_statements")
 
-    async def _unchanged(self, new: str) -> bool:
+    async def _has_old_password(self, new: str) -> bool:
         """Return whether the user still has the old password rather than ``new``.
 
         Both are tested, because a user that may not log in from this host accepts neither.
         """
-        return not await self.accepts(new) and await self.accepts(self.old)
+        return not await self.accepts_password(new) and await self.accepts_password(self.old_password)

@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Any
 
 import orjson
 
-from ...framework.adoption import NewMount, OldMount, report_unknown, reported, seconds
+from ...framework.adoption import NewMount, OldMount, report_unknown, seconds, skip_on_error
 from ...framework.clock import parse_rfc3339
 from ...framework.storage import View
-from .connection import Connection, merged
-from .credential_types import TYPES, check_config
+from .connection import Connection, merge_details
+from .credential_types import CREDENTIAL_TYPES, check_config
 from .roles import Role
 from .static_roles import StaticRole
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from .database import Database
 
 
-_OF_CONNECTIONS = {
+_CONNECTION_FIELDS = {
     *Connection.specs(), "connection_details", "root_credentials_rotate_statements", "rotation_policy",
     "verify_connection",
 }  # fmt: skip
@@ -34,29 +34,30 @@ _OF_CONNECTIONS = {
 async def adopt(engine: Database, old: OldMount, new: NewMount) -> None:
     """Migrate the connections, roles, static roles and pending root passwords from ``old`` to ``new``."""
     for key in old.keys("config/"):
-        with reported(new, key):
+        with skip_on_error(new, key):
             stored = old.json(key)
-            report_unknown(new, key, stored, _OF_CONNECTIONS)
-            connection = _connection(stored).scheduled(Connection(), engine.clock.time())
+            report_unknown(new, key, stored, _CONNECTION_FIELDS)
+            connection = _convert_connection(stored).with_next_rotation(Connection(), engine.clock.time())
 
             async def store_connection(storage: View, key: str = key, connection: Connection = connection) -> None:
-                engine.root.keep(storage, key.removeprefix("config/"), Connection(), connection)
+                engine.root.store_and_schedule(storage, key.removeprefix("config/"), Connection(), connection)
 
             await new.run(store_connection)
             test_connection = connection.with_user("user", "password") if connection.self_managed else connection
-            server = await engine.opened(test_connection)  # An error is reported, but the connection is still migrated.
+            # An error is reported, but the connection is still migrated.
+            server = await engine.open_plugin(test_connection)
             await server.close()
     for key in old.keys("role/"):
         name = key.removeprefix("role/")
-        with reported(new, f"roles/{name}"):
-            await new.put(key, orjson.dumps(await _role(old.json(key))))
-    interrupted = _interrupted(old, new)
+        with skip_on_error(new, f"roles/{name}"):
+            await new.put(key, orjson.dumps(await _convert_role(old.json(key))))
+    interrupted = _interrupted_rotations(old, new)
     for key in old.keys("static-role/"):
         name = key.removeprefix("static-role/")
-        with reported(new, f"static-roles/{name}"):
-            role = await _static_role(old.json(key))
+        with skip_on_error(new, f"static-roles/{name}"):
+            role = await _convert_static_role(old.json(key))
             await _adopt_static_role(engine, new, name, role, interrupted.get(name))
-    for wal_entry in _log_entries(old, "rotateRootWALKey"):
+    for wal_entry in _wal_entries(old, "rotateRootWALKey"):
 
         async def store_pending(storage: View, wal_entry: Mapping[str, Any] = wal_entry) -> None:
             await engine.root.pending.add(storage, wal_entry["ConnectionName"], wal_entry["NewPassword"])
@@ -65,7 +66,7 @@ async def adopt(engine: Database, old: OldMount, new: NewMount) -> None:
             await new.run(store_pending)
 
 
-def _connection(stored: Mapping[str, Any]) -> Connection:
+def _convert_connection(stored: Mapping[str, Any]) -> Connection:
     """Convert a connection from Vault's storage format."""
     return Connection(
         plugin_name=stored["plugin_name"],
@@ -73,7 +74,7 @@ def _connection(stored: Mapping[str, Any]) -> Connection:
         allowed_roles=tuple(stored.get("allowed_roles") or ()),
         root_rotation_statements=tuple(stored.get("root_credentials_rotate_statements") or ()),
         password_policy=stored.get("password_policy") or "",
-        details=merged({}, stored.get("connection_details") or {}),
+        details=merge_details({}, stored.get("connection_details") or {}),
         verify_connection=stored.get("verify_connection", True),
         skip_static_role_import_rotation=bool(stored.get("skip_static_role_import_rotation")),
         rotation_period=seconds(stored.get("rotation_period")),
@@ -83,9 +84,9 @@ def _connection(stored: Mapping[str, Any]) -> Connection:
     )
 
 
-async def _role(stored: Mapping[str, Any]) -> Role:
+async def _convert_role(stored: Mapping[str, Any]) -> Role:
     """Convert a dynamic role from Vault's storage format. Raises InvalidRequest if it is invalid."""
-    kind, config = await _credentials(stored)
+    kind, config = await _convert_credential_config(stored)
     return Role(
         db_name=stored["db_name"],
         credential_type=kind,
@@ -99,9 +100,9 @@ async def _role(stored: Mapping[str, Any]) -> Role:
     )
 
 
-async def _static_role(stored: Mapping[str, Any]) -> StaticRole:
+async def _convert_static_role(stored: Mapping[str, Any]) -> StaticRole:
     """Convert a static role from Vault's storage format. Raises InvalidRequest if it is invalid."""
-    kind, config = await _credentials(stored)
+    kind, config = await _convert_credential_config(stored)
     account = stored["static_account"]
     schedule = account.get("rotation_schedule") or ""
     return StaticRole(
@@ -118,9 +119,9 @@ async def _static_role(stored: Mapping[str, Any]) -> StaticRole:
     )
 
 
-async def _credentials(stored: Mapping[str, Any]) -> tuple[str, dict[str, Any]]:
+async def _convert_credential_config(stored: Mapping[str, Any]) -> tuple[str, dict[str, Any]]:
     """Return the credential type and ``credential_config`` of a Vault role. Raises InvalidRequest if invalid."""
-    kind = TYPES[stored.get("credential_type") or 0]
+    kind = CREDENTIAL_TYPES[stored.get("credential_type") or 0]
     config = {name: str(value) for name, value in (stored.get("credential_config") or {}).items()}
     return kind, await check_config(kind, config)
 
@@ -130,19 +131,19 @@ def _statements(stored: Mapping[str, Any], name: str) -> tuple[str, ...]:
     return tuple((stored.get("statements") or {}).get(name) or ())
 
 
-def _log_entries(old: OldMount, kind: str) -> list[Mapping[str, Any]]:
+def _wal_entries(old: OldMount, kind: str) -> list[Mapping[str, Any]]:
     """Return the data of the write-ahead log entries of type ``kind``, oldest first."""
     entries = [old.json(key) or {} for key in old.keys("wal/")]
     entries.sort(key=lambda entry: entry.get("created_at") or 0)
     return [entry["data"] for entry in entries if entry.get("type") == kind]
 
 
-def _interrupted(old: OldMount, new: NewMount) -> dict[str, tuple[float, str]]:
+def _interrupted_rotations(old: OldMount, new: NewMount) -> dict[str, tuple[float, str]]:
     """Return the interrupted static role rotations, as role name to (time of the previous rotation, new secret)."""
     rotations = {}
-    for wal_entry in _log_entries(old, "staticRotationKey"):
+    for wal_entry in _wal_entries(old, "staticRotationKey"):
         name = wal_entry["role_name"]
-        with reported(new, f"static-roles/{name}"):
+        with skip_on_error(new, f"static-roles/{name}"):
             secret = wal_entry.get("new_password") or b64decode(wal_entry.get("new_private_key") or b"").decode()
             rotations[name] = parse_rfc3339(wal_entry["last_vault_rotation"]), secret
     return rotations
@@ -156,7 +157,7 @@ async def _adopt_static_role(
     role = replace(role, due=engine.clock.time() if needs_retry else role.due_after(role.rotated))
 
     async def store_role(storage: View) -> None:
-        engine.static.keep(storage, name, None, role)
+        engine.static.store_and_schedule(storage, name, None, role)
         if interrupted is not None and needs_retry:
             await engine.static.pending.add(storage, name, interrupted[1])
 

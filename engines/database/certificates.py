@@ -17,16 +17,16 @@ from ..pki import certificate_builder, pem
 from ..pki.aia import Urls
 from ..pki.authorities import Issuer
 from ..pki.certificate_builder import CertificateTemplate, new_serial
-from ..pki.keypairs import check_kind, generate, private_text
+from ..pki.keypairs import check_key_type_and_bits, encode_private_key, generate
 from ..pki.lifetimes import Lifetime
 from ..pki.signature_algorithms import algorithm, check_signature_bits
 from ..pki.x509_extensions import Extensions
 from .servers import Credential
 
-_REQUIRED = ("ca_cert", "ca_private_key", "key_type", "common_name_template")
-_NUMBERS = ("key_bits", "signature_bits")
+_REQUIRED_SETTINGS = ("ca_cert", "ca_private_key", "key_type", "common_name_template")
+_NUMERIC_SETTINGS = ("key_bits", "signature_bits")
 _KEY_TYPES = ("rsa", "ec", "ed25519")
-_EARLIER_SECONDS = 30.0  # Allows for clock skew.
+_BACKDATE_SECONDS = 30.0  # Allows for clock skew.
 
 
 async def check_config(config: Mapping[str, str]) -> dict[str, Any]:
@@ -35,12 +35,12 @@ async def check_config(config: Mapping[str, str]) -> dict[str, Any]:
     Raises InvalidRequest if it is invalid.
     """
     try:
-        if missing := [name for name in _REQUIRED if not config.get(name)]:
+        if missing := [name for name in _REQUIRED_SETTINGS if not config.get(name)]:
             raise InvalidRequest(f"client_certificate needs {missing[0]}")
         if config["key_type"] not in _KEY_TYPES:
             raise InvalidRequest(f"key_type must be rsa, ec or ed25519, not {config['key_type'][:64]!r}")
-        numbers = {name: _number(name, config.get(name) or "0") for name in _NUMBERS}
-        numbers["key_bits"] = check_kind(config["key_type"], numbers["key_bits"])
+        numbers = {name: _parse_number(name, config.get(name) or "0") for name in _NUMERIC_SETTINGS}
+        numbers["key_bits"] = check_key_type_and_bits(config["key_type"], numbers["key_bits"])
         check_signature_bits(numbers["signature_bits"])
         render(config["common_name_template"], {"DisplayName": "token", "RoleName": "role"}, 0.0)
         ca_cert = pem.certificate(config["ca_cert"])
@@ -52,7 +52,7 @@ async def check_config(config: Mapping[str, str]) -> dict[str, Any]:
     return {**config, **numbers, "signature_bits": numbers["signature_bits"] or 256}
 
 
-def _number(name: str, text: str) -> int:
+def _parse_number(name: str, text: str) -> int:
     """Parse the value of the setting ``name`` as an integer of at most six digits. Raises InvalidRequest otherwise."""
     if not text.isascii() or not text.isdigit() or len(text) > 6:
         raise InvalidRequest(f"{name} must be a number, not {text[:64]!r}")
@@ -68,8 +68,8 @@ async def issue(
     seconds since the epoch. Raises InvalidRequest if the CA has expired or the name is too long.
     """
     issuer = Issuer("", "", pem.certificate(config["ca_cert"]).public_bytes(Encoding.DER))
-    if issuer.ends <= not_before:
-        raise InvalidRequest(f"the ca_cert of the role expired at {rfc3339(issuer.ends)}: replace it")
+    if issuer.expires_at <= not_before:
+        raise InvalidRequest(f"the ca_cert of the role expired at {rfc3339(issuer.expires_at)}: replace it")
     ca_key = await run_in_thread(pem.stored_private_key, config["ca_private_key"])
     client_key = await generate(config["key_type"], config["key_bits"])
     try:
@@ -81,7 +81,7 @@ async def issue(
         (x509.KeyUsage(True, False, False, False, False, False, False, False, False), True),
         (x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH]), False),
     ]
-    validity = Lifetime(not_before - _EARLIER_SECONDS, not_after)
+    validity = Lifetime(not_before - _BACKDATE_SECONDS, not_after)
     template = CertificateTemplate(subject, client_key.public_key(), validity, extensions)
     signature_algorithm = algorithm(ca_key, config["signature_bits"])
     certificate = await certificate_builder.sign_certificate(
@@ -89,6 +89,6 @@ async def issue(
     )
     return Credential(subject=subject.rfc4514_string()), {
         "client_certificate": pem.encode(certificate) + "\n",
-        "private_key": private_text(client_key, Encoding.PEM, as_pkcs8=True).decode(),
+        "private_key": encode_private_key(client_key, Encoding.PEM, as_pkcs8=True).decode(),
         "private_key_type": config["key_type"],
     }

@@ -21,12 +21,12 @@ from ...framework.schedules import AutomatedRotation
 from ...framework.stored_record import from_stored, later_field, to_stored
 from ...framework.wire import STRINGS, parse_bool
 
-_HIDDEN = frozenset({"password", "private_key", "service_account_json", "pem_bundle", "pem_json"})
-_FILES = frozenset({"client_cert", "client_key"})
-_IN_URL = re.compile(r"(^[^:]*:(?!//)|://[^:/?]*:)(.*)(?=@)|([?&](?:ssl)?password=)([^&]*)", re.DOTALL)
-_KEYWORDS = re.compile(r"\s*\w[\w ]*=")
-_MYSQL = re.compile(r"@\w*[(/]")
-_IN_KEYWORDS = re.compile(
+_SECRET_SETTINGS = frozenset({"password", "private_key", "service_account_json", "pem_bundle", "pem_json"})
+_PATH_OR_PEM_SETTINGS = frozenset({"client_cert", "client_key"})
+_PASSWORD_IN_URL = re.compile(r"(^[^:]*:(?!//)|://[^:/?]*:)(.*)(?=@)|([?&](?:ssl)?password=)([^&]*)", re.DOTALL)
+_KEYWORD_DSN = re.compile(r"\s*\w[\w ]*=")
+_MYSQL_DSN = re.compile(r"@\w*[(/]")
+_PASSWORD_IN_KEYWORDS = re.compile(
     r"(\b(?:(?:ssl)?password|pwd)\s*=\s*)('(?:[^'\\]|\\.)*'|.*?)(?=(?:\s|;\s*)\w[\w ]{0,40}=|;?\s*$)",
     re.DOTALL | re.IGNORECASE,
 )
@@ -58,13 +58,13 @@ class Connection(AutomatedRotation):
     def dump(self) -> bytes:
         return to_stored(self)
 
-    def allow(self, role: str) -> None:
+    def check_role_allowed(self, role: str) -> None:
         """Raise InvalidRequest if ``role`` is not in the connection's ``allowed_roles``."""
         if not matches(role, self.allowed_roles):
             raise InvalidRequest(f'"{role}" is not an allowed role')
 
     @property
-    def settings(self) -> bytes:
+    def plugin_settings(self) -> bytes:
         """The serialized plugin name, version and details. The plugin must be reopened only if these change."""
         return dumps([self.plugin_name, self.plugin_version, self.details])
 
@@ -82,14 +82,14 @@ class Connection(AutomatedRotation):
     @property
     def self_managed(self) -> bool:
         """Whether the connection has no root user, so that the users of static roles rotate their own passwords."""
-        return is_set(self.details, "self_managed")
+        return is_enabled(self.details, "self_managed")
 
     def with_user(self, username: str, password: str) -> Connection:
         """Return a copy of the connection that logs in as ``username``."""
         return replace(self, details={**self.details, "username": username, "password": password})
 
     @property
-    def automated(self) -> dict[str, Any]:
+    def rotation_settings(self) -> dict[str, Any]:
         """The settings for automatic rotation of the root password."""
         names = ("rotation_period", "rotation_schedule", "rotation_window", "disable_automated_rotation")
         return {name: getattr(self, name) for name in names}
@@ -98,72 +98,78 @@ class Connection(AutomatedRotation):
         """Return the connection as API response data, with secrets redacted."""
         return {
             "allowed_roles": self.allowed_roles,
-            "connection_details": shown(self.details),
+            "connection_details": redact_details(self.details),
             "password_policy": self.password_policy,
             "plugin_name": self.plugin_name,
             "plugin_version": self.plugin_version,
             "root_credentials_rotate_statements": self.root_rotation_statements,
-            **self.automated,
+            **self.rotation_settings,
             "skip_static_role_import_rotation": self.skip_static_role_import_rotation,
             "verify_connection": self.verify_connection,
         }
 
 
-def merged(old: Mapping[str, Any], updates: Mapping[str, Any]) -> dict[str, Any]:
+def merge_details(old: Mapping[str, Any], updates: Mapping[str, Any]) -> dict[str, Any]:
     """Return the plugin settings ``old`` with ``updates`` applied.
 
     With ``disable_escaping``, a password for a URL arrives percent-encoded. It is stored decoded, for consistency with
     rotated root passwords, which are never encoded.
     """
     details = {**old, **updates}
-    if "password" in updates and "://" in str(details.get("connection_url")) and is_set(details, "disable_escaping"):
+    if (
+        "password" in updates
+        and "://" in str(details.get("connection_url"))
+        and is_enabled(details, "disable_escaping")
+    ):
         details["password"] = unquote(str(updates["password"]))
     return details
 
 
-def is_set(details: Mapping[str, Any], name: str) -> bool:
+def is_enabled(details: Mapping[str, Any], name: str) -> bool:
     """Return whether a boolean plugin setting is true. Invalid values count as false; the plugin rejects them."""
     with contextlib.suppress(ValueError):
         return parse_bool(details.get(name, False))
     return False
 
 
-def shown(details: Mapping[str, Any]) -> dict[str, Any]:
+def redact_details(details: Mapping[str, Any]) -> dict[str, Any]:
     """Return the plugin settings without secrets. As in Vault, ``tls_certificate_key`` is not removed."""
-    redacted = {name: value for name, value in details.items() if name not in _HIDDEN}
-    for name in _FILES & redacted.keys():
+    redacted = {name: value for name, value in details.items() if name not in _SECRET_SETTINGS}
+    for name in _PATH_OR_PEM_SETTINGS & redacted.keys():
         if "PRIVATE KEY" in str(redacted[name]):  # The setting holds the key itself rather than a file path.
             del redacted[name]
     if "connection_url" in redacted:
-        redacted["connection_url"] = without_password(str(redacted["connection_url"]))
+        redacted["connection_url"] = redact_password(str(redacted["connection_url"]))
     return redacted
 
 
-def without_password(address: str) -> str:
+def redact_password(address: str) -> str:
     """Mask the password in a URL or key/value connection string, unless it is the ``{{password}}`` placeholder."""
-    keywords = _KEYWORDS.match(address)
+    keywords = _KEYWORD_DSN.match(address)
     if keywords:
-        address = _IN_KEYWORDS.sub(lambda match: _hidden(match, match[1], match[2]), address)
-    if not keywords or _MYSQL.search(address):  # the name of a MySQL user can look like a keyword
-        address = _IN_URL.sub(lambda match: _hidden(match, match[1] or match[3], match[2] or match[4]), address)
+        address = _PASSWORD_IN_KEYWORDS.sub(lambda match: _mask_match(match, match[1], match[2]), address)
+    if not keywords or _MYSQL_DSN.search(address):  # the name of a MySQL user can look like a keyword
+        address = _PASSWORD_IN_URL.sub(
+            lambda match: _mask_match(match, match[1] or match[3], match[2] or match[4]), address
+        )
     return address
 
 
-def _hidden(match: re.Match[str], prefix: str, password: str) -> str:
+def _mask_match(match: re.Match[str], prefix: str, password: str) -> str:
     """Return the replacement for a password match: ``prefix`` and a mask, or the match itself for a placeholder."""
     return match[0] if password in _PLACEHOLDERS else f"{prefix}xxxxx"
 
 
-def warnings_about(details: Mapping[str, Any], updates: Mapping[str, Any]) -> list[str]:
+def connection_warnings(details: Mapping[str, Any], updates: Mapping[str, Any]) -> list[str]:
     """Return warnings about plugin settings that expose secrets or lack a password.
 
     ``details`` are all settings of the connection, and ``updates`` are those in the request.
     """
     warnings = []
     address = str(details.get("connection_url", ""))
-    if "{{password}}" in address and not details.get("password") and not is_set(details, "self_managed"):
+    if "{{password}}" in address and not details.get("password") and not is_enabled(details, "self_managed"):
         warnings.append("password is missing: the database cannot be used without it")
-    if without_password(address) != address:
+    if redact_password(address) != address:
         warnings.append(
             "Password found in connection_url, use a templated url to enable root rotation and prevent read "
             "access to password information."

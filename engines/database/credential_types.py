@@ -16,18 +16,18 @@ from cryptography.hazmat.primitives.serialization import (
 )
 
 from ...framework.errors import InvalidRequest
-from ...framework.offload import make
+from ...framework.offload import run_keygen
 from .servers import Credential, DatabaseServer
 
-_SETTINGS = {
+_SETTINGS_BY_TYPE = {
     "password": {"password_policy"},
     "rsa_private_key": {"key_bits", "format"},
     "client_certificate": {
         "ca_cert", "ca_private_key", "key_type", "key_bits", "signature_bits", "common_name_template",
     },
 }  # fmt: skip
-TYPES = tuple(_SETTINGS)
-SECRETS = frozenset({"ca_private_key"})
+CREDENTIAL_TYPES = tuple(_SETTINGS_BY_TYPE)
+SECRET_SETTINGS = frozenset({"ca_private_key"})
 """Settings in ``credential_config`` that the API never returns."""
 _RSA_BITS = (2048, 3072, 4096)
 
@@ -37,9 +37,9 @@ async def check_config(kind: str, config: Mapping[str, str]) -> dict[str, Any]:
 
     Settings that do not belong to the type are dropped. Raises InvalidRequest if a setting is invalid.
     """
-    config = {name: value for name, value in config.items() if name in _SETTINGS[kind]}
+    config = {name: value for name, value in config.items() if name in _SETTINGS_BY_TYPE[kind]}
     if kind == "client_certificate":
-        certificates = await asyncio.to_thread(_certificates)  # The import is slow.
+        certificates = await asyncio.to_thread(_import_certificates)  # The import is slow.
         checked: dict[str, Any] = await certificates.check_config(config)
         return checked
     if kind == "password":
@@ -54,7 +54,7 @@ async def check_config(kind: str, config: Mapping[str, str]) -> dict[str, Any]:
 
 def config_warnings(kind: str, config: Mapping[str, str]) -> list[str]:
     """Return a warning if ``credential_config`` has settings that the credential type ``kind`` ignores."""
-    ignored, supported = sorted(config.keys() - _SETTINGS[kind]), ", ".join(sorted(_SETTINGS[kind]))
+    ignored, supported = sorted(config.keys() - _SETTINGS_BY_TYPE[kind]), ", ".join(sorted(_SETTINGS_BY_TYPE[kind]))
     names = ", ".join(name[:64] for name in ignored)
     return (
         [f"credential_config ignored these unrecognized settings: [{names}]; {kind} has {supported}"] if names else []
@@ -69,13 +69,13 @@ def check_support(server: DatabaseServer, kind: str) -> None:
         )
 
 
-async def new_rsa_key(config: Mapping[str, Any]) -> str:
+async def generate_rsa_key(config: Mapping[str, Any]) -> str:
     """Generate an RSA private key, and return it as PKCS #8 PEM."""
-    key = await make(rsa.generate_private_key, 65537, config["key_bits"])
+    key = await run_keygen(rsa.generate_private_key, 65537, config["key_bits"])
     return key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
 
 
-def known_part(kind: str, secret: str) -> Credential:
+def to_database_credential(kind: str, secret: str) -> Credential:
     """Return the credential to send to the database: the password itself, or the public key of a PEM private key."""
     if kind == "password":
         return Credential(secret)
@@ -83,19 +83,19 @@ def known_part(kind: str, secret: str) -> Credential:
     return Credential(public_key=public.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode())
 
 
-async def new_certificate(
+async def issue_client_certificate(
     config: Mapping[str, Any], common_name: str, not_before: float, not_after: float
 ) -> tuple[Credential, dict[str, str]]:
     """Issue a client certificate, and return the credential for the database and the response data for the client.
 
     The times are in seconds since the epoch. Raises InvalidRequest if the certificate cannot be issued.
     """
-    certificates = await asyncio.to_thread(_certificates)
+    certificates = await asyncio.to_thread(_import_certificates)
     issued: tuple[Credential, dict[str, str]] = await certificates.issue(config, common_name, not_before, not_after)
     return issued
 
 
-def _certificates() -> Any:
+def _import_certificates() -> Any:
     """Import and return the ``certificates`` module, which is slow to load."""
     from . import certificates
 

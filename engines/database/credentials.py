@@ -11,38 +11,38 @@ from ...framework import Intent, Lease, Request, Response, read, recover, renew,
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest
 from ...framework.storage import View
-from ..failures import telling_failure
-from ..name_templates import render, shortened
+from ..failures import notify_on_failure
+from ..name_templates import render, shorten_name
 from ..stored_roles import RoleName
-from .connections import ConnectionRoutes
-from .credential_types import check_support, known_part, new_certificate
+from .connection_routes import ConnectionRoutes
+from .credential_types import check_support, issue_client_certificate, to_database_credential
 from .roles import DatabaseRoles, Role
-from .servers import Credential, DatabaseServer, Refused, Undone
+from .servers import Credential, DatabaseServer, PluginRolledBack, Refused
 
 _log = logging.getLogger(__name__)
-_SHORTENED = "the name of the user was shortened to {longest} bytes: use truncate in its template"
-_SLACK_SECONDS = 5  # A user expires in the database this long after its lease.
+_TRUNCATED_WARNING = "the name of the user was shortened to {longest} bytes: use truncate in its template"
+_EXPIRATION_MARGIN_SECONDS = 5  # A user expires in the database this long after its lease.
 
 
 class CredentialRoutes(ConnectionRoutes, DatabaseRoles):
     @read("creds/{name}", writes=True, external=True)
     async def create_user(self, req: Request, p: RoleName) -> Response:
         """Generate database credentials for a role. The user is dropped when its lease expires or is revoked."""
-        with telling_failure(self.system, ["database/creds-create"], req.path, {"name": p.name}):
+        with notify_on_failure(self.system, ["database/creds-create"], req.path, {"name": p.name}):
             response = await self._create_user(req, p)
         req.notify("database/creds-create", lambda: {"name": p.name})
         return response
 
     async def _create_user(self, req: Request, p: RoleName) -> Response:
         """Create a database user for the role ``p.name``, and return its credentials with a lease."""
-        role = await self._current(p.name)
+        role = await self._load_latest_role(p.name)
         if role is None:
             raise InvalidRequest(f"unknown role: {p.name}")
         connection, server = await self.connect(role.db_name)
-        connection.allow(p.name)
+        connection.check_role_allowed(p.name)
         check_support(server, role.credential_type)
         statements = role.creation_statements or server.creation_statements
-        if not (statements or server.names_users):
+        if not (statements or server.generates_usernames):
             raise InvalidRequest("empty creation statements")
         now, config = self.clock.time(), role.credential_config
         uses_certificate = role.credential_type == "client_certificate"
@@ -50,7 +50,7 @@ class CredentialRoutes(ConnectionRoutes, DatabaseRoles):
         fields = {"DisplayName": req.client.display_name if req.client else "", "RoleName": p.name}
         template = str(template or server.username_template)
         full_username = render(template, fields, now)
-        username = shortened(full_username, server.longest_name)
+        username = shorten_name(full_username, server.max_username_bytes)
         internal = {
             "username": username,
             "role": p.name,
@@ -60,14 +60,16 @@ class CredentialRoutes(ConnectionRoutes, DatabaseRoles):
         }
         # Certificates cannot be extended, so clients get a new user instead.
         lease = Lease("creds", role.default_ttl, role.max_ttl, renewable=not uses_certificate, internal=internal)
-        expiration = now + self.system.lease_ttl(lease) + _SLACK_SECONDS
+        expiration = now + self.system.lease_ttl(lease) + _EXPIRATION_MARGIN_SECONDS
         if uses_certificate:
-            credential, data = await new_certificate(config, username, now, expiration)
+            credential, data = await issue_client_certificate(config, username, now, expiration)
         else:
-            secret = await self.new_secret(role.credential_type, config, connection)
-            credential, data = known_part(role.credential_type, secret), {role.credential_type: secret}
-        if server.names_users:
-            username = await self._create_unnamed(req, server, statements, fields, credential, expiration, internal)
+            secret = await self.generate_secret(role.credential_type, config, connection)
+            credential, data = to_database_credential(role.credential_type, secret), {role.credential_type: secret}
+        if server.generates_usernames:
+            username = await self._create_plugin_named_user(
+                req, server, statements, fields, credential, expiration, internal
+            )
             lease.internal = {**internal, "username": username}
             return Response(data={"username": username, **data}, lease=lease)
         async with self.locks(f"creds/{username.lower()}"):
@@ -84,10 +86,10 @@ class CredentialRoutes(ConnectionRoutes, DatabaseRoles):
                     ) from None
             await req.intend("creds", internal)
             await server.create(statements, username, credential, expiration)
-        warnings = [] if username == full_username else [_SHORTENED.format(longest=server.longest_name)]
+        warnings = [] if username == full_username else [_TRUNCATED_WARNING.format(longest=server.max_username_bytes)]
         return Response(data={"username": username, **data}, lease=lease, warnings=warnings)
 
-    async def _create_unnamed(
+    async def _create_plugin_named_user(
         self,
         req: Request,
         server: DatabaseServer,
@@ -100,18 +102,18 @@ class CredentialRoutes(ConnectionRoutes, DatabaseRoles):
         """Create a user through a plugin that chooses the username itself, and return the username."""
         async with self.system.intend("unnamed", {name: internal[name] for name in ("db_name", "role")}) as intent:
             try:
-                username = await server.create_for(
+                username = await server.create_with_generated_name(
                     statements, fields["DisplayName"], fields["RoleName"], credential, expiration
                 )
-            except Undone:
-                await self.system.transact(_nothing, settles=intent)
+            except PluginRolledBack:
+                await self.system.transact(_no_op, settles=intent)
                 raise
             await req.intend("creds", {**internal, "username": username})
-            await self.system.transact(_nothing, settles=intent)
+            await self.system.transact(_no_op, settles=intent)
         return username
 
     @recover("unnamed")
-    async def report_unnamed(self, req: Request, intent: Intent) -> None:
+    async def warn_about_orphaned_user(self, req: Request, intent: Intent) -> None:
         """Log a warning that an interrupted request may have left a user whose name and password are both unknown."""
         _log.warning(
             "the database %s may have a user of the role %s that nobody needs, created at %s: the plugin has not "
@@ -124,46 +126,46 @@ class CredentialRoutes(ConnectionRoutes, DatabaseRoles):
         """Extend the user's validity in the database together with the lease."""
         role = await self.system.transact(lambda view: self.role_to_renew(view, lease.internal["role"]))
         connection, server = await self.connect(lease.internal["db_name"])
-        connection.allow(lease.internal["role"])
+        connection.check_role_allowed(lease.internal["role"])
         lease = replace(lease, ttl=role.default_ttl, max_ttl=role.max_ttl)
-        end = self.clock.time() + self.system.lease_ttl(lease, increment) + _SLACK_SECONDS
+        end = self.clock.time() + self.system.lease_ttl(lease, increment) + _EXPIRATION_MARGIN_SECONDS
         await server.extend(role.renew_statements, lease.internal["username"], end)
         return lease
 
     @revoke("creds", external=True)
     async def remove_user(self, req: Request, lease: Lease) -> None:
         """Drop the database user of a lease."""
-        statements = await self._removal(lease.internal)
-        await self._remove(req, lease.internal, statements["revocation_statements"])
+        statements = await self._removal_statements(lease.internal)
+        await self._drop_user(req, lease.internal, statements["revocation_statements"])
 
     @recover("creds")
-    async def undo_creation(self, req: Request, intent: Intent) -> None:
+    async def roll_back_creation(self, req: Request, intent: Intent) -> None:
         """Drop the user that a failed request may have created."""
-        statements = await self._removal(intent.details)
-        await self._remove(
+        statements = await self._removal_statements(intent.details)
+        await self._drop_user(
             req, intent.details, statements["rollback_statements"] or statements["revocation_statements"]
         )
 
-    async def _removal(self, details: Mapping[str, Any]) -> Mapping[str, Any]:
+    async def _removal_statements(self, details: Mapping[str, Any]) -> Mapping[str, Any]:
         """Return a mapping with the revocation and rollback statements for the user of a lease or intent.
 
         The role's current statements are preferred, so that incorrect ones can be fixed. Those in ``details`` are used
         if the role was deleted or now refers to another connection.
         """
-        role = await self._current(details["role"])
+        role = await self._load_latest_role(details["role"])
         if role is None or role.db_name != details["db_name"]:
             return details
         return {name: getattr(role, name) for name in ("revocation_statements", "rollback_statements")}
 
-    async def _current(self, name: str) -> Role | None:
+    async def _load_latest_role(self, name: str) -> Role | None:
         """Load a role outside the request's transaction, for the same reason as in ``connect``."""
         return await self.system.transact(lambda view: self.role(view, name))
 
-    async def _remove(self, req: Request, details: Mapping[str, Any], statements: Sequence[str]) -> None:
+    async def _drop_user(self, req: Request, details: Mapping[str, Any], statements: Sequence[str]) -> None:
         """Drop the user that ``details`` names, by running ``statements`` on its connection."""
         _, server = await self.connect(details["db_name"])
         await server.drop(statements, details["username"])
 
 
-async def _nothing(view: View) -> None:
+async def _no_op(view: View) -> None:
     """Do nothing. This is the body of a transaction that only settles an intent."""

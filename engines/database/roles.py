@@ -12,10 +12,10 @@ from ...framework.records import dataclass
 from ...framework.settings import Settings
 from ...framework.wire import PAIRS, SECONDS, STRINGS
 from ..stored_roles import RoleName, RoleRoutes
-from .credential_types import SECRETS, TYPES, check_config, config_warnings
+from .credential_types import CREDENTIAL_TYPES, SECRET_SETTINGS, check_config, config_warnings
 
 DbName = Annotated[str, Field("Name of the connection.")]
-CredentialType = Annotated[str, Field("What users log in with.", choices=TYPES)]
+CredentialType = Annotated[str, Field("What users log in with.", choices=CREDENTIAL_TYPES)]
 CredentialConfig = Annotated[
     dict[str, Any], Field("Settings of the credential type, such as password_policy or key_bits.", PAIRS)
 ]
@@ -53,14 +53,14 @@ class Role(Settings):
     def wire(self) -> dict[str, Any]:
         data = Settings.wire(self)
         del data["credential_config"]
-        return data | shown_config(self.credential_config)
+        return data | redact_credential_config(self.credential_config)
 
 
 class RoleParams(CredentialParams, fields_of=Role):
     pass
 
 
-async def changes(p: CredentialParams, old_type: str) -> dict[str, Any]:
+async def role_updates(p: CredentialParams, old_type: str) -> dict[str, Any]:
     """Return the role fields that the request sets, with ``credential_config`` validated.
 
     ``old_type`` is the role's current credential type. Raises InvalidRequest if the configuration is invalid.
@@ -72,9 +72,9 @@ async def changes(p: CredentialParams, old_type: str) -> dict[str, Any]:
     return updates
 
 
-def shown_config(config: Mapping[str, Any]) -> dict[str, Any]:
+def redact_credential_config(config: Mapping[str, Any]) -> dict[str, Any]:
     """Return the ``credential_config`` field of a read response without secrets, or an empty dict if there is none."""
-    return {"credential_config": {k: v for k, v in config.items() if k not in SECRETS}} if config else {}
+    return {"credential_config": {k: v for k, v in config.items() if k not in SECRET_SETTINGS}} if config else {}
 
 
 class DatabaseRoles(RoleRoutes[Role]):
@@ -87,7 +87,7 @@ class DatabaseRoles(RoleRoutes[Role]):
         if await req.storage.get(f"static-role/{p.name}") is not None:
             raise InvalidRequest("Role and Static Role names must be unique")
         old = await self.role(req.storage, p.name) or Role()
-        role = replace(old, **await changes(p, old.credential_type))
+        role = replace(old, **await role_updates(p, old.credential_type))
         if not role.db_name:
             raise InvalidRequest("database name is required")
         self.store_role(req, p.name, role)

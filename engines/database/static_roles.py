@@ -9,23 +9,23 @@ from typing import Annotated, Any
 from ...framework import Context, Field, Intent, Request, Response, delete, list_, read, recover, update
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, NotFound
-from ...framework.listing import listed
+from ...framework.listing import list_response
 from ...framework.params import PageParams
 from ...framework.records import dataclass
-from ...framework.schedules import AutomatedRotation, given_schedule
+from ...framework.schedules import AutomatedRotation, normalize_schedule_changes
 from ...framework.storage import ReadView, View
 from ...framework.stored_record import to_stored
 from ...framework.wire import LINE, STRINGS
-from ..accounts import Event, PasswordChanges
+from ..accounts import PasswordRotator, RotationEvent
 from ..stored_roles import RoleName
 from .account import DatabaseAccount
 from .connection import Connection
-from .connections import ConnectionRoutes
+from .connection_routes import ConnectionRoutes
 from .credential_types import check_support, config_warnings
-from .roles import CredentialConfig, CredentialParams, CredentialType, DbName, changes, shown_config
+from .roles import CredentialConfig, CredentialParams, CredentialType, DbName, redact_credential_config, role_updates
 from .servers import DatabaseServer, Refused
 
-_UNKNOWN = (
+_UNKNOWN_PASSWORD_MESSAGE = (
     "the password is unknown until its first change: write it to static-roles/{name} as password, or change it with "
     "rotate-role/{name}"
 )
@@ -69,7 +69,7 @@ class StaticRole(AutomatedRotation):
     def wire(self) -> dict[str, Any]:
         return {
             "credential_type": self.credential_type,
-            **shown_config(self.credential_config),
+            **redact_credential_config(self.credential_config),
             "db_name": self.db_name,
             "last_vault_rotation": rfc3339(self.rotated),
             **self.schedule(),
@@ -83,22 +83,22 @@ class StaticRoleParams(CredentialParams, fields_of=StaticRole):
     pass
 
 
-class StaticPasswords(PasswordChanges[StaticRole]):
+class StaticPasswordRotator(PasswordRotator[StaticRole]):
     """Stores and rotates the passwords of static roles."""
 
     kind = "static"
     engine: StaticRoleRoutes
 
-    async def stored(self, view: ReadView, name: str) -> StaticRole | None:
+    async def load_record(self, view: ReadView, name: str) -> StaticRole | None:
         return await self.engine.static_role(view, name)
 
-    def put(self, view: View, name: str, record: StaticRole) -> None:
+    def put_record(self, view: View, name: str, record: StaticRole) -> None:
         view.put(f"static-role/{name}", to_stored(record))
 
-    def password(self, record: StaticRole) -> str:
+    def get_password(self, record: StaticRole) -> str:
         return record.password
 
-    def changed(self, record: StaticRole, password: str, now: float) -> StaticRole:
+    def with_password(self, record: StaticRole, password: str, now: float) -> StaticRole:
         return replace(record, password=password, rotated=now, due=record.due_after(now))
 
     def is_new(self, record: StaticRole) -> bool:
@@ -107,29 +107,29 @@ class StaticPasswords(PasswordChanges[StaticRole]):
     async def is_configured(self, view: ReadView, record: StaticRole) -> bool:
         return await view.get(f"config/{record.db_name}") is not None
 
-    async def check(self, name: str, record: StaticRole) -> None:
-        await self.engine.server_of(name, record)
+    async def check_rotatable(self, name: str, record: StaticRole) -> None:
+        await self.engine.connect_for_role(name, record)
 
-    async def account(self, name: str, record: StaticRole) -> DatabaseAccount:
+    async def get_account(self, name: str, record: StaticRole) -> DatabaseAccount:
         _, server = await self.engine.connect(record.db_name, (record.username, record.password))
         return DatabaseAccount(
             server, record.username, record.rotation_statements, record.credential_type, record.password
         )
 
-    async def new_password(self, name: str, record: StaticRole) -> str:
+    async def generate_password(self, name: str, record: StaticRole) -> str:
         connection, _ = await self.engine.connect(record.db_name, (record.username, record.password))
-        return await self.engine.new_secret(record.credential_type, record.credential_config, connection)
+        return await self.engine.generate_secret(record.credential_type, record.credential_config, connection)
 
-    def event(self, name: str, record: StaticRole) -> Event:
+    def rotation_event(self, name: str, record: StaticRole) -> RotationEvent:
         """Return the events for a new password. Setting a role's first password does not count as a rotation."""
         types = ["database/static-creds-create", *(["database/rotate"] if record.rotated else [])]
-        return Event(types, f"rotate-role/{name}", {"name": name, "data_path": f"static-creds/{name}"})
+        return RotationEvent(types, f"rotate-role/{name}", {"name": name, "data_path": f"static-creds/{name}"})
 
 
 class StaticRoleRoutes(ConnectionRoutes):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self.static = StaticPasswords(self)
+        self.static = StaticPasswordRotator(self)
 
     async def static_role(self, storage: ReadView, name: str) -> StaticRole | None:
         raw = await storage.get(f"static-role/{name}")
@@ -138,7 +138,7 @@ class StaticRoleRoutes(ConnectionRoutes):
     @list_("static-roles")
     async def list_static_roles(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the static roles."""
-        return await listed(req, "static-role/", p)
+        return await list_response(req, "static-role/", p)
 
     @read("static-roles/{name}")
     async def read_static_role(self, req: Request, p: RoleName) -> dict[str, Any]:
@@ -160,7 +160,7 @@ class StaticRoleRoutes(ConnectionRoutes):
             raise InvalidRequest("Role and Static Role names must be unique")
         old = await self.static_role(req.storage, p.name)
         current = old or StaticRole()
-        role = replace(current, **given_schedule(await changes(p, current.credential_type)))
+        role = replace(current, **normalize_schedule_changes(await role_updates(p, current.credential_type)))
         role.check()
         if old is None:
             return await self._create_static_role(req, p, role)
@@ -172,13 +172,13 @@ class StaticRoleRoutes(ConnectionRoutes):
             role = replace(role, due=role.due_after(self.clock.time() if role.rotation_schedule else role.rotated))
         warnings = config_warnings(role.credential_type, p.credential_config)
         if (role.db_name, role.password) != (old.db_name, old.password):
-            _, server = await self.server_of(p.name, role)
+            _, server = await self.connect_for_role(p.name, role)
             password_warnings = await _password_warnings(server, role, p.name)
             # Keep the stored password, e.g. if a script is rerun with the original one.
             if password_warnings and old.password:
                 role = replace(role, password=old.password)
             warnings += password_warnings
-        self.static.keep(req.storage, p.name, old, role)
+        self.static.store_and_schedule(req.storage, p.name, old, role)
         req.notify("database/static-role-update", lambda: {"name": p.name})
         return Response(warnings=warnings) if warnings else None
 
@@ -190,7 +190,7 @@ class StaticRoleRoutes(ConnectionRoutes):
             role = replace(role, skip_import_rotation=connection.skip_static_role_import_rotation)
         warnings = config_warnings(role.credential_type, p.credential_config)
         if role.skip_import_rotation or connection.self_managed:
-            _, server = await self.server_of(p.name, role)
+            _, server = await self.connect_for_role(p.name, role)
             password_warnings = await _password_warnings(server, role, p.name)
             if password_warnings and connection.self_managed:
                 raise InvalidRequest(password_warnings[0])
@@ -198,14 +198,14 @@ class StaticRoleRoutes(ConnectionRoutes):
             stored = replace(role, rotated=now, due=role.due_after(now))
 
             async def create(view: View) -> None:
-                self.static.keep(view, p.name, None, stored)
+                self.static.store_and_schedule(view, p.name, None, stored)
 
             await self.system.transact(create)
             warnings += password_warnings if role.skip_import_rotation else []
         if not role.skip_import_rotation:
             # A self-managed role is stored before its first rotation. Otherwise, a crash could lose its password, and
             # there is no root user to reset it.
-            await self.static.change(p.name, None if connection.self_managed else role)
+            await self.static.rotate(p.name, None if connection.self_managed else role)
         self.system.notify("database/static-role-create", req.path, lambda: {"name": p.name})
         return Response(warnings=warnings) if warnings else None
 
@@ -227,15 +227,15 @@ class StaticRoleRoutes(ConnectionRoutes):
             role = await self.static_role(view, p.name)
             if role is None:
                 raise InvalidRequest(f"unknown role: {p.name}")
-            connection = await self.stored(view, role.db_name)
-            connection.allow(p.name)
+            connection = await self.load_connection(view, role.db_name)
+            connection.check_role_allowed(p.name)
             return role, await self.static.pending.passwords(view, p.name)
 
         # Use one transaction: a rotation could finish between two reads, and the old password would be returned.
         role, pending = await self.system.transact(load_state)
-        password = await self.static.current(p.name, role, pending)
+        password = await self.static.current_password(p.name, role, pending)
         if not password:
-            raise InvalidRequest(_UNKNOWN.format(name=p.name))
+            raise InvalidRequest(_UNKNOWN_PASSWORD_MESSAGE.format(name=p.name))
         return {
             "last_vault_rotation": rfc3339(role.rotated),
             role.credential_type: password,
@@ -249,20 +249,20 @@ class StaticRoleRoutes(ConnectionRoutes):
         """Rotate the password of a static role immediately."""
         if await self.static_role(req.storage, p.name) is None:
             raise InvalidRequest("no static role found for role name")
-        await self.static.change(p.name)
+        await self.static.rotate(p.name)
 
     @recover("static")
-    async def settle_password(self, req: Request, intent: Intent) -> None:
+    async def recover_static_rotation(self, req: Request, intent: Intent) -> None:
         """Recover an interrupted rotation, so that the database and the stored role have the same password."""
-        await self.static.settle(intent)
+        await self.static.recover_rotation(intent)
 
-    async def server_of(self, name: str, role: StaticRole) -> tuple[Connection, DatabaseServer]:
+    async def connect_for_role(self, name: str, role: StaticRole) -> tuple[Connection, DatabaseServer]:
         """Return the connection and plugin instance of a static role, after checking that the role is usable.
 
         Raises InvalidRequest if, for example, the connection does not allow the role or the user does not exist.
         """
         connection, server = await self.connect(role.db_name, (role.username, role.password))
-        connection.allow(name)
+        connection.check_role_allowed(name)
         check_support(server, role.credential_type)
         if connection.self_managed and not role.password:
             raise InvalidRequest("the connection is self-managed: write the user's current password as password")
@@ -277,7 +277,7 @@ class StaticRoleRoutes(ConnectionRoutes):
 async def _password_warnings(server: DatabaseServer, role: StaticRole, name: str) -> list[str]:
     """Return a warning if the password of a role is unknown or wrong."""
     if not role.password:
-        return [_UNKNOWN.format(name=name)]
-    if not server.names_users and not await server.accepts(role.username, role.password):
+        return [_UNKNOWN_PASSWORD_MESSAGE.format(name=name)]
+    if not server.generates_usernames and not await server.can_log_in(role.username, role.password):
         return [f"the database does not accept the password of {role.username[:64]!r} from this server"]
     return []

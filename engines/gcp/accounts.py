@@ -61,7 +61,7 @@ class Account(Settings):
         return [parse_key(key)["private_key_id"] for key in self.keys]
 
 
-def changed(account: Account, p: AccountParams) -> Account:
+def apply_params(account: Account, p: AccountParams) -> Account:
     """Return the account with the request's bindings and scopes. Raises InvalidRequest if the bindings are invalid."""
     if p.token_scopes and account.secret_type == TOKEN:
         account = replace(account, token_scopes=tuple(p.token_scopes))
@@ -75,7 +75,7 @@ def changed(account: Account, p: AccountParams) -> Account:
     return replace(account, text=p.bindings, bindings=requested)
 
 
-def warnings_about(account: Account, p: AccountParams) -> list[str]:
+def account_warnings(account: Account, p: AccountParams) -> list[str]:
     if p.token_scopes and account.secret_type != TOKEN:
         return [f"token_scopes have no effect, since the secret_type is {account.secret_type}"]
     return []

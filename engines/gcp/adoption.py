@@ -7,64 +7,66 @@ from functools import partial
 from typing import Any
 
 from ...clouds.gcp.keys import key_file
-from ...framework.adoption import NewMount, OldMount, report_unknown, reported, seconds
+from ...framework.adoption import NewMount, OldMount, report_unknown, seconds, skip_on_error
 from ...framework.errors import InvalidRequest
 from ...framework.storage import View
 from . import resources
 from .accounts import KEY, Account
-from .config import Config, Configured
+from .config import Config, ConfigRoutes
 from .impersonated_accounts import ImpersonatedAccount
 
-_NAMES = {
+_RENAMED_FIELDS = {
     "CredentialsRaw": "credentials", "TTL": "ttl", "MaxTTL": "max_ttl", "ServiceAccountEmail": "service_account_email",
     "UsernameTemplate": "username_template",
 }  # fmt: skip
-_OF_ACCOUNTS = {
+_KNOWN_ACCOUNT_FIELDS = {
     "AccountId", "Bindings", "EmailOrId", "Name", "Project", "RawBindings", "SecretType", "TokenGen", "TokenScopes",
     "Ttl",
 }  # fmt: skip
-_DURATIONS = ("ttl", "max_ttl", "identity_token_ttl", "rotation_period", "rotation_window")
+_DURATION_FIELDS = ("ttl", "max_ttl", "identity_token_ttl", "rotation_period", "rotation_window")
 
 
-async def adopt(engine: Configured, old: OldMount, new: NewMount) -> None:
+async def adopt(engine: ConfigRoutes, old: OldMount, new: NewMount) -> None:
     """Migrate the data of a ``gcp`` mount from ``old`` to ``new``, and report what cannot be migrated."""
-    with reported(new, "config"):
+    with skip_on_error(new, "config"):
         if stored := old.json("config"):
-            config = _config(stored).scheduled(Config(), engine.clock.time())
-            await new.run(partial(_keep_config, engine=engine, config=config))
+            config = _convert_config(stored).with_next_rotation(Config(), engine.clock.time())
+            await new.run(partial(_store_config, engine=engine, config=config))
     for folder in ("roleset/", "static-account/"):
         for path in old.keys(folder):
-            with reported(new, path):
+            with skip_on_error(new, path):
                 stored = old.json(path)
-                report_unknown(new, path, stored, _OF_ACCOUNTS)
-                await new.put(path, _account(stored, stored.get("AccountId") or stored, path, new).dump())
+                report_unknown(new, path, stored, _KNOWN_ACCOUNT_FIELDS)
+                await new.put(path, _convert_account(stored, stored.get("AccountId") or stored, path, new).dump())
     for path in old.keys("impersonated-account/"):
-        with reported(new, path):
+        with skip_on_error(new, path):
             stored = old.json(path)
-            report_unknown(new, path, stored, _OF_ACCOUNTS)
+            report_unknown(new, path, stored, _KNOWN_ACCOUNT_FIELDS)
             account = ImpersonatedAccount(
                 stored["EmailOrId"], tuple(stored["TokenScopes"]), stored.get("Ttl") or 0, stored["Project"]
             )
             await new.put(path, account.dump())
     if count := len([*old.keys("wal/")]):
-        new.leave("roleset", f"{count} changes were interrupted: look in Google for service accounts that nobody uses")
+        new.retire("roleset", f"{count} changes were interrupted: look in Google for service accounts that nobody uses")
 
 
-async def _keep_config(view: View, engine: Configured, config: Config) -> None:
-    engine.keep(view, Config(), config)
+async def _store_config(view: View, engine: ConfigRoutes, config: Config) -> None:
+    engine.store_config(view, Config(), config)
 
 
-def _config(stored: Mapping[str, Any]) -> Config:
-    named = {_NAMES.get(name, name): value for name, value in stored.items() if value is not None}
+def _convert_config(stored: Mapping[str, Any]) -> Config:
+    named = {_RENAMED_FIELDS.get(name, name): value for name, value in stored.items() if value is not None}
     settings: dict[str, Any] = {
-        name: seconds(value) if name in _DURATIONS else value for name, value in named.items() if name in Config.specs()
+        name: seconds(value) if name in _DURATION_FIELDS else value
+        for name, value in named.items()
+        if name in Config.specs()
     }
     config = Config(**settings)
     config.check()
     return config
 
 
-def _account(stored: Mapping[str, Any], id: Mapping[str, str], path: str, new: NewMount) -> Account:
+def _convert_account(stored: Mapping[str, Any], id: Mapping[str, str], path: str, new: NewMount) -> Account:
     """Convert a Vault roleset or static account. ``id`` has the email address and project of its service account."""
     bindings, tokens = {}, stored.get("TokenGen") or {}
     key = tokens.get("B64KeyJSON")
@@ -72,7 +74,7 @@ def _account(stored: Mapping[str, Any], id: Mapping[str, str], path: str, new: N
         try:
             resources.parse(name)
         except InvalidRequest as problem:
-            new.leave(
+            new.retire(
                 path, f"remove the roles of {id['EmailOrId']} there yourself when it is not used any more: {problem}"
             )
         else:

@@ -24,7 +24,7 @@ from . import resources
 _ROLE = re.compile(r"roles/[\w.]+|(projects|organizations)/[\w.:-]+/roles/[\w.]+", re.ASCII)
 
 
-def _text(raw: Any) -> str:
+def _to_text(raw: Any) -> str:
     """Convert the ``bindings`` parameter to text. It may also be a map from resources to roles, as a read returns
     it.
     """
@@ -37,7 +37,7 @@ def _text(raw: Any) -> str:
     return orjson.dumps(document).decode()
 
 
-BINDINGS = Wire("string", STRING.schema, _text, str)
+BINDINGS = Wire("string", STRING.schema, _to_text, str)
 
 
 def parse_bindings(text: str) -> dict[str, list[str]]:
@@ -52,13 +52,13 @@ def parse_bindings(text: str) -> dict[str, list[str]]:
                 raise HclError(f"there is only resource, not {item.key[:64]!r}", item.line)
         for (name,), block, line in document.blocks("resource", 1):
             resources.parse(name)
-            bindings[name] = [*dict.fromkeys([*bindings.get(name, ()), *_roles(block, line)])]
+            bindings[name] = [*dict.fromkeys([*bindings.get(name, ()), *_parse_roles(block, line)])]
     except (HclError, InvalidRequest) as error:
         raise InvalidRequest(f"unable to parse bindings: {error}") from None
     return bindings
 
 
-def _roles(block: Block, line: int) -> list[str]:
+def _parse_roles(block: Block, line: int) -> list[str]:
     """Return the roles of a ``resource`` block. Raises HclError if the block is invalid."""
     if not block.items:
         raise HclError("roles are missing", line)

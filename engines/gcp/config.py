@@ -13,16 +13,16 @@ from ...framework.records import dataclass
 from ...framework.wire import SECONDS
 from ..name_templates import render
 
-_NO_FEDERATION = (
+_NO_FEDERATION_WARNING = (
     "identity_token_audience has no effect: Caveau has no workload identity federation. Without credentials, the "
     "server's own are used."
 )
-_SAME_NAMES = (
+_REPEATING_NAMES_WARNING = (
     "username_template has neither random nor unix_time, but a service account needs another id than the one before: a "
     "roleset cannot get new bindings, and cannot be rotated"
 )
 _ACCOUNT_ID = re.compile(r"(?=.{6,30}$)[a-z][-a-z0-9]*[a-z0-9]")
-_LONGEST_ID = 30
+_MAX_ID_LENGTH = 30
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +47,9 @@ class Config(GoogleConfig):
 
     def warnings(self) -> list[str]:
         names_repeat = self.username_template and not re.search("random|unix_time", self.username_template)
-        return [_NO_FEDERATION] * bool(self.identity_token_audience) + [_SAME_NAMES] * bool(names_repeat)
+        return [_NO_FEDERATION_WARNING] * bool(self.identity_token_audience) + [_REPEATING_NAMES_WARNING] * bool(
+            names_repeat
+        )
 
     def account_id(self, roleset: str, display_name: str, now: float) -> str:
         """Generate the ID of a new service account, which is the local part of its email address.
@@ -57,7 +59,7 @@ class Config(GoogleConfig):
         if not self.username_template:
             end = f"-{int(now)}"
             start = re.sub(r"[^a-z0-9-]+", "-", f"vault{roleset.lower()}")
-            return start[: _LONGEST_ID - len(end)] + end
+            return start[: _MAX_ID_LENGTH - len(end)] + end
         id = render(self.username_template, {"DisplayName": display_name, "RoleName": roleset}, now)
         if not _ACCOUNT_ID.fullmatch(id):
             raise InvalidRequest(
@@ -71,7 +73,7 @@ class ConfigParams(Params, fields_of=Config):
     pass
 
 
-class Configured(GoogleRotation[Config]):
+class ConfigRoutes(GoogleRotation[Config]):
     """The routes of the configuration."""
 
     record = Config
@@ -85,9 +87,9 @@ class Configured(GoogleRotation[Config]):
     @update("config")
     async def write_config(self, req: Request, p: ConfigParams) -> Response | None:
         """Configure the connection to Google Cloud. Settings and services that are omitted keep their values."""
-        old = await self.configured(req.storage)
+        old = await self.config_or_default(req.storage)
         config = old.changed(p)
-        self.keep(req.storage, old, config.scheduled(old, self.clock.time()))
+        self.store_config(req.storage, old, config.with_next_rotation(old, self.clock.time()))
         req.notify("gcp/config-write")
-        warnings = config.warnings() + config.moved(old, p)
+        warnings = config.warnings() + config.endpoint_warnings(old, p)
         return Response(warnings=warnings) if warnings else None

@@ -8,18 +8,18 @@ from ...clouds.gcp.api import account_path
 from ...framework import Field, Request, Response, delete, list_, read, update
 from ...framework.clock import parse_rfc3339
 from ...framework.errors import InvalidRequest, NotFound
-from ...framework.listing import listed
+from ...framework.listing import list_response
 from ...framework.params import PageParams
 from ...framework.records import dataclass
 from ...framework.settings import Settings
 from ...framework.storage import ReadView
 from ...framework.wire import SECONDS
 from .accounts import Name, Scopes
-from .config import Configured
-from .secrets import shown_token
-from .static_accounts import existing
+from .config import ConfigRoutes
+from .secrets import token_response
+from .static_accounts import require_service_account
 
-_LIFETIME = 3600  # the limit, unless the organization raises it
+_TOKEN_TTL_SECONDS = 3600  # the limit, unless the organization raises it
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +40,7 @@ class ImpersonatedAccountParams(Name, fields_of=ImpersonatedAccount):
     pass
 
 
-class ImpersonatedAccountRoutes(Configured):
+class ImpersonatedAccountRoutes(ConfigRoutes):
     async def impersonated(self, storage: ReadView, name: str) -> ImpersonatedAccount | None:
         raw = await storage.get(f"impersonated-account/{name}")
         return None if raw is None else ImpersonatedAccount.load(raw)
@@ -48,7 +48,7 @@ class ImpersonatedAccountRoutes(Configured):
     @list_("impersonated-accounts", "impersonated-account")
     async def list_impersonated_accounts(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the impersonated accounts."""
-        return await listed(req, "impersonated-account/", p)
+        return await list_response(req, "impersonated-account/", p)
 
     @read("impersonated-account/{name}")
     async def read_impersonated_account(self, req: Request, p: Name) -> dict[str, Any]:
@@ -68,7 +68,7 @@ class ImpersonatedAccountRoutes(Configured):
         account = (old or ImpersonatedAccount()).changed(p)
         if old is not None and account.service_account_email != old.service_account_email:
             raise InvalidRequest(f'cannot update email - currently "{old.service_account_email}"')
-        service_account = await existing(await self.google(req.storage), account.service_account_email)
+        service_account = await require_service_account(await self.google(req.storage), account.service_account_email)
         stored = ImpersonatedAccount(service_account.email, account.token_scopes, account.ttl, service_account.project)
         req.storage.put(f"impersonated-account/{p.name}", stored.dump())
         req.notify(f"gcp/impersonated-account-{req.op}", lambda: {"name": p.name})
@@ -87,8 +87,8 @@ class ImpersonatedAccountRoutes(Configured):
         account = await self.impersonated(req.storage, p.name)
         if account is None:
             raise InvalidRequest(f'impersonated account "{p.name}" does not exist')
-        google, config, warnings = await self.google(req.storage), await self.configured(req.storage), []
-        seconds = account.ttl or min(config.ttl or _LIFETIME, _LIFETIME)
+        google, config, warnings = await self.google(req.storage), await self.config_or_default(req.storage), []
+        seconds = account.ttl or min(config.ttl or _TOKEN_TTL_SECONDS, _TOKEN_TTL_SECONDS)
         for limit, max_seconds in (
             ("max_ttl in config", config.max_ttl),
             ("max_lease_ttl of the mount", self.system.max_ttl()),
@@ -98,8 +98,8 @@ class ImpersonatedAccountRoutes(Configured):
                 warnings.append(f"the token is valid for {seconds} seconds only, because of {limit}")
         path = f"{account_path(account.service_account_email)}:generateAccessToken"
         body = {"scope": account.token_scopes, "lifetime": f"{seconds}s"}
-        response, now = await google.ask("POST", "iamcredentials", path, body=body), self.clock.time()
-        token = shown_token(
+        response, now = await google.request("POST", "iamcredentials", path, body=body), self.clock.time()
+        token = token_response(
             str(response.get("accessToken")), round(parse_rfc3339(str(response["expireTime"])) - now), now
         )
         return Response(token, warnings=warnings)

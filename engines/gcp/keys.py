@@ -6,14 +6,22 @@ import contextlib
 from collections.abc import AsyncIterator, Mapping
 from typing import Any
 
-from ...clouds.gcp.api import Google, account_path
-from ...clouds.gcp.keys import ALGORITHM, FILE, create_key, delete_key, is_from, keys_before, keys_of
+from ...clouds.gcp.api import GoogleClient, account_path
+from ...clouds.gcp.keys import (
+    DEFAULT_KEY_ALGORITHM,
+    DEFAULT_KEY_TYPE,
+    create_key,
+    delete_key,
+    list_keys,
+    list_keys_before_create,
+    was_created_around,
+)
 from ...framework import Context, Intent, Request, recover
-from ...framework.json_api import ApiError, settled_if_refused
+from ...framework.json_api import ApiError, settle_if_rejected
 from ...framework.records import dataclass
 from ...framework.storage import View
 from ...framework.tasks import NamedLocks
-from .config import Configured
+from .config import ConfigRoutes
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,28 +31,33 @@ class NewKey:
     """
 
     id: str
-    answer: Mapping[str, Any]
+    response: Mapping[str, Any]
     intent: Intent
 
 
-class KeyRoutes(Configured):
+class KeyRoutes(ConfigRoutes):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self.lock = NamedLocks()
 
     @contextlib.asynccontextmanager
     async def new_key(
-        self, google: Google, email: str, project: str, algorithm: str = ALGORITHM, type: str = FILE
+        self,
+        google: GoogleClient,
+        email: str,
+        project: str,
+        algorithm: str = DEFAULT_KEY_ALGORITHM,
+        type: str = DEFAULT_KEY_TYPE,
     ) -> AsyncIterator[NewKey]:
         """Create a key. The ``with`` block must store its owner and call ``record_key`` in the same transaction."""
         async with self.lock(f"keys/{email}"):
             path = account_path(email, project)
-            details = {"email": email, "project": project, "others": await keys_before(google, path)}
+            details = {"email": email, "project": project, "others": await list_keys_before_create(google, path)}
             async with self.system.intend("key", details) as intent:
-                response = await settled_if_refused(self.system, intent, create_key(google, path, algorithm, type))
+                response = await settle_if_rejected(self.system, intent, create_key(google, path, algorithm, type))
                 yield NewKey(response["name"].rpartition("/")[2], response, intent)
 
-    async def current_google(self) -> Google:
+    async def current_google(self) -> GoogleClient:
         """Like ``google``, but outside the request's transaction, which would fail if the configuration changed."""
         return await self.system.transact(self.google)
 
@@ -52,7 +65,7 @@ class KeyRoutes(Configured):
         """Record that a key is in use, so that ``settle_key`` does not mistake it for an orphan."""
         storage.put(f"keys/{email}/{id}", b"{}")
 
-    async def forget_keys(self, storage: View, email: str, id: str = "") -> None:
+    async def delete_key_records(self, storage: View, email: str, id: str = "") -> None:
         """Delete the record of the key ``id``, or of all of the account's keys if ``id`` is empty."""
         for key_id in [id] if id else await storage.list(f"keys/{email}/"):
             storage.delete(f"keys/{email}/{key_id}")
@@ -68,11 +81,11 @@ class KeyRoutes(Configured):
                 *await self.system.transact(lambda view: view.list(f"keys/{email}/")),
             }
             try:
-                created_by_id = await keys_of(google, path)
+                created_by_id = await list_keys(google, path)
             except ApiError as error:
-                if error.answered == 404:  # the account and its keys no longer exist
+                if error.upstream_status == 404:  # the account and its keys no longer exist
                     return
                 raise
             for id, created in created_by_id.items():
-                if id not in known_ids and is_from(created, intent.time):
+                if id not in known_ids and was_created_around(created, intent.time):
                     await delete_key(google, path, id)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Any, Final
 
-from ...clouds.gcp.api import Google
+from ...clouds.gcp.api import GoogleClient
 from ...framework.errors import InvalidRequest
 from ...framework.json_api import ApiError
 from .resources import Resource
@@ -17,21 +17,21 @@ from .resources import Resource
 Roles = Mapping[str, Collection[str]]
 """Roles by the names of resources."""
 
-_ATTEMPTS = 10
-_STALE = (409, 412)
-_IN_DATASETS: Final = {
+_MAX_ATTEMPTS = 10
+_CONFLICT_STATUSES = (409, 412)
+_DATASET_ROLES: Final = {
     "OWNER": "roles/bigquery.dataOwner", "WRITER": "roles/bigquery.dataEditor", "READER": "roles/bigquery.dataViewer",
 }  # fmt: skip
 """Maps BigQuery's legacy dataset roles to their IAM names."""
 
 
-async def held(google: Google, resource: Resource, email: str) -> set[str]:
+async def current_roles(google: GoogleClient, resource: Resource, email: str) -> set[str]:
     """Return the unconditional roles of an account on a resource. Raises InvalidRequest if the policy cannot be
     read.
     """
-    policy = await _read(google, resource)
+    policy = await _read_policy(google, resource)
     if resource.is_dataset:
-        return {_role(entry) for entry in policy.get("access", ()) if _is_access_of(entry, email)}
+        return {_access_role(entry) for entry in policy.get("access", ()) if _is_access_of(entry, email)}
     return {
         entry["role"]
         for entry in policy.get("bindings", ())
@@ -39,41 +39,41 @@ async def held(google: Google, resource: Resource, email: str) -> set[str]:
     }
 
 
-async def change(
-    google: Google, resource: Resource, email: str, *, add: Collection[str] = (), remove: Collection[str] = ()
+async def update_roles(
+    google: GoogleClient, resource: Resource, email: str, *, add: Collection[str] = (), remove: Collection[str] = ()
 ) -> None:
     """Add and remove roles of an account on a resource. Raises ApiError and InvalidRequest."""
-    for _ in range(_ATTEMPTS):
-        old = await _read(google, resource)
+    for _ in range(_MAX_ATTEMPTS):
+        old = await _read_policy(google, resource)
         new = (with_access if resource.is_dataset else with_roles)(old, email, add, remove)
         if new == old:
             return
         try:
-            await _write(google, resource, new)
+            await _write_policy(google, resource, new)
         except ApiError as error:
-            if error.answered not in _STALE:
+            if error.upstream_status not in _CONFLICT_STATUSES:
                 raise
         else:
             return
     raise InvalidRequest(f"the policy of {resource.name[:256]} is changed by others all the time: try again later")
 
 
-async def _read(google: Google, resource: Resource) -> dict[str, Any]:
+async def _read_policy(google: GoogleClient, resource: Resource) -> dict[str, Any]:
     if resource.is_dataset:
-        return await google.ask("GET", resource.service, resource.path, {"accessPolicyVersion": "3"})
-    method, path, query, body = resource.reading
-    return await google.ask(method, resource.service, path, query, body)
+        return await google.request("GET", resource.service, resource.path, {"accessPolicyVersion": "3"})
+    method, path, query, body = resource.get_policy_request
+    return await google.request(method, resource.service, path, query, body)
 
 
-async def _write(google: Google, resource: Resource, policy: Mapping[str, Any]) -> None:
+async def _write_policy(google: GoogleClient, resource: Resource, policy: Mapping[str, Any]) -> None:
     if resource.is_dataset:
         headers, body = {"If-Match": str(policy.get("etag"))}, {"access": policy["access"]}
         query = {"accessPolicyVersion": "3"}
-        await google.ask("PATCH", resource.service, resource.path, query, body, headers=headers, fresh=True)
+        await google.request("PATCH", resource.service, resource.path, query, body, headers=headers, fresh=True)
         return
-    method, path = resource.writing
+    method, path = resource.set_policy_request
     body = dict(policy) if resource.service == "storage" else {"policy": policy}
-    await google.ask(method, resource.service, path, body=body, fresh=True)
+    await google.request(method, resource.service, path, body=body, fresh=True)
 
 
 def with_roles(policy: Mapping[str, Any], email: str, add: Collection[str], remove: Collection[str]) -> dict[str, Any]:
@@ -101,9 +101,11 @@ def with_access(
 ) -> dict[str, Any]:
     """Return a dataset with changed roles of an account (cloud.google.com/bigquery/docs/reference/rest/v2/datasets)."""
     access = [
-        entry for entry in dataset.get("access", ()) if not (_is_access_of(entry, email) and _role(entry) in remove)
+        entry
+        for entry in dataset.get("access", ())
+        if not (_is_access_of(entry, email) and _access_role(entry) in remove)
     ]
-    present = {_role(entry) for entry in access if _is_access_of(entry, email)}
+    present = {_access_role(entry) for entry in access if _is_access_of(entry, email)}
     access += [{"role": role, "userByEmail": email} for role in sorted({*add} - present)]
     return {**dataset, "access": access}
 
@@ -116,7 +118,7 @@ def _is_access_of(access: Mapping[str, Any], email: str) -> bool:
     return access.get("userByEmail") == email or member.startswith(f"deleted:serviceAccount:{email}?")
 
 
-def _role(access: Mapping[str, Any]) -> str:
+def _access_role(access: Mapping[str, Any]) -> str:
     """Return the IAM name of the role in a dataset access entry."""
     role = str(access.get("role"))
-    return _IN_DATASETS.get(role, role)
+    return _DATASET_ROLES.get(role, role)

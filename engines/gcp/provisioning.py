@@ -10,7 +10,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from ...clouds.gcp.api import Google, account_path
+from ...clouds.gcp.api import GoogleClient, account_path
 from ...clouds.gcp.config import parse_key
 from ...clouds.gcp.keys import delete_key, key_file
 from ...framework import Intent, Request, recover
@@ -21,7 +21,7 @@ from . import policies, resources
 from .accounts import Account
 from .keys import KeyRoutes
 
-NEW_SECONDS = 300.0
+KEY_PROPAGATION_SECONDS = 300.0
 """How long a new key takes to propagate in Google Cloud."""
 
 
@@ -31,25 +31,25 @@ class Provisioning(KeyRoutes):
         raw = await storage.get(place)
         return None if raw is None else Account.load(raw)
 
-    async def current(self, storage_key: str) -> Account | None:
+    async def current_account(self, storage_key: str) -> Account | None:
         """Like ``account``, but outside the request's transaction, which would fail if the account changed."""
         return await self.system.transact(lambda view: self.account(view, storage_key))
 
-    async def grant(self, google: Google, email: str, roles: policies.Roles) -> None:
+    async def grant(self, google: GoogleClient, email: str, roles: policies.Roles) -> None:
         """Add ``roles`` for the service account to the IAM policy of each resource."""
         for name, resource_roles in roles.items():
             await self._change_policy(google, name, email, add=resource_roles)
 
-    async def _change_policy(self, google: Google, name: str, email: str, **changes: Collection[str]) -> None:
+    async def _change_policy(self, google: GoogleClient, name: str, email: str, **changes: Collection[str]) -> None:
         async with self.lock(f"policy/{name}"):  # avoids retries caused by our own concurrent updates
-            await policies.change(google, resources.parse(name), email, **changes)
+            await policies.update_roles(google, resources.parse(name), email, **changes)
 
-    async def with_new_key(self, google: Google, storage_key: str, account: Account) -> None:
+    async def add_token_key(self, google: GoogleClient, storage_key: str, account: Account) -> None:
         """Create a new key for an account's access tokens, and store the account with it."""
         async with self.new_key(google, account.email, account.project) as new:
 
             async def store(view: View) -> None:
-                keys = (key_file(new.answer), *account.keys)
+                keys = (key_file(new.response), *account.keys)
                 self.record_key(view, account.email, new.id)
                 self.store(view, storage_key, replace(account, keys=keys, renewed=self.clock.time()))
 
@@ -59,7 +59,7 @@ class Provisioning(KeyRoutes):
         """Store an account, and schedule the deletion of any old keys for when the new one has propagated."""
         storage.put(storage_key, account.dump())
         if len(account.keys) > 1:
-            self.system.schedule(storage, account.renewed + NEW_SECONDS, storage_key)
+            self.system.schedule(storage, account.renewed + KEY_PROPAGATION_SECONDS, storage_key)
 
     async def store_scopes(self, storage_key: str, account: Account) -> None:
         """Update only the token scopes of the stored account."""
@@ -73,20 +73,20 @@ class Provisioning(KeyRoutes):
 
     async def due(self, storage: View, id: str) -> None:
         """Delete the old keys of the account with the storage key ``id``. Other IDs are passed to the base class."""
-        account = await self.current(id) if id.startswith(("roleset/", "static-account/")) else None
+        account = await self.current_account(id) if id.startswith(("roleset/", "static-account/")) else None
         if account is None:
             await super().due(storage, id)
             return
-        if len(account.keys) < 2 or self.clock.time() < account.renewed + NEW_SECONDS:
+        if len(account.keys) < 2 or self.clock.time() < account.renewed + KEY_PROPAGATION_SECONDS:
             return
         google = await self.google(storage)
         try:
-            await google.token_of(parse_key(account.keys[0]))
+            await google.request_access_token(parse_key(account.keys[0]))
             for old in account.key_ids[1:]:
                 await delete_key(google, account.path, old)
-                await self.forget_keys(storage, account.email, old)
+                await self.delete_key_records(storage, account.email, old)
         except InvalidRequest:
-            self.system.schedule(storage, self.clock.time() + NEW_SECONDS, id)
+            self.system.schedule(storage, self.clock.time() + KEY_PROPAGATION_SECONDS, id)
             return
         current = await self.account(storage, id)
         if current is not None and current.keys == account.keys:
@@ -116,7 +116,7 @@ class Provisioning(KeyRoutes):
                 async def end(view: View) -> None:
                     if unused["marks"] is not None:  # a new account may not have been visible yet
                         only_account = {**intent.details, "granted": {}, "keys": []}
-                        self.look_again(view, replace(intent, details=only_account))
+                        self.schedule_recheck(view, replace(intent, details=only_account))
 
                 await self.system.transact(end, settles=intent)
         except (CaveauError, TimeoutError) as error:
@@ -139,26 +139,26 @@ class Provisioning(KeyRoutes):
         ``marks``. If ``marks`` is None, the service account is kept. The caller must hold the account's lock.
         """
         email, project, google = details["email"], details["project"], await self.current_google()
-        owner = await self.system.transact(partial(self._user_of, details=details))
+        owner = await self.system.transact(partial(self._claim_roles, details=details))
         problem: InvalidRequest | None = None
         for name, roles in details["granted"].items():
             if unused_roles := {*roles} - {*(owner.granted.get(name, ()) if owner else ())}:
                 try:
                     await self._change_policy(google, name, email, remove=unused_roles)
                 except InvalidRequest as error:
-                    if not (isinstance(error, ApiError) and error.answered == 404):  # 404: resource was deleted
+                    if not (isinstance(error, ApiError) and error.upstream_status == 404):  # 404: resource was deleted
                         problem = error
         if owner is None and details["marks"] is not None:
             await _delete_account(google, email, project, details["marks"])
-            await self.system.transact(partial(self.forget_keys, email=email))
+            await self.system.transact(partial(self.delete_key_records, email=email))
         else:
             for id in {*details["keys"]} - {*(owner.key_ids if owner else ())}:
                 await delete_key(google, account_path(email, project), id)
-                await self.system.transact(partial(self.forget_keys, email=email, id=id))
+                await self.system.transact(partial(self.delete_key_records, email=email, id=id))
         if problem is not None:
             raise problem
 
-    async def _user_of(self, view: View, details: Mapping[str, Any]) -> Account | None:
+    async def _claim_roles(self, view: View, details: Mapping[str, Any]) -> Account | None:
         """Return the roleset or static account that uses the service account in ``details``, or None.
 
         An interrupted request may have granted roles that the account then took for pre-existing ones. These are added
@@ -177,7 +177,7 @@ class Provisioning(KeyRoutes):
         return changed
 
 
-def unused(
+def cleanup_details(
     account: Account, granted: policies.Roles | None = None, marks: Mapping[str, str] | None = None
 ) -> dict[str, Any]:
     """Describe an account's roles and keys in the form that ``settle`` takes."""
@@ -187,12 +187,12 @@ def unused(
     }  # fmt: skip
 
 
-async def _delete_account(google: Google, email: str, project: str, marks: Mapping[str, str]) -> None:
+async def _delete_account(google: GoogleClient, email: str, project: str, marks: Mapping[str, str]) -> None:
     """Delete a service account if its fields match ``marks``, which protects another account with the same name."""
     try:
-        service_account = await google.ask("GET", "iam", account_path(email, project))
+        service_account = await google.request("GET", "iam", account_path(email, project))
         if all(service_account.get(name) == value for name, value in marks.items()):
-            await google.ask("DELETE", "iam", account_path(str(service_account["uniqueId"]), project))
+            await google.request("DELETE", "iam", account_path(str(service_account["uniqueId"]), project))
     except ApiError as error:
-        if error.answered != 404:
+        if error.upstream_status != 404:
             raise

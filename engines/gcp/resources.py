@@ -62,14 +62,14 @@ _READ_BY_POST: Final = frozenset({
     "containeranalysis", "datacatalog", "dataproc", "iap", "logging", "securitycenter", "servicedirectory",
     "servicemanagement", "spanner",
 })  # fmt: skip
-_IN_PATH: Final = ("bigquery", "compute", "storage")  # services whose paths begin with their name
-_OTHER_NAMES: Final = {"bigtable": "bigtableadmin"}  # in full names (cloud.google.com/asset-inventory/docs/asset-names)
-_OTHER_TYPES: Final = {"project": "projects", "zone": "zones", "region": "regions", "buckets": "b", "objects": "o"}
+_PREFIXED_SERVICES: Final = ("bigquery", "compute", "storage")  # services whose paths begin with their name
+_ALIASES: Final = {"bigtable": "bigtableadmin"}  # in full names (cloud.google.com/asset-inventory/docs/asset-names)
+_TYPE_ALIASES: Final = {"project": "projects", "zone": "zones", "region": "regions", "buckets": "b", "objects": "o"}
 _URL = re.compile(r"(https?:)?//")
 _HOST = re.compile(r"([a-z][a-z0-9-]*)\.googleapis\.com")
 _TYPE = re.compile(r"[A-Za-z]\w*", re.ASCII)
 _VERSION = re.compile(r"v\d\w*|alpha|beta")
-_LONGEST = 2048
+_MAX_NAME_LENGTH = 2048
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +86,7 @@ class Resource:
         return self.service == "bigquery" and self.path.count("/") == 6
 
     @property
-    def reading(self) -> tuple[str, str, dict[str, str], dict[str, object] | None]:
+    def get_policy_request(self) -> tuple[str, str, dict[str, str], dict[str, object] | None]:
         """The method, path, query and body of the request that reads the policy, including conditions."""
         if self.service == "storage":
             return "GET", f"{self.path}/iam", {"optionsRequestedPolicyVersion": "3"}, None
@@ -98,7 +98,7 @@ class Resource:
         return "POST" if self.service == "iam" else "GET", path, {"options.requestedPolicyVersion": "3"}, None
 
     @property
-    def writing(self) -> tuple[str, str]:
+    def set_policy_request(self) -> tuple[str, str]:
         """The method and path of the request that replaces the policy."""
         if self.service == "storage":
             return "PUT", f"{self.path}/iam"
@@ -108,10 +108,10 @@ class Resource:
 def parse(name: str) -> Resource:
     """Parse the resource name of a binding. Raises InvalidRequest if it is invalid."""
     try:
-        if len(name) > _LONGEST or not name.isprintable():
+        if len(name) > _MAX_NAME_LENGTH or not name.isprintable():
             raise ValueError
         if not _URL.match(name):
-            return _found(name, "", "", name.strip("/").split("/"))
+            return _build_resource(name, "", "", name.strip("/").split("/"))
         parts = urlsplit(name)
         host = _HOST.fullmatch(parts.netloc)
         if host is None or parts.query or parts.fragment:
@@ -122,14 +122,14 @@ def parse(name: str) -> Resource:
                 service = segments.pop(0)
             if _VERSION.fullmatch(segments[0]):
                 version = segments.pop(0)
-        return _found(name, _OTHER_NAMES.get(service, service), version, segments)
+        return _build_resource(name, _ALIASES.get(service, service), version, segments)
     except (ValueError, LookupError):
         raise InvalidRequest(
             f"invalid resource {name[:256]!r}: use its full name, such as //pubsub.googleapis.com/projects/P/topics/T"
         ) from None
 
 
-def _found(name: str, service: str, version: str, segments: list[str]) -> Resource:
+def _build_resource(name: str, service: str, version: str, segments: list[str]) -> Resource:
     """Build a resource from the path segments of its name. ``service`` and ``version`` are empty if the name has none.
 
     Raises ValueError if the path is malformed, and LookupError if the service cannot be inferred.
@@ -142,13 +142,13 @@ def _found(name: str, service: str, version: str, segments: list[str]) -> Resour
         segments = [*segments[:3], *filter(None, ["/".join(segments[3:])])]
     if segments[2:3] == ["global"]:
         del segments[2]
-    types, ids = [_OTHER_TYPES.get(segment, segment) for segment in segments[::2]], segments[1::2]
+    types, ids = [_TYPE_ALIASES.get(segment, segment) for segment in segments[::2]], segments[1::2]
     if len(types) != len(ids) or not all(map(_TYPE.fullmatch, types)) or {"", ".", ".."} & {*ids}:
         raise ValueError
     service = service or _SERVICES["/".join(types)]
     pairs = [part for pair in zip(types, ids, strict=True) for part in pair]
     if service == "compute" and types[1] not in ("regions", "zones"):
         pairs.insert(2, "global")
-    prefix = [service] if service in _IN_PATH else []
+    prefix = [service] if service in _PREFIXED_SERVICES else []
     path = "/".join(quote(segment, safe="@:") for segment in (*prefix, version or _VERSIONS.get(service, "v1"), *pairs))
     return Resource(name, service, f"/{path}")

@@ -12,15 +12,15 @@ from ...clouds.gcp.keys import create_key, key_file
 from ...framework import Field, Request, Response, delete, list_, read, update
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, existing
-from ...framework.json_api import settled_if_refused
-from ...framework.listing import listed
+from ...framework.json_api import settle_if_rejected
+from ...framework.listing import list_response
 from ...framework.params import PageParams
 from ...framework.storage import View
-from .accounts import TOKEN, Account, AccountParams, Name, changed, warnings_about
-from .provisioning import Provisioning, unused
+from .accounts import TOKEN, Account, AccountParams, Name, account_warnings, apply_params
+from .provisioning import Provisioning, cleanup_details
 
 _PROJECT = re.compile(r"(?:([a-z0-9.-]+):)?([a-z][a-z0-9-]{0,62})")
-_LONGEST_DISPLAY_NAME = 100
+_MAX_DISPLAY_NAME_LENGTH = 100
 
 
 class RolesetParams(AccountParams):
@@ -31,7 +31,7 @@ class RolesetRoutes(Provisioning):
     @list_("rolesets", "roleset")
     async def list_rolesets(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the rolesets."""
-        return await listed(req, "roleset/", p)
+        return await list_response(req, "roleset/", p)
 
     @read("roleset/{name}")
     async def read_roleset(self, req: Request, p: Name) -> dict[str, Any]:
@@ -57,13 +57,13 @@ class RolesetRoutes(Provisioning):
         """
         storage_key = f"roleset/{p.name}"
         async with self.lock(storage_key):
-            old = await self.current(storage_key)
-            desired = _wanted(p, old)
-            warnings = warnings_about(desired, p)
+            old = await self.current_account(storage_key)
+            desired = _desired_roleset(p, old)
+            warnings = account_warnings(desired, p)
             if old is not None and desired.bindings == old.bindings:
                 await self.store_scopes(storage_key, desired)
             else:
-                warnings += await self._give_account(req, p.name, old, desired)
+                warnings += await self._provision_account(req, p.name, old, desired)
         self.system.notify(f"gcp/roleset-{req.op}", req.path, lambda: {"name": p.name})
         return Response(warnings=warnings) if warnings else None
 
@@ -76,10 +76,10 @@ class RolesetRoutes(Provisioning):
             view.delete(storage_key)
 
         async with self.lock(storage_key):
-            old = await self.current(storage_key)
+            old = await self.current_account(storage_key)
             if old is None:
                 return None
-            warnings = await self.remove_unused(storage_key, _with_account(old), forget)
+            warnings = await self.remove_unused(storage_key, _roleset_cleanup_details(old), forget)
         self.system.notify("gcp/roleset-delete", req.path, lambda: {"name": p.name})
         return Response(warnings=warnings) if warnings else None
 
@@ -87,8 +87,8 @@ class RolesetRoutes(Provisioning):
     async def rotate_roleset(self, req: Request, p: Name) -> Response | None:
         """Replace the service account of a roleset. The keys and tokens of the old one stop working."""
         async with self.lock(f"roleset/{p.name}"):
-            old = await self.need_roleset(p.name)
-            warnings = await self._give_account(req, p.name, old, old)
+            old = await self.require_roleset(p.name)
+            warnings = await self._provision_account(req, p.name, old, old)
         self.system.notify("gcp/roleset-rotate", req.path, lambda: {"name": p.name})
         return Response(warnings=warnings) if warnings else None
 
@@ -98,30 +98,34 @@ class RolesetRoutes(Provisioning):
         Google accepts the new one.
         """
         async with self.lock(f"roleset/{p.name}"):
-            old = await self.need_roleset(p.name)
+            old = await self.require_roleset(p.name)
             if old.secret_type != TOKEN:
                 raise InvalidRequest("cannot rotate key for non-access-token role set")
-            await self.with_new_key(await self.current_google(), f"roleset/{p.name}", old)
+            await self.add_token_key(await self.current_google(), f"roleset/{p.name}", old)
         self.system.notify("gcp/roleset-rotate-key", req.path, lambda: {"name": p.name})
 
-    async def need_roleset(self, name: str) -> Account:
+    async def require_roleset(self, name: str) -> Account:
         """Load a roleset. Raises InvalidRequest if it does not exist."""
-        account = await self.current(f"roleset/{name}")
+        account = await self.current_account(f"roleset/{name}")
         if account is None:
             raise InvalidRequest(f"roleset '{name}' not found")
         return account
 
-    async def _give_account(self, req: Request, name: str, old: Account | None, desired: Account) -> list[str]:
+    async def _provision_account(self, req: Request, name: str, old: Account | None, desired: Account) -> list[str]:
         """Create a service account for ``desired``, store the roleset, and clean up after ``old``. Returns warnings."""
         storage_key, google, now = f"roleset/{name}", await self.current_google(), self.clock.time()
-        config = await self.system.transact(self.configured)
+        config = await self.system.transact(self.config_or_default)
         id = config.account_id(name, req.client.display_name if req.client else "", now)
         account = replace(desired, email=_email(id, desired.project), granted=desired.bindings, keys=(), renewed=now)
         marks = {"description": f"Created by Caveau at {rfc3339(int(now))} ({uuid.uuid4()})"}
         body = {"accountId": id, "serviceAccount": {"displayName": _display_name(name), **marks}}
-        async with self.system.intend("account", {"place": storage_key, **unused(account, marks=marks)}) as intent:
+        async with self.system.intend(
+            "account", {"place": storage_key, **cleanup_details(account, marks=marks)}
+        ) as intent:
             path = f"/v1/projects/{quote(account.project, safe=':')}/serviceAccounts"
-            await settled_if_refused(self.system, intent, google.ask("POST", "iam", path, body=body, repeatable=False))
+            await settle_if_rejected(
+                self.system, intent, google.request("POST", "iam", path, body=body, repeatable=False)
+            )
             service_account = await google.service_account(account.email, account.project, fresh=True)
             account = replace(account, id=service_account.id)
             await self.grant(google, account.email, account.granted)
@@ -133,12 +137,12 @@ class RolesetRoutes(Provisioning):
                 self.store(view, storage_key, account)
 
             if old is not None:
-                return await self.remove_unused(storage_key, _with_account(old), store, intent)
+                return await self.remove_unused(storage_key, _roleset_cleanup_details(old), store, intent)
             await self.system.transact(store, settles=intent)
             return []
 
 
-def _wanted(p: RolesetParams, old: Account | None) -> Account:
+def _desired_roleset(p: RolesetParams, old: Account | None) -> Account:
     """Validate a request, and return the roleset as it should be afterwards. Raises InvalidRequest if it is invalid."""
     desired = old or Account(secret_type=p.secret_type, project=p.project)
     if old is None:
@@ -154,15 +158,15 @@ def _wanted(p: RolesetParams, old: Account | None) -> Account:
         raise InvalidRequest(f"cannot change project for existing role set (old: {old.project}, new: {p.project[:64]})")
     elif "token_scopes" in p.given and not p.token_scopes:
         raise InvalidRequest("cannot provide empty token_scopes")
-    desired = changed(desired, p)
+    desired = apply_params(desired, p)
     if not desired.bindings:
         raise InvalidRequest("bindings are empty")
     return desired
 
 
-def _with_account(old: Account) -> dict[str, Any]:
+def _roleset_cleanup_details(old: Account) -> dict[str, Any]:
     """Describe a roleset's roles, keys and service account in the form that ``settle`` takes."""
-    return unused(old, marks={"uniqueId": old.id} if old.id else {})
+    return cleanup_details(old, marks={"uniqueId": old.id} if old.id else {})
 
 
 def _email(id: str, project: str) -> str:
@@ -175,4 +179,4 @@ def _email(id: str, project: str) -> str:
 
 def _display_name(roleset: str) -> str:
     name = f"Service account for Vault secrets backend role set {roleset}"
-    return name if len(name) <= _LONGEST_DISPLAY_NAME else f"{name[: _LONGEST_DISPLAY_NAME - 3]}..."
+    return name if len(name) <= _MAX_DISPLAY_NAME_LENGTH else f"{name[: _MAX_DISPLAY_NAME_LENGTH - 3]}..."

@@ -6,16 +6,16 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Annotated, Any
 
-from ...clouds.gcp.api import Google, ServiceAccount
+from ...clouds.gcp.api import GoogleClient, ServiceAccount
 from ...framework import Field, Request, Response, delete, list_, read, update
 from ...framework.errors import InvalidRequest, NotFound
 from ...framework.json_api import ApiError
-from ...framework.listing import listed
+from ...framework.listing import list_response
 from ...framework.params import PageParams
 from ...framework.storage import View
 from . import policies, resources
-from .accounts import TOKEN, Account, AccountParams, Name, changed, warnings_about
-from .provisioning import Provisioning, unused
+from .accounts import TOKEN, Account, AccountParams, Name, account_warnings, apply_params
+from .provisioning import Provisioning, cleanup_details
 
 
 class StaticAccountParams(AccountParams):
@@ -26,7 +26,7 @@ class StaticAccountRoutes(Provisioning):
     @list_("static-accounts", "static-account")
     async def list_static_accounts(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the static accounts."""
-        return await listed(req, "static-account/", p)
+        return await list_response(req, "static-account/", p)
 
     @read("static-account/{name}")
     async def read_static_account(self, req: Request, p: Name) -> dict[str, Any]:
@@ -50,9 +50,9 @@ class StaticAccountRoutes(Provisioning):
         """Create or update a static account. The service account must exist."""
         storage_key = f"static-account/{p.name}"
         async with self.lock(storage_key):
-            google, old = await self.current_google(), await self.current(storage_key)
-            desired = await _wanted(google, p, old)
-            warnings = warnings_about(desired, p)
+            google, old = await self.current_google(), await self.current_account(storage_key)
+            desired = await _desired_account(google, p, old)
+            warnings = account_warnings(desired, p)
             if old is None:
                 await self._create(google, storage_key, desired)
             elif desired.bindings == old.bindings:
@@ -71,10 +71,10 @@ class StaticAccountRoutes(Provisioning):
             view.delete(storage_key)
 
         async with self.lock(storage_key):
-            old = await self.current(storage_key)
+            old = await self.current_account(storage_key)
             if old is None:
                 return None
-            warnings = await self.remove_unused(storage_key, unused(old), forget)
+            warnings = await self.remove_unused(storage_key, cleanup_details(old), forget)
         self.system.notify("gcp/static-account-delete", req.path, lambda: {"name": p.name})
         return Response(warnings=warnings) if warnings else None
 
@@ -85,20 +85,20 @@ class StaticAccountRoutes(Provisioning):
         """
         storage_key = f"static-account/{p.name}"
         async with self.lock(storage_key):
-            old = await self.current(storage_key)
+            old = await self.current_account(storage_key)
             if old is None:
                 raise InvalidRequest(f"static account '{p.name}' not found")
             if old.secret_type != TOKEN:
                 raise InvalidRequest("cannot rotate key for non-access-token static account")
-            await self.with_new_key(await self.current_google(), storage_key, old)
+            await self.add_token_key(await self.current_google(), storage_key, old)
         self.system.notify("gcp/static-account-rotate-key", req.path, lambda: {"name": p.name})
 
-    async def _create(self, google: Google, storage_key: str, desired: Account) -> None:
-        account = replace(desired, granted=await _missing(google, desired.email, desired.bindings))
-        async with self.system.intend("account", {"place": storage_key, **unused(account)}) as intent:
+    async def _create(self, google: GoogleClient, storage_key: str, desired: Account) -> None:
+        account = replace(desired, granted=await _missing_roles(google, desired.email, desired.bindings))
+        async with self.system.intend("account", {"place": storage_key, **cleanup_details(account)}) as intent:
             await self.grant(google, account.email, account.granted)
             if account.secret_type == TOKEN:
-                await self.with_new_key(google, storage_key, account)
+                await self.add_token_key(google, storage_key, account)
 
             async def store(view: View) -> None:
                 if account.secret_type != TOKEN:
@@ -106,7 +106,7 @@ class StaticAccountRoutes(Provisioning):
 
             await self.system.transact(store, settles=intent)
 
-    async def _change_roles(self, google: Google, storage_key: str, old: Account, desired: Account) -> list[str]:
+    async def _change_roles(self, google: GoogleClient, storage_key: str, old: Account, desired: Account) -> list[str]:
         """Add the roles of new bindings, and remove those that only the old ones have. Returns warnings."""
         kept = {
             name: common
@@ -118,40 +118,40 @@ class StaticAccountRoutes(Provisioning):
             for name, roles in desired.bindings.items()
             if (remaining := [role for role in roles if role not in kept.get(name, ())])
         }
-        added = await _missing(google, old.email, new)
+        added = await _missing_roles(google, old.email, new)
         granted = {name: [*kept.get(name, ()), *added.get(name, ())] for name in {**kept, **added}}
 
         async def store(view: View) -> None:
             current = await self.account(view, storage_key) or desired
             self.store(view, storage_key, replace(desired, granted=granted, keys=current.keys))
 
-        async with self.system.intend("account", {"place": storage_key, **unused(old, added)}) as intent:
+        async with self.system.intend("account", {"place": storage_key, **cleanup_details(old, added)}) as intent:
             await self.grant(google, old.email, added)
-            return await self.remove_unused(storage_key, unused(old), store, intent)
+            return await self.remove_unused(storage_key, cleanup_details(old), store, intent)
 
 
-async def _wanted(google: Google, p: StaticAccountParams, old: Account | None) -> Account:
+async def _desired_account(google: GoogleClient, p: StaticAccountParams, old: Account | None) -> Account:
     """Validate a request, and return the account as it should be afterwards. Raises InvalidRequest if it is invalid."""
     if old is not None:
         if "secret_type" in p.given and p.secret_type != old.secret_type:
             raise InvalidRequest(f'cannot update secret_type - currently "{old.secret_type}"')
         if p.service_account_email and p.service_account_email != old.email:
             raise InvalidRequest(f'cannot update email - currently "{old.email}"')
-        return changed(old, p)
+        return apply_params(old, p)
     if p.secret_type == TOKEN and not p.token_scopes:
         raise InvalidRequest("non-empty token_scopes must be provided for generating access token secrets")
-    service_account = await existing(google, p.service_account_email)
-    return changed(Account(service_account.id, service_account.email, service_account.project, p.secret_type), p)
+    service_account = await require_service_account(google, p.service_account_email)
+    return apply_params(Account(service_account.id, service_account.email, service_account.project, p.secret_type), p)
 
 
-async def existing(google: Google, email: str) -> ServiceAccount:
+async def require_service_account(google: GoogleClient, email: str) -> ServiceAccount:
     """Look up a service account, which may have just been created. Raises InvalidRequest if it cannot be read."""
     if not email:
         raise InvalidRequest("email is required: set service_account_email")
     try:
         return await google.service_account(email)
     except ApiError as error:
-        if error.answered in (403, 404):
+        if error.upstream_status in (403, 404):
             raise InvalidRequest(
                 f"the service account {email[:256]!r} should exist, and the credentials in config need"
                 f" iam.serviceAccounts.get for it: {error}"
@@ -159,11 +159,11 @@ async def existing(google: Google, email: str) -> ServiceAccount:
         raise
 
 
-async def _missing(google: Google, email: str, roles: policies.Roles) -> Mapping[str, list[str]]:
+async def _missing_roles(google: GoogleClient, email: str, roles: policies.Roles) -> Mapping[str, list[str]]:
     """Return the roles that an account does not have yet. Roles that it already has are not managed by this engine."""
     missing = {}
     for name, requested in roles.items():
-        present = await policies.held(google, resources.parse(name), email)
+        present = await policies.current_roles(google, resources.parse(name), email)
         if absent := [role for role in requested if role not in present]:
             missing[name] = absent
     return missing

@@ -8,59 +8,61 @@ from dataclasses import fields
 from typing import Any
 
 from ...framework import Engine
-from ...framework.adoption import NewMount, OldMount, report_unknown, reported, seconds
+from ...framework.adoption import NewMount, OldMount, report_unknown, seconds, skip_on_error
 from ...framework.errors import InvalidRequest
 from ...framework.kubernetes_api import path_of
 from ...framework.stored_config import KEY
 from ...framework.stored_record import tuples
 from .config import Config
-from .manifests import accounts, rbac_list
-from .roles import Role, check_texts
+from .manifests import rbac_path, service_accounts_path
+from .roles import Role, validate_role_syntax
 
-_TTLS = ("token_default_ttl", "token_max_ttl")
+_TTL_FIELDS = ("token_default_ttl", "token_max_ttl")
 
 
 async def adopt(engine: Engine, old: OldMount, new: NewMount) -> None:
     """Migrate the data of a ``kubernetes`` mount from ``old`` to ``new``, and report what cannot be migrated."""
-    with reported(new, KEY):
+    with skip_on_error(new, KEY):
         if stored := old.json(KEY):
-            await new.put(KEY, Config(**_known(Config, stored)).dump())
+            await new.put(KEY, Config(**_known_fields(Config, stored)).dump())
     for key in old.keys("roles/"):
         name = key.removeprefix("roles/")
-        with reported(new, key):
+        with skip_on_error(new, key):
             stored = old.json(key)
             report_unknown(new, key, stored, {*Role.specs(), "name"})
-            role = Role(**_known(Role, stored) | {setting: seconds(stored.get(setting)) for setting in _TTLS})
+            role = Role(
+                **_known_fields(Role, stored) | {setting: seconds(stored.get(setting)) for setting in _TTL_FIELDS}
+            )
             await new.put(f"role/{name}", role.dump())
             try:
                 role.check()
-                await check_texts(role, time.time())
+                await validate_role_syntax(role, time.time())
             except InvalidRequest as error:
-                new.leave(key, f"it is taken over, but must be corrected: {error}")
+                new.retire(key, f"it is taken over, but must be corrected: {error}")
     for key in old.keys("wal/"):
-        with reported(new, "creds"):
+        with skip_on_error(new, "creds"):
             entry = old.json(key)
             unfinished = entry["data"]
             object_name = f"{unfinished['Namespace']}/{unfinished['Name']}"
-            new.leave(
+            new.retire(
                 "creds", f"a request had failed: delete the {entry['type']} {object_name} in Kubernetes, if it exists"
             )
 
 
-def _known(kind: type[Any], stored: Mapping[str, Any]) -> dict[str, Any]:
+def _known_fields(kind: type[Any], stored: Mapping[str, Any]) -> dict[str, Any]:
     """Return the stored values that are fields of the dataclass ``kind``."""
     names = {field.name for field in fields(kind)}
     return tuples({name: value for name, value in stored.items() if name in names and value is not None})
 
 
-def objects_of(internal: Mapping[str, Any]) -> list[str]:
+def created_object_paths(internal: Mapping[str, Any]) -> list[str]:
     """Return the paths of the objects that the old server has created for a lease."""
     namespace, paths = internal["service_account_namespace"], []
     if name := internal.get("created_role_binding"):
         binding = "ClusterRoleBinding" if internal.get("cluster_role_binding") else "RoleBinding"
-        paths.append(path_of(rbac_list(binding, namespace), name))
+        paths.append(path_of(rbac_path(binding, namespace), name))
     if name := internal.get("created_service_account"):
-        paths.append(path_of(accounts(namespace), name))
+        paths.append(path_of(service_accounts_path(namespace), name))
     if name := internal.get("created_role"):
-        paths.append(path_of(rbac_list(internal["created_role_type"], namespace), name))
+        paths.append(path_of(rbac_path(internal["created_role_type"], namespace), name))
     return paths

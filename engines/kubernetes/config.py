@@ -6,17 +6,17 @@ import asyncio
 from dataclasses import field, replace
 from typing import Annotated, Any
 
-from ...clouds.own_credentials import check_recipients
+from ...clouds.server_credentials import check_recipients
 from ...framework import Context, Field, NoParams, Params, Request, Response, System, delete, read, update
 from ...framework.errors import InvalidRequest, NotSet
 from ...framework.kubernetes_api import ApiServer, Cluster
 from ...framework.pod import api_address
 from ...framework.records import dataclass
-from ...framework.stored_config import KEY, ShownConfig, check_url, still_sent
+from ...framework.stored_config import KEY, ReadableConfig, changed_address_warnings, check_url
 from ...framework.trust import certificates_in
 
 _RBAC = "rbac.authorization.k8s.io"
-_NEEDED = (
+_REQUIRED_PERMISSIONS = (
     ("create", "", "serviceaccounts/token"),
     *(
         (verb, group, resource)
@@ -48,7 +48,7 @@ class Config(Cluster):
         if self.kubernetes_host:
             check_url("kubernetes_host", self.url)
 
-    def located(self) -> Config:
+    def with_resolved_host(self) -> Config:
         """Return the configuration with the API server's address, taken from the pod's environment if it is not set.
 
         Raises InvalidRequest if there is no address.
@@ -65,7 +65,7 @@ class Config(Cluster):
     def warnings(self) -> list[str]:
         warnings = []
         try:
-            url = self.located().url
+            url = self.with_resolved_host().url
         except InvalidRequest as error:
             url = ""
             warnings.append(str(error))
@@ -86,7 +86,7 @@ class CheckParams(Params):
     ] = ""
 
 
-class Configured(ShownConfig[Config]):
+class ConfigRoutes(ReadableConfig[Config]):
     """The routes of the configuration."""
 
     record = Config
@@ -110,7 +110,7 @@ class Configured(ShownConfig[Config]):
         This reads outside of the request's transaction. Otherwise, requests would fail whenever the configuration
         changes.
         """
-        config = (await self.system.transact(self.config) or Config()).located()
+        config = (await self.system.transact(self.config) or Config()).with_resolved_host()
         allowed = self.context.server_credentials
         if not config.service_account_jwt:  # others in this namespace could gain the pod's permissions
             check_recipients("Kubernetes", allowed=allowed)
@@ -130,12 +130,12 @@ class Configured(ShownConfig[Config]):
         old = await self.config(req.storage)
         config = (old or Config()).changed(p)
         if "kubernetes_host" not in p.given:  # as in Vault, it can be empty until it is needed
-            config.located()
+            config.with_resolved_host()
         req.storage.put(KEY, config.dump())
         req.notify("kubernetes/config-write")
         warnings = config.warnings()
         if old is not None and old.service_account_jwt and old.kubernetes_host != config.kubernetes_host:
-            warnings += still_sent(p, "kubernetes_host", "service_account_jwt")
+            warnings += changed_address_warnings(p, "kubernetes_host", "service_account_jwt")
         return Response(warnings=warnings) if warnings else None
 
     @delete("config")
@@ -150,14 +150,16 @@ class Configured(ShownConfig[Config]):
         if await self.config(req.storage) is None:
             api_address()  # raises an error if this server is not in a pod
         server = await self.api_server()
-        allowed = await asyncio.gather(*(_may(server, p.kubernetes_namespace, *permission) for permission in _NEEDED))
+        allowed = await asyncio.gather(
+            *(_has_permission(server, p.kubernetes_namespace, *permission) for permission in _REQUIRED_PERMISSIONS)
+        )
         report: dict[str, list[str]] = {"allowed": [], "missing": []}
-        for (verb, _, resource), is_allowed in zip(_NEEDED, allowed, strict=True):
+        for (verb, _, resource), is_allowed in zip(_REQUIRED_PERMISSIONS, allowed, strict=True):
             report["allowed" if is_allowed else "missing"].append(f"{verb} {resource}")
         return {"kubernetes_host": server.cluster.url, **report}
 
 
-async def _may(server: ApiServer, namespace: str, verb: str, group: str, resource: str) -> bool:
+async def _has_permission(server: ApiServer, namespace: str, verb: str, group: str, resource: str) -> bool:
     """Return whether the engine's service account has a permission. Raises ApiError."""
     name, _, subresource = resource.partition("/")
     attributes = {"namespace": namespace, "verb": verb, "group": group, "resource": name, "subresource": subresource}
@@ -165,5 +167,5 @@ async def _may(server: ApiServer, namespace: str, verb: str, group: str, resourc
         "apiVersion": "authorization.k8s.io/v1", "kind": "SelfSubjectAccessReview",
         "spec": {"resourceAttributes": attributes},
     }  # fmt: skip
-    response = await server.ask("POST", "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", review)
+    response = await server.request("POST", "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", review)
     return (response.get("status") or {}).get("allowed") is True

@@ -9,17 +9,17 @@ from typing import Annotated, Any
 from ...framework import Context, Field, Lease, Request, Response, revoke, update
 from ...framework.errors import InvalidRequest
 from ...framework.json_api import ApiError
-from ...framework.kubernetes_api import ApiServer, parse_selector, path_of, selects
+from ...framework.kubernetes_api import ApiServer, parse_selector, path_of, selector_matches
 from ...framework.offload import run_in_thread
 from ...framework.tasks import NamedLocks
 from ...framework.wire import SECONDS, format_duration
-from ..failures import telling_failure
+from ..failures import notify_on_failure
 from . import manifests
-from .config import Configured
+from .config import ConfigRoutes
 from .manifests import Manifest
-from .roles import SHORTEST_SECONDS, KubernetesRoles, Role, RoleName, object_name
+from .roles import MIN_TOKEN_TTL_SECONDS, KubernetesRoles, Role, RoleName, object_name
 
-_CREATE = "kubernetes/creds-create"
+_CREATE_EVENT = "kubernetes/creds-create"
 
 
 class CredentialParams(RoleName):
@@ -35,7 +35,7 @@ class CredentialParams(RoleName):
     )
 
 
-class CredentialRoutes(Configured, KubernetesRoles):
+class CredentialRoutes(ConfigRoutes, KubernetesRoles):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._locks = NamedLocks()
@@ -45,9 +45,9 @@ class CredentialRoutes(Configured, KubernetesRoles):
         """Create a service account token. Any objects generated for it are deleted when the lease expires or is
         revoked.
         """
-        with telling_failure(self.system, [_CREATE], req.path, {"name": p.name}):
+        with notify_on_failure(self.system, [_CREATE_EVENT], req.path, {"name": p.name}):
             response = await self._create_token(req, p)
-        req.notify(_CREATE, lambda: {"name": p.name})
+        req.notify(_CREATE_EVENT, lambda: {"name": p.name})
         return response
 
     async def _create_token(self, req: Request, p: CredentialParams) -> Response:
@@ -55,10 +55,10 @@ class CredentialRoutes(Configured, KubernetesRoles):
         if role is None:
             raise InvalidRequest(f"role '{p.name}' does not exist")
         server = await self.api_server()
-        namespace = await _namespace(server, role, p.kubernetes_namespace)
+        namespace = await _resolve_namespace(server, role, p.kubernetes_namespace)
         if p.cluster_role_binding and role.bound_kind == "Role":
             raise InvalidRequest("a ClusterRoleBinding cannot ref a Role")
-        ttl, warnings = self._lifetime(role, p.ttl)
+        ttl, warnings = self._token_ttl(role, p.ttl)
         account, created = role.service_account_name, list[str]()
         if not account:
             account = object_name(role, p.name, req.client.display_name if req.client else "", self.clock.time())
@@ -77,7 +77,7 @@ class CredentialRoutes(Configured, KubernetesRoles):
             warnings=warnings,
         )  # fmt: skip
 
-    def _lifetime(self, role: Role, requested: int) -> tuple[int, list[str]]:
+    def _token_ttl(self, role: Role, requested: int) -> tuple[int, list[str]]:
         """Return the TTL of a new token in seconds, and warnings if it was capped.
 
         Raises InvalidRequest if a maximum TTL is below the minimum of Kubernetes and cannot be enforced.
@@ -90,7 +90,7 @@ class CredentialRoutes(Configured, KubernetesRoles):
                 text = f"ttl of {format_duration(ttl)} is greater than {limit} {format_duration(max_ttl)}"
                 warnings.append(f"{text}; capping accordingly")
                 ttl = max_ttl
-            if 0 < max_ttl < SHORTEST_SECONDS and role.service_account_name:  # its token cannot be revoked
+            if 0 < max_ttl < MIN_TOKEN_TTL_SECONDS and role.service_account_name:  # its token cannot be revoked
                 raise InvalidRequest(
                     f"Kubernetes creates no tokens for less than 10 minutes, which is more than {limit}"
                     f" {format_duration(max_ttl)}"
@@ -102,34 +102,34 @@ class CredentialRoutes(Configured, KubernetesRoles):
     ) -> list[str]:
         """Create a service account and its RBAC objects, and return their paths. Raises InvalidRequest on failure."""
         try:
-            generated = partial(manifests.generated, role, namespace, name, cluster_wide=cluster_wide)
+            generated = partial(manifests.build_manifests, role, namespace, name, cluster_wide=cluster_wide)
             (first_list, first), *others = await run_in_thread(generated)
         except ValueError as error:
             raise InvalidRequest(f"generated_role_rules: {error}") from None
         # If this request fails, the first object is deleted, and Kubernetes deletes the others with it. A template may
         # repeat a name, so the dry run ensures that the intent never refers to an object that already existed.
         async with self._locks(name):
-            await _create(server, (f"{first_list}?dryRun=All", first))
+            await _create_object(server, (f"{first_list}?dryRun=All", first))
             await req.intend("creds", {"objects": [path_of(first_list, name)]})
-            owner = await _create(server, (first_list, first))
+            owner = await _create_object(server, (first_list, first))
         for collection, manifest in others:
-            await _create(server, (collection, manifests.owned(manifest, owner)))
+            await _create_object(server, (collection, manifests.with_owner(manifest, owner)))
         return [path_of(collection, name) for collection, _ in ((first_list, first), *others)]
 
     @revoke("creds", external=True)
-    async def remove(self, req: Request, lease: Lease) -> None:
+    async def delete_objects(self, req: Request, lease: Lease) -> None:
         """Delete the objects of a lease or, after a failed request, the object that owns the others."""
         if lease.internal["objects"]:
             server = await self.api_server()
             for path in lease.internal["objects"]:
                 try:
-                    await server.ask("DELETE", path)
+                    await server.request("DELETE", path)
                 except ApiError as error:
-                    if error.answered != 404:  # 404: already deleted
+                    if error.upstream_status != 404:  # 404: already deleted
                         raise
 
 
-async def _namespace(server: ApiServer, role: Role, requested: str) -> str:
+async def _resolve_namespace(server: ApiServer, role: Role, requested: str) -> str:
     """Return the Kubernetes namespace for a new token. Raises InvalidRequest if the role does not allow it."""
     allowed, selector_text = role.allowed_kubernetes_namespaces, role.allowed_kubernetes_namespace_selector
     if not requested:
@@ -141,10 +141,10 @@ async def _namespace(server: ApiServer, role: Role, requested: str) -> str:
     if selector_text:
         selector = await run_in_thread(parse_selector, selector_text)
         try:
-            namespace = await server.ask("GET", path_of("/api/v1/namespaces", requested))
+            namespace = await server.request("GET", path_of("/api/v1/namespaces", requested))
         except ApiError as error:
             raise error.during("error verifying namespace") from None
-        if selects(selector, namespace["metadata"].get("labels") or {}):
+        if selector_matches(selector, namespace["metadata"].get("labels") or {}):
             return requested
     raise InvalidRequest(
         f"kubernetes_namespace '{requested[:64]}' is not present in role's allowed_kubernetes_namespaces or does not "
@@ -153,27 +153,29 @@ async def _namespace(server: ApiServer, role: Role, requested: str) -> str:
     )
 
 
-async def _create(server: ApiServer, manifest: Manifest) -> dict[str, Any]:
+async def _create_object(server: ApiServer, manifest: Manifest) -> dict[str, Any]:
     """Create an object, and return it. Raises InvalidRequest."""
     collection, body = manifest
     try:
-        return await server.ask("POST", collection, body)
+        return await server.request("POST", collection, body)
     except ApiError as error:
         kind, name = body["kind"], body["metadata"]["name"]
         problem = str(error)
-        if error.answered == 409:
+        if error.upstream_status == 409:
             problem += "; add {{random 20}} to the name_template of the role"
-        elif error.answered == 404 and "roleRef" in body:
+        elif error.upstream_status == 404 and "roleRef" in body:
             problem += f"; is there a {body['roleRef']['kind']} {body['roleRef']['name']!r}?"
-        raise ApiError(f"failed to create {kind} '{name}': {problem}", error.answered) from None
+        raise ApiError(f"failed to create {kind} '{name}': {problem}", error.upstream_status) from None
 
 
 async def _new_token(server: ApiServer, namespace: str, account: str, ttl: int, audiences: Any) -> tuple[str, int]:
     """Create a token, and return it with its TTL in seconds. Raises InvalidRequest on failure."""
-    spec = {"expirationSeconds": max(ttl, SHORTEST_SECONDS), "audiences": list(audiences or ())}
+    spec = {"expirationSeconds": max(ttl, MIN_TOKEN_TTL_SECONDS), "audiences": list(audiences or ())}
     body = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": spec}
     try:
-        response = await server.ask("POST", path_of(manifests.accounts(namespace), account, "token"), body)
+        response = await server.request(
+            "POST", path_of(manifests.service_accounts_path(namespace), account, "token"), body
+        )
     except ApiError as error:
         raise error.during(f"failed to create a service account token for {namespace}/{account}") from None
     return response["status"]["token"], int(response["spec"]["expirationSeconds"])

@@ -15,6 +15,6 @@ class Kubernetes(CredentialRoutes):
     """
 
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:
-        from .adoption import objects_of
+        from .adoption import created_object_paths
 
-        return ("creds", {"objects": objects_of(internal)}) if secret_type == "kube_token" else None
+        return ("creds", {"objects": created_object_paths(internal)}) if secret_type == "kube_token" else None

@@ -8,11 +8,11 @@ from functools import lru_cache
 from ...framework.yamltext import loads
 
 _FIELDS = {name.lower(): name for name in ("verbs", "apiGroups", "resources", "resourceNames", "nonResourceURLs")}
-_MOST_WARNINGS = 10
+_MAX_WARNINGS = 10
 
 
 @lru_cache(100)
-def rules(text: str) -> list[dict[str, list[str]]]:
+def parse_rules(text: str) -> list[dict[str, list[str]]]:
     """Parse the ``rules`` of a Role from JSON or YAML. Raises ValueError if they are invalid.
 
     Results are cached. Call this in a thread for text that may be new.
@@ -23,10 +23,10 @@ def rules(text: str) -> list[dict[str, list[str]]]:
     raw_rules = document.get("rules") or []
     if not isinstance(raw_rules, list):
         raise ValueError("rules is not a list")
-    return [_rule(raw_rule) for raw_rule in raw_rules]
+    return [_parse_rule(raw_rule) for raw_rule in raw_rules]
 
 
-def _rule(raw_rule: object) -> dict[str, list[str]]:
+def _parse_rule(raw_rule: object) -> dict[str, list[str]]:
     """Validate a rule, and drop the fields that Kubernetes does not know."""
     if not isinstance(raw_rule, dict):
         raise ValueError("a rule has verbs, apiGroups and resources")
@@ -49,4 +49,4 @@ def warnings(rules: Sequence[Mapping[str, list[str]]]) -> list[str]:
         needed = ("verbs",) if rule.get("nonResourceURLs") else ("verbs", "apiGroups", "resources")
         if missing := [name for name in needed if not rule.get(name)]:
             messages.append(f"rule {number} of generated_role_rules has no {', '.join(missing)}: Kubernetes refuses it")
-    return messages[:_MOST_WARNINGS]
+    return messages[:_MAX_WARNINGS]

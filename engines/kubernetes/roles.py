@@ -10,7 +10,7 @@ from typing import Annotated, Any, Self
 from ...framework import Field, Params, Request, Response, delete, list_, read, update
 from ...framework.errors import InvalidRequest, existing
 from ...framework.kubernetes_api import parse_selector
-from ...framework.listing import listed
+from ...framework.listing import list_response
 from ...framework.messages import NOTHING
 from ...framework.offload import run_in_thread
 from ...framework.params import PageParams
@@ -25,7 +25,7 @@ NAME_TEMPLATE = (
     '{{printf "v-%s-%s-%s-%s" (.DisplayName | truncate 8) (.RoleName | truncate 8) unix_time (random 24)'
     " | truncate 62 | lowercase}}"
 )
-SHORTEST_SECONDS = 600  # the API server rejects shorter token lifetimes
+MIN_TOKEN_TTL_SECONDS = 600  # the API server rejects shorter token lifetimes
 _KINDS = {"": "Role", "role": "Role", "clusterrole": "ClusterRole"}
 _SOURCES = ("service_account_name", "kubernetes_role_name", "generated_role_rules")
 
@@ -124,7 +124,7 @@ class KubernetesRoles(stored_roles.StoredRoles[Role]):
     @list_("roles")
     async def list_roles(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the roles."""
-        return await listed(req, "role/", p)
+        return await list_response(req, "role/", p)
 
     @read("roles/{name}")
     async def read_role(self, req: Request, p: RoleName) -> dict[str, Any]:
@@ -136,7 +136,7 @@ class KubernetesRoles(stored_roles.StoredRoles[Role]):
     async def write_role(self, req: Request, p: RoleParams) -> Response | None:
         """Create or update a role. Settings that are omitted keep their values."""
         role = (await self.role(req.storage, p.name) or Role()).changed(p)
-        warnings = await check_texts(role, self.clock.time())
+        warnings = await validate_role_syntax(role, self.clock.time())
         self.store_role(req, p.name, role)
         return Response(warnings=warnings) if warnings else None
 
@@ -148,7 +148,7 @@ class KubernetesRoles(stored_roles.StoredRoles[Role]):
             req.notify("kubernetes/role-delete", lambda: {"name": p.name})
 
 
-async def check_texts(role: Role, now: float) -> list[str]:
+async def validate_role_syntax(role: Role, now: float) -> list[str]:
     """Validate a role's label selector, RBAC rules and name template, and return warnings about the role.
 
     Raises InvalidRequest if one of them cannot be parsed.
@@ -166,14 +166,14 @@ async def check_texts(role: Role, now: float) -> list[str]:
             warnings.append("allowed_kubernetes_namespace_selector is empty and so allows all namespaces")
     if role.generated_role_rules:
         try:
-            rules = await run_in_thread(rbac_rules.rules, role.generated_role_rules)
+            rules = await run_in_thread(rbac_rules.parse_rules, role.generated_role_rules)
         except ValueError as error:
             raise InvalidRequest(
                 f"failed to parse 'generated_role_rules' as k8s.io/api/rbac/v1/Policy object: {error}"
             ) from None
         warnings += rbac_rules.warnings(rules)
     object_name(role, "role", "token", now)
-    if 0 < role.token_default_ttl < SHORTEST_SECONDS or 0 < role.token_max_ttl < SHORTEST_SECONDS:
+    if 0 < role.token_default_ttl < MIN_TOKEN_TTL_SECONDS or 0 < role.token_max_ttl < MIN_TOKEN_TTL_SECONDS:
         warnings.append("Kubernetes creates no tokens for less than 10 minutes")
     limited = "*" not in role.allowed_kubernetes_namespaces and not role.service_account_name
     if limited and role.bound_kind == "ClusterRole":
@@ -187,13 +187,13 @@ async def check_texts(role: Role, now: float) -> list[str]:
 def object_name(role: Role, role_name: str, display_name: str, now: float) -> str:
     """Generate the name of new Kubernetes objects. Raises InvalidRequest if the template is invalid."""
     fields = {"DisplayName": display_name, "RoleName": role_name}
-    return valid_name(render(role.name_template or NAME_TEMPLATE, fields, now))
+    return sanitize_name(render(role.name_template or NAME_TEMPLATE, fields, now))
 
 
 def _unique(values: Any) -> tuple[str, ...]:
     return tuple(dict.fromkeys(values))
 
 
-def valid_name(name: str) -> str:
+def sanitize_name(name: str) -> str:
     """Return ``name`` without the characters that names of service accounts cannot have."""
     return re.sub(r"[^a-z0-9.-]+", "-", name.lower()).strip("-.")

@@ -19,11 +19,11 @@ from ...framework.storage import View
 from . import authors, proto, v1
 from .authors import Author
 from .paths import is_secret
-from .records import Config, Secret, Version, version_of
+from .records import Config, Secret, Version, make_version
 from .secrets import CONFIG, metadata_key, version_key
 from .v2 import KvV2
 
-_GROUP = 500
+_BATCH_SIZE = 500
 
 
 async def adopt(engine: v1.KvV1 | KvV2, old: OldMount, new: NewMount) -> None:
@@ -41,13 +41,13 @@ async def _adopt_v2(old: OldMount, new: NewMount) -> None:
     """Migrate the configuration, metadata and versions of a KV version 2 mount."""
     prefix = f"{old.aware_uuid}/"
     if raw := old.get(f"{prefix}config"):
-        await new.put(CONFIG, _config(proto.Configuration.decode(raw)).dump())
+        await new.put(CONFIG, _convert_config(proto.Configuration.decode(raw)).dump())
     salt = old.get(f"{prefix}salt") or b""
     for key in old.keys(f"{prefix}metadata/"):
         metadata = proto.KeyMetadata.decode(old.get(key) or b"")
         path = metadata.key
         if not is_secret(path):
-            new.leave(f"metadata/{path}", "its metadata cannot be read")
+            new.retire(f"metadata/{path}", "its metadata cannot be read")
             continue
         versions: dict[str, Version] = {}
         created_by, deleted_by = dict[str, Author](), dict[str, Author]()
@@ -57,16 +57,18 @@ async def _adopt_v2(old: OldMount, new: NewMount) -> None:
                 name = hashlib.sha256(salt + f"{path}|{number}".encode()).hexdigest()
                 stored = old.get(f"{prefix}versions/{name[:3]}/{name[3:]}")
                 if stored is None:
-                    new.leave(f"data/{path}?version={number}", "its data was missing already")
+                    new.retire(f"data/{path}?version={number}", "its data was missing already")
                     destroyed = True
                 else:
                     await new.put(version_key(path, number), proto.Version.decode(stored).data)
-            versions[str(number)] = version_of(_time(version.created_time), _time(version.deletion_time), destroyed)
+            versions[str(number)] = make_version(
+                _format_timestamp(version.created_time), _format_timestamp(version.deletion_time), destroyed
+            )
             if version.created_by is not None:
-                created_by[str(number)] = _author(version.created_by)
+                created_by[str(number)] = _convert_author(version.created_by)
             if version.deleted_by is not None:
-                deleted_by[str(number)] = _author(version.deleted_by)
-        secret = _secret(metadata, versions).changed(created_by=created_by, deleted_by=deleted_by)
+                deleted_by[str(number)] = _convert_author(version.deleted_by)
+        secret = _convert_metadata(metadata, versions).copy_with(created_by=created_by, deleted_by=deleted_by)
         await new.put(metadata_key(path), secret.encode())
     await new.count("secrets", sum(1 for _ in old.keys(f"{prefix}metadata/")), metadata_key(""))
     if not proto.UpgradeInfo.decode(old.get(f"{prefix}upgrading") or b"").done:
@@ -76,7 +78,7 @@ async def _adopt_v2(old: OldMount, new: NewMount) -> None:
 async def _adopt_unconverted(old: OldMount, new: NewMount) -> None:
     """Migrate the version 1 secrets that remain because the old server's upgrade to version 2 was interrupted."""
     secrets, migrated = _version_1_secrets(old, new), set[str]()
-    while batch := [*islice(secrets, _GROUP)]:
+    while batch := [*islice(secrets, _BATCH_SIZE)]:
 
         async def store_batch(storage: View, batch: list[tuple[str, bytes]] = batch) -> None:
             for path, entry in batch:
@@ -96,9 +98,9 @@ def _version_1_secrets(old: OldMount, new: NewMount) -> Iterator[tuple[str, byte
             data = loads(text or b"")
             path.encode()
         except ValueError:
-            new.leave(path.encode(errors="replace").decode(), "it is not a secret that can be read")
+            new.retire(path.encode(errors="replace").decode(), "it is not a secret that can be read")
             continue
-        yield path, v1.entry_of(data, (text or b"").strip())
+        yield path, v1.encode_entry(data, (text or b"").strip())
 
 
 def _version_1_paths(old: OldMount) -> Iterator[str]:
@@ -107,7 +109,7 @@ def _version_1_paths(old: OldMount) -> Iterator[str]:
     return (path for path in old.keys("") if not (old.aware_uuid and path.startswith(version_2)))
 
 
-def _config(stored: proto.Configuration) -> Config:
+def _convert_config(stored: proto.Configuration) -> Config:
     """Convert the mount configuration from Vault's protobuf format."""
     return Config(
         cas_required=stored.cas_required,
@@ -117,11 +119,11 @@ def _config(stored: proto.Configuration) -> Config:
     )
 
 
-def _secret(stored: proto.KeyMetadata, versions: dict[str, Version]) -> Secret:
+def _convert_metadata(stored: proto.KeyMetadata, versions: dict[str, Version]) -> Secret:
     """Convert a secret's metadata from Vault's protobuf format. ``versions`` have already been converted."""
     return Secret(
         cas_required=stored.cas_required,
-        created_time=_time(stored.created_time),
+        created_time=_format_timestamp(stored.created_time),
         current_metadata_version=stored.current_metadata_version,
         current_version=stored.current_version,
         custom_metadata=dict(stored.custom_metadata) or None,
@@ -129,17 +131,17 @@ def _secret(stored: proto.KeyMetadata, versions: dict[str, Version]) -> Secret:
         max_versions=stored.max_versions,
         metadata_cas_required=stored.metadata_cas_required,
         oldest_version=stored.oldest_version,
-        updated_time=_time(stored.updated_time),
+        updated_time=_format_timestamp(stored.updated_time),
         versions=versions,
-        last_updated_by=_author(stored.last_updated_by) if stored.last_updated_by else "",
+        last_updated_by=_convert_author(stored.last_updated_by) if stored.last_updated_by else "",
     )
 
 
-def _author(stored: proto.Attribution) -> Author:
+def _convert_author(stored: proto.Attribution) -> Author:
     """Convert the attribution of a change from Vault's protobuf format."""
-    return authors.join(stored.operation, stored.entity_id, stored.client_id, stored.actor)
+    return authors.encode_author(stored.operation, stored.entity_id, stored.client_id, stored.actor)
 
 
-def _time(stored: Timestamp) -> str:
+def _format_timestamp(stored: Timestamp) -> str:
     """Format a time with all nine decimals, as clients of the old server saw it. Return "" if it is not set."""
     return exact_rfc3339(stored.seconds, stored.nanos) if stored.seconds else ""

@@ -19,22 +19,22 @@ def author(req: Request, operation: str = "") -> Author:
     client = req.client
     if client is None:
         return ""
-    return join(operation or req.op, client.entity_id, client.client_id, client.display_name)
+    return encode_author(operation or req.op, client.entity_id, client.client_id, client.display_name)
 
 
-def join(operation: str, entity_id: str, client_id: str, actor: str) -> Author:
+def encode_author(operation: str, entity_id: str, client_id: str, actor: str) -> Author:
     """Encode an operation and its client as an author string."""
     return intern(f"{operation},{entity_id},{'' if entity_id else client_id},{actor}")  # Many versions share an author.
 
 
-def only_of(versions: Mapping[str, object], authors: dict[str, Author]) -> dict[str, Author]:
+def prune_authors(versions: Mapping[str, object], authors: dict[str, Author]) -> dict[str, Author]:
     """Remove the entries of ``authors`` whose version is not in ``versions``, in place, and return ``authors``."""
     for number in authors.keys() - versions.keys():
         del authors[number]
     return authors
 
 
-def describe(author: Author | None) -> Mapping[str, str] | None:
+def describe_author(author: Author | None) -> Mapping[str, str] | None:
     """Return an author in the API's format, or None if it is unknown, as for versions that predate attribution."""
     if not author:
         return None

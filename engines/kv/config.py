@@ -9,14 +9,14 @@ from ...framework.messages import Request
 from ...framework.params import NoParams, Params
 from ...framework.routes import read, update
 from .records import Config
-from .secrets import CONFIG, Secrets
+from .secrets import CONFIG, SecretStore
 
 
 class ConfigParams(Params, fields_of=Config):
     pass
 
 
-class ConfigRoutes(Secrets):
+class ConfigRoutes(SecretStore):
     @read("config")
     async def read_config(self, req: Request, p: NoParams) -> dict[str, Any]:
         """Read the settings of the mount."""

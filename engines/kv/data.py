@@ -15,11 +15,11 @@ from ...framework.messages import NOT_ASKED, Request, Response
 from ...framework.params import Field
 from ...framework.routes import delete, patch, read, update
 from ...framework.wire import INT, MAP, Wire
-from .authors import author, only_of
+from .authors import author, prune_authors
 from .paths import check_writable
-from .records import Config, Secret, deleted_at, is_readable, version_of
-from .secrets import SecretPath, Secrets, version_key
-from .texts import text_of
+from .records import Config, Secret, is_readable, make_version, with_deletion_time
+from .secrets import SecretPath, SecretStore, version_key
+from .serialization import serialize_data
 
 NULLABLE_MAP = Wire("map", MAP.schema, MAP.parse, lambda: None)
 
@@ -40,14 +40,14 @@ class WriteData(ReadVersion):
     )] = None  # fmt: skip
 
 
-class DataRoutes(Secrets):
+class DataRoutes(SecretStore):
     @read("data/{path:path}")
     async def read_data(self, req: Request, p: ReadVersion) -> Response | dict[str, Any]:
         """Read a version of a secret, by default the latest.
 
         A deleted or destroyed version returns 404 with its metadata.
         """
-        metadata, data = await self._read(req, p)
+        metadata, data = await self._read_version(req, p)
         if data is None:
             return Response(status=404, data={"data": None, "metadata": metadata})
         return {"data": orjson.Fragment(data), "metadata": metadata}
@@ -55,11 +55,11 @@ class DataRoutes(Secrets):
     @read("subkeys/{path:path}")
     async def read_subkeys(self, req: Request, p: ReadSubkeys) -> Response | dict[str, Any]:
         """Read the names of a secret's fields, including nested ones, without their values."""
-        metadata, text = await self._read(req, p)
+        metadata, text = await self._read_version(req, p)
         if text is None:
             return Response(status=404, data={"metadata": metadata, "subkeys": None})
         data = loads(text)
-        return {"metadata": metadata, "subkeys": data and _names(data, p.depth or MAX_DEPTH)}
+        return {"metadata": metadata, "subkeys": data and _subkeys(data, p.depth or MAX_DEPTH)}
 
     @update("data/{path:path}", exists="existing")
     async def write_data(self, req: Request, p: WriteData) -> dict[str, Any]:
@@ -72,12 +72,12 @@ class DataRoutes(Secrets):
             raise InvalidRequest("no data provided")
         config = await self.config(req.storage)
         secret: Secret | None = req.existing
-        if req.existing is NOT_ASKED or self._upgraded:
-            secret = await self.take(req.storage, p.path)
+        if req.existing is NOT_ASKED or self._upgrade_time:
+            secret = await self.load_for_update(req.storage, p.path)
         if secret is None:
             secret = Secret(created_time=rfc3339(self.clock.time()))
-        _check_and_set(p.options, secret, config)
-        return self._add_version(req, p.path, secret, config, await text_of(req, p.data))
+        _check_cas(p.options, secret, config)
+        return self._add_version(req, p.path, secret, config, await serialize_data(req, p.data))
 
     @patch("data/{path:path}")
     async def patch_data(self, req: Request, p: WriteData) -> Response | dict[str, Any]:
@@ -89,56 +89,56 @@ class DataRoutes(Secrets):
         if "data" not in p.given:
             raise InvalidRequest("no data provided")
         config = await self.config(req.storage)
-        secret = await self.take(req.storage, p.path)
+        secret = await self.load_for_update(req.storage, p.path)
         if secret is None:
             return Response(status=404, body=b"")
-        _check_and_set(p.options, secret, config)
+        _check_cas(p.options, secret, config)
         latest = secret.current_version
         if not latest:
             return Response(status=404, body=b"")
         if not is_readable(secret.versions[str(latest)], self.clock.time()):
             return Response(status=404, data=secret.describe_version(latest))
-        data = await self.data(req.storage, p.path, latest)
+        data = await self.load_data(req.storage, p.path, latest)
         if data is None:
             raise CaveauError(f"the data of version {latest} is missing from storage")
         merged = merge_patch(loads(data), p.data)
-        return self._add_version(req, p.path, secret, config, await text_of(req, merged))
+        return self._add_version(req, p.path, secret, config, await serialize_data(req, merged))
 
     @delete("data/{path:path}", loses="details")
     async def delete_data(self, req: Request, p: SecretPath) -> None:
         """Delete the latest version. Its data stays until it is destroyed or pruned, and can be undeleted."""
-        secret = await self.take(req.storage, p.path)
-        version = secret and secret.version(secret.current_version)
+        secret = await self.load_for_update(req.storage, p.path)
+        version = secret and secret.get_version(secret.current_version)
         now = self.clock.time()
         if secret and version and is_readable(version, now):
             number, version_author = str(secret.current_version), author(req)
-            deleted = secret.changed(
-                versions={**secret.versions, number: deleted_at(version, rfc3339(now))},
+            deleted = secret.copy_with(
+                versions={**secret.versions, number: with_deletion_time(version, rfc3339(now))},
                 deleted_by={**secret.deleted_by, number: version_author},
                 last_updated_by=version_author,
             )
-            self.save(req.storage, p.path, deleted)
-            req.notify("kv-v2/data-delete", secret.event)
+            self.save_secret(req.storage, p.path, deleted)
+            req.notify("kv-v2/data-delete", secret.event_metadata)
 
-    async def _read(self, req: Request, p: ReadVersion) -> tuple[dict[str, Any], bytes | None]:
+    async def _read_version(self, req: Request, p: ReadVersion) -> tuple[dict[str, Any], bytes | None]:
         """Return the metadata and JSON data of the requested version. The data is None if it is deleted or destroyed.
 
         Raises NotFound if the secret or the version does not exist.
         """
-        secret = await self.find(req.storage, p.path)
+        secret = await self.load_secret(req.storage, p.path)
         while secret is not None:
             number = p.version if p.version > 0 else secret.current_version
-            version = secret.version(number)
+            version = secret.get_version(number)
             if version is None:
                 break
             if not is_readable(version, self.clock.time()):
                 return secret.describe_version(number), None
-            data = await self.data(req.storage, p.path, number)
+            data = await self.load_data(req.storage, p.path, number)
             if data is not None:
                 return secret.describe_version(number), data
             # Reads are not transactional, so the version may have been destroyed or pruned between the two reads.
             # Reload the metadata and retry; if it is unchanged, the data is really missing.
-            before, secret = secret, await self.find(req.storage, p.path)
+            before, secret = secret, await self.load_secret(req.storage, p.path)
             if secret == before:
                 raise CaveauError(f"the data of version {number} is missing from storage")
         raise NotFound
@@ -150,8 +150,8 @@ class DataRoutes(Secrets):
         storage, now = req.storage, self.clock.time()
         created = rfc3339(now)
         number = secret.current_version + 1
-        lifetime = secret.lifetime(config)
-        max_versions = secret.kept_versions(config)
+        lifetime = secret.version_lifetime(config)
+        max_versions = secret.effective_max_versions(config)
         oldest = secret.oldest_version
         versions = dict(secret.versions)
         if number >= max_versions:
@@ -161,19 +161,19 @@ class DataRoutes(Secrets):
                     storage.delete(version_key(path, pruned))
         deletion = rfc3339(now + lifetime) if lifetime else ""
         name, version_author = intern(str(number)), author(req)  # share one string among all secrets
-        versions[name] = version_of(created, deletion)
-        updated = secret.changed(
+        versions[name] = make_version(created, deletion)
+        updated = secret.copy_with(
             updated_time=created,
             current_version=number,
             oldest_version=oldest,
             versions=versions,
-            created_by=only_of(versions, {**secret.created_by, name: version_author}),
-            deleted_by=secret.deleted_by and only_of(versions, dict(secret.deleted_by)),
+            created_by=prune_authors(versions, {**secret.created_by, name: version_author}),
+            deleted_by=secret.deleted_by and prune_authors(versions, dict(secret.deleted_by)),
             last_updated_by=version_author,
         )
         storage.put(version_key(path, number), data, new=True)
-        self.save(storage, path, updated)
-        req.notify("kv-v2/data-patch" if req.op == "patch" else "kv-v2/data-write", updated.event)
+        self.save_secret(storage, path, updated)
+        req.notify("kv-v2/data-patch" if req.op == "patch" else "kv-v2/data-write", updated.event_metadata)
         return updated.describe_version(number)
 
 
@@ -190,7 +190,7 @@ def merge_patch(target: Any, patch_document: Any) -> Any:
     return merged
 
 
-def _check_and_set(options: Mapping[str, Any] | None, secret: Secret, config: Config) -> None:
+def _check_cas(options: Mapping[str, Any] | None, secret: Secret, config: Config) -> None:
     """Raise InvalidRequest if the ``cas`` option is required but missing, or differs from the current version."""
     if not options or "cas" not in options:
         if config.cas_required or secret.cas_required:
@@ -204,9 +204,9 @@ def _check_and_set(options: Mapping[str, Any] | None, secret: Secret, config: Co
         raise InvalidRequest("check-and-set parameter did not match the current version")
 
 
-def _names(data: dict[str, Any], depth: int) -> dict[str, Any]:
+def _subkeys(data: dict[str, Any], depth: int) -> dict[str, Any]:
     """Return the key structure of ``data`` down to ``depth`` levels, with None in place of values."""
     names: dict[str, Any] = {}
     for name, value in data.items():  # a comprehension would halve the possible depth of recursion
-        names[name] = _names(value, depth - 1) if depth > 1 and value and isinstance(value, dict) else None
+        names[name] = _subkeys(value, depth - 1) if depth > 1 and value and isinstance(value, dict) else None
     return names

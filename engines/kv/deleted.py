@@ -17,73 +17,76 @@ from typing import Any
 
 from ...framework.clock import rfc3339
 from ...framework.errors import NotFound, PermissionDenied, existing
+from ...framework.kv_backend import ExportedSecret, noop_handler
 from ...framework.messages import Request
 from ...framework.routes import delete, list_, read, update
-from ...framework.secret_keeper import Kept, nothing
 from ...framework.storage import ReadView, View
 from . import paths
-from .moving import Moving
-from .records import Secret, Whole, destroyed, parts
-from .secrets import Folder, SecretPath
+from .records import Secret, SecretWithHistory, mark_destroyed, unpack_version
+from .secrets import FolderParams, SecretPath
+from .transfer import SecretTransfer
 
-_RECORDS, _VERSIONS = "deleted/", "deleted-versions/"
+_RECORD_PREFIX, _VERSION_PREFIX = "deleted/", "deleted-versions/"
 
 
-class DeletedRoutes(Moving):
-    async def delete_whole(self, req: Request, path: str) -> bool:
+class DeletedRoutes(SecretTransfer):
+    async def delete_with_history(self, req: Request, path: str) -> bool:
         """Delete a secret with its history, retaining a copy for the configured period. Return whether there was one.
 
         Any previously retained secret at the path is purged.
         """
-        removed = await self.remove(req.storage, path)
-        had_retained = await self._forget(req.storage, path)
+        removed = await self.remove_secret(req.storage, path)
+        had_retained = await self._purge(req.storage, path)
         system = self.context.system
         seconds = system.keep_deleted_for() if system else 0
         if removed is not None and system is not None and seconds:
             until = int(self.clock.time() + seconds)
-            self._keep(req.storage, path, until, removed.secret)
+            self._store_deleted(req.storage, path, until, removed.secret)
             for number, text in removed.data.items():
-                req.storage.put(f"{_VERSIONS}{path}/{number}", text)
-            system.schedule(req.storage, until, _RECORDS + path)
+                req.storage.put(f"{_VERSION_PREFIX}{path}/{number}", text)
+            system.schedule(req.storage, until, _RECORD_PREFIX + path)
         return removed is not None or had_retained
 
-    async def destroy_kept(self, storage: View, path: str, numbers: Sequence[int]) -> Secret | None:
+    async def destroy_retained_versions(self, storage: View, path: str, numbers: Sequence[int]) -> Secret | None:
         """Destroy versions of a retained deleted secret, and purge the secret if no version is left.
 
         Returns the updated metadata, or None if nothing changed.
         """
-        raw = await storage.get(_RECORDS + path)
+        raw = await storage.get(_RECORD_PREFIX + path)
         if raw is None:
             return None
-        until, secret = _parsed(raw)
+        until, secret = _decode_record(raw)
         chosen = set(map(str, numbers))
         versions = {
-            number: destroyed(version) if number in chosen else version for number, version in secret.versions.items()
+            number: mark_destroyed(version) if number in chosen else version
+            for number, version in secret.versions.items()
         }
         if versions == secret.versions:
             return None
-        changed = secret.changed(versions=versions)
-        if all(parts(version)[2] for version in versions.values()):
-            await self._forget(storage, path)
+        changed = secret.copy_with(versions=versions)
+        if all(unpack_version(version)[2] for version in versions.values()):
+            await self._purge(storage, path)
             return changed
         for number in chosen:
-            storage.delete(f"{_VERSIONS}{path}/{number}")
-        self._keep(storage, path, until, changed)
+            storage.delete(f"{_VERSION_PREFIX}{path}/{number}")
+        self._store_deleted(storage, path, until, changed)
         return changed
 
     @list_("deleted[/{path:path}]")
-    async def list_deleted(self, req: Request, p: Folder) -> Any:
+    async def list_deleted(self, req: Request, p: FolderParams) -> Any:
         """List the deleted secrets in a folder that can be restored.
 
         This also requires the list capability on the folder under metadata/.
         """
 
-        async def handle(req: Request, page: Folder) -> dict[str, Any]:
-            keys = existing(await req.storage.list(_RECORDS + paths.folder(p.path), page.after, max(page.limit, 0)))
+        async def handle(req: Request, page: FolderParams) -> dict[str, Any]:
+            keys = existing(
+                await req.storage.list(_RECORD_PREFIX + paths.folder_prefix(p.path), page.after, max(page.limit, 0))
+            )
             return {"keys": keys}
 
         page = {"after": p.after, "limit": p.limit}
-        return (await req.further().ask("list", self.metadata_path(paths.folder(p.path)), page, handle)).data
+        return (await req.further().ask("list", self.metadata_path(paths.folder_prefix(p.path)), page, handle)).data
 
     @read("deleted/{path:path}")
     async def read_deleted(self, req: Request, p: SecretPath) -> Any:
@@ -93,7 +96,7 @@ class DeletedRoutes(Moving):
         """
 
         async def handle(req: Request, _: Any) -> dict[str, Any]:
-            until, secret = await self._deleted(req.storage, p.path)
+            until, secret = await self._load_deleted(req.storage, p.path)
             return secret.describe() | {"restorable_until": rfc3339(until)}
 
         return (await req.further().ask("read", self.metadata_path(p.path), handler=handle)).data
@@ -107,17 +110,17 @@ class DeletedRoutes(Moving):
         """
         subrequests = req.further()
         try:
-            _, secret = await self._deleted(req.storage, p.path)
+            _, secret = await self._load_deleted(req.storage, p.path)
         except NotFound:  # Report this only to callers who would be allowed to restore it.
-            await subrequests.ask("update", self.data_path(p.path), {"data": {}}, nothing)
+            await subrequests.ask("update", self.data_path(p.path), {"data": {}}, noop_handler)
             raise
-        texts = {number: await req.storage.get(f"{_VERSIONS}{p.path}/{number}") for number in secret.versions}
-        restored = Whole(secret, {number: text for number, text in texts.items() if text})
-        if await self.receive(p.path, Kept(restored, 0), subrequests):
+        texts = {number: await req.storage.get(f"{_VERSION_PREFIX}{p.path}/{number}") for number in secret.versions}
+        restored = SecretWithHistory(secret, {number: text for number, text in texts.items() if text})
+        if await self.import_secret(p.path, ExportedSecret(restored, 0), subrequests):
             required_path = f"{req.mount_point}{self.metadata_path(p.path)}"
             raise PermissionDenied(f"permission denied: this needs the capability create for {required_path}")
-        await self._forget(req.storage, p.path)
-        req.notify("kv-v2/restore", lambda: secret.event(data_path=f"data/{p.path}"))
+        await self._purge(req.storage, p.path)
+        req.notify("kv-v2/restore", lambda: secret.event_metadata(data_path=f"data/{p.path}"))
 
     @delete("deleted/{path:path}")
     async def destroy_deleted(self, req: Request, p: SecretPath) -> None:
@@ -127,45 +130,45 @@ class DeletedRoutes(Moving):
         """
 
         async def purge(req: Request, _: Any) -> None:
-            await self._forget(req.storage, p.path)
+            await self._purge(req.storage, p.path)
 
         await req.further().ask("delete", self.metadata_path(p.path), handler=purge)
 
     async def due(self, storage: View, id: str) -> None:
         """Purge the deleted secret of the scheduled task ``id`` if its retention period has expired."""
-        path = id.removeprefix(_RECORDS)
-        raw = await storage.get(_RECORDS + path)
-        if raw is not None and _parsed(raw)[0] <= self.clock.time():
-            await self._forget(storage, path)
+        path = id.removeprefix(_RECORD_PREFIX)
+        raw = await storage.get(_RECORD_PREFIX + path)
+        if raw is not None and _decode_record(raw)[0] <= self.clock.time():
+            await self._purge(storage, path)
 
-    async def _deleted(self, storage: ReadView, path: str) -> tuple[int, Secret]:
+    async def _load_deleted(self, storage: ReadView, path: str) -> tuple[int, Secret]:
         """Return the end of the retention period and the metadata of a restorable secret. Raises NotFound otherwise."""
-        raw = await storage.get(_RECORDS + path)
+        raw = await storage.get(_RECORD_PREFIX + path)
         if raw is not None:
-            until, secret = _parsed(raw)
+            until, secret = _decode_record(raw)
             if until > self.clock.time():  # Otherwise it has expired, and its purge is still pending.
                 return until, secret
         raise NotFound(f"no deleted secret at {path} can be restored")
 
-    def _keep(self, storage: View, path: str, until: int, secret: Secret) -> None:
+    def _store_deleted(self, storage: View, path: str, until: int, secret: Secret) -> None:
         """Store the metadata of a deleted secret, which can be restored until ``until``."""
-        storage.put(_RECORDS + path, b"%d\n" % until + secret.encode())
+        storage.put(_RECORD_PREFIX + path, b"%d\n" % until + secret.encode())
 
-    async def _forget(self, storage: View, path: str) -> bool:
+    async def _purge(self, storage: View, path: str) -> bool:
         """Purge a retained secret and cancel its scheduled purge. Return whether there was one."""
-        raw = await storage.get(_RECORDS + path)
+        raw = await storage.get(_RECORD_PREFIX + path)
         if raw is None:
             return False
-        until, secret = _parsed(raw)
+        until, secret = _decode_record(raw)
         for number in secret.versions:
-            storage.delete(f"{_VERSIONS}{path}/{number}")
-        storage.delete(_RECORDS + path)
+            storage.delete(f"{_VERSION_PREFIX}{path}/{number}")
+        storage.delete(_RECORD_PREFIX + path)
         assert self.context.system is not None
-        self.context.system.unschedule(storage, until, _RECORDS + path)
+        self.context.system.unschedule(storage, until, _RECORD_PREFIX + path)
         return True
 
 
-def _parsed(raw: bytes) -> tuple[int, Secret]:
+def _decode_record(raw: bytes) -> tuple[int, Secret]:
     """Decode a ``deleted/`` record into the end of its retention period and the secret's metadata."""
     until, _, secret = raw.partition(b"\n")
     return int(until), Secret.decode(secret)

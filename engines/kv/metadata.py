@@ -9,19 +9,19 @@ from typing import Annotated, Any
 import orjson
 
 from ...framework.clock import rfc3339
+from ...framework.cooperative_yield import CooperativeYield
 from ...framework.errors import InvalidRequest, MultipleErrors, NotFound, existing
 from ...framework.jsontext import dumps
 from ...framework.messages import Request, Response
 from ...framework.params import Field
 from ...framework.routes import delete, list_, patch, read, scan, update
-from ...framework.slices import Slices
 from ...framework.storage import View
 from ...framework.wire import STRING
 from . import paths, reminders
 from .data import NULLABLE_MAP, merge_patch
 from .deleted import DeletedRoutes
 from .records import Config, Secret, is_deleted
-from .secrets import Folder, SecretPath
+from .secrets import FolderParams, SecretPath
 
 _MAX_KEYS, _MAX_KEY_BYTES, _MAX_VALUE_BYTES = 64, 128, 512
 
@@ -36,7 +36,7 @@ class SecretSettings(SecretPath, fields_of=Secret):
     )] = 0  # fmt: skip
 
 
-class ShownFolder(Folder):
+class ListParams(FolderParams):
     exclude_deleted: Annotated[bool, Field("Leave out secrets whose latest version is deleted.")] = False
 
 
@@ -47,14 +47,14 @@ class MetadataRoutes(DeletedRoutes):
     @read("metadata/{path:path}")
     async def read_metadata(self, req: Request, p: SecretPath) -> dict[str, Any]:
         """Read the settings of a secret and the metadata of its versions."""
-        secret = existing(await self.find(req.storage, p.path))
+        secret = existing(await self.load_secret(req.storage, p.path))
         return secret.describe()
 
     @update("metadata/{path:path}", exists="existing")
     async def write_metadata(self, req: Request, p: SecretSettings) -> Response | None:
         """Update the settings of a secret, which need not have any data yet. Omitted settings keep their values."""
         paths.check_writable(p.path)
-        return await self._apply(req, p, await self.take(req.storage, p.path))
+        return await self._apply_settings(req, p, await self.load_for_update(req.storage, p.path))
 
     @patch("metadata/{path:path}")
     async def patch_metadata(self, req: Request, p: SecretSettings) -> Response | None:
@@ -63,14 +63,14 @@ class MetadataRoutes(DeletedRoutes):
         Null resets a setting, or removes a key from custom_metadata.
         """
         paths.check_writable(p.path)
-        secret = await self.take(req.storage, p.path)
+        secret = await self.load_for_update(req.storage, p.path)
         if secret is None:
             return Response(status=404, body=b"")
         if not p.given & _SETTINGS:
             return None
         if p.custom_metadata is not None:
             p.custom_metadata = merge_patch(secret.custom_metadata, p.custom_metadata)
-        return await self._apply(req, p, secret)
+        return await self._apply_settings(req, p, secret)
 
     @delete("metadata/{path:path}")
     async def delete_metadata(self, req: Request, p: SecretPath) -> None:
@@ -78,84 +78,84 @@ class MetadataRoutes(DeletedRoutes):
 
         This is permanent, unless the server is configured to retain deleted secrets (keep_deleted_for).
         """
-        if await self.delete_whole(req, p.path):
+        if await self.delete_with_history(req, p.path):
             req.notify("kv-v2/metadata-delete")
 
     @list_("metadata[/{path:path}]")
-    async def list_secrets(self, req: Request, p: ShownFolder) -> dict[str, Any]:
+    async def list_secrets(self, req: Request, p: ListParams) -> dict[str, Any]:
         """List the secrets and folders in a folder. Folders end in a slash."""
         return {"keys": await self._list(req, p)}
 
     @scan("metadata[/{path:path}]")
-    async def scan_secrets(self, req: Request, p: ShownFolder) -> dict[str, Any]:
+    async def scan_secrets(self, req: Request, p: ListParams) -> dict[str, Any]:
         """List all secrets below a folder, at any depth. The parameters after and limit have no effect."""
         keys = await self._scan(req, p)
         return {"keys": keys} if keys else {}
 
     @list_("detailed-metadata[/{path:path}]")
-    async def list_metadata(self, req: Request, p: ShownFolder) -> dict[str, Any]:
+    async def list_metadata(self, req: Request, p: ListParams) -> dict[str, Any]:
         """List the secrets and folders in a folder with the metadata of each secret."""
         keys = await self._list(req, p)
-        return {"key_info": await self._details(req, p, keys), "keys": keys}
+        return {"key_info": await self._key_info(req, p, keys), "keys": keys}
 
     @scan("detailed-metadata[/{path:path}]")
-    async def scan_metadata(self, req: Request, p: ShownFolder) -> dict[str, Any]:
+    async def scan_metadata(self, req: Request, p: ListParams) -> dict[str, Any]:
         """List all secrets below a folder, at any depth, with their metadata. The parameters after and limit have no
         effect."""
         keys = await self._scan(req, p)
-        return {"key_info": await self._details(req, p, keys), "keys": keys} if keys else {}
+        return {"key_info": await self._key_info(req, p, keys), "keys": keys} if keys else {}
 
     async def due(self, storage: View, id: str) -> None:
         """Run the scheduled task ``id``: publish an expiry reminder, or purge a deleted secret."""
-        if not id.startswith(reminders.FOLDER):
+        if not id.startswith(reminders.TASK_PREFIX):
             await super().due(storage, id)
             return
         _, until, path = id.split("/", 2)
-        if secret := await self.find(storage, path):
-            reminders.remind(self, storage, path, secret, until)
+        if secret := await self.load_secret(storage, path):
+            reminders.send_reminder(self, storage, path, secret, until)
 
-    async def _list(self, req: Request, p: ShownFolder) -> list[str]:
+    async def _list(self, req: Request, p: ListParams) -> list[str]:
         """Return one page of the keys in a folder, applying ``exclude_deleted``. Raises NotFound if it is empty."""
-        folder, after, limit = paths.folder(p.path), p.after, max(p.limit, 0)
+        folder, after, limit = paths.folder_prefix(p.path), p.after, max(p.limit, 0)
         keys = page = await self.children(req.storage, folder, after, limit)
         if p.exclude_deleted:
-            keys = await self._without_deleted(req, folder, page)
+            keys = await self._exclude_deleted(req, folder, page)
             while limit and len(page) == limit and len(keys) < limit:
                 page = await self.children(req.storage, folder, page[-1], limit)
-                keys += await self._without_deleted(req, folder, page)
+                keys += await self._exclude_deleted(req, folder, page)
             keys = keys[:limit] if limit else keys
         if not keys:
             raise NotFound
         return keys
 
-    async def _scan(self, req: Request, p: ShownFolder) -> list[str]:
+    async def _scan(self, req: Request, p: ListParams) -> list[str]:
         """Return the paths of all secrets below a folder, recursively, applying ``exclude_deleted``."""
-        folder = paths.folder(p.path)
+        folder = paths.folder_prefix(p.path)
         keys = await paths.scan(lambda prefix: self.children(req.storage, prefix), folder)
-        return await self._without_deleted(req, folder, keys) if p.exclude_deleted else keys
+        return await self._exclude_deleted(req, folder, keys) if p.exclude_deleted else keys
 
-    async def _without_deleted(self, req: Request, folder: str, keys: list[str]) -> list[str]:
+    async def _exclude_deleted(self, req: Request, folder: str, keys: list[str]) -> list[str]:
         """Return ``keys`` without the secrets whose latest version is deleted."""
-        now, remaining, yielder = self.clock.time(), list[str](), Slices()
+        now, remaining, yielder = self.clock.time(), list[str](), CooperativeYield()
         for key in keys:
-            secret = None if key.endswith("/") else await self.find(req.storage, folder + key)
-            latest = secret and secret.version(secret.current_version)
+            secret = None if key.endswith("/") else await self.load_secret(req.storage, folder + key)
+            latest = secret and secret.get_version(secret.current_version)
             if not latest or not is_deleted(latest, now):
                 remaining.append(key)
-            await yielder.next()
+            await yielder.maybe_yield()
         return remaining
 
-    async def _details(self, req: Request, p: Folder, keys: list[str]) -> dict[str, Any]:
+    async def _key_info(self, req: Request, p: FolderParams, keys: list[str]) -> dict[str, Any]:
         """Return the ``key_info`` of a detailed listing: the metadata of each key, or an empty dict for a folder."""
-        details, yielder = dict[str, Any](), Slices()
+        details, yielder = dict[str, Any](), CooperativeYield()
         for key in keys:
-            secret = await self.find(req.storage, paths.folder(p.path) + key)
+            secret = await self.load_secret(req.storage, paths.folder_prefix(p.path) + key)
             # Encode each entry now, because encoding them all in one orjson call would block the event loop.
             details[key] = orjson.Fragment(dumps(secret.describe())) if secret else {}
-            await yielder.next()  # A hundred thousand secrets take seconds.
+            await yielder.maybe_yield()  # A hundred thousand secrets take seconds.
         return details
 
-    async def _apply(self, req: Request, p: SecretSettings, secret: Secret | None) -> Response | None:
+    async def _apply_settings(self, req: Request, p: SecretSettings, secret: Secret | None) -> Response | None:
         """Apply the request's settings to ``secret``, or to a new secret if it is None, and store the result.
 
         Returns a response only if there are warnings.
@@ -164,14 +164,14 @@ class MetadataRoutes(DeletedRoutes):
         if not changes:
             return None
         if "custom_metadata" in changes:
-            changes["custom_metadata"] = _custom_metadata(p.custom_metadata)
+            changes["custom_metadata"] = _validate_custom_metadata(p.custom_metadata)
         config = await self.config(req.storage)
-        _check_and_set(p, secret, config)
+        _check_metadata_cas(p, secret, config)
         now = rfc3339(self.clock.time())
         secret = secret or Secret(created_time=now)
         changes["current_metadata_version"] = secret.current_metadata_version + 1
-        updated = secret.changed(updated_time=now, **changes)
-        self.save(req.storage, p.path, updated)
+        updated = secret.copy_with(updated_time=now, **changes)
+        self.save_secret(req.storage, p.path, updated)
         req.notify("kv-v2/metadata-patch" if req.op == "patch" else "kv-v2/metadata-write")
         warnings = [
             f'"{name}" set to false, but is mandated by backend config. This value will be ignored.'
@@ -180,11 +180,11 @@ class MetadataRoutes(DeletedRoutes):
         ]
         if "custom_metadata" in changes:
             reminders.schedule(self, req.storage, p.path, updated)
-            warnings += reminders.check(updated)
+            warnings += reminders.expiry_warnings(updated)
         return Response(warnings=warnings) if warnings else None
 
 
-def _check_and_set(p: SecretSettings, secret: Secret | None, config: Config) -> None:
+def _check_metadata_cas(p: SecretSettings, secret: Secret | None, config: Config) -> None:
     """Raise InvalidRequest if ``metadata_cas`` is required but missing, or differs from the metadata version."""
     if "metadata_cas" not in p.given:
         if config.metadata_cas_required or (secret and secret.metadata_cas_required):
@@ -196,7 +196,7 @@ def _check_and_set(p: SecretSettings, secret: Secret | None, config: Config) -> 
         raise InvalidRequest("metadata check-and-set parameter does not match the current version")
 
 
-def _custom_metadata(raw: Mapping[str, Any] | None) -> dict[str, str] | None:
+def _validate_custom_metadata(raw: Mapping[str, Any] | None) -> dict[str, str] | None:
     """Validate custom metadata against the limits, and return it with string values, or None if it is empty."""
     if not raw:
         return None

@@ -19,7 +19,7 @@ def check_writable(path: str) -> None:
         raise InvalidRequest("cannot write to a path ending in '/'")
 
 
-def folder(path: str) -> str:
+def folder_prefix(path: str) -> str:
     """Return the folder ``path`` as a key prefix with a trailing slash, or an empty string for the root folder."""
     return path if path[-1:] in ("", "/") else path + "/"
 

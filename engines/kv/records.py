@@ -12,7 +12,7 @@ from typing import Annotated, Any, NamedTuple
 import orjson
 
 from ...framework.clock import parse_rfc3339
-from ...framework.limits import lesser
+from ...framework.limits import min_limit
 from ...framework.params import Field
 from ...framework.records import dataclass
 from ...framework.settings import Settings
@@ -24,7 +24,7 @@ from .authors import Author
 DEFAULT_MAX_VERSIONS = 10
 
 
-def _count(raw: Any) -> int:
+def _parse_uint32(raw: Any) -> int:
     """Parse an unsigned 32-bit integer. Raises ValueError if it is out of range."""
     number: int = INT.parse(raw)
     if not 0 <= number < 2**32:
@@ -32,7 +32,7 @@ def _count(raw: Any) -> int:
     return number
 
 
-_COUNT = Wire("int", INT.schema, _count, int)
+_UINT32 = Wire("int", INT.schema, _parse_uint32, int)
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +47,7 @@ class Config(Settings):
         "Delete versions automatically after this time; 0 never. Negative: never, and ignore the settings "
         "of secrets.", SIGNED_SECONDS, answered="string",
     )] = 0  # fmt: skip
-    max_versions: Annotated[int, Field("How many versions of a secret to keep; 0 keeps 10.", _COUNT)] = 0
+    max_versions: Annotated[int, Field("How many versions of a secret to keep; 0 keeps 10.", _UINT32)] = 0
     metadata_cas_required: Annotated[bool, Field("Refuse writes of metadata without metadata_cas.")] = False
 
     def wire(self) -> dict[str, Any]:
@@ -61,19 +61,19 @@ alone. The format is this short because every write stores the entries of all ve
 memory."""
 
 
-def version_of(created: str, deletion: str = "", destroyed: bool = False) -> Version:
+def make_version(created: str, deletion: str = "", destroyed: bool = False) -> Version:
     """Build a ``Version``, in the compact form (only the creation time) if it is neither deleted nor destroyed."""
     return (created, deletion, destroyed) if deletion or destroyed else created
 
 
-def parts(version: Version) -> tuple[str, str, bool]:
+def unpack_version(version: Version) -> tuple[str, str, bool]:
     """Return the creation time, the deletion time and the destroyed flag of a version."""
     return (version, "", False) if isinstance(version, str) else version
 
 
 def is_deleted(version: Version, now: float) -> bool:
     """Return whether the version has a deletion time that is not after ``now``."""
-    deletion_time = parts(version)[1]
+    deletion_time = unpack_version(version)[1]
     return bool(deletion_time) and parse_rfc3339(deletion_time) <= now
 
 
@@ -82,15 +82,15 @@ def is_readable(version: Version, now: float) -> bool:
     return isinstance(version, str) or not (version[2] or is_deleted(version, now))
 
 
-def deleted_at(version: Version, time: str) -> Version:
+def with_deletion_time(version: Version, time: str) -> Version:
     """Return the version with its deletion time set to ``time``. An empty ``time`` undeletes it."""
-    created, _, destroyed = parts(version)
-    return version_of(created, time, destroyed)
+    created, _, destroyed = unpack_version(version)
+    return make_version(created, time, destroyed)
 
 
-def destroyed(version: Version) -> Version:
+def mark_destroyed(version: Version) -> Version:
     """Return the version marked as destroyed."""
-    return version_of(*parts(version)[:2], True)
+    return make_version(*unpack_version(version)[:2], True)
 
 
 def _later_field(default: Callable[[], Any]) -> Any:
@@ -115,7 +115,7 @@ class Secret:
         answered="string",
     )] = 0  # fmt: skip
     max_versions: Annotated[int, Field(
-        "How many versions to keep; the greater of this and the mount's setting applies.", _COUNT,
+        "How many versions to keep; the greater of this and the mount's setting applies.", _UINT32,
     )] = 0  # fmt: skip
     metadata_cas_required: Annotated[bool, Field("Refuse writes of metadata without metadata_cas.")] = False
     oldest_version: int = 0  # 0 until the version limit is reached.
@@ -132,24 +132,29 @@ class Secret:
         ``versions`` under the key "0", which older servers preserve as if it were a version.
         """
         values: list[Any] = [*vars(self).values()]
-        if newer_fields := {name: value for name, value in zip(_LATER, values[_FIRST:], strict=True) if value}:
-            values[_FIRST - 1] = {**self.versions, _PLACE: orjson.dumps(newer_fields).decode()}
-        return orjson.dumps(values[:_FIRST])
+        if newer_fields := {
+            name: value for name, value in zip(_NEWER_FIELDS, values[_ORIGINAL_FIELD_COUNT:], strict=True) if value
+        }:
+            values[_ORIGINAL_FIELD_COUNT - 1] = {
+                **self.versions,
+                _NEWER_FIELDS_KEY: orjson.dumps(newer_fields).decode(),
+            }
+        return orjson.dumps(values[:_ORIGINAL_FIELD_COUNT])
 
     @classmethod
     def decode(cls, raw: bytes) -> Secret:
         """Decode a secret that ``encode`` has produced, in this or an earlier server version."""
         values: list[Any] = orjson.loads(raw)
-        versions = values[_FIRST - 1]
-        newer_fields = orjson.loads(versions.pop(_PLACE)) if _PLACE in versions else {}
-        if len(values) > _FIRST:  # Some server versions appended the newer fields to the array.
+        versions = values[_ORIGINAL_FIELD_COUNT - 1]
+        newer_fields = orjson.loads(versions.pop(_NEWER_FIELDS_KEY)) if _NEWER_FIELDS_KEY in versions else {}
+        if len(values) > _ORIGINAL_FIELD_COUNT:  # Some server versions appended the newer fields to the array.
             newer_fields = values.pop()
         if b":[" in raw:  # a version was deleted or destroyed
             for number, version in versions.items():
                 if type(version) is not str:
-                    versions[number] = version_of(*version)
+                    versions[number] = make_version(*version)
         if newer_fields:
-            check_known(newer_fields.keys() - _LATER)
+            check_known(newer_fields.keys() - _NEWER_FIELDS)
         values += (
             newer_fields.get("created_by?", {}),
             newer_fields.get("deleted_by?", {}),
@@ -159,32 +164,32 @@ class Secret:
         secret.__dict__.update(zip(cls.__annotations__, values, strict=True))  # Calling the class takes twice as long.
         return secret
 
-    def changed(self, **changes: Any) -> Secret:
+    def copy_with(self, **changes: Any) -> Secret:
         """Return a copy with some fields changed. (``dataclasses.replace`` takes five times as long.)"""
         copy = object.__new__(Secret)
         copy.__dict__.update(self.__dict__, **changes)
         return copy
 
-    def version(self, number: int) -> Version | None:
+    def get_version(self, number: int) -> Version | None:
         """Return the version with this number, or None if it does not exist."""
         return self.versions.get(str(number))
 
-    def kept_versions(self, config: Config) -> int:
+    def effective_max_versions(self, config: Config) -> int:
         """Return how many versions to keep: the greater of the secret's and the mount's limits, or the default."""
         return max(self.max_versions, config.max_versions) or DEFAULT_MAX_VERSIONS
 
-    def lifetime(self, config: Config) -> int:
+    def version_lifetime(self, config: Config) -> int:
         """Return the seconds after which a new version is deleted automatically, or 0 for never.
 
         The shorter of the secret's and the mount's settings applies.
         """
         if config.delete_version_after < 0:
             return 0
-        return lesser(self.delete_version_after, config.delete_version_after)
+        return min_limit(self.delete_version_after, config.delete_version_after)
 
     def describe_version(self, number: int) -> dict[str, Any]:
         """Return the metadata of a version, as in the responses of ``data/``."""
-        created, deletion, destroyed = parts(self.versions[str(number)])
+        created, deletion, destroyed = unpack_version(self.versions[str(number)])
         return {
             "created_time": created,
             "custom_metadata": self.custom_metadata,
@@ -193,7 +198,7 @@ class Secret:
             "version": number,
         }
 
-    def event(self, **details: str) -> dict[str, str]:
+    def event_metadata(self, **details: str) -> dict[str, str]:
         """Return the metadata for an event about a change to the secret's versions, including ``details``."""
         return {"current_version": str(self.current_version), "oldest_version": str(self.oldest_version), **details}
 
@@ -202,41 +207,41 @@ class Secret:
         metadata = {
             **vars(self),
             "delete_version_after": format_duration(self.delete_version_after),
-            "last_updated_by": authors.describe(self.last_updated_by),
-            "versions": {number: self._describe(number, version) for number, version in self.versions.items()},
+            "last_updated_by": authors.describe_author(self.last_updated_by),
+            "versions": {number: self._version_entry(number, version) for number, version in self.versions.items()},
         }
         del metadata["created_by"], metadata["deleted_by"]
         return metadata
 
-    def _describe(self, number: str, version: Version) -> dict[str, Any]:
+    def _version_entry(self, number: str, version: Version) -> dict[str, Any]:
         """Return the entry for one version in the ``versions`` map of a metadata response."""
-        created, deletion, is_destroyed = parts(version)
+        created, deletion, is_destroyed = unpack_version(version)
         return {
-            "created_by": authors.describe(self.created_by.get(number)),
+            "created_by": authors.describe_author(self.created_by.get(number)),
             "created_time": created,
-            "deleted_by": authors.describe(self.deleted_by.get(number)),
+            "deleted_by": authors.describe_author(self.deleted_by.get(number)),
             "deletion_time": deletion,
             "destroyed": is_destroyed,
         }
 
 
-def notes_in(raw: bytes) -> Mapping[str, str]:
+def decode_custom_metadata(raw: bytes) -> Mapping[str, str]:
     """Return the custom metadata of an encoded secret, without decoding the secret if it has none.
 
     This keeps searches over thousands of secrets fast. It relies on no earlier field containing a comma.
     """
-    if raw.split(b",", _NOTES + 1)[_NOTES] == b"null":
+    if raw.split(b",", _CUSTOM_METADATA_INDEX + 1)[_CUSTOM_METADATA_INDEX] == b"null":
         return {}
-    return orjson.loads(raw)[_NOTES] or {}
+    return orjson.loads(raw)[_CUSTOM_METADATA_INDEX] or {}
 
 
-_NOTES = [*Secret.__annotations__].index("custom_metadata")
-_PLACE = "0"
-_LATER = ("created_by?", "deleted_by?", "last_updated_by?")
-_FIRST = len(Secret.__annotations__) - len(_LATER)
+_CUSTOM_METADATA_INDEX = [*Secret.__annotations__].index("custom_metadata")
+_NEWER_FIELDS_KEY = "0"
+_NEWER_FIELDS = ("created_by?", "deleted_by?", "last_updated_by?")
+_ORIGINAL_FIELD_COUNT = len(Secret.__annotations__) - len(_NEWER_FIELDS)
 
 
-class Whole(NamedTuple):
+class SecretWithHistory(NamedTuple):
     """A secret with its history. ``data`` has the JSON data of each version that is not destroyed, by number."""
 
     secret: Secret

@@ -9,16 +9,16 @@ from __future__ import annotations
 from contextlib import suppress
 
 from ...framework.clock import rfc3339
-from ...framework.secret_keeper import EXPIRES, SecretKeeper, expiry
+from ...framework.kv_backend import EXPIRES, KvBackend, expiry
 from ...framework.storage import View
 from .records import Secret
 
-FOLDER = "reminders/"
-_DAY = 86400
+TASK_PREFIX = "reminders/"
+_DAY_SECONDS = 86400
 _DAYS_BEFORE = (30, 7, 1, 0)
 
 
-def check(secret: Secret) -> list[str]:
+def expiry_warnings(secret: Secret) -> list[str]:
     """Return a warning if the secret's ``expires`` custom metadata is not a valid date."""
     try:
         expiry(secret.custom_metadata or {})
@@ -27,7 +27,7 @@ def check(secret: Secret) -> list[str]:
     return []
 
 
-def schedule(engine: SecretKeeper, storage: View, path: str, secret: Secret) -> None:
+def schedule(engine: KvBackend, storage: View, path: str, secret: Secret) -> None:
     """Schedule the next expiry reminder for a secret, if it has a future ``expires`` date."""
     with suppress(ValueError):
         expires_at = expiry(secret.custom_metadata or {})
@@ -35,12 +35,12 @@ def schedule(engine: SecretKeeper, storage: View, path: str, secret: Secret) -> 
             return
         now = engine.clock.time()
         for days in _DAYS_BEFORE:
-            if (remind_at := expires_at - days * _DAY) > now:
-                engine.context.system.schedule(storage, remind_at, f"{FOLDER}{int(expires_at)}/{path}")
+            if (remind_at := expires_at - days * _DAY_SECONDS) > now:
+                engine.context.system.schedule(storage, remind_at, f"{TASK_PREFIX}{int(expires_at)}/{path}")
                 return
 
 
-def remind(engine: SecretKeeper, storage: View, path: str, secret: Secret, until: str) -> None:
+def send_reminder(engine: KvBackend, storage: View, path: str, secret: Secret, until: str) -> None:
     """Publish a reminder that is due, and schedule the next one.
 
     ``until`` is the expiry time that the reminder was scheduled for. Nothing happens if it has changed since.
@@ -49,7 +49,7 @@ def remind(engine: SecretKeeper, storage: View, path: str, secret: Secret, until
         expires_at = expiry(secret.custom_metadata or {})
         if expires_at is None or until != str(int(expires_at)) or engine.context.system is None:
             return
-        days = round((expires_at - engine.clock.time()) / _DAY)
+        days = round((expires_at - engine.clock.time()) / _DAY_SECONDS)
         details = {"data_path": f"data/{path}", EXPIRES: rfc3339(expires_at), "days": str(days), "modified": "false"}
         engine.context.system.notify("kv-v2/expires", f"metadata/{path}", lambda: details, storage=storage)
         schedule(engine, storage, path, secret)

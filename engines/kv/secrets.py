@@ -23,25 +23,25 @@ from typing import Annotated
 
 from ...framework.clock import parse_rfc3339, rfc3339
 from ...framework.engine import Context
+from ...framework.kv_backend import KvBackend
 from ...framework.memo import Memo
 from ...framework.messages import Request
 from ...framework.params import Field, PageParams, Params
-from ...framework.secret_keeper import SecretKeeper
 from ...framework.storage import ReadView, View
 from . import reminders, v1
-from .logins import Logins
-from .records import Config, Secret, Version, Whole, is_readable, notes_in, parts
+from .records import Config, Secret, SecretWithHistory, Version, decode_custom_metadata, is_readable, unpack_version
+from .search_cache import SearchTextCache
 
 CONFIG = "config"
-_DEFAULTS = Config()
-_REMEMBERED = 1024  # Decoded metadata records. Decoding takes 1.5 us, and an entry takes up to 4 KB.
+_DEFAULT_CONFIG = Config()
+_CACHE_SIZE = 1024  # Decoded metadata records. Decoding takes 1.5 us, and an entry takes up to 4 KB.
 
 
 class SecretPath(Params):
     path: Annotated[str, Field("Where the secret is kept.")]
 
 
-class Folder(PageParams):
+class FolderParams(PageParams):
     path: Annotated[str, Field("The folder; empty for the top.")] = ""
 
 
@@ -53,16 +53,16 @@ def version_key(path: str, number: int) -> str:
     return f"versions/{path}/{number}"
 
 
-class Secrets(SecretKeeper):
+class SecretStore(KvBackend):
     """Loads, lists and stores the secrets of a KV version 2 mount."""
 
     family = "kv"
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._secrets = Memo(lambda _, raw: Secret.decode(raw), _REMEMBERED)
-        self._logins = Logins()
-        self._upgraded = ""  # the time in ``upgraded``, if there may be version 1 secrets
+        self._metadata_cache = Memo(lambda _, raw: Secret.decode(raw), _CACHE_SIZE)
+        self._search_cache = SearchTextCache()
+        self._upgrade_time = ""  # the time in ``upgraded``, if there may be version 1 secrets
 
     async def setup(self, storage: View) -> None:
         """Detect remaining version 1 secrets, and load or record the time of the upgrade if there are any."""
@@ -72,84 +72,84 @@ class Secrets(SecretKeeper):
         if time is None:
             time = rfc3339(self.clock.time()).encode()
             storage.put(v1.UPGRADED, time)
-        self._upgraded = time.decode()
+        self._upgrade_time = time.decode()
 
     async def config(self, storage: ReadView) -> Config:
         """Return the settings of the mount, or the defaults if none are stored."""
         raw = await storage.get(CONFIG)
-        return _DEFAULTS if raw is None else Config.load(raw)
+        return _DEFAULT_CONFIG if raw is None else Config.load(raw)
 
-    async def find(self, storage: ReadView, path: str) -> Secret | None:
+    async def load_secret(self, storage: ReadView, path: str) -> Secret | None:
         """Return the metadata of a secret, or None. A version 1 secret is presented as having a single version."""
         raw = await storage.get(metadata_key(path))
-        if raw is None and self._upgraded:
+        if raw is None and self._upgrade_time:
             if await storage.get(v1.PREFIX + path) is not None:
-                time = self._upgraded
+                time = self._upgrade_time
                 versions: dict[str, Version] = {"1": time}
                 return Secret(
                     created_time=time, updated_time=time, current_version=1, oldest_version=1, versions=versions
                 )
             raw = await storage.get(metadata_key(path))  # it may have been moved between the two reads
-        return None if raw is None else self._secrets(path, raw)
+        return None if raw is None else self._metadata_cache(path, raw)
 
-    async def take(self, storage: View, path: str) -> Secret | None:
+    async def load_for_update(self, storage: View, path: str) -> Secret | None:
         """Return the metadata of a secret that is about to change, first converting a version 1 secret to version 2."""
-        secret = await self.find(storage, path)
-        if self._upgraded and secret and (entry := await storage.get(v1.PREFIX + path)) is not None:
-            storage.put(version_key(path, 1), v1.data_of(entry))
+        secret = await self.load_secret(storage, path)
+        if self._upgrade_time and secret and (entry := await storage.get(v1.PREFIX + path)) is not None:
+            storage.put(version_key(path, 1), v1.entry_data(entry))
             storage.delete(v1.PREFIX + path)
-            self.save(storage, path, secret)
+            self.save_secret(storage, path, secret)
         return secret
 
-    def save(self, storage: View, path: str, secret: Secret) -> None:
+    def save_secret(self, storage: View, path: str, secret: Secret) -> None:
         """Store the metadata of a secret, and update the cache of decoded records."""
         raw = secret.encode()
         storage.put(metadata_key(path), raw)
-        self._secrets.remember(path, raw, secret)  # so that the next write need not decode it
+        self._metadata_cache.prime(path, raw, secret)  # so that the next write need not decode it
 
-    async def data(self, storage: ReadView, path: str, number: int) -> bytes | None:
+    async def load_data(self, storage: ReadView, path: str, number: int) -> bytes | None:
         """Return the data of a version as JSON text, or None if there is none."""
         key = version_key(path, number)
         raw = await storage.get(key)
-        if raw is None and self._upgraded:
+        if raw is None and self._upgrade_time:
             if (entry := await storage.get(v1.PREFIX + path)) is not None:
-                return v1.data_of(entry)
+                return v1.entry_data(entry)
             raw = await storage.get(key)  # it may have been moved between the two reads
         return raw
 
     async def children(self, storage: ReadView, prefix: str, after: str = "", limit: int = 0) -> list[str]:
         """Return the names of the secrets and subfolders in the folder ``prefix``, in byte order."""
         keys = await storage.list("metadata/" + prefix, after, limit)
-        if self._upgraded:
+        if self._upgrade_time:
             keys = sorted({*keys, *await storage.list(v1.PREFIX + prefix, after, limit)})
             keys = keys[:limit] if limit else keys
         return keys
 
     async def existing(self, req: Request, p: SecretPath) -> Secret | None:
         """Return the secret at the request's path, or None. This is the existence check of the write routes."""
-        return await self.find(req.storage, p.path)
+        return await self.load_secret(req.storage, p.path)
 
-    async def remove(self, storage: View, path: str) -> Whole | None:
+    async def remove_secret(self, storage: View, path: str) -> SecretWithHistory | None:
         """Delete a secret with its history from storage, and return what was deleted, or None if it did not exist."""
-        secret = await self.take(storage, path)
+        secret = await self.load_for_update(storage, path)
         if secret is None:
             return None
-        history = await self._whole(storage, path, secret)
+        history = await self._load_history(storage, path, secret)
         for number in secret.versions:
             storage.delete(version_key(path, int(number)))
         storage.delete(metadata_key(path))
         return history
 
-    async def _whole(self, storage: View, path: str, secret: Secret) -> Whole:
+    async def _load_history(self, storage: View, path: str, secret: Secret) -> SecretWithHistory:
         """Load the data of all remaining versions of ``secret``, and return it together with the metadata."""
-        data = {number: await self.data(storage, path, int(number)) for number in secret.versions}
-        return Whole(secret, {number: text for number, text in data.items() if text is not None})
+        data = {number: await self.load_data(storage, path, int(number)) for number in secret.versions}
+        return SecretWithHistory(secret, {number: text for number, text in data.items() if text is not None})
 
-    def put(self, storage: View, path: str, history: Whole) -> None:
+    def put_with_history(self, storage: View, path: str, history: SecretWithHistory) -> None:
         """Store a secret with its history at a path that has no secret, and schedule its expiry reminder."""
         for number, text in history.data.items():
             storage.put(version_key(path, int(number)), text)
-        self.save(storage, path, history.secret)
+        self.save_secret(storage, path, history.secret)
         reminders.schedule(self, storage, path, history.secret)
 
     # The KvBackend interface
@@ -160,23 +160,23 @@ class Secrets(SecretKeeper):
     def metadata_path(self, name: str) -> str:
         return f"metadata/{name}"
 
-    async def notes(self, storage: ReadView, name: str) -> Mapping[str, str]:
+    async def get_custom_metadata(self, storage: ReadView, name: str) -> Mapping[str, str]:
         """Return the custom metadata of a secret, for searching."""
         raw = await storage.get(metadata_key(name))
-        return {} if raw is None else notes_in(raw)  # a version 1 secret has none
+        return {} if raw is None else decode_custom_metadata(raw)  # a version 1 secret has none
 
-    async def logins(self, storage: ReadView, name: str) -> str:
+    async def searchable_logins(self, storage: ReadView, name: str) -> str:
         """Return the searchable usernames and addresses in the latest version of a secret, using the cache."""
         state = await storage.get(metadata_key(name)) or b""  # a version 1 secret has none, and does not change
         now = self.clock.time()
-        if (text := self._logins.known(name, state, now)) is not None:
+        if (text := self._search_cache.get(name, state, now)) is not None:
             return text
-        secret = await self.find(storage, name)
-        version = secret and secret.version(secret.current_version)
+        secret = await self.load_secret(storage, name)
+        version = secret and secret.get_version(secret.current_version)
         if not secret or not version or not is_readable(version, now):
             return ""
-        data = await self.data(storage, name, secret.current_version)
+        data = await self.load_data(storage, name, secret.current_version)
         if data is None:  # it has just been deleted
             return ""
-        deletion_time = parts(version)[1]
-        return await self._logins.learn(name, state, data, parse_rfc3339(deletion_time) if deletion_time else inf)
+        deletion_time = unpack_version(version)[1]
+        return await self._search_cache.add(name, state, data, parse_rfc3339(deletion_time) if deletion_time else inf)

@@ -17,19 +17,19 @@ from ...framework.clock import rfc3339
 from ...framework.engine import Context
 from ...framework.errors import InvalidRequest, NotFound, Unavailable, existing
 from ...framework.jsontext import loads
+from ...framework.kv_backend import ExportedSecret, KvBackend
 from ...framework.messages import Caller, Request, Response
 from ...framework.params import Field, Params
 from ...framework.routes import delete, list_, read, scan, update
-from ...framework.secret_keeper import Kept, SecretKeeper
 from ...framework.storage import ReadView, View
 from ...framework.wire import parse_duration
 from . import paths
-from .logins import Logins
-from .records import Secret, Whole
-from .texts import text_of
+from .records import Secret, SecretWithHistory
+from .search_cache import SearchTextCache
+from .serialization import serialize_data
 
 PREFIX, UPGRADED = "v1/", "upgraded"
-_DEFAULT_TTL = 2764800  # seconds; 32 days, Vault's own default
+_DEFAULT_TTL_SECONDS = 2764800  # seconds; 32 days, Vault's own default
 
 
 class SecretPath(Params):
@@ -40,7 +40,7 @@ class SecretData(SecretPath):
     open = True
 
 
-class KvV1(SecretKeeper):
+class KvV1(KvBackend):
     """Store arbitrary secrets, encrypted, each at a path of your choice.
 
     A write replaces the whole secret. If you need earlier versions, or updates with check-and-set, use version 2.
@@ -50,7 +50,7 @@ class KvV1(SecretKeeper):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._logins = Logins()
+        self._search_cache = SearchTextCache()
 
     async def hand_over(self, storage: View, options: Mapping[str, str]) -> None:
         """Record the upgrade time if the mount's new ``options`` select version 2, which blocks further writes here."""
@@ -73,12 +73,12 @@ class KvV1(SecretKeeper):
     @list_("{path:path}")
     async def list_secrets(self, req: Request, p: SecretPath) -> dict[str, Any]:
         """List the secrets and folders in a folder. Folders end in a slash."""
-        return {"keys": existing(await req.storage.list(PREFIX + paths.folder(p.path)))}
+        return {"keys": existing(await req.storage.list(PREFIX + paths.folder_prefix(p.path)))}
 
     @scan("{path:path}")
     async def scan_secrets(self, req: Request, p: SecretPath) -> dict[str, Any]:
         """List all secrets below a folder, at any depth."""
-        keys = await paths.scan(req.storage.list, PREFIX + paths.folder(p.path))
+        keys = await paths.scan(req.storage.list, PREFIX + paths.folder_prefix(p.path))
         return {"keys": keys} if keys else {}
 
     @update("{path:path}", exists="secret_exists")
@@ -92,15 +92,15 @@ class KvV1(SecretKeeper):
         paths.check_writable(p.path)
         if not p.extra:
             raise InvalidRequest("missing data fields")
-        await _check_version(req.storage)
-        req.storage.put(PREFIX + p.path, entry_of(p.extra, await text_of(req, p.extra)))
+        await _check_not_upgraded(req.storage)
+        req.storage.put(PREFIX + p.path, encode_entry(p.extra, await serialize_data(req, p.extra)))
         req.notify("kv-v1/write")
 
     @delete("{path:path}")
     async def delete_secret(self, req: Request, p: SecretPath) -> None:
         """Delete a secret. It is not an error if the secret does not exist."""
         if paths.is_secret(p.path):
-            await _check_version(req.storage)
+            await _check_not_upgraded(req.storage)
             req.storage.delete(PREFIX + p.path)
             req.notify("kv-v1/delete")
 
@@ -108,7 +108,7 @@ class KvV1(SecretKeeper):
         return paths.is_secret(p.path) and await req.storage.get(PREFIX + p.path) is not None
 
     def _default_ttl(self) -> int:
-        return self.context.system.default_ttl() if self.context.system else _DEFAULT_TTL
+        return self.context.system.default_ttl() if self.context.system else _DEFAULT_TTL_SECONDS
 
     # The KvBackend interface
 
@@ -120,29 +120,29 @@ class KvV1(SecretKeeper):
     async def children(self, storage: ReadView, prefix: str, after: str = "", limit: int = 0) -> list[str]:
         return await storage.list(PREFIX + prefix, after, limit)
 
-    async def logins(self, storage: ReadView, name: str) -> str:
+    async def searchable_logins(self, storage: ReadView, name: str) -> str:
         """Return the searchable usernames and addresses in a secret, using the cache."""
         entry = await storage.get(PREFIX + name)
         if entry is None:
             return ""
-        cached = self._logins.known(name, entry, 0)
-        return await self._logins.learn(name, entry, data_of(entry)) if cached is None else cached
+        cached = self._search_cache.get(name, entry, 0)
+        return await self._search_cache.add(name, entry, entry_data(entry)) if cached is None else cached
 
-    async def give(self, storage: ReadView, name: str, caller: Caller) -> Kept:
+    async def export_secret(self, storage: ReadView, name: str, caller: Caller) -> ExportedSecret:
         """Export a secret as a history with a single version, after authorizing the caller to read it."""
         await caller.ask("read", name)
         entry = await storage.get(PREFIX + name)
         assert entry is not None
         time = rfc3339(self.clock.time())  # Version 1 does not record when a secret was written.
         secret = Secret(created_time=time, updated_time=time, current_version=1, oldest_version=1, versions={"1": time})
-        return Kept(Whole(secret, {"1": data_of(entry)}), len(entry))
+        return ExportedSecret(SecretWithHistory(secret, {"1": entry_data(entry)}), len(entry))
 
-    async def receive(self, name: str, kept: Kept, caller: Caller) -> tuple[str, ...]:
+    async def import_secret(self, name: str, kept: ExportedSecret, caller: Caller) -> tuple[str, ...]:
         """Import an exported secret as ``name``, and return descriptions of the parts that were left out.
 
         Raises InvalidRequest if ``name`` exists, or unless the secret has exactly one version, with data.
         """
-        history: Whole = kept.content
+        history: SecretWithHistory = kept.content
         text = history.data.get(str(history.secret.current_version))
         if text is None or len(history.secret.versions) > 1:
             raise InvalidRequest("version 1 of the engine keeps only one version of a secret, and no deleted one")
@@ -155,23 +155,23 @@ class KvV1(SecretKeeper):
         await caller.ask("update", name, loads(text), store)
         return ("its custom metadata",) if history.secret.custom_metadata else ()
 
-    async def give_away(self, name: str, caller: Caller) -> None:
+    async def delete_moved_secret(self, name: str, caller: Caller) -> None:
         """Delete the source of a move, through a subrequest with the caller's permissions."""
         await caller.ask("delete", name)
 
 
-async def _check_version(storage: ReadView) -> None:
+async def _check_not_upgraded(storage: ReadView) -> None:
     """Raise Unavailable if the mount has been upgraded, because version 2 would not see this engine's writes."""
     if await storage.get(UPGRADED) is not None:
         raise Unavailable("the mount is changing to version 2; send the request again")
 
 
-def entry_of(data: Mapping[str, Any], text: bytes) -> bytes:
+def encode_entry(data: Mapping[str, Any], text: bytes) -> bytes:
     """Return the storage entry for a secret: its refresh hint and ``text``, which is ``data`` as JSON."""
     return _refresh_hint(data) + b"\n" + text
 
 
-def data_of(entry: bytes) -> bytes:
+def entry_data(entry: bytes) -> bytes:
     """Return the JSON data in a storage entry."""
     return entry.partition(b"\n")[2]
 

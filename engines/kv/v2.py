@@ -11,12 +11,12 @@ from ...framework.routes import delete, list_, patch, read, scan, update
 from .config import ConfigRoutes
 from .data import DataRoutes
 from .metadata import MetadataRoutes
-from .moving import Moving
+from .transfer import SecretTransfer
 from .versions import VersionRoutes
 
-_WRITTEN = {"data", "delete", "destroy", "metadata", "restore", "undelete"}
-_FOLDERS = {*_WRITTEN, "deleted", "detailed-metadata", "subkeys"}
-_COMMANDS = {"read": "get", "update": "put", "create": "put"}
+_WRITABLE_PREFIXES = {"data", "delete", "destroy", "metadata", "restore", "undelete"}
+_API_PREFIXES = {*_WRITABLE_PREFIXES, "deleted", "detailed-metadata", "subkeys"}
+_CLI_COMMANDS = {"read": "get", "update": "put", "create": "put"}
 
 
 class AnyPath(Params):
@@ -24,7 +24,7 @@ class AnyPath(Params):
     path: Annotated[str, Field("A path outside the API of this engine.")]
 
 
-class KvV2(ConfigRoutes, DataRoutes, MetadataRoutes, VersionRoutes, Moving):
+class KvV2(ConfigRoutes, DataRoutes, MetadataRoutes, VersionRoutes, SecretTransfer):
     """Store versioned secrets, encrypted, each at a path of your choice.
 
     Every write creates a new version. Versions can be read by number, deleted, undeleted and destroyed. When there are
@@ -37,20 +37,20 @@ class KvV2(ConfigRoutes, DataRoutes, MetadataRoutes, VersionRoutes, Moving):
     @update("{path:path}", hidden=True, writes=False)
     @patch("{path:path}", hidden=True, writes=False)
     @delete("{path:path}", hidden=True, writes=False)
-    async def other_path(self, req: Request, p: AnyPath) -> Response:
+    async def handle_invalid_path(self, req: Request, p: AnyPath) -> Response:
         """Return an explanatory error for a path or operation that this engine does not support.
 
         This helps clients that use version 1 paths on a version 2 mount.
         """
         first, slash, _ = p.path.partition("/")
         listing = req.op in ("list", "scan")
-        if (first in _FOLDERS and (slash or listing)) or (p.path == "config" and not listing):
+        if (first in _API_PREFIXES and (slash or listing)) or (p.path == "config" and not listing):
             raise UnsupportedOperation(MultipleErrors("unsupported operation").args[0])
-        if p.path in _WRITTEN:
+        if p.path in _WRITABLE_PREFIXES:
             hint = "Non-listing operations on the root of a K/V v2 mount are not supported."
         else:
             hint = (
                 "Invalid path for a versioned K/V secrets engine. See the API docs for the appropriate API endpoints "
-                f"to use. On the command line, use 'caveau kv {_COMMANDS.get(req.op, req.op)}' for this operation."
+                f"to use. On the command line, use 'caveau kv {_CLI_COMMANDS.get(req.op, req.op)}' for this operation."
             )
         return Response(status=404, warnings=[hint])

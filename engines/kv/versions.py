@@ -15,11 +15,11 @@ from ...framework.wire import COMMA_INTS
 from .authors import Author, author
 from .deleted import DeletedRoutes
 from .paths import check_writable
-from .records import Secret, Version, deleted_at, destroyed, is_readable, parts
+from .records import Secret, Version, is_readable, mark_destroyed, unpack_version, with_deletion_time
 from .secrets import SecretPath, version_key
 
 
-class ChosenVersions(SecretPath):
+class VersionsParams(SecretPath):
     versions: Annotated[list[int], Field(
         "Numbers of the versions; those that do not exist are ignored.", COMMA_INTS,
     )] = dataclasses.field(default_factory=list)  # fmt: skip
@@ -27,20 +27,20 @@ class ChosenVersions(SecretPath):
 
 class VersionRoutes(DeletedRoutes):
     @update("delete/{path:path}")
-    async def delete_versions(self, req: Request, p: ChosenVersions) -> None:
+    async def delete_versions(self, req: Request, p: VersionsParams) -> None:
         """Delete versions of a secret. Their data stays until it is destroyed or pruned, and can be undeleted."""
         now = self.clock.time()
         deleted = rfc3339(now)
-        await self._change(
+        await self._update_versions(
             req,
             p,
             "deleted_versions",
-            lambda _, version: deleted_at(version, deleted) if is_readable(version, now) else version,
+            lambda _, version: with_deletion_time(version, deleted) if is_readable(version, now) else version,
             author(req),
         )
 
     @update("undelete/{path:path}")
-    async def undelete_versions(self, req: Request, p: ChosenVersions) -> None:
+    async def undelete_versions(self, req: Request, p: VersionsParams) -> None:
         """Undelete versions of a secret.
 
         If versions are deleted automatically after some time, that time starts again.
@@ -49,30 +49,30 @@ class VersionRoutes(DeletedRoutes):
         now = self.clock.time()
 
         def restore(secret: Secret, version: Version) -> Version:
-            lifetime = secret.lifetime(config)
-            return deleted_at(version, rfc3339(now + lifetime) if lifetime else "")
+            lifetime = secret.version_lifetime(config)
+            return with_deletion_time(version, rfc3339(now + lifetime) if lifetime else "")
 
-        await self._change(req, p, "undeleted_versions", restore, author(req, "undelete"))
+        await self._update_versions(req, p, "undeleted_versions", restore, author(req, "undelete"))
 
     @update("destroy/{path:path}")
-    async def destroy_versions(self, req: Request, p: ChosenVersions) -> None:
+    async def destroy_versions(self, req: Request, p: VersionsParams) -> None:
         """Permanently destroy the data of the selected versions of a secret.
 
         This also destroys these versions of a deleted secret at the same path that could still be restored.
         """
         if not p.versions:
             raise InvalidRequest("no version number provided")
-        changed = await self._change(req, p, "destroyed_versions", lambda _, version: destroyed(version))
+        changed = await self._update_versions(req, p, "destroyed_versions", lambda _, version: mark_destroyed(version))
         for number in p.versions:
             req.storage.delete(version_key(p.path, number))
-        retained = await self.destroy_kept(req.storage, p.path, p.versions)
+        retained = await self.destroy_retained_versions(req.storage, p.path, p.versions)
         if retained is not None and not changed:
             _notify(req, p, "destroyed_versions", retained)
 
-    async def _change(
+    async def _update_versions(
         self,
         req: Request,
-        p: ChosenVersions,
+        p: VersionsParams,
         event_field: str,
         change: Callable[[Secret, Version], Version],
         version_author: Author = "",
@@ -85,12 +85,12 @@ class VersionRoutes(DeletedRoutes):
         check_writable(p.path)
         if not p.versions:
             raise InvalidRequest("No version number provided")
-        secret = await self.take(req.storage, p.path)
+        secret = await self.load_for_update(req.storage, p.path)
         if secret is None:
             return False
         selected = set(map(str, p.versions))
         versions = {
-            number: change(secret, version) if number in selected and not parts(version)[2] else version
+            number: change(secret, version) if number in selected and not unpack_version(version)[2] else version
             for number, version in secret.versions.items()
         }
         if versions == secret.versions:
@@ -98,16 +98,16 @@ class VersionRoutes(DeletedRoutes):
         if version_author:
             touched = [number for number, version in versions.items() if version != secret.versions[number]]
             deleted_by = version_author if event_field == "deleted_versions" else ""
-            secret = secret.changed(
+            secret = secret.copy_with(
                 deleted_by={**secret.deleted_by, **dict.fromkeys(touched, deleted_by)}, last_updated_by=version_author
             )
-        secret = secret.changed(versions=versions)
-        self.save(req.storage, p.path, secret)
+        secret = secret.copy_with(versions=versions)
+        self.save_secret(req.storage, p.path, secret)
         _notify(req, p, event_field, secret)
         return True
 
 
-def _notify(req: Request, p: ChosenVersions, event_field: str, secret: Secret) -> None:
+def _notify(req: Request, p: VersionsParams, event_field: str, secret: Secret) -> None:
     """Publish the event for a delete, undelete or destroy request, with its version numbers under ``event_field``."""
     details = {"data_path": f"data/{p.path}", event_field: str(p.versions)}
-    req.notify(f"kv-v2/{req.path.partition('/')[0]}", lambda: secret.event(**details))
+    req.notify(f"kv-v2/{req.path.partition('/')[0]}", lambda: secret.event_metadata(**details))

@@ -16,9 +16,9 @@ from ...framework.records import dataclass
 from ...framework.schedules import AutomatedRotation
 
 KEY = "config"
-_ATTRIBUTES = {"openldap": "cn", "ad": "userPrincipalName", "racf": "racfid"}
-_ATTRIBUTE = re.compile(r"[A-Za-z0-9][\w.;-]*", re.ASCII)
-_KINDS = ("password", "phrase")
+_USER_ATTRIBUTE_BY_SCHEMA = {"openldap": "cn", "ad": "userPrincipalName", "racf": "racfid"}
+_ATTRIBUTE_NAME = re.compile(r"[A-Za-z0-9][\w.;-]*", re.ASCII)
+_CREDENTIAL_TYPES = ("password", "phrase")
 _REPLICATION_SECONDS = 86400.0  # How long some replicas may accept only the previous password.
 _ONLY_IF_SET = ("password_policy", "length", "self_managed")
 
@@ -27,7 +27,7 @@ _ONLY_IF_SET = ("password_policy", "length", "self_managed")
 class Config(AutomatedRotation, DirectorySettings):
     """The stored configuration. The rotation schedule applies to ``bindpass``."""
 
-    url: shared.Url = shared.LOCAL
+    url: shared.Url = shared.DEFAULT_URL
     binddn: Annotated[
         str, Field("DN of the account that manages the others; with upndomain, its name without the domain.")
     ] = ""
@@ -38,11 +38,14 @@ class Config(AutomatedRotation, DirectorySettings):
     ] = ""
     upndomain: Annotated[str, Field("Domain of the accounts in Active Directory: log in as BINDDN@UPNDOMAIN.")] = ""
     schema: Annotated[
-        str, Field("Kind of directory: openldap, ad for Active Directory, or racf.", choices=tuple(_ATTRIBUTES))
+        str,
+        Field(
+            "Kind of directory: openldap, ad for Active Directory, or racf.", choices=tuple(_USER_ATTRIBUTE_BY_SCHEMA)
+        ),
     ] = "openldap"
-    credential_type: Annotated[str, Field("For racf: change passwords or password phrases.", choices=_KINDS)] = (
-        "password"
-    )
+    credential_type: Annotated[
+        str, Field("For racf: change passwords or password phrases.", choices=_CREDENTIAL_TYPES)
+    ] = "password"
     password_policy: Annotated[str, Field("Password policy for new passwords.")] = ""
     length: Annotated[int, Field("Length of new passwords without a policy.", deprecated=True)] = 0
     starttls: shared.StartTls = False
@@ -66,7 +69,7 @@ class Config(AutomatedRotation, DirectorySettings):
     @property
     def user_attribute(self) -> str:
         """The attribute that holds usernames: ``userattr``, or the default for the schema."""
-        return self.userattr or _ATTRIBUTES[self.schema]
+        return self.userattr or _USER_ATTRIBUTE_BY_SCHEMA[self.schema]
 
     @property
     def bind_name(self) -> str:
@@ -97,7 +100,7 @@ class Config(AutomatedRotation, DirectorySettings):
                 raise InvalidRequest("self_managed and binddn or bindpass are mutually exclusive")
         elif not self.binddn:
             raise InvalidRequest("binddn is required: the account that manages the others")
-        if not _ATTRIBUTE.fullmatch(self.user_attribute):
+        if not _ATTRIBUTE_NAME.fullmatch(self.user_attribute):
             raise InvalidRequest(f"userattr {self.userattr[:64]!r} is not the name of an attribute")
         if self.password_policy and self.length:
             raise InvalidRequest("cannot set both 'password_policy' and 'length'")

@@ -10,43 +10,43 @@ from typing import Any
 from ...framework import Intent, Lease, Request, Response, read, recover, renew, revoke
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, existing
-from ..accounts import Refused
-from ..failures import telling_failure
+from ..accounts import ChangeRejected
+from ..failures import notify_on_failure
 from ..name_templates import render
-from .ldif import FilledChange, parse
+from .ldif import RenderedChange, parse
 from .names import NestedName
-from .roles import USERNAME, Role, RoleRoutes
+from .roles import DEFAULT_USERNAME_TEMPLATE, Role, RoleRoutes
 
-_SPECIAL = re.compile(r'[,+"\\<>;=#\x00-\x1f]')  # Characters with a special meaning in DNs.
+_DN_SPECIAL_CHARACTERS = re.compile(r'[,+"\\<>;=#\x00-\x1f]')  # Characters with a special meaning in DNs.
 
 
 class CredentialRoutes(RoleRoutes):
     @read("creds/{name:nested}", writes=True, external=True)
     async def create_account(self, req: Request, p: NestedName) -> Response:
         """Create a dynamic account in the directory. It is deleted when its lease expires or is revoked."""
-        role = existing(await self._role_now(p.name))
-        with telling_failure(self.system, ["ldap/creds-create"], req.path, {"name": p.name}):
-            response = await self._create(req, p.name, role)
+        role = existing(await self._load_latest_role(p.name))
+        with notify_on_failure(self.system, ["ldap/creds-create"], req.path, {"name": p.name}):
+            response = await self._create_account(req, p.name, role)
         req.notify("ldap/creds-create", lambda: {"name": p.name})
         return response
 
-    async def _create(self, req: Request, name: str, role: Role) -> Response:
+    async def _create_account(self, req: Request, name: str, role: Role) -> Response:
         """Create an account from the role's ``creation_ldif``, and return its credentials with a lease."""
-        now, config = self.clock.time(), await self.config()
+        now, config = self.clock.time(), await self.require_config()
         if config.self_managed:
             raise InvalidRequest("the mount is self-managed, so it has no account that could create others")
         # The client controls its display name, which must not affect where in the directory the account is created.
-        display_name = _SPECIAL.sub("_", req.client.display_name if req.client else "")
+        display_name = _DN_SPECIAL_CHARACTERS.sub("_", req.client.display_name if req.client else "")
         names = {"DisplayName": display_name, "RoleName": name}
-        username = render(role.username_template or USERNAME, names, now)
-        password = await self.new_password(config, role.password_policy)
+        username = render(role.username_template or DEFAULT_USERNAME_TEMPLATE, names, now)
+        password = await self.generate_password(config, role.password_policy)
         lease = Lease("creds", role.default_ttl, role.max_ttl)
         expiration = now + self.system.lease_ttl(lease)
         fields = {
             **names, "Username": username, "IssueTime": rfc3339(int(now)), "IssueTimeSeconds": str(int(now)),
             "ExpirationTime": rfc3339(int(expiration)), "ExpirationTimeSeconds": str(int(expiration)),
         }  # fmt: skip
-        changes = _filled(role.creation_ldif, fields | {"Password": password}, now)
+        changes = _render_ldif(role.creation_ldif, fields | {"Password": password}, now)
         if ".Password" in role.deletion_ldif + role.rollback_ldif:
             fields["Password"] = password
         internal = {
@@ -56,22 +56,24 @@ class CredentialRoutes(RoleRoutes):
             "fields": fields,
         }
         async with self.locks(f"creds/{username.lower()}"):
-            await self._apply(req, changes, internal)
+            await self._apply_creation(req, changes, internal)
         data = {"username": username, "password": password, "distinguished_names": [change.dn for change in changes]}
         return Response(data=data, lease=replace(lease, internal=internal))
 
-    async def _apply(self, req: Request, changes: Sequence[FilledChange], internal: Mapping[str, Any]) -> None:
+    async def _apply_creation(
+        self, req: Request, changes: Sequence[RenderedChange], internal: Mapping[str, Any]
+    ) -> None:
         """Record the creation intent, and apply the LDIF changes for a new account.
 
         Raises InvalidRequest if an entry to add already exists, because a rollback would then delete it.
         """
         added = [change.dn for change in changes if change.kind == "add"]
-        if existing_dn := await self.ask(lambda directory: directory.existing(added)):
+        if existing_dn := await self.run_in_directory(lambda directory: directory.first_existing_dn(added)):
             raise InvalidRequest(
                 f"the entry {existing_dn!r} exists already: add {{{{random 10}}}} to username_template"
             )
         await req.intend("creds", internal)
-        await self.ask(lambda directory: directory.apply(changes))
+        await self.run_in_directory(lambda directory: directory.apply(changes))
 
     @renew("creds")
     async def extend_account(self, req: Request, lease: Lease, increment: int) -> Lease:
@@ -87,35 +89,35 @@ class CredentialRoutes(RoleRoutes):
         """
         internal = lease.internal
         try:
-            await self._undo(internal["deletion_ldif"], internal["fields"])
-        except (Refused, InvalidRequest):
-            role = await self._role_now(internal["name"])
+            await self._apply_deletion(internal["deletion_ldif"], internal["fields"])
+        except (ChangeRejected, InvalidRequest):
+            role = await self._load_latest_role(internal["name"])
             if role is None or role.deletion_ldif == internal["deletion_ldif"]:
                 raise
-            await self._undo(role.deletion_ldif, internal["fields"])
+            await self._apply_deletion(role.deletion_ldif, internal["fields"])
 
     @recover("creds")
-    async def undo_creation(self, req: Request, intent: Intent) -> None:
+    async def roll_back_creation(self, req: Request, intent: Intent) -> None:
         """Delete the account that a failed request may have created."""
         details = intent.details
-        await self._undo(details["rollback_ldif"] or details["deletion_ldif"], details["fields"])
+        await self._apply_deletion(details["rollback_ldif"] or details["deletion_ldif"], details["fields"])
 
-    async def _role_now(self, name: str) -> Role | None:
+    async def _load_latest_role(self, name: str) -> Role | None:
         """Load a role outside the request's transaction, for the same reason as in ``require_config``."""
         return await self.system.transact(lambda view: self.role(view, name))
 
-    async def _undo(self, ldif: str, fields: Mapping[str, str]) -> None:
+    async def _apply_deletion(self, ldif: str, fields: Mapping[str, str]) -> None:
         """Render and apply a deletion or rollback LDIF, ignoring changes that are already in effect."""
-        changes = _filled(ldif, {"Password": "", **fields}, self.clock.time())
-        await self.ask(lambda directory: directory.undo(changes))
+        changes = _render_ldif(ldif, {"Password": "", **fields}, self.clock.time())
+        await self.run_in_directory(lambda directory: directory.apply_best_effort(changes))
 
 
-def _filled(ldif: str, fields: Mapping[str, str], now: float) -> list[FilledChange]:
+def _render_ldif(ldif: str, fields: Mapping[str, str], now: float) -> list[RenderedChange]:
     """Parse an LDIF template, and return its changes rendered with ``fields``."""
-    return [change.fill(fields, now) for change in parse(ldif)]
+    return [change.render(fields, now) for change in parse(ldif)]
 
 
-def adopted(internal: Mapping[str, Any]) -> dict[str, Any]:
+def convert_lease_data(internal: Mapping[str, Any]) -> dict[str, Any]:
     """Convert the ``internal`` data of a Vault or OpenBao lease to this engine's format."""
     fields = {name: str(value) for name, value in (internal.get("template_data") or {}).items()}
     ldif = internal.get("deletion_ldif") or ""

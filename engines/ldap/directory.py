@@ -9,14 +9,14 @@ import ldap3
 from ldap3.utils.conv import escape_filter_chars
 
 from ...framework.errors import InvalidRequest
-from ...framework.ldap.connection import ANY, DirectoryConnection, DirectoryError
+from ...framework.ldap.connection import MATCH_ALL_FILTER, DirectoryConnection, DirectoryError
 from .config import Config
-from .ldif import FilledChange
+from .ldif import RenderedChange
 
-_WAYS = {"add": ldap3.MODIFY_ADD, "delete": ldap3.MODIFY_DELETE, "replace": ldap3.MODIFY_REPLACE}
-_NO_OBJECT = 32
+_MODIFY_OPERATIONS = {"add": ldap3.MODIFY_ADD, "delete": ldap3.MODIFY_DELETE, "replace": ldap3.MODIFY_REPLACE}
+_NO_SUCH_OBJECT = 32
 _UNSUPPORTED = (2, 53)  # protocolError, unwillingToPerform
-_UNDONE = (16, _NO_OBJECT, 20, 68)
+_ALREADY_APPLIED_CODES = (16, _NO_SUCH_OBJECT, 20, 68)
 """Result codes (RFC 4511, appendix A) that mean a change is already in effect: the value or entry does not exist, or
 already exists.
 """
@@ -33,27 +33,27 @@ class Directory(DirectoryConnection):
         self._config = config
         self._passwords = passwords
 
-    def check(self, username: str, dn: str) -> str:
+    def resolve_managed_dn(self, username: str, dn: str) -> str:
         """Return the DN of an account. Raises InvalidRequest if it does not exist or is the bind account."""
         with self.connected():
-            self._bind_own()
-            account_dn, bind_dn = self._find(username, dn), self._config.binddn
+            self._bind_as_root()
+            account_dn, bind_dn = self._find_dn(username, dn), self._config.binddn
             # Some directories hide the bind account, or have no entry for it.
             with contextlib.suppress(InvalidRequest):
-                bind_dn = self._find(bind_dn, bind_dn)
+                bind_dn = self._find_dn(bind_dn, bind_dn)
             if account_dn.lower() == bind_dn.lower():
                 raise InvalidRequest("this is the account of binddn: change its password with rotate-root")
             return account_dn
 
-    def accepts(self, username: str, dn: str, password: str) -> bool:
+    def can_bind(self, username: str, dn: str, password: str) -> bool:
         """Return whether a bind as the account succeeds with this password."""
         with self.connected():
             if "=" not in dn:
-                self._bind_own()
-                dn = self._find(username, dn)
+                self._bind_as_root()
+                dn = self._find_dn(username, dn)
             return self.bind(dn, password)
 
-    def accepts_own(self, password: str) -> bool:
+    def accepts_bind_password(self, password: str) -> bool:
         """Return whether a bind as ``binddn`` succeeds with this password."""
         with self.connected():
             return self.bind(self._config.bind_name, password)
@@ -61,67 +61,67 @@ class Directory(DirectoryConnection):
     def set_password(self, username: str, dn: str, new: str) -> None:
         """Reset the password of an account, using the bind account's privileges."""
         with self.connected():
-            self._bind_own()
-            self._change(self._find(username, dn), new)
+            self._bind_as_root()
+            self._modify_password(self._find_dn(username, dn), new)
 
-    def set_own_password(self, new: str) -> None:
+    def set_bind_password(self, new: str) -> None:
         """Change the password of the bind account."""
         with self.connected():
-            old = self._bind_own()
+            old = self._bind_as_root()
             name = self._config.binddn
-            self._change(name if "=" in name else self._find(name, ""), new, old)
+            self._modify_password(name if "=" in name else self._find_dn(name, ""), new, old)
 
     def change_password(self, dn: str, old: str, new: str) -> None:
         """Bind as ``dn`` with its old password, and change it to the new one."""
         with self.connected():
             if not self.bind(dn, old):
                 raise DirectoryError(f"the directory does not accept the password of {dn!r}")
-            self._change(dn, new, old)
+            self._modify_password(dn, new, old)
 
-    def existing(self, names: Iterable[str]) -> str:
+    def first_existing_dn(self, names: Iterable[str]) -> str:
         """Return the first of these DNs that exists, or an empty string if none does."""
         with self.connected():
-            self._bind_own()
-            return next((dn for dn in names if self._exists(dn)), "")
+            self._bind_as_root()
+            return next((dn for dn in names if self._canonical_dn(dn)), "")
 
-    def apply(self, changes: Sequence[FilledChange]) -> None:
+    def apply(self, changes: Sequence[RenderedChange]) -> None:
         """Apply changes in order, and raise DirectoryError at the first that fails."""
         with self.connected():
-            self._bind_own()
+            self._bind_as_root()
             for change in changes:
                 if self._apply(change):
                     raise DirectoryError(f"{change.kind} of {change.dn!r} failed: {self.result}")
 
-    def undo(self, changes: Sequence[FilledChange]) -> None:
+    def apply_best_effort(self, changes: Sequence[RenderedChange]) -> None:
         """Apply all changes, continuing after failures, and then raise DirectoryError if any failed.
 
         A change that is already in effect does not count as a failure.
         """
         with self.connected():
-            self._bind_own()
-            problems = [problem for change in changes if (problem := self._undo(change))]
+            self._bind_as_root()
+            problems = [problem for change in changes if (problem := self._try_apply(change))]
         if problems:
             raise DirectoryError("; ".join(problems))
 
-    def _bind_own(self) -> str:
+    def _bind_as_root(self) -> str:
         """Bind as ``binddn``, and return the password that worked."""
         return self.bind_with_any(self._config.bind_name, self._passwords)
 
-    def _find(self, username: str, dn: str) -> str:
+    def _find_dn(self, username: str, dn: str) -> str:
         """Return the DN of an account: ``dn`` if it is a full DN, otherwise the result of a search below ``userdn``.
 
         Raises InvalidRequest unless there is exactly one such entry.
         """
         if "=" in dn:
-            if not (canonical_dn := self._exists(dn)):
+            if not (canonical_dn := self._canonical_dn(dn)):
                 raise InvalidRequest(f"the directory has no entry {dn[:256]!r}")
             return canonical_dn
         config, name = self._config, dn or username
         if config.user_attribute.lower() != "userprincipalname":
-            entries = self._named(config.user_attribute, name)
-        elif not (entries := self._named(config.user_attribute, config.principal(name))):
+            entries = self._search_users(config.user_attribute, name)
+        elif not (entries := self._search_users(config.user_attribute, config.principal(name))):
             # Administrators and older accounts have no such attribute, but can log in as if they had it.
-            entries = self._named("sAMAccountName", name.partition("@")[0].rpartition("\\")[2])
+            entries = self._search_users("sAMAccountName", name.partition("@")[0].rpartition("\\")[2])
         if len(entries) != 1:
             raise InvalidRequest(
                 f"expected one entry with {config.user_attribute}={name[:64]} below userdn {config.userdn!r}, but "
@@ -129,19 +129,19 @@ class Directory(DirectoryConnection):
             )
         return entries[0][0]
 
-    def _named(self, attribute: str, name: str) -> Sequence[tuple[str, object]]:
+    def _search_users(self, attribute: str, name: str) -> Sequence[tuple[str, object]]:
         """Return the entries below ``userdn`` whose ``attribute`` equals ``name``."""
         return self.search(self._config.userdn, f"({attribute}={escape_filter_chars(name)})", [])
 
-    def _exists(self, dn: str) -> str:
+    def _canonical_dn(self, dn: str) -> str:
         """Return the DN of an entry as the directory spells it, or an empty string if the entry does not exist."""
-        self.connection.search(dn, ANY, search_scope=ldap3.BASE, attributes=[ldap3.NO_ATTRIBUTES])
-        if self.connection.result["result"] not in (0, _NO_OBJECT):
+        self.connection.search(dn, MATCH_ALL_FILTER, search_scope=ldap3.BASE, attributes=[ldap3.NO_ATTRIBUTES])
+        if self.connection.result["result"] not in (0, _NO_SUCH_OBJECT):
             raise DirectoryError(f"a search for {dn!r} failed: {self.result}")
         entries = self.connection.response if self.connection.result["result"] == 0 else ()
         return next((str(entry.get("dn", dn)) for entry in entries or ()), "")
 
-    def _change(self, dn: str, new: str, old: str | None = None) -> None:
+    def _modify_password(self, dn: str, new: str, old: str | None = None) -> None:
         """Change the password of an entry in the way that the schema requires. Raises DirectoryError on failure.
 
         ``old`` is the current password, which is given if the account is changing its own.
@@ -154,26 +154,26 @@ class Directory(DirectoryConnection):
                 succeeded = change(dn, new)  # an administrator's reset
         elif config.schema == "racf":
             attribute = "racfPassPhrase" if config.credential_type == "phrase" else "racfPassword"
-            succeeded = self._replace(dn, {attribute: new, "racfAttributes": "noexpired"})
+            succeeded = self._replace_attributes(dn, {attribute: new, "racfAttributes": "noexpired"})
         # Prefer the Password Modify operation (RFC 3062), which hashes the password, but is not always supported.
         else:
             succeeded = extend.standard.modify_password(dn, old.encode() if old else None, new.encode())
             if not succeeded and self.connection.result["result"] in _UNSUPPORTED:
-                succeeded = self._replace(dn, {"userPassword": new})
+                succeeded = self._replace_attributes(dn, {"userPassword": new})
         if not succeeded:
             raise DirectoryError(f"the password of {dn!r} was not changed: {first_error or self.result}")
 
-    def _replace(self, dn: str, values: dict[str, str]) -> bool:
+    def _replace_attributes(self, dn: str, values: dict[str, str]) -> bool:
         """Replace attributes of an entry, and return whether that succeeded."""
         changes = {name: [(ldap3.MODIFY_REPLACE, [value.encode()])] for name, value in values.items()}
         return bool(self.connection.modify(dn, changes))
 
-    def _undo(self, change: FilledChange) -> str:
+    def _try_apply(self, change: RenderedChange) -> str:
         """Apply a change, and return an error message, or an empty string if it succeeded or was already in effect."""
-        succeeded = self._apply(change) in (0, *_UNDONE)
+        succeeded = self._apply(change) in (0, *_ALREADY_APPLIED_CODES)
         return "" if succeeded else f"{change.kind} of {change.dn!r} failed: {self.result}"
 
-    def _apply(self, change: FilledChange) -> int:
+    def _apply(self, change: RenderedChange) -> int:
         """Apply a change, and return the LDAP result code."""
         if change.kind == "add":
             self.connection.add(change.dn, attributes={name: list(values) for _, name, values in change.parts})
@@ -182,6 +182,6 @@ class Directory(DirectoryConnection):
         else:
             changes: dict[str, list[tuple[str, list[bytes]]]] = {}
             for operation, name, values in change.parts:
-                changes.setdefault(name, []).append((_WAYS[operation], list(values)))
+                changes.setdefault(name, []).append((_MODIFY_OPERATIONS[operation], list(values)))
             self.connection.modify(change.dn, changes)
         return int(self.connection.result["result"])

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from .check_outs import CheckOutRoutes
-from .credentials import CredentialRoutes, adopted
-from .lent_accounts import ADOPTED
+from .credentials import CredentialRoutes, convert_lease_data
+from .library_accounts import MIGRATED_CHECK_OUT_ID
 from .static_roles import StaticRoleRoutes
 
 
@@ -19,8 +19,8 @@ class Ldap(CredentialRoutes, StaticRoleRoutes, CheckOutRoutes):
 
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:
         if secret_type == "creds":
-            return "creds", adopted(internal)
+            return "creds", convert_lease_data(internal)
         if "service_account_name" in internal:
             names = {name: internal[name] for name in ("set_name", "service_account_name")}
-            return "check-out", {**names, "check_out": ADOPTED}
+            return "check-out", {**names, "check_out": MIGRATED_CHECK_OUT_ID}
         return None

@@ -15,7 +15,7 @@ from ...framework.records import dataclass
 from .. import name_templates
 
 _LINE = re.compile(r"([A-Za-z][\w.;-]*|\d[\d.]*)(:<|::?) *(.*)", re.DOTALL)
-_WAYS = ("add", "delete", "replace")
+_MODIFY_OPERATIONS = ("add", "delete", "replace")
 _Parts = tuple[tuple[str, str, tuple["Value", ...]], ...]
 
 
@@ -26,7 +26,7 @@ class Value:
     template: str
     encoded: bool = False
 
-    def fill(self, fields: Mapping[str, str], now: float) -> bytes:
+    def render(self, fields: Mapping[str, str], now: float) -> bytes:
         """Render the template, decoding the result if it is base64. Raises InvalidRequest if either fails."""
         text = name_templates.render_text(self.template, fields, now)
         if self.encoded:
@@ -46,16 +46,16 @@ class Change:
     dn: Value
     parts: _Parts = ()
 
-    def fill(self, fields: Mapping[str, str], now: float) -> FilledChange:
+    def render(self, fields: Mapping[str, str], now: float) -> RenderedChange:
         """Render the DN and all values of the change. Raises InvalidRequest if a template fails."""
         parts = [
-            (operation, name, [value.fill(fields, now) for value in values]) for operation, name, values in self.parts
+            (operation, name, [value.render(fields, now) for value in values]) for operation, name, values in self.parts
         ]
-        return FilledChange(self.kind, self.dn.fill(fields, now).decode(errors="replace").strip(), parts)
+        return RenderedChange(self.kind, self.dn.render(fields, now).decode(errors="replace").strip(), parts)
 
 
 @dataclass(frozen=True, slots=True)
-class FilledChange:
+class RenderedChange:
     """A ``Change`` whose templates have been rendered."""
 
     kind: str
@@ -67,11 +67,11 @@ def parse(text: str) -> list[Change]:
     """Parse LDIF text into change templates. Raises InvalidRequest if it is malformed."""
     changes: list[Change] = []
     record: list[_Line] = []
-    for line in [*_lines(base64text.bare(dedent(text.replace("\r\n", "\n")))), _Line(0, "")]:
+    for line in [*_unfold_lines(base64text.strip_file_text(dedent(text.replace("\r\n", "\n")))), _Line(0, "")]:
         if line.text.strip():
             record.append(line)
         elif record:
-            changes.append(_change(record))
+            changes.append(_parse_record(record))
             record = []
     return changes
 
@@ -81,21 +81,21 @@ class _Line:
     number: int
     text: str
 
-    def wrong(self, problem: str) -> InvalidRequest:
+    def make_error(self, problem: str) -> InvalidRequest:
         """Return an InvalidRequest that reports ``problem`` with this line's number."""
         return InvalidRequest(f"LDIF, line {self.number}: {problem}")
 
-    def read(self) -> tuple[str, Value]:
+    def parse(self) -> tuple[str, Value]:
         """Parse the line into its name and value. Raises InvalidRequest if it is malformed or refers to a URL."""
         match = _LINE.fullmatch(self.text)
         if match is None:
-            raise self.wrong("it must have the form NAME: VALUE, or NAME:: VALUE for base64")
+            raise self.make_error("it must have the form NAME: VALUE, or NAME:: VALUE for base64")
         if match[2] == ":<":
-            raise self.wrong("values cannot come from files or URLs")
+            raise self.make_error("values cannot come from files or URLs")
         return match[1], Value(match[3], encoded=match[2] == "::")
 
 
-def _lines(text: str) -> list[_Line]:
+def _unfold_lines(text: str) -> list[_Line]:
     """Return the unfolded lines, without comments and the version line. A leading space continues the previous line."""
     lines: list[_Line] = []
     for number, line in enumerate(text.split("\n"), 1):
@@ -106,35 +106,35 @@ def _lines(text: str) -> list[_Line]:
     return [line for line in lines if not line.text.startswith(("#", "version:"))]
 
 
-def _change(record: Sequence[_Line]) -> Change:
+def _parse_record(record: Sequence[_Line]) -> Change:
     """Parse the lines of one LDIF record. Raises InvalidRequest if they are malformed."""
-    name, dn = record[0].read()
+    name, dn = record[0].parse()
     if name.lower() != "dn":
-        raise record[0].wrong("a change begins with dn:")
+        raise record[0].make_error("a change begins with dn:")
     kind, rest = "add", list(record[1:])
     if rest and rest[0].text.lower().startswith("changetype:"):
         kind = rest.pop(0).text.partition(":")[2].strip().lower()
     if kind == "add":
-        return Change(kind, dn, _attributes(rest, record[0]))
+        return Change(kind, dn, _parse_attributes(rest, record[0]))
     if kind == "modify":
-        return Change(kind, dn, tuple(_modifications(rest)))
+        return Change(kind, dn, tuple(_parse_modifications(rest)))
     if kind == "delete" and not rest:
         return Change(kind, dn)
-    raise record[0].wrong("changetype must be add, modify or delete, and nothing follows delete")
+    raise record[0].make_error("changetype must be add, modify or delete, and nothing follows delete")
 
 
-def _attributes(lines: Sequence[_Line], first: _Line) -> _Parts:
+def _parse_attributes(lines: Sequence[_Line], first: _Line) -> _Parts:
     """Parse the attributes of an ``add`` record. ``first`` is its ``dn:`` line, for error messages."""
     attributes: dict[str, list[Value]] = {}
     for line in lines:
-        name, value = line.read()
+        name, value = line.parse()
         attributes.setdefault(name, []).append(value)
     if not attributes:
-        raise first.wrong("the entry has no attributes")
+        raise first.make_error("the entry has no attributes")
     return tuple(("add", name, tuple(values)) for name, values in attributes.items())
 
 
-def _modifications(lines: Sequence[_Line]) -> Iterator[tuple[str, str, tuple[Value, ...]]]:
+def _parse_modifications(lines: Sequence[_Line]) -> Iterator[tuple[str, str, tuple[Value, ...]]]:
     """Yield the operation, attribute and values of each part of a ``modify`` record. Parts end with a ``-`` line."""
     operation, attribute, values = "", "", list[Value]()
     for line in lines:
@@ -143,13 +143,13 @@ def _modifications(lines: Sequence[_Line]) -> Iterator[tuple[str, str, tuple[Val
                 yield operation, attribute, tuple(values)
             operation = ""
             continue
-        name, value = line.read()
+        name, value = line.parse()
         if not operation:
-            if name.lower() not in _WAYS:
-                raise line.wrong("a modification begins with add:, delete: or replace:")
+            if name.lower() not in _MODIFY_OPERATIONS:
+                raise line.make_error("a modification begins with add:, delete: or replace:")
             operation, attribute, values = name.lower(), value.template.strip(), []
         elif name.lower() != attribute.lower():
-            raise line.wrong(f"a value of {attribute[:64]} must follow, or a line with only -")
+            raise line.make_error(f"a value of {attribute[:64]} must follow, or a line with only -")
         else:
             values.append(value)
     if operation:

@@ -16,14 +16,14 @@ from ...framework.errors import InvalidRequest
 from ...framework.storage import ReadView, View
 
 
-def _quoted(name: str) -> str:
+def _key_segment(name: str) -> str:
     """Return a username or DN as a storage key segment: lowercased and URL-quoted."""
     return quote(name.lower(), safe="@")
 
 
-async def check_free(view: ReadView, username: str, dn: str, owner: str) -> None:
+async def check_unclaimed(view: ReadView, username: str, dn: str, owner: str) -> None:
     """Raise InvalidRequest if the account has an owner other than ``owner``, or is managed under another name."""
-    name, name_for_dn = _quoted(username), await view.get(f"entries/{_quoted(dn)}")
+    name, name_for_dn = _key_segment(username), await view.get(f"entries/{_key_segment(dn)}")
     for candidate in {name, name_for_dn.decode() if name_for_dn else name}:
         raw = await view.get(f"managed/{candidate}")
         if raw is not None and (candidate, raw.decode()) != (name, owner):
@@ -32,19 +32,19 @@ async def check_free(view: ReadView, username: str, dn: str, owner: str) -> None
 
 def claim(view: View, username: str, owner: str) -> None:
     """Record ``owner`` (``static-role/NAME`` or ``library/NAME``) as the owner of an account."""
-    view.put(f"managed/{_quoted(username)}", owner.encode())
+    view.put(f"managed/{_key_segment(username)}", owner.encode())
 
 
-def claim_entry(view: View, username: str, dn: str) -> None:
+def claim_dn(view: View, username: str, dn: str) -> None:
     """Record the DN of an account. The record has an effect only while the account has an owner."""
-    view.put(f"managed/{_quoted(username)}/entry", dn.encode())
-    view.put(f"entries/{_quoted(dn)}", _quoted(username).encode())
+    view.put(f"managed/{_key_segment(username)}/entry", dn.encode())
+    view.put(f"entries/{_key_segment(dn)}", _key_segment(username).encode())
 
 
 async def release(view: View, username: str) -> None:
     """Delete the records of an account's owner and DN, so that another role or set can manage it."""
-    name = f"managed/{_quoted(username)}"
+    name = f"managed/{_key_segment(username)}"
     view.delete(name)
     if dn := await view.get(f"{name}/entry"):  # accounts that were added by earlier versions have none
         view.delete(f"{name}/entry")
-        view.delete(f"entries/{_quoted(dn.decode())}")
+        view.delete(f"entries/{_key_segment(dn.decode())}")

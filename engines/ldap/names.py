@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Annotated, Any
 
 from ...framework import Field, Request
-from ...framework.listing import listed
+from ...framework.listing import list_response
 from ...framework.params import PageParams
 from ...framework.wire import LOWER_NAME, name_wire
 from ..stored_roles import RoleName
@@ -17,10 +17,10 @@ class NestedName(RoleName):
     name: Annotated[str, Field("Name; can contain slashes, and is not case-sensitive.", LOWER_NAME)]
 
 
-class Folder(PageParams):
+class FolderParams(PageParams):
     path: Annotated[str, Field("Folder, such as team; by default the top.", _FOLDER)] = ""
 
 
-async def listed_in(req: Request, prefix: str, p: Folder) -> dict[str, Any]:
+async def list_folder(req: Request, prefix: str, p: FolderParams) -> dict[str, Any]:
     """List the names in a folder. Raises NotFound if it is empty."""
-    return await listed(req, f"{prefix}{p.path}/" if p.path else prefix, p)
+    return await list_response(req, f"{prefix}{p.path}/" if p.path else prefix, p)

@@ -13,20 +13,20 @@ from ...framework.settings import Settings
 from ...framework.wire import SECONDS, STRING
 from ..name_templates import render
 from ..stored_roles import StoredRoles
-from .configured import Configured
-from .ldif import FilledChange, parse
-from .names import Folder, NestedName, listed_in
+from .config_routes import ConfigRoutes
+from .ldif import RenderedChange, parse
+from .names import FolderParams, NestedName, list_folder
 
-USERNAME = 'v_{{.DisplayName}}_{{.RoleName | replace "/" "_"}}_{{random 10}}_{{unix_time}}'
+DEFAULT_USERNAME_TEMPLATE = 'v_{{.DisplayName}}_{{.RoleName | replace "/" "_"}}_{{random 10}}_{{unix_time}}'
 """The default username template. It is Vault's, except that it replaces the slashes in role names, which Active
 Directory does not allow.
 """
 
-_EXAMPLE = {
+_SAMPLE_FIELDS = {
     "Username": "user", "Password": "password", "DisplayName": "token", "RoleName": "role", "IssueTime": "",
     "IssueTimeSeconds": "0", "ExpirationTime": "", "ExpirationTimeSeconds": "0",
 }  # fmt: skip
-_LDIFS = ("creation_ldif", "deletion_ldif", "rollback_ldif")
+_LDIF_SETTINGS = ("creation_ldif", "deletion_ldif", "rollback_ldif")
 _LDIF = replace(STRING, parse=lambda raw: decode_text(STRING.parse(raw)))
 
 
@@ -51,16 +51,16 @@ class Role(Settings):
         for name in ("creation_ldif", "deletion_ldif"):
             if not getattr(self, name):
                 raise InvalidRequest(f"missing {name}")
-        for name in _LDIFS:
-            if (text := getattr(self, name)) and not _example(name, text):
+        for name in _LDIF_SETTINGS:
+            if (text := getattr(self, name)) and not _render_sample(name, text):
                 raise InvalidRequest(f"invalid {name}: it has no changes")
-        render(self.username_template or USERNAME, {"DisplayName": "token", "RoleName": "role"}, 0.0)
+        render(self.username_template or DEFAULT_USERNAME_TEMPLATE, {"DisplayName": "token", "RoleName": "role"}, 0.0)
 
     def warnings(self) -> list[str]:
         """Return a warning for each entry that ``creation_ldif`` adds but ``deletion_ldif`` does not mention."""
-        deleted = {change.dn.lower() for change in _example("deletion_ldif", self.deletion_ldif)}
+        deleted = {change.dn.lower() for change in _render_sample("deletion_ldif", self.deletion_ldif)}
         leftover_dns = [
-            change.dn for change in _example("creation_ldif", self.creation_ldif)
+            change.dn for change in _render_sample("creation_ldif", self.creation_ldif)
             if change.kind == "add" and change.dn.lower() not in deleted
         ]  # fmt: skip
         return [
@@ -78,22 +78,22 @@ class RoleParams(NestedName, fields_of=Role):
     pass
 
 
-def _example(name: str, text: str) -> list[FilledChange]:
+def _render_sample(name: str, text: str) -> list[RenderedChange]:
     """Render the LDIF in the setting ``name`` with sample values. Raises InvalidRequest if it is invalid."""
     try:
-        return [change.fill(_EXAMPLE, 0.0) for change in parse(text)]
+        return [change.render(_SAMPLE_FIELDS, 0.0) for change in parse(text)]
     except InvalidRequest as error:
         raise InvalidRequest(f"invalid {name}: {error}") from None
 
 
-class RoleRoutes(Configured, StoredRoles[Role]):
+class RoleRoutes(ConfigRoutes, StoredRoles[Role]):
     role_record = Role
     event_family = "ldap"
 
     @list_("role[/{path:path}]")
-    async def list_roles(self, req: Request, p: Folder) -> dict[str, Any]:
+    async def list_roles(self, req: Request, p: FolderParams) -> dict[str, Any]:
         """List the dynamic roles, or those in a folder. Folders end in a slash."""
-        return await listed_in(req, "role/", p)
+        return await list_folder(req, "role/", p)
 
     @read("role/{name:nested}")
     async def read_role(self, req: Request, p: NestedName) -> dict[str, Any]:

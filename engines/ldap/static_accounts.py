@@ -12,8 +12,8 @@ from ...framework.records import dataclass
 from ...framework.schedules import AutomatedRotation
 from ...framework.storage import ReadView, View
 from ...framework.wire import LINE
-from ..accounts import Event, PasswordChanges
-from .configured import Configured, check_encrypted
+from ..accounts import PasswordRotator, RotationEvent
+from .config_routes import ConfigRoutes, check_encrypted
 from .managed import claim
 
 
@@ -59,40 +59,46 @@ class StaticRole(AutomatedRotation):
 class _StaticAccount:
     """Adapts a static role's account to ``Account``. On a self-managed mount, it changes its own password."""
 
-    engine: Configured
+    engine: ConfigRoutes
     role: StaticRole
     self_managed: bool
 
-    async def accepts(self, password: str) -> bool:
+    async def accepts_password(self, password: str) -> bool:
         role = self.role
-        return await self.engine.ask(lambda directory: directory.accepts(role.username, role.dn, password))
+        return await self.engine.run_in_directory(
+            lambda directory: directory.can_bind(role.username, role.dn, password)
+        )
 
-    async def change(self, password: str) -> None:
+    async def set_password(self, password: str) -> None:
         role = self.role
         if self.self_managed:
-            await self.engine.ask(lambda directory: directory.change_password(role.dn, role.password, password))
+            await self.engine.run_in_directory(
+                lambda directory: directory.change_password(role.dn, role.password, password)
+            )
         else:
-            await self.engine.ask(lambda directory: directory.set_password(role.username, role.dn, password))
+            await self.engine.run_in_directory(
+                lambda directory: directory.set_password(role.username, role.dn, password)
+            )
 
 
-class StaticPasswords(PasswordChanges[StaticRole]):
+class StaticPasswordRotator(PasswordRotator[StaticRole]):
     """Stores and rotates the passwords of static roles."""
 
     kind = "static"
-    engine: Configured
+    engine: ConfigRoutes
 
-    async def stored(self, view: ReadView, name: str) -> StaticRole | None:
+    async def load_record(self, view: ReadView, name: str) -> StaticRole | None:
         raw = await view.get(f"static-role/{name}")
         return None if raw is None else StaticRole.load(raw)
 
-    def put(self, view: View, name: str, record: StaticRole) -> None:
+    def put_record(self, view: View, name: str, record: StaticRole) -> None:
         claim(view, record.username, f"static-role/{name}")
         view.put(f"static-role/{name}", replace(record, created=True).dump())
 
-    def password(self, record: StaticRole) -> str:
+    def get_password(self, record: StaticRole) -> str:
         return record.password
 
-    def changed(self, record: StaticRole, password: str, now: float) -> StaticRole:
+    def with_password(self, record: StaticRole, password: str, now: float) -> StaticRole:
         return replace(
             record, password=password, last_password=record.password, rotated=now, due=record.due_after(now)
         )  # fmt: skip
@@ -101,28 +107,28 @@ class StaticPasswords(PasswordChanges[StaticRole]):
         return not record.created
 
     async def is_configured(self, view: ReadView, record: StaticRole) -> bool:
-        return await self.engine.root.stored(view, "") is not None
+        return await self.engine.root.load_record(view, "") is not None
 
-    async def check(self, name: str, record: StaticRole) -> None:
-        await self.entry(record)
+    async def check_rotatable(self, name: str, record: StaticRole) -> None:
+        await self.resolve_dn(record)
 
-    async def entry(self, record: StaticRole) -> str:
+    async def resolve_dn(self, record: StaticRole) -> str:
         """Return the DN of the role's account. Raises CaveauError if it does not exist or cannot be rotated."""
-        config = await self.engine.config()
+        config = await self.engine.require_config()
         check_encrypted(config)
         if not config.self_managed:
-            return await self.engine.entry(record.username, record.dn)
+            return await self.engine.resolve_dn(record.username, record.dn)
         if "=" not in record.dn or not record.password:
             raise InvalidRequest("the mount is self-managed: write the dn and the current password of the account")
         return record.dn
 
-    async def account(self, name: str, record: StaticRole) -> _StaticAccount:
-        return _StaticAccount(self.engine, record, (await self.engine.config()).self_managed)
+    async def get_account(self, name: str, record: StaticRole) -> _StaticAccount:
+        return _StaticAccount(self.engine, record, (await self.engine.require_config()).self_managed)
 
-    async def new_password(self, name: str, record: StaticRole) -> str:
-        return await self.engine.new_password(await self.engine.config(), record.password_policy)
+    async def generate_password(self, name: str, record: StaticRole) -> str:
+        return await self.engine.generate_password(await self.engine.require_config(), record.password_policy)
 
-    def event(self, name: str, record: StaticRole) -> Event:
+    def rotation_event(self, name: str, record: StaticRole) -> RotationEvent:
         """Return the events for a new password. Setting a role's first password does not count as a rotation."""
         types = ["ldap/static-creds-create", *(["ldap/rotate"] if record.rotated else [])]
-        return Event(types, f"rotate-role/{name}", {"name": name, "data_path": f"static-cred/{name}"})
+        return RotationEvent(types, f"rotate-role/{name}", {"name": name, "data_path": f"static-cred/{name}"})

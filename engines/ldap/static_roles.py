@@ -8,14 +8,14 @@ from typing import Any
 from ...framework import Context, Intent, Request, Response, delete, list_, read, recover, update
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, existing
-from ...framework.schedules import given_schedule
+from ...framework.schedules import normalize_schedule_changes
 from ...framework.storage import View
-from .configured import Configured
-from .managed import check_free, claim_entry, release
-from .names import Folder, NestedName, listed_in
-from .static_accounts import StaticPasswords, StaticRole
+from .config_routes import ConfigRoutes
+from .managed import check_unclaimed, claim_dn, release
+from .names import FolderParams, NestedName, list_folder
+from .static_accounts import StaticPasswordRotator, StaticRole
 
-_UNKNOWN = (
+_UNKNOWN_PASSWORD_MESSAGE = (
     "the password is unknown until its first change: write it to static-role/{name} as password, or change it with "
     "rotate-role/{name}"
 )
@@ -25,29 +25,29 @@ class StaticRoleParams(NestedName, fields_of=StaticRole):
     pass
 
 
-class StaticRoleRoutes(Configured):
+class StaticRoleRoutes(ConfigRoutes):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self.static = StaticPasswords(self)
+        self.static = StaticPasswordRotator(self)
 
     @list_("static-role[/{path:path}]")
-    async def list_static_roles(self, req: Request, p: Folder) -> dict[str, Any]:
+    async def list_static_roles(self, req: Request, p: FolderParams) -> dict[str, Any]:
         """List the static roles, or those in a folder. Folders end in a slash."""
-        return await listed_in(req, "static-role/", p)
+        return await list_folder(req, "static-role/", p)
 
     @read("static-role/{name:nested}")
     async def read_static_role(self, req: Request, p: NestedName) -> dict[str, Any]:
         """Read a static role, without its password."""
-        return existing(await self.static.stored(req.storage, p.name)).wire()
+        return existing(await self.static.load_record(req.storage, p.name)).wire()
 
     async def static_role_exists(self, req: Request, p: NestedName) -> bool:
-        return await self.static.stored(req.storage, p.name) is not None
+        return await self.static.load_record(req.storage, p.name) is not None
 
     @update("static-role/{name:nested}", exists="static_role_exists", external=True)
     async def write_static_role(self, req: Request, p: StaticRoleParams) -> Response | None:
         """Create or update a static role. Creating one rotates the password, unless skip_import_rotation is set."""
-        old = await self.static.stored(req.storage, p.name)
-        updates = given_schedule({name: getattr(p, name) for name in p.given - {"name"}})
+        old = await self.static.load_record(req.storage, p.name)
+        updates = normalize_schedule_changes({name: getattr(p, name) for name in p.given - {"name"}})
         role = replace(old or StaticRole(), **updates)
         role.check()
         if old is None:
@@ -55,7 +55,7 @@ class StaticRoleRoutes(Configured):
                 raise InvalidRequest(
                     "rotation_period is required to create static accounts; 0: change it only on request"
                 )
-            dn = await self.static.entry(role)
+            dn = await self.static.resolve_dn(role)
             async with self.locks(f"entry/{dn.lower()}"):
                 return await self._create_static_role(req, p, role, dn)
         if role.username != old.username:
@@ -70,7 +70,7 @@ class StaticRoleRoutes(Configured):
             warnings = await self._password_warnings(p.name, role)
             if warnings and old.password:  # Keep the stored password, e.g. if a script is rerun with the original one.
                 role = replace(role, password=old.password)
-        self.static.keep(req.storage, p.name, old, role)
+        self.static.store_and_schedule(req.storage, p.name, old, role)
         req.notify("ldap/static-role-update", lambda: {"name": p.name})
         return Response(warnings=warnings) if warnings else None
 
@@ -78,11 +78,11 @@ class StaticRoleRoutes(Configured):
         self, req: Request, p: StaticRoleParams, role: StaticRole, dn: str
     ) -> Response | None:
         """Claim the account ``dn``, store the role, and rotate its password unless ``skip_import_rotation`` applies."""
-        config = await self.config()
+        config = await self.require_config()
 
         async def reserve(view: View) -> None:
-            await check_free(view, role.username, dn, f"static-role/{p.name}")
-            claim_entry(view, role.username, dn)
+            await check_unclaimed(view, role.username, dn, f"static-role/{p.name}")
+            claim_dn(view, role.username, dn)
 
         await self.system.transact(reserve)
         if "skip_import_rotation" not in p.given:
@@ -95,28 +95,28 @@ class StaticRoleRoutes(Configured):
             stored = replace(role, due=role.due_after(self.clock.time()))
 
             async def create(view: View) -> None:
-                self.static.keep(view, p.name, None, stored)
+                self.static.store_and_schedule(view, p.name, None, stored)
 
             await self.system.transact(create)
         if not role.skip_import_rotation:
             # A self-managed role is stored before its first rotation. Otherwise, a crash could lose its password, and
             # there is no bind account to reset it.
-            await self.static.change(p.name, None if config.self_managed else role)
+            await self.static.rotate(p.name, None if config.self_managed else role)
         self.system.notify("ldap/static-role-create", req.path, lambda: {"name": p.name})
         return Response(warnings=warnings) if warnings else None
 
     async def _password_warnings(self, name: str, role: StaticRole) -> list[str]:
         """Return a warning if the password of a role is unknown or wrong."""
         if not role.password:
-            return [_UNKNOWN.format(name=name)]
-        if not await (await self.static.account(name, role)).accepts(role.password):
+            return [_UNKNOWN_PASSWORD_MESSAGE.format(name=name)]
+        if not await (await self.static.get_account(name, role)).accepts_password(role.password):
             return [f"the directory does not accept the password of {role.username[:64]!r}"]
         return []
 
     @delete("static-role/{name:nested}", loses="details")
     async def delete_static_role(self, req: Request, p: NestedName) -> None:
         """Delete a static role. The account remains, with its current password."""
-        role = await self.static.stored(req.storage, p.name)
+        role = await self.static.load_record(req.storage, p.name)
         if role is not None:
             self.static.unschedule(req.storage, p.name, role)
             self.static.pending.clear(req.storage, p.name)
@@ -129,15 +129,15 @@ class StaticRoleRoutes(Configured):
         """Read the current credentials of a static role."""
 
         async def load_state(view: View) -> tuple[StaticRole | None, list[str]]:
-            return await self.static.stored(view, p.name), await self.static.pending.passwords(view, p.name)
+            return await self.static.load_record(view, p.name), await self.static.pending.passwords(view, p.name)
 
         # Use one transaction: a rotation could finish between two reads, and the old password would be returned.
         role, pending = await self.system.transact(load_state)
         if role is None:
             raise InvalidRequest(f"unknown role: {p.name}")
-        password = await self.static.current(p.name, role, pending)
+        password = await self.static.current_password(p.name, role, pending)
         if not password:
-            raise InvalidRequest(_UNKNOWN.format(name=p.name))
+            raise InvalidRequest(_UNKNOWN_PASSWORD_MESSAGE.format(name=p.name))
         return {
             "dn": role.dn,
             "last_password": role.last_password if password == role.password else role.password,
@@ -151,11 +151,11 @@ class StaticRoleRoutes(Configured):
     @update("rotate-role/{name:nested}", external=True)
     async def rotate_role(self, req: Request, p: NestedName) -> None:
         """Rotate the password of a static role immediately."""
-        if await self.static.stored(req.storage, p.name) is None:
+        if await self.static.load_record(req.storage, p.name) is None:
             raise InvalidRequest(f"role doesn't exist: {p.name}")
-        await self.static.change(p.name)
+        await self.static.rotate(p.name)
 
     @recover("static")
-    async def settle_static(self, req: Request, intent: Intent) -> None:
+    async def recover_static_rotation(self, req: Request, intent: Intent) -> None:
         """Recover an interrupted rotation, so that the directory and the stored role have the same password."""
-        await self.static.settle(intent)
+        await self.static.recover_rotation(intent)

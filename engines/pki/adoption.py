@@ -15,7 +15,7 @@ import orjson
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_public_key
 
-from ...framework.adoption import NewMount, OldMount, report_unknown, reported, seconds
+from ...framework.adoption import NewMount, OldMount, report_unknown, seconds, skip_on_error
 from ...framework.base64text import decode
 from ...framework.cel import CEL_ROLES, stored_program
 from ...framework.clock import parse_rfc3339
@@ -25,14 +25,14 @@ from ...framework.wire import SECONDS, format_duration
 from . import pem
 from .acme.adoption import adopt_acme
 from .aia import Urls
-from .authorities import USAGES, Authorities, Issuer, Key, new_key, without_crls
+from .authorities import USAGES, Authorities, Issuer, Key, new_key, without_crl_signing
 from .crl_builder import Revocation
 from .crl_store import DEFAULTS
 from .crl_store import SETTINGS as CRL_SETTINGS
-from .imports import joined
-from .issuance import authority_of, known_authority
+from .imports import merge_bundle
+from .issuance import issuing_authority_id, resolve_authority_id
 from .issuers import URL_FIELDS
-from .role_fields import FIELDS, RoleFields, complete
+from .role_fields import FIELDS, RoleFields, validate_and_fill_defaults
 from .store import CERTIFICATES, CLUSTER, CRLS, REVOKED, ROLES, URLS, storage_name
 from .tidy import AutoTidyFields
 
@@ -52,7 +52,7 @@ _LISTS = (
     ("ext_key_usage", "extended_key_usage_list"), ("ou", "ou_list"), ("organization", "organization_list"),
 )  # fmt: skip
 """Role settings, each with the names under which Vault versions have stored it."""
-_KNOWN = {
+_KNOWN_ROLE_FIELDS = {
     *FIELDS, *(name for names in (*_TTLS, *_LISTS) for name in names), "issuer", "name",
     "allow_base_domain", "allowed_base_domain",  # Legacy fields that allow fewer names than allowed_domains.
     "no_store_metadata",  # only Vault Enterprise stores metadata
@@ -61,7 +61,7 @@ _KNOWN = {
 
 async def adopt(engine: Pki, old: OldMount, new: NewMount) -> None:
     """Migrate the Vault or OpenBao PKI mount ``old`` to ``new``, and report entries that cannot be converted."""
-    authorities = await _authorities(old, new)
+    authorities = await _convert_authorities(old, new)
 
     async def save(storage: View) -> None:
         engine.save_authorities(storage, authorities)
@@ -70,13 +70,13 @@ async def adopt(engine: Pki, old: OldMount, new: NewMount) -> None:
     await _adopt_settings(engine, old, new)
     for storage_key in old.keys("role/"):
         name = storage_key.removeprefix("role/")
-        with reported(new, f"roles/{name}"):
+        with skip_on_error(new, f"roles/{name}"):
             stored = old.json(storage_key)
-            report_unknown(new, f"roles/{name}", stored, _KNOWN)
-            await new.put(ROLES + name, orjson.dumps(_role(stored)))
+            report_unknown(new, f"roles/{name}", stored, _KNOWN_ROLE_FIELDS)
+            await new.put(ROLES + name, orjson.dumps(_convert_role(stored)))
     for storage_key in old.keys("cel/role/"):
         name = storage_key.removeprefix("cel/role/")
-        with reported(new, f"cel/roles/{name}"):
+        with skip_on_error(new, f"cel/roles/{name}"):
             stored = old.json(storage_key)
             program = stored.get("validation_program") or stored["cel_program"]
             program = stored_program(program, {"now", *engine.schema.names})
@@ -90,20 +90,20 @@ async def adopt(engine: Pki, old: OldMount, new: NewMount) -> None:
     await adopt_acme(engine, authorities, old, new)
 
 
-async def _authorities(old: OldMount, new: NewMount) -> Authorities:
+async def _convert_authorities(old: OldMount, new: NewMount) -> Authorities:
     keys: dict[str, Key] = {}
     for id_ in old.names("config/key/"):
-        with reported(new, f"key/{id_}"):
-            keys[id_] = await _key(old.json(f"config/key/{id_}"))
+        with skip_on_error(new, f"key/{id_}"):
+            keys[id_] = await _convert_key(old.json(f"config/key/{id_}"))
     issuers: dict[str, Issuer] = {}
     for id_ in old.names("config/issuer/"):
-        with reported(new, f"issuer/{id_}"):
-            issuers[id_] = _issuer(old.json(f"config/issuer/{id_}"), keys)
+        with skip_on_error(new, f"issuer/{id_}"):
+            issuers[id_] = _convert_issuer(old.json(f"config/issuer/{id_}"), keys)
     # Legacy layout from before mounts had multiple issuers.
     if not issuers and (bundle := old.json("config/ca_bundle")):
-        with reported(new, "config/ca"):
+        with skip_on_error(new, "config/ca"):
             parts = [bundle["private_key"], bundle["certificate"], *(bundle.get("ca_chain") or ())]
-            return joined(Authorities(), await pem.bundle("\n".join(parts)))[0]
+            return merge_bundle(Authorities(), await pem.bundle("\n".join(parts)))[0]
     defaults = old.json("config/issuers") or {}
     return Authorities(
         issuers,
@@ -114,7 +114,7 @@ async def _authorities(old: OldMount, new: NewMount) -> Authorities:
     )
 
 
-async def _key(stored: Mapping[str, Any]) -> Key:
+async def _convert_key(stored: Mapping[str, Any]) -> Key:
     if reference := stored.get("external_key_ref"):
         public = load_pem_public_key(stored["public_key"].encode())
         spki = public.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
@@ -122,7 +122,7 @@ async def _key(stored: Mapping[str, Any]) -> Key:
     return new_key(stored["id"], stored["name"], await pem.private_key(stored["private_key"]))
 
 
-def _issuer(stored: Mapping[str, Any], keys: Mapping[str, Key]) -> Issuer:
+def _convert_issuer(stored: Mapping[str, Any], keys: Mapping[str, Key]) -> Issuer:
     urls = stored.get("aia_uris")
     usage = tuple(name for name in USAGES if stored["usage"] & _USAGES[name] == _USAGES[name])
     issuer = Issuer(
@@ -134,18 +134,18 @@ def _issuer(stored: Mapping[str, Any], keys: Mapping[str, Key]) -> Issuer:
         tuple(stored.get("manual_chain") or ()),
         usage,
         _ALGORITHMS.get(stored.get("revocation_signature_algorithm") or 0, ""),
-        _urls(urls) if urls else None,
-        _revoked(stored) if stored.get("revoked") else 0.0,
+        _convert_urls(urls) if urls else None,
+        _revocation_time(stored) if stored.get("revoked") else 0.0,
     )
-    return issuer if issuer.may_sign_crls else replace(issuer, usage=without_crls(usage))
+    return issuer if issuer.may_sign_crls else replace(issuer, usage=without_crl_signing(usage))
 
 
-def _urls(stored: Mapping[str, Any]) -> Urls:
+def _convert_urls(stored: Mapping[str, Any]) -> Urls:
     lists = {name: tuple(stored.get(name) or ()) for name in URL_FIELDS}
     return Urls(**lists, templates=bool(stored.get("enable_templating")))
 
 
-def _revoked(stored: Mapping[str, Any]) -> float:
+def _revocation_time(stored: Mapping[str, Any]) -> float:
     """Return the revocation time in seconds since the epoch. Old entries have only whole seconds."""
     exact = parse_rfc3339(stored.get("revocation_time_utc") or "0001-01-01T00:00:00Z")
     return exact if exact > 0 else float(stored["revocation_time"])
@@ -153,7 +153,7 @@ def _revoked(stored: Mapping[str, Any]) -> float:
 
 async def _adopt_settings(engine: Pki, old: OldMount, new: NewMount) -> None:
     if urls := old.json("urls"):
-        await new.put(URLS, to_stored(_urls(urls)))
+        await new.put(URLS, to_stored(_convert_urls(urls)))
     if cluster := old.json(CLUSTER):
         await new.put(CLUSTER, orjson.dumps({name: cluster.get(name) or "" for name in ("path", "aia_path")}))
     if crls := old.json("config/crl"):
@@ -175,7 +175,7 @@ async def _adopt_settings(engine: Pki, old: OldMount, new: NewMount) -> None:
         await new.run(schedule)
 
 
-def _role(stored: Mapping[str, Any]) -> dict[str, Any]:
+def _convert_role(stored: Mapping[str, Any]) -> dict[str, Any]:
     """Convert a stored Vault role to role fields. Raises InvalidRequest if it is invalid.
 
     Very old roles store lists as comma-separated strings, and durations as strings.
@@ -190,14 +190,14 @@ def _role(stored: Mapping[str, Any]) -> dict[str, Any]:
         values[name] = seconds(stored.get(duration)) or stored.get(name) or stored.get(older) or 0
     for name, listed in _LISTS:
         values[name] = stored.get(listed) or stored.get(name) or []
-    values["allowed_ip_sans_cidr"] = [_block(cidr) for cidr in stored.get("allowed_ip_sans_cidr") or ()]
+    values["allowed_ip_sans_cidr"] = [_convert_cidr(cidr) for cidr in stored.get("allowed_ip_sans_cidr") or ()]
     role, _ = RoleFields.load({name: value for name, value in values.items() if value is not None}, {})
     fields = {name: getattr(role, name) for name in FIELDS}
-    complete(fields)
+    validate_and_fill_defaults(fields)
     return fields
 
 
-def _block(stored: Mapping[str, str] | str) -> str:
+def _convert_cidr(stored: Mapping[str, str] | str) -> str:
     """Return a stored network in CIDR notation. OpenBao may store it as an address string and a binary mask."""
     if isinstance(stored, str):
         return stored
@@ -209,14 +209,14 @@ async def _adopt_revocations(authorities: Authorities, old: OldMount, new: NewMo
     changed: dict[str, str] = {}
     for storage_key in old.keys("revoked/"):
         name = storage_name(storage_key.removeprefix("revoked/"))
-        with reported(new, f"cert/{name}"):
+        with skip_on_error(new, f"cert/{name}"):
             stored = old.json(storage_key)
             der = decode(stored["certificate_bytes"])
             certificate = x509.load_der_x509_certificate(der)
-            authority = known_authority(authorities, certificate, authority_of(certificate))
-            revocation = Revocation(_revoked(stored), authority)
+            authority = resolve_authority_id(authorities, certificate, issuing_authority_id(certificate))
+            revocation = Revocation(_revocation_time(stored), authority)
             await new.put(REVOKED + name, revocation.encode())
-            await new.put(revocation.entry(name), b"-")
+            await new.put(revocation.index_key(name), b"-")
             if old.get(storage_key.replace("revoked/", "certs/", 1)) is None:
                 await new.put(CERTIFICATES + name, der)
             changed[authority] = name

@@ -34,13 +34,17 @@ class Urls:
     def dump(self) -> dict[str, Any]:
         return {name: getattr(self, name) for name in type(self).__dataclass_fields__}
 
-    def filled(self, variables: Mapping[str, str]) -> Urls:
+    def expand_templates(self, variables: Mapping[str, str]) -> Urls:
         """Replace each ``{{name}}`` with its value in ``variables``. Raises InvalidRequest if the value is empty."""
         if not self.templates:
             return self
-        return Urls.load({
-            name: [_fill(url, variables) for url in value] for name, value in self.dump().items() if name != "templates"
-        })  # fmt: skip
+        return Urls.load(
+            {
+                name: [_expand_template(url, variables) for url in value]
+                for name, value in self.dump().items()
+                if name != "templates"
+            }
+        )
 
     @cached_property
     def extensions(self) -> Extensions:
@@ -67,7 +71,7 @@ def distribution_points(urls: Iterable[str]) -> list[x509.DistributionPoint]:
     return [x509.DistributionPoint([x509.UniformResourceIdentifier(url)], None, None, None) for url in urls]
 
 
-def _fill(template: str, variables: Mapping[str, str]) -> str:
+def _expand_template(template: str, variables: Mapping[str, str]) -> str:
     for name, value in variables.items():
         placeholder = "{{" + name + "}}"
         if placeholder in template and not value:

@@ -15,39 +15,39 @@ from cryptography.x509.oid import NameOID
 
 CONTENT_TYPE: Final = "application/x-apple-aspen-config"
 
-_OURS: Final = UUID("6a1b4c1e-52d5-4c8e-9d0c-4f2f0d2b7a55")
+_UUID_NAMESPACE: Final = UUID("6a1b4c1e-52d5-4c8e-9d0c-4f2f0d2b7a55")
 
 
-def profile(chain: Sequence[bytes]) -> bytes:
+def build_profile(chain: Sequence[bytes]) -> bytes:
     """Build an Apple configuration profile that installs ``chain``: DER certificates, from the CA up to the root.
 
     The profile ID is deterministic, so a device replaces the copy that it already has.
     """
-    payloads = [_payload(der, "root" if der == chain[-1] else "pkcs1") for der in chain]
+    payloads = [_certificate_payload(der, "root" if der == chain[-1] else "pkcs1") for der in chain]
     first = payloads[0]
     return plistlib.dumps(
         {
-            **_described("Configuration", first["PayloadDisplayName"], f"profile {first['PayloadUUID']}"),
+            **_common_payload_keys("Configuration", first["PayloadDisplayName"], f"profile {first['PayloadUUID']}"),
             "PayloadDescription": "With this certificate, the device trusts the servers of this authority.",
             "PayloadContent": payloads,
         }
     )
 
 
-def _payload(der: bytes, kind: str) -> dict[str, Any]:
+def _certificate_payload(der: bytes, kind: str) -> dict[str, Any]:
     subject = x509.load_der_x509_certificate(der).subject
     common = subject.get_attributes_for_oid(NameOID.COMMON_NAME)
     name = str(common[-1].value) if common else subject.rfc4514_string()
     return {
-        **_described(f"com.apple.security.{kind}", name, der.hex()),
+        **_common_payload_keys(f"com.apple.security.{kind}", name, der.hex()),
         "PayloadCertificateFileName": "ca.cer",
         "PayloadContent": der,
     }
 
 
-def _described(kind: str, name: str, id_: str) -> dict[str, Any]:
+def _common_payload_keys(kind: str, name: str, id_: str) -> dict[str, Any]:
     """Return the keys that every profile payload needs, with a UUID derived from ``id_``."""
-    uuid = str(uuid5(_OURS, id_)).upper()
+    uuid = str(uuid5(_UUID_NAMESPACE, id_)).upper()
     return {
         "PayloadDisplayName": name,
         "PayloadIdentifier": f"caveau.{uuid}",

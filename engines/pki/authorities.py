@@ -30,7 +30,7 @@ from ...framework.stored_record import from_stored, stored_fields, to_stored
 from . import pem
 from .aia import Urls
 from .der import public_key_bits
-from .keypairs import PrivateKey, PublicKey, kind, pkcs8
+from .keypairs import PrivateKey, PublicKey, key_type_and_bits, pkcs8
 
 CRL_SIGNING, ISSUING = "crl-signing", "issuing-certificates"
 USAGES = (CRL_SIGNING, ISSUING, "ocsp-signing", "read-only")
@@ -61,7 +61,7 @@ class Key:
 
     @cached_property
     def private(self) -> PrivateKey:
-        """The parsed private key. Use ``Issuing.private_key`` if the key may be external."""
+        """The parsed private key. Use ``IssuanceBase.private_key`` if the key may be external."""
         # The key was checked when it was generated or imported. For RSA, the check takes a tenth of a second.
         return cast(PrivateKey, load_der_private_key(self.pkcs8, None, unsafe_skip_rsa_key_validation=True))
 
@@ -75,7 +75,7 @@ class Key:
 
     @property
     def type(self) -> str:
-        return kind(self.public)[0]
+        return key_type_and_bits(self.public)[0]
 
 
 @dataclass(frozen=True)
@@ -112,7 +112,7 @@ class Issuer:
 
     @cached_property
     def serial(self) -> str:
-        return serial_text(self.certificate.serial_number)
+        return format_serial(self.certificate.serial_number)
 
     @cached_property
     def spki(self) -> bytes:
@@ -120,7 +120,7 @@ class Issuer:
 
     @cached_property
     def key_type(self) -> str:
-        return kind(cast(PublicKey, self.certificate.public_key()))[0]
+        return key_type_and_bits(cast(PublicKey, self.certificate.public_key()))[0]
 
     @cached_property
     def key_identifier(self) -> bytes:
@@ -136,7 +136,7 @@ class Issuer:
     def _hashes(self) -> dict[str, tuple[bytes, bytes]]:
         return {}
 
-    def hashes(self, algorithm: HashAlgorithm) -> tuple[bytes, bytes]:
+    def ocsp_hashes(self, algorithm: HashAlgorithm) -> tuple[bytes, bytes]:
         """Return the hashes of subject and key that identify the issuer in OCSP requests (RFC 6960, section 4.1.1)."""
         hashes = self._hashes.get(algorithm.name)
         if hashes is None:
@@ -147,9 +147,11 @@ class Issuer:
 
     @cached_property
     def self_signed(self) -> bool:
-        return self.certificate.issuer == self.certificate.subject and issued(self.certificate, self.certificate)
+        return self.certificate.issuer == self.certificate.subject and is_issued_by_parent(
+            self.certificate, self.certificate
+        )
 
-    def revoked_at(self, time: float) -> Issuer:
+    def as_revoked(self, time: float) -> Issuer:
         """Return a copy that is marked as revoked at ``time`` and may no longer issue certificates."""
         return replace(self, revoked=time, usage=tuple(usage for usage in self.usage if usage != ISSUING))
 
@@ -171,7 +173,7 @@ class Issuer:
             return None
 
     @cached_property
-    def ends(self) -> float:
+    def expires_at(self) -> float:
         return self.certificate.not_valid_after_utc.timestamp()
 
 
@@ -198,7 +200,7 @@ class Authorities:
             (issuer for issuer in self.issuers.values() if issuer.name == ref != ""), None
         )
 
-    def need_issuer(self, ref: str) -> Issuer:
+    def require_issuer(self, ref: str) -> Issuer:
         """Like ``issuer``, but raise UnknownReference if there is none, or InvalidRequest if there is no default."""
         issuer = self.issuer(ref)
         if issuer is None:
@@ -222,7 +224,7 @@ class Authorities:
         """Return the names of the issuers with this key."""
         return [issuer.certificate.subject for issuer in self.issuers.values() if issuer.key_id == key.id]
 
-    def need_key(self, ref: str) -> Key:
+    def require_key(self, ref: str) -> Key:
         """Like ``key``, but raise UnknownReference if there is none, or InvalidRequest if there is no default."""
         key = self.key(ref)
         if key is None:
@@ -244,7 +246,7 @@ class Authorities:
     def signer(self, ref: str, now: float) -> tuple[Issuer, Key]:
         """Return an issuer that may sign certificates ``now``, and its key. Raises InvalidRequest."""
         try:
-            issuer = self.need_issuer(ref)
+            issuer = self.require_issuer(ref)
         except InvalidRequest as error:
             raise InvalidRequest(f"could not fetch the CA certificate (was one set?): {error}") from None
         if ISSUING not in issuer.usage:
@@ -254,9 +256,10 @@ class Authorities:
             )
         if issuer.key_id not in self.keys:
             raise InvalidRequest("this issuer has no private key in this mount: it cannot sign")
-        if issuer.ends <= now:
+        if issuer.expires_at <= now:
             raise InvalidRequest(
-                f"the certificate of the issuer {issuer.name or issuer.id} expired at {rfc3339(issuer.ends)}: clients"
+                f"the certificate of the issuer {issuer.name or issuer.id} expired at {rfc3339(issuer.expires_at)}: "
+                "clients"
                 " would refuse what it signs. Renew it, or choose another issuer"
             )
         return issuer, self.keys[issuer.key_id]
@@ -284,10 +287,10 @@ class Authorities:
         """Return the issuers above ``issuer`` in this mount, nearest first, whatever its ``manual_chain`` says."""
         parents = self._parents.get(issuer.id)
         if parents is None:
-            parents = self._parents[issuer.id] = tuple(self._above(issuer))[1:]
+            parents = self._parents[issuer.id] = tuple(self._walk_ancestors(issuer))[1:]
         return parents
 
-    def _above(self, issuer: Issuer) -> Iterator[Issuer]:
+    def _walk_ancestors(self, issuer: Issuer) -> Iterator[Issuer]:
         """Yield ``issuer`` and then its ancestors in this mount, breadth first."""
         seen, queue = {issuer.id}, [issuer]
         for current in queue:  # the loop appends to this list
@@ -298,7 +301,7 @@ class Authorities:
                 for other in self.issuers.values()
                 if other.id not in seen
                 and not (current.self_signed and other.self_signed)
-                and issued(other.certificate, current.certificate)
+                and is_issued_by_parent(other.certificate, current.certificate)
             ]
             parents.sort(key=lambda parent: not parent.self_signed)
             seen |= {parent.id for parent in parents}
@@ -346,9 +349,10 @@ class Authorities:
         return replace(self, keys=remaining, default_key="" if self.default_key == key.id else self.default_key)
 
     def encode(self) -> bytes:
-        issuers = [{**stored_fields(issuer), "der": _text(issuer.der)} for issuer in self.issuers.values()]
+        issuers = [{**stored_fields(issuer), "der": _base64(issuer.der)} for issuer in self.issuers.values()]
         keys = [
-            {**stored_fields(key), "pkcs8": _text(key.pkcs8), "known": _text(key.known)} for key in self.keys.values()
+            {**stored_fields(key), "pkcs8": _base64(key.pkcs8), "known": _base64(key.known)}
+            for key in self.keys.values()
         ]
         return to_stored({**stored_fields(self), "issuers": issuers, "keys": keys})
 
@@ -373,12 +377,12 @@ class Authorities:
         return from_stored(cls, stored | by_id)
 
 
-def without_crls(usage: Sequence[str]) -> tuple[str, ...]:
+def without_crl_signing(usage: Sequence[str]) -> tuple[str, ...]:
     """Return ``usage`` without the permission to sign CRLs."""
     return tuple(name for name in usage if name != CRL_SIGNING)
 
 
-def _text(raw: bytes) -> str:
+def _base64(raw: bytes) -> str:
     return base64.b64encode(raw).decode()
 
 
@@ -386,7 +390,7 @@ def new_key(id_: str, name: str, private: PrivateKey) -> Key:
     return Key(id_, name, pkcs8(private))
 
 
-def issued(parent: x509.Certificate, child: x509.Certificate) -> bool:
+def is_issued_by_parent(parent: x509.Certificate, child: x509.Certificate) -> bool:
     """Return whether ``parent`` issued ``child``: the issuer name matches and the signature is valid."""
     if parent.subject != child.issuer:
         return False
@@ -428,6 +432,6 @@ def authority_id(name: x509.Name, key_identifier: bytes) -> str:
     return hashlib.sha256(name.public_bytes() + key_identifier).hexdigest()[:32]
 
 
-def serial_text(number: int) -> str:
+def format_serial(number: int) -> str:
     """Format a serial number as in the API: ``"1f:02:..."``."""
     return number.to_bytes((number.bit_length() + 7) // 8 or 1, "big").hex(":")

@@ -10,7 +10,7 @@ from typing import Annotated
 from cryptography import x509
 
 from ...framework.errors import InvalidRequest
-from ...framework.offload import outside
+from ...framework.offload import run_external
 from ...framework.params import Field, Params
 from ...framework.storage import ReadView
 from ...framework.wire import LIMITS, SECONDS
@@ -18,22 +18,22 @@ from ..external_keys import public_key
 from . import certificate_builder, constraints, signature_algorithms, subject, x509_extensions
 from .authorities import DEFAULT, Authorities, Issuer, Key, new_key
 from .fields import FormatFields, KeyFields, LifetimeFields, NameFields, SignatureFields, SubjectFields, UsageFields
-from .issuance import Issuing
+from .issuance import IssuanceBase
 from .keypairs import check_key, generate
-from .lifetimes import Lifetime, lifetime
-from .names import Names, asked
+from .lifetimes import Lifetime, compute_validity
+from .names import Names, requested_names
 from .role_fields import RoleFields
 from .store import URLS, new_id
 from .x509_extensions import Extensions
 
-NO_URLS = (
+NO_URLS_WARNING = (
     "This mount hasn't configured any authority information access (AIA) fields; this may make it harder for systems to"
     " find missing certificates in the chain or to validate revocation status of certificates. Consider updating"
     " /config/urls or the newly generated issuer with this information."
 )
 NO_NAMES = Names()
-_NAME = re.compile(r"\w(?:[\w.-]*\w)?", re.ASCII)
-_LONGEST_NAME = 255
+_NAME_PATTERN = re.compile(r"\w(?:[\w.-]*\w)?", re.ASCII)
+_MAX_NAME_LENGTH = 255
 
 
 class AuthorityFields(NameFields, LifetimeFields, SubjectFields, SignatureFields, FormatFields):
@@ -87,16 +87,16 @@ class ConstraintFields(UsageFields):
     )
 
 
-class Exported(Params):
+class ExportedParams(Params):
     exported: Annotated[
         str, Field("internal: generate a key; exported: also return the private key; existing: use the key in key_ref.")
     ]
 
 
-class Signing(Issuing):
+class CaGenerationBase(IssuanceBase):
     """Base class of the routes that create or import CA certificates and keys."""
 
-    async def key_for(self, authorities: Authorities, p: KeyFields, exported: str) -> tuple[Authorities, Key]:
+    async def resolve_key(self, authorities: Authorities, p: KeyFields, exported: str) -> tuple[Authorities, Key]:
         """Generate or look up the key for a request, and return it with the updated authorities, which are not yet
         saved.
 
@@ -113,16 +113,16 @@ class Signing(Issuing):
             )
         if exported == "existing":
             try:
-                return authorities, authorities.need_key(p.key_ref)
+                return authorities, authorities.require_key(p.key_ref)
             except InvalidRequest as error:
                 raise InvalidRequest(f"key_ref: {error}") from None
         if exported == "kms":
-            return await self._external(authorities, p)
+            return await self._resolve_external_key(authorities, p)
         name = check_name("key", p.key_name, authorities.key_names)
         key = new_key(new_id(), name, await generate(p.key_type, p.key_bits))
         return authorities.with_key(key), key
 
-    async def _external(self, authorities: Authorities, p: KeyFields) -> tuple[Authorities, Key]:
+    async def _resolve_external_key(self, authorities: Authorities, p: KeyFields) -> tuple[Authorities, Key]:
         """Return the mount's entry for the external key in ``p.external_key_ref``, adding one if necessary."""
         if not p.external_key_ref:
             raise InvalidRequest('must specify "external_key_ref" on "kms"-typed generation requests')
@@ -130,7 +130,7 @@ class Signing(Issuing):
         for existing_key in authorities.keys.values():
             if existing_key.external == p.external_key_ref:
                 return authorities, existing_key
-        spki = await outside(external.public_key)
+        spki = await run_external(external.public_key)
         check_key(public_key(spki))
         key = Key(new_id(), check_name("key", p.key_name, authorities.key_names), b"", p.external_key_ref, spki)
         return authorities.with_key(key), key
@@ -140,12 +140,12 @@ class Signing(Issuing):
         capped.
         """
         limits = RoleFields(not_before_duration=p.not_before_duration, not_after=p.not_after)
-        return lifetime(p, limits, self.lifetimes(), self.clock.time())
+        return compute_validity(p, limits, self.mount_ttls(), self.clock.time())
 
     async def url_warnings(self, storage: ReadView, suffix: str = "") -> list[str]:
         """Return a warning, with ``suffix`` appended, if the mount has no AIA or CRL URLs configured."""
         urls = await self.settings(storage, URLS)
-        return [] if any(isinstance(value, list) and value for value in urls.values()) else [NO_URLS + suffix]
+        return [] if any(isinstance(value, list) and value for value in urls.values()) else [NO_URLS_WARNING + suffix]
 
 
 def check_name(kind_: str, name: str, taken: dict[str, str], own_id: str = "") -> str:
@@ -156,18 +156,18 @@ def check_name(kind_: str, name: str, taken: dict[str, str], own_id: str = "") -
     name = name.strip()
     if name == DEFAULT:
         raise InvalidRequest(f"reserved keyword 'default' can not be used as {kind_} name")
-    if name and (not _NAME.fullmatch(name) or len(name) > _LONGEST_NAME):
+    if name and (not _NAME_PATTERN.fullmatch(name) or len(name) > _MAX_NAME_LENGTH):
         raise InvalidRequest(f"{kind_} name contained invalid characters")
     if name and taken.get(name, own_id) != own_id:
         raise InvalidRequest(f"{kind_} name already in use")
     return name
 
 
-def subject_of(
+def build_ca_subject(
     p: AuthorityFields,
     existing_subjects: Iterable[x509.Name],
     default: Names = NO_NAMES,
-    above: Iterable[Issuer] | None = None,
+    ancestors: Iterable[Issuer] | None = None,
 ) -> tuple[x509.Name, Extensions]:
     """Return the subject for a CA certificate, and the extension with its subject alternative names (SANs).
 
@@ -178,31 +178,31 @@ def subject_of(
     Unless ``ancestors`` (the issuers above this CA) is None, a common name that looks like a host name is also added as
     a SAN, as in Vault. It is omitted if their name constraints forbid it, because clients would reject the whole chain.
     """
-    names = asked(p)
+    names = requested_names(p)
     names = replace(
         names,
         common_name=names.common_name or default.common_name,
         serial_number=names.serial_number or default.serial_number,
     )
     subject_name = next(
-        (name for name in existing_subjects if name.rdns and subject.is_asked(name, vars(p), names)), None
+        (name for name in existing_subjects if name.rdns and subject.matches_request(name, vars(p), names)), None
     )
     if subject_name is None:
         subject_name = subject.build(subject.attributes(vars(p)), names)
-    if above is not None and not p.exclude_cn_from_sans:
+    if ancestors is not None and not p.exclude_cn_from_sans:
         with_common_name = names.with_common_name()
-        names = names if constraints.forbidding(with_common_name, above) else with_common_name
+        names = names if constraints.violations_by_issuer(with_common_name, ancestors) else with_common_name
     return subject_name, certificate_builder.alternative_names(names, subject_name)
 
 
-def warnings_about(p: AuthorityFields) -> list[str]:
+def ca_request_warnings(p: AuthorityFields) -> list[str]:
     """Return warnings about requested values that were ignored, or that some clients reject."""
     fields = vars(p)
     return [
-        *asked(p).warnings,
-        *subject.warnings_about(fields),
-        *x509_extensions.warnings_about(fields),
-        *signature_algorithms.warnings_about(fields),
+        *requested_names(p).warnings,
+        *subject.subject_warnings(fields),
+        *x509_extensions.key_usage_warnings(fields),
+        *signature_algorithms.signature_warnings(fields),
     ]
 
 
@@ -219,6 +219,6 @@ def authority_extensions(
         (x509.BasicConstraints(True, max_path_length), True),
         (usage, True),
     ]
-    if extended := x509_extensions.extended(tuple(p.ext_key_usage), tuple(p.ext_key_usage_oids)):
+    if extended := x509_extensions.extended_key_usage_oids(tuple(p.ext_key_usage), tuple(p.ext_key_usage_oids)):
         extensions.append((x509.ExtendedKeyUsage(extended), False))
     return [*extensions, *constraints.extension(vars(p))]

@@ -40,7 +40,7 @@ async def sign_certificate(
 ) -> bytes:
     """Sign a certificate with ``key``, and return it in DER. Without ``issuer``, it is self-signed. Raises
     InvalidRequest."""
-    if template.lifetime.ends <= template.lifetime.begins:
+    if template.lifetime.not_after <= template.lifetime.not_before:
         raise InvalidRequest("a certificate must end after it begins")
     identifier = template.key_identifier or x509.SubjectKeyIdentifier.from_public_key(template.public_key).digest
     extensions = [
@@ -80,7 +80,10 @@ def _sign(
     algorithm: Algorithm,
 ) -> bytes:  # fmt: skip
     """Sign a certificate with the subject, the public key and the validity period of ``template``."""
-    not_before, not_after = der.utc_datetime(template.lifetime.begins), der.utc_datetime(template.lifetime.ends)
+    not_before, not_after = (
+        der.utc_datetime(template.lifetime.not_before),
+        der.utc_datetime(template.lifetime.not_after),
+    )
     builder = x509.CertificateBuilder(
         issuer_name=issuer_name,
         subject_name=template.subject,
@@ -98,7 +101,7 @@ def _sign(
     return sign_amended(certificate, der.tbs_with_validity(certificate, not_before, not_after), key, algorithm)
 
 
-def warnings_about(template: CertificateTemplate) -> list[str]:
+def missing_subject_warnings(template: CertificateTemplate) -> list[str]:
     """Return a warning if the certificate has no subject, unless it is a leaf certificate with SANs."""
     if template.subject.rdns:
         return []
@@ -119,4 +122,4 @@ def new_serial() -> int:
 
 def alternative_names(names: Names, subject: x509.Name) -> Extensions:
     """Build the subjectAltName extension if there are any names. It is critical if the subject is empty."""
-    return [(x509.SubjectAlternativeName(names.general_names), not subject.rdns)] if names.has_alternative else []
+    return [(x509.SubjectAlternativeName(names.general_names), not subject.rdns)] if names.has_sans else []

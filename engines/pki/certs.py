@@ -8,17 +8,17 @@ from cryptography import x509
 from cryptography.x509.oid import NameOID
 
 from ...framework.clock import rfc3339
+from ...framework.cooperative_yield import CooperativeYield
 from ...framework.errors import NotFound, existing
 from ...framework.messages import Request, Response
 from ...framework.params import Field, NoParams, PageParams, Params
 from ...framework.routes import list_, read
-from ...framework.slices import Slices
 from . import crl_builder, pem
-from .apple_profile import CONTENT_TYPE, profile
+from .apple_profile import CONTENT_TYPE, build_profile
 from .authorities import DEFAULT
 from .conditional_requests import conditional
-from .crl_store import DELTA, WHOLE, Status
-from .keypairs import PublicKey, kind
+from .crl_store import DELTA, WHOLE, CrlStore
+from .keypairs import PublicKey, key_type_and_bits
 from .store import CERTIFICATES, REVOKED, storage_name
 
 _DER, _PEM = "application/pkix-cert", "application/pem-certificate-chain"
@@ -28,57 +28,57 @@ class Serial(Params):
     serial: Annotated[str, Field("Serial number in hexadecimal, with : or - between the bytes.")]
 
 
-class CertRoutes(Status):
+class CertRoutes(CrlStore):
     @list_("certs")
     async def list_certificates(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the serial numbers of the certificates that were issued."""
-        return {"keys": await self._serials(req, CERTIFICATES, p)}
+        return {"keys": await self._list_serials(req, CERTIFICATES, p)}
 
     @list_("certs/revoked")
     async def list_revoked(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the serial numbers of the certificates that were revoked."""
-        return {"keys": await self._serials(req, REVOKED, p)}
+        return {"keys": await self._list_serials(req, REVOKED, p)}
 
     @list_("certs/detailed")
     async def list_detailed(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the certificates that were issued, with names and times."""
-        serials = await self._serials(req, CERTIFICATES, p)
-        key_info, yielder = {}, Slices()
+        serials = await self._list_serials(req, CERTIFICATES, p)
+        key_info, yielder = {}, CooperativeYield()
         for serial in serials:
-            await yielder.next()  # Listing 100,000 certificates takes half a minute.
+            await yielder.maybe_yield()  # Listing 100,000 certificates takes half a minute.
             certificate = await self.stored_certificate(req.storage, serial)
             if certificate is not None:
-                key_info[serial] = _summary(certificate)
+                key_info[serial] = _certificate_summary(certificate)
         return {"keys": serials, "key_info": key_info}
 
     @read("cert/ca", auth=False)
     @conditional()
     async def read_default(self, req: Request, p: NoParams) -> dict[str, Any]:
         """Show the certificate of the default issuer (no token needed)."""
-        issuer = (await self.authorities(req.storage)).need_issuer(DEFAULT)
-        return _certificate(issuer.der)
+        issuer = (await self.authorities(req.storage)).require_issuer(DEFAULT)
+        return _certificate_data(issuer.der)
 
     @read("cert/ca_chain", auth=False)
     async def read_default_chain(self, req: Request, p: NoParams) -> dict[str, Any]:
         """Show the certificate chain of the default issuer (no token needed)."""
         authorities = await self.authorities(req.storage)
-        issuer = authorities.need_issuer(DEFAULT)
+        issuer = authorities.require_issuer(DEFAULT)
         chain = "\n".join(ca.pem for ca in authorities.chain(issuer))
-        return {**_certificate(issuer.der), "ca_chain": chain, "certificate": chain}
+        return {**_certificate_data(issuer.der), "ca_chain": chain, "certificate": chain}
 
     @read("cert/crl", auth=False)
     @conditional(WHOLE)
     async def read_default_crl(self, req: Request, p: NoParams) -> dict[str, Any]:
         """Show the CRL of the default issuer (no token needed)."""
-        issuer = (await self.authorities(req.storage)).need_issuer(DEFAULT)
-        return _shown(crl_builder.pem(await self.crl(req.storage, issuer, WHOLE)))
+        issuer = (await self.authorities(req.storage)).require_issuer(DEFAULT)
+        return _pem_data(crl_builder.pem(await self.crl(req.storage, issuer, WHOLE)))
 
     @read("cert/delta-crl", auth=False)
     @conditional(DELTA)
     async def read_default_delta(self, req: Request, p: NoParams) -> dict[str, Any]:
         """Show the delta CRL of the default issuer (no token needed)."""
-        issuer = (await self.authorities(req.storage)).need_issuer(DEFAULT)
-        return _shown(crl_builder.pem(await self.crl(req.storage, issuer, DELTA)))
+        issuer = (await self.authorities(req.storage)).require_issuer(DEFAULT)
+        return _pem_data(crl_builder.pem(await self.crl(req.storage, issuer, DELTA)))
 
     @read("cert/{serial:segment}", auth=False)
     async def read_certificate(self, req: Request, p: Serial) -> dict[str, Any]:
@@ -88,22 +88,22 @@ class CertRoutes(Status):
             raise NotFound
         revocation = await self.revocation(req.storage, storage_name(p.serial))
         if revocation is None:
-            return _certificate(der)
+            return _certificate_data(der)
         issuers = (await self.authorities(req.storage)).issuers.values()
         issuer_ids = [issuer.id for issuer in issuers if issuer.authority == revocation.authority]
-        return {**_certificate(der, revocation.time), **({"issuer_id": issuer_ids[0]} if issuer_ids else {})}
+        return {**_certificate_data(der, revocation.time), **({"issuer_id": issuer_ids[0]} if issuer_ids else {})}
 
     @read("cert/{serial:segment}/raw", auth=False)
     async def read_der(self, req: Request, p: Serial) -> Response:
         """Show a certificate in DER (no token needed)."""
         der = await self.stored_der(req.storage, p.serial)
-        return _raw(der or b"", _DER)
+        return _raw_response(der or b"", _DER)
 
     @read("cert/{serial:segment}/raw/pem", auth=False)
     async def read_pem(self, req: Request, p: Serial) -> Response:
         """Show a certificate in PEM (no token needed)."""
         der = await self.stored_der(req.storage, p.serial)
-        return _raw(pem.encode(der).encode() if der else b"", _PEM)
+        return _raw_response(pem.encode(der).encode() if der else b"", _PEM)
 
     @read("ca", auth=False)
     @read("cert/ca/raw", auth=False, hidden=True)
@@ -111,7 +111,7 @@ class CertRoutes(Status):
     async def read_ca(self, req: Request, p: NoParams) -> Response:
         """Show the certificate of the default issuer in DER (no token needed)."""
         issuer = (await self.authorities(req.storage)).issuer(DEFAULT)
-        return _raw(issuer.der if issuer else b"", _DER)
+        return _raw_response(issuer.der if issuer else b"", _DER)
 
     @read("ca/pem", auth=False)
     @read("cert/ca/raw/pem", auth=False, hidden=True)
@@ -119,7 +119,7 @@ class CertRoutes(Status):
     async def read_ca_pem(self, req: Request, p: NoParams) -> Response:
         """Show the certificate of the default issuer in PEM (no token needed)."""
         issuer = (await self.authorities(req.storage)).issuer(DEFAULT)
-        return _raw(issuer.pem.encode() if issuer else b"", _PEM)
+        return _raw_response(issuer.pem.encode() if issuer else b"", _PEM)
 
     @read("ca/profile", auth=False)
     async def read_profile(self, req: Request, p: NoParams) -> Response:
@@ -128,7 +128,7 @@ class CertRoutes(Status):
         authorities = await self.authorities(req.storage)
         issuer = authorities.issuer(DEFAULT)
         chain = [ca.der for ca in authorities.chain(issuer)] if issuer else []
-        return _raw(profile(chain) if chain else b"", CONTENT_TYPE)
+        return _raw_response(build_profile(chain) if chain else b"", CONTENT_TYPE)
 
     @read("ca_chain", auth=False)
     async def read_chain(self, req: Request, p: NoParams) -> Response:
@@ -136,23 +136,23 @@ class CertRoutes(Status):
         authorities = await self.authorities(req.storage)
         issuer = authorities.issuer(DEFAULT)
         chain = authorities.chain(issuer) if issuer else ()
-        return _raw("\n".join(ca.pem for ca in chain).encode(), _DER)
+        return _raw_response("\n".join(ca.pem for ca in chain).encode(), _DER)
 
-    async def _serials(self, req: Request, prefix: str, p: PageParams) -> list[str]:
+    async def _list_serials(self, req: Request, prefix: str, p: PageParams) -> list[str]:
         """Return one page of the serial numbers stored under ``prefix``, in colon-separated form."""
         names = existing(await req.storage.list(prefix, storage_name(p.after), max(p.limit, 0)))
         return [name.replace("-", ":") for name in names]
 
 
-def _raw(body: bytes, content_type: str) -> Response:
+def _raw_response(body: bytes, content_type: str) -> Response:
     """Return a response with ``body`` as its content, or 204 if it is empty."""
     return Response(body=body, content_type=content_type, status=200 if body else 204)
 
 
-def _certificate(der: bytes, revoked: float = 0) -> dict[str, Any]:
+def _certificate_data(der: bytes, revoked: float = 0) -> dict[str, Any]:
     """Return the response data for a certificate. ``revoked`` is its revocation time, or 0."""
     key_id = _authority_key_id(der)
-    return _shown(pem.encode(der), revoked) | ({"authority_key_id": key_id} if key_id else {})
+    return _pem_data(pem.encode(der), revoked) | ({"authority_key_id": key_id} if key_id else {})
 
 
 def _authority_key_id(der: bytes) -> str:
@@ -165,7 +165,7 @@ def _authority_key_id(der: bytes) -> str:
     return (identifier or b"").hex(":")
 
 
-def _shown(text: str, revoked: float = 0) -> dict[str, Any]:
+def _pem_data(text: str, revoked: float = 0) -> dict[str, Any]:
     """Return the response data of ``cert/...`` for a PEM certificate or CRL. ``revoked`` is the revocation time, or
     0.
     """
@@ -175,7 +175,7 @@ def _shown(text: str, revoked: float = 0) -> dict[str, Any]:
     }  # fmt: skip
 
 
-def _summary(certificate: x509.Certificate) -> dict[str, Any]:
+def _certificate_summary(certificate: x509.Certificate) -> dict[str, Any]:
     common_names = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
     try:
         sans = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
@@ -183,7 +183,7 @@ def _summary(certificate: x509.Certificate) -> dict[str, Any]:
     except (x509.ExtensionNotFound, ValueError):
         hosts = []
     key = certificate.public_key()  # Any type or size is possible if a foreign certificate was revoked.
-    type_, bits = kind(key) if isinstance(key, PublicKey) else ("unknown", 0)
+    type_, bits = key_type_and_bits(key) if isinstance(key, PublicKey) else ("unknown", 0)
     return {
         "common_name": common_names[-1].value if common_names else "",
         "dns_names": hosts,

@@ -13,7 +13,7 @@ from typing import Any
 from ...framework.messages import Request, Response
 from .authorities import DEFAULT
 
-SETTLED = 60
+SETTLE_SECONDS = 60
 """Last-Modified is reported as this many seconds after a change. Until then, a client may have received the old
 version, because other nodes lag behind and client clocks are skewed."""
 
@@ -36,12 +36,12 @@ def conditional(crl: str = "") -> Callable[[Handler], Handler]:
             changed = authorities.changed
             issuer = authorities.issuer(getattr(p, "issuer_ref", DEFAULT))
             if crl and issuer is not None:
-                changed = max(changed, await self.crl_begins(req.storage, issuer, crl))
-            last_modified = int(changed) + SETTLED
+                changed = max(changed, await self.crl_build_time(req.storage, issuer, crl))
+            last_modified = int(changed) + SETTLE_SECONDS
             if issuer is None or not changed or last_modified > self.clock.time():
                 return response
             headers = {"Last-Modified": formatdate(last_modified, usegmt=True)}
-            if last_modified <= _since(req.headers.get("if-modified-since", "")):
+            if last_modified <= _parse_if_modified_since(req.headers.get("if-modified-since", "")):
                 return Response(status=304, bare=True, headers=headers)
             response.headers = {**response.headers, **headers}
             return response
@@ -51,7 +51,7 @@ def conditional(crl: str = "") -> Callable[[Handler], Handler]:
     return decorate
 
 
-def _since(header: str) -> float:
+def _parse_if_modified_since(header: str) -> float:
     """Parse an ``If-Modified-Since`` header to seconds since the epoch. Returns 0 if it is missing or invalid."""
     try:
         return parsedate_to_datetime(header).timestamp()

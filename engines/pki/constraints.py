@@ -12,8 +12,8 @@ from cryptography.x509.oid import NameOID
 
 from ...framework.cidr import network
 from ...framework.errors import InvalidRequest
-from ...framework.name_constraints import forbidden
-from .authorities import Issuer, issued
+from ...framework.name_constraints import forbidden_names
+from .authorities import Issuer, is_issued_by_parent
 from .names import Address, Names, host_name
 from .x509_extensions import Extensions
 
@@ -23,8 +23,8 @@ def extension(fields: Mapping[str, Any]) -> Extensions:
     Raises InvalidRequest."""
     permitted, excluded = (
         [
-            _constraint(f"{side}_{kind}", text.strip(), parse)
-            for kind, parse in _KINDS.items()
+            _parse_constraint(f"{side}_{kind}", text.strip(), parse)
+            for kind, parse in _PARSERS.items()
             for text in fields[f"{side}_{kind}"]
             if text.strip()
         ]
@@ -41,13 +41,17 @@ def check(certificate: bytes, issuer: Issuer, ancestors: Sequence[Issuer]) -> li
     """
     if all(ca.constraints is None for ca in (issuer, *ancestors)):
         return []
-    problems = forbidding(_names_in(x509.load_der_x509_certificate(certificate)), (issuer, *ancestors))
-    if problems and not _leads_to_root(issuer, [ca for ca in ancestors if ca.id not in problems], ancestors, problems):
+    problems = violations_by_issuer(
+        _certificate_names(x509.load_der_x509_certificate(certificate)), (issuer, *ancestors)
+    )
+    if problems and not _has_allowed_chain(
+        issuer, [ca for ca in ancestors if ca.id not in problems], ancestors, problems
+    ):
         raise InvalidRequest(next(iter(problems.values())))
     return [f"Some clients will refuse this certificate: {problem}" for problem in problems.values()]
 
 
-def forbidding(names: Names, issuers: Iterable[Issuer]) -> dict[str, str]:
+def violations_by_issuer(names: Names, issuers: Iterable[Issuer]) -> dict[str, str]:
     """Return an error message, by issuer ID, for each issuer whose name constraints forbid one of the SANs."""
     kinds: dict[type[x509.GeneralName], Sequence[Any]] = {
         x509.DNSName: names.hosts, x509.RFC822Name: names.emails, x509.IPAddress: names.addresses,
@@ -57,11 +61,11 @@ def forbidding(names: Names, issuers: Iterable[Issuer]) -> dict[str, str]:
         issuer.id: f"the name constraints of the issuer {issuer.certificate.subject.rfc4514_string()} do not allow"
         f" {', '.join(map(str, violations))}"
         for issuer in issuers
-        if issuer.constraints is not None and (violations := forbidden(kinds, issuer.constraints))
+        if issuer.constraints is not None and (violations := forbidden_names(kinds, issuer.constraints))
     }
 
 
-def _leads_to_root(
+def _has_allowed_chain(
     issuer: Issuer, allowing: Sequence[Issuer], ancestors: Sequence[Issuer], problems: Mapping[str, str]
 ) -> bool:
     """Return whether ``issuer`` chains to a root through issuers that have no entry in ``problems``.
@@ -70,16 +74,19 @@ def _leads_to_root(
     """
     if issuer.id in problems:
         return False
-    if issuer.self_signed or not any(issued(parent.certificate, issuer.certificate) for parent in ancestors):
+    if issuer.self_signed or not any(
+        is_issued_by_parent(parent.certificate, issuer.certificate) for parent in ancestors
+    ):
         return True
     candidates = [parent for parent in allowing if parent.id != issuer.id]
     return any(
-        issued(parent.certificate, issuer.certificate) and _leads_to_root(parent, candidates, ancestors, problems)
+        is_issued_by_parent(parent.certificate, issuer.certificate)
+        and _has_allowed_chain(parent, candidates, ancestors, problems)
         for parent in candidates
     )
 
 
-def _names_in(certificate: x509.Certificate) -> Names:
+def _certificate_names(certificate: x509.Certificate) -> Names:
     """Return the SANs of a certificate. Without any, use the common name, which some clients treat as a host name."""
     extensions = {type(item.value): item.value for item in certificate.extensions}
     if isinstance(names := extensions.get(x509.SubjectAlternativeName), x509.SubjectAlternativeName):
@@ -99,7 +106,7 @@ def _names_in(certificate: x509.Certificate) -> Names:
     return Names(common_names[-1]).with_common_name() if is_host else Names()
 
 
-def _constraint(field: str, text: str, parse: Callable[[str], x509.GeneralName]) -> x509.GeneralName:
+def _parse_constraint(field: str, text: str, parse: Callable[[str], x509.GeneralName]) -> x509.GeneralName:
     try:
         return parse(text)
     except ValueError as error:
@@ -114,7 +121,7 @@ def _uri_domain(text: str) -> x509.GeneralName:
     return x509.UniformResourceIdentifier(host)
 
 
-_KINDS: dict[str, Callable[[str], x509.GeneralName]] = {
+_PARSERS: dict[str, Callable[[str], x509.GeneralName]] = {
     "dns_domains": lambda text: x509.DNSName(text.removeprefix("*")),
     "ip_ranges": lambda text: x509.IPAddress(network(text)),
     "email_addresses": x509.RFC822Name,

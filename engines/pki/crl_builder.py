@@ -27,7 +27,7 @@ REASONS = {
 _ENTRIES_PER_CHUNK = 1000
 """The builder holds the GIL while it encodes a CRL: 72 ms for 100,000 entries. Larger CRLs are encoded in chunks."""
 
-_EARLIER = 30
+_BACKDATE_SECONDS = 30
 """CRLs are backdated by this many seconds, like certificates. A client with a slow clock would reject a CRL that is not
 yet valid, and with it every certificate."""
 
@@ -43,13 +43,13 @@ class Revocation:
     def encode(self) -> bytes:
         return orjson.dumps([self.time, self.authority, self.reason])
 
-    def entry(self, name: str) -> str:
+    def index_key(self, name: str) -> str:
         """Return the storage key that adds the certificate ``name`` to the CRL of its authority."""
         return f"{REVOKED_BY}{self.authority}/{name}.{int(self.time)}{f'.{self.reason}' if self.reason else ''}"
 
 
 @dataclass(frozen=True, slots=True)
-class List:
+class CrlContents:
     """The contents of a CRL.
 
     Times are in seconds since the epoch. ``base`` is the number of the base CRL for a delta CRL, or -1 for a complete
@@ -57,15 +57,15 @@ class List:
     """
 
     number: int
-    begins: float
-    ends: float
+    built_at: float
+    next_update: float
     entries: Sequence[x509.RevokedCertificate]
     base: int = -1
     deltas: Sequence[str] = ()
     extensions: Extensions = ()
 
 
-def sign(contents: List, issuer: Issuer, key: PrivateKey, algorithm: Algorithm) -> bytes:
+def sign(contents: CrlContents, issuer: Issuer, key: PrivateKey, algorithm: Algorithm) -> bytes:
     """Build and sign a CRL, and return it in DER. Call this in a thread, because large CRLs take long."""
     extensions: list[tuple[x509.ExtensionType, bool]] = [
         (x509.AuthorityKeyIdentifier(issuer.key_identifier, None, None), False),
@@ -79,8 +79,8 @@ def sign(contents: List, issuer: Issuer, key: PrivateKey, algorithm: Algorithm) 
     def chunk_builder(start: int, crl_extensions: Extensions) -> x509.CertificateRevocationListBuilder:
         return x509.CertificateRevocationListBuilder(
             issuer_name=issuer.subject,
-            last_update=der.utc_datetime(contents.begins - _EARLIER),
-            next_update=der.utc_datetime(contents.ends),
+            last_update=der.utc_datetime(contents.built_at - _BACKDATE_SECONDS),
+            next_update=der.utc_datetime(contents.next_update),
             extensions=extension_list(crl_extensions),
             revoked_certificates=list(contents.entries[start : start + _ENTRIES_PER_CHUNK]),
         )
@@ -110,21 +110,21 @@ def revoked_certificate(serial: int, revoked_at: float, extensions: Extensions =
     return x509.RevokedCertificateBuilder(serial, date, extension_list(extensions)).build()
 
 
-def entry(name: str) -> x509.RevokedCertificate:
+def build_entry(name: str) -> x509.RevokedCertificate:
     """Build the CRL entry for a stored revocation. ``name`` is the last segment of ``Revocation.index_key``."""
     serial, time, *reason = name.split(".")
     extensions = [(x509.CRLReason(REASONS[int(code)]), False) for code in reason]
-    return revoked_certificate(_number(serial), int(time), extensions)
+    return revoked_certificate(_parse_serial(serial), int(time), extensions)
 
 
-def since(base_crl: bytes, time: int, names: Iterable[str]) -> list[str]:
+def revocations_missing_from(base_crl: bytes, time: int, names: Iterable[str]) -> list[str]:
     """Return the revocations in ``names`` (see ``build_entry``) made at or after ``time`` that ``base_crl`` lacks."""
     recent = [name for name in names if int(name.split(".")[1]) >= time]
     listed_serials = {revoked.serial_number for revoked in x509.load_der_x509_crl(base_crl)} if recent else ()
-    return [name for name in recent if _number(name.split(".")[0]) not in listed_serials]
+    return [name for name in recent if _parse_serial(name.split(".")[0]) not in listed_serials]
 
 
-def _number(serial: str) -> int:
+def _parse_serial(serial: str) -> int:
     return int(serial.replace("-", ""), 16)
 
 

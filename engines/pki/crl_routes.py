@@ -15,7 +15,7 @@ from ...framework.wire import parse_duration
 from . import crl_builder
 from .authorities import DEFAULT
 from .conditional_requests import conditional
-from .crl_store import DEFAULTS, DELTA, SETTINGS, WHOLE, CannotSign, Status, signs_crls
+from .crl_store import DEFAULTS, DELTA, SETTINGS, WHOLE, CannotSign, CrlStore, can_sign_crls
 from .fields import PathIssuer
 
 _DER, _PEM = "application/pkix-crl", "application/x-pem-file"
@@ -34,71 +34,71 @@ class CrlFields(Params):
     max_crl_entries: Annotated[int, Field("Refuse to build CRLs with more entries. -1 means no limit.")] = -1
 
 
-class CrlRoutes(Status):
+class CrlRoutes(CrlStore):
     @read("crl", auth=False)
     @conditional(WHOLE)
     async def read_crl(self, req: Request, p: NoParams) -> Response:
         """Show the CRL of the default issuer in DER (no token needed)."""
-        return await self._raw(req, WHOLE, pem=False)
+        return await self._default_crl_response(req, WHOLE, pem=False)
 
     @read("crl/pem", auth=False)
     @conditional(WHOLE)
     async def read_crl_pem(self, req: Request, p: NoParams) -> Response:
         """Show the CRL of the default issuer in PEM (no token needed)."""
-        return await self._raw(req, WHOLE, pem=True)
+        return await self._default_crl_response(req, WHOLE, pem=True)
 
     @read("crl/delta", auth=False)
     @conditional(DELTA)
     async def read_delta(self, req: Request, p: NoParams) -> Response:
         """Show the delta CRL of the default issuer in DER (no token needed)."""
-        return await self._raw(req, DELTA, pem=False)
+        return await self._default_crl_response(req, DELTA, pem=False)
 
     @read("crl/delta/pem", auth=False)
     @conditional(DELTA)
     async def read_delta_pem(self, req: Request, p: NoParams) -> Response:
         """Show the delta CRL of the default issuer in PEM (no token needed)."""
-        return await self._raw(req, DELTA, pem=True)
+        return await self._default_crl_response(req, DELTA, pem=True)
 
     @read("issuer/{issuer_ref}/crl", auth=False)
     @conditional(WHOLE)
     async def read_issuers_crl(self, req: Request, p: PathIssuer) -> dict[str, Any]:
         """Show the CRL of an issuer (no token needed)."""
-        return {"crl": crl_builder.pem(await self._of(req, p.issuer_ref, WHOLE)) + "\n"}
+        return {"crl": crl_builder.pem(await self._issuer_crl(req, p.issuer_ref, WHOLE)) + "\n"}
 
     @read("issuer/{issuer_ref}/crl/delta", auth=False)
     @conditional(DELTA)
     async def read_issuers_delta(self, req: Request, p: PathIssuer) -> dict[str, Any]:
         """Show the delta CRL of an issuer (no token needed)."""
-        return {"crl": crl_builder.pem(await self._of(req, p.issuer_ref, DELTA)) + "\n"}
+        return {"crl": crl_builder.pem(await self._issuer_crl(req, p.issuer_ref, DELTA)) + "\n"}
 
     @read("issuer/{issuer_ref}/crl/der", auth=False)
     @conditional(WHOLE)
     async def read_issuers_crl_der(self, req: Request, p: PathIssuer) -> Response:
         """Show the CRL of an issuer in DER (no token needed)."""
-        return _answer(await self._of(req, p.issuer_ref, WHOLE), pem=False)
+        return _crl_response(await self._issuer_crl(req, p.issuer_ref, WHOLE), pem=False)
 
     @read("issuer/{issuer_ref}/crl/pem", auth=False)
     @conditional(WHOLE)
     async def read_issuers_crl_pem(self, req: Request, p: PathIssuer) -> Response:
         """Show the CRL of an issuer in PEM (no token needed)."""
-        return _answer(await self._of(req, p.issuer_ref, WHOLE), pem=True, end="\n")
+        return _crl_response(await self._issuer_crl(req, p.issuer_ref, WHOLE), pem=True, end="\n")
 
     @read("issuer/{issuer_ref}/crl/delta/der", auth=False)
     @conditional(DELTA)
     async def read_issuers_delta_der(self, req: Request, p: PathIssuer) -> Response:
         """Show the delta CRL of an issuer in DER (no token needed)."""
-        return _answer(await self._of(req, p.issuer_ref, DELTA), pem=False)
+        return _crl_response(await self._issuer_crl(req, p.issuer_ref, DELTA), pem=False)
 
     @read("issuer/{issuer_ref}/crl/delta/pem", auth=False)
     @conditional(DELTA)
     async def read_issuers_delta_pem(self, req: Request, p: PathIssuer) -> Response:
         """Show the delta CRL of an issuer in PEM (no token needed)."""
-        return _answer(await self._of(req, p.issuer_ref, DELTA), pem=True, end="\n")
+        return _crl_response(await self._issuer_crl(req, p.issuer_ref, DELTA), pem=True, end="\n")
 
     @read("crl/rotate")
     async def rotate(self, req: Request, p: NoParams) -> dict[str, Any]:
         """Rebuild the CRLs of all issuers."""
-        await self._rebuild(req.storage, WHOLE)
+        await self._rebuild_crls(req.storage, WHOLE)
         return {"success": True}
 
     @read("crl/rotate-delta")
@@ -106,7 +106,7 @@ class CrlRoutes(Status):
         """Rebuild the delta CRLs of all issuers."""
         warnings = []
         if (await self.crl_settings(req.storage))["enable_delta"]:
-            await self._rebuild(req.storage, DELTA)
+            await self._rebuild_crls(req.storage, DELTA)
         else:
             warnings.append("requested rebuild of delta CRL when delta CRL is not enabled; this is a no-op")
         return Response(data={"success": True}, warnings=warnings)
@@ -120,40 +120,40 @@ class CrlRoutes(Status):
     async def write_crl_settings(self, req: Request, p: CrlFields) -> dict[str, Any]:
         """Update the CRL settings. Omitted settings keep their values."""
         settings = {**await self.crl_settings(req.storage), **{name: getattr(p, name) for name in p.given}}
-        _check(settings)
+        _validate_settings(settings)
         req.storage.put(SETTINGS, orjson.dumps({name: settings[name] for name in DEFAULTS}))
         return settings
 
-    async def _rebuild(self, storage: ReadView, kind: str) -> None:
+    async def _rebuild_crls(self, storage: ReadView, kind: str) -> None:
         """Rebuild the CRL (``kind`` is ``WHOLE`` or ``DELTA``) of every CA that can sign one."""
         authorities = await self.authorities(storage)
         rebuilt = set()
         for issuer in authorities.issuers.values():
-            if signs_crls(authorities, issuer) and issuer.authority not in rebuilt:
+            if can_sign_crls(authorities, issuer) and issuer.authority not in rebuilt:
                 rebuilt.add(issuer.authority)
-                await self.crl(storage, issuer, kind, anew=True)
+                await self.crl(storage, issuer, kind, force=True)
 
-    async def _raw(self, req: Request, kind: str, *, pem: bool) -> Response:
+    async def _default_crl_response(self, req: Request, kind: str, *, pem: bool) -> Response:
         """Return the default issuer's CRL, or 204 if there is no default issuer or it cannot sign CRLs."""
         issuer = (await self.authorities(req.storage)).issuer(DEFAULT)
         try:
             der = await self.crl(req.storage, issuer, kind) if issuer else b""
         except CannotSign:
             der = b""
-        return _answer(der, pem=pem)
+        return _crl_response(der, pem=pem)
 
-    async def _of(self, req: Request, ref: str, kind: str) -> bytes:
+    async def _issuer_crl(self, req: Request, ref: str, kind: str) -> bytes:
         """Return the complete or delta CRL of the issuer ``ref``, in DER."""
-        return await self.crl(req.storage, (await self.authorities(req.storage)).need_issuer(ref), kind)
+        return await self.crl(req.storage, (await self.authorities(req.storage)).require_issuer(ref), kind)
 
 
-def _answer(der: bytes, *, pem: bool, end: str = "") -> Response:
+def _crl_response(der: bytes, *, pem: bool, end: str = "") -> Response:
     """Return a CRL as a raw DER or PEM response, or 204 if ``der`` is empty. ``end`` is appended to PEM."""
     body = (crl_builder.pem(der) + end).encode() if der and pem else der
     return Response(body=body, content_type=_PEM if pem else _DER, status=200 if body else 204)
 
 
-def _check(settings: dict[str, Any]) -> None:
+def _validate_settings(settings: dict[str, Any]) -> None:
     """Raise InvalidRequest for invalid or contradictory settings."""
     seconds = {}
     for name in ("expiry", "ocsp_expiry", "auto_rebuild_grace_period", "delta_rebuild_interval"):

@@ -20,16 +20,16 @@ from typing import Any
 import orjson
 from cryptography import x509
 
+from ...framework.cooperative_yield import CooperativeYield
 from ...framework.engine import Context
 from ...framework.errors import CaveauError, InvalidRequest
 from ...framework.offload import run_in_thread
-from ...framework.slices import Slices
 from ...framework.storage import ReadView, View
 from ...framework.wire import parse_duration
 from . import crl_builder
 from .authorities import CRL_SIGNING, Authorities, Issuer
-from .crl_builder import List
-from .issuance import Issuing
+from .crl_builder import CrlContents
+from .issuance import IssuanceBase
 from .signature_algorithms import named_algorithm, run_signing_in_thread
 from .store import CRLS, REVOKED_BY
 
@@ -42,8 +42,8 @@ DEFAULTS: dict[str, Any] = {
     "ocsp_expiry": "12h", "max_crl_entries": -1,
 }  # fmt: skip
 WHOLE, DELTA = "whole", "delta"
-_PAUSE = 60  # Delay before a failed build is retried, while the stored CRL is valid.
-_LATE = 600
+_RETRY_INTERVAL_SECONDS = 60  # Delay before a failed build is retried, while the stored CRL is valid.
+_DELTA_OVERLAP_SECONDS = 600
 """Delta CRLs also consider revocations from this many seconds before the complete CRL was built, which may have missed
 them: a revocation is committed after its timestamp, and listing all revocations takes time."""
 
@@ -52,62 +52,62 @@ class CannotSign(InvalidRequest):
     """None of the CA's issuers can sign its CRL."""
 
 
-class Status(Issuing):
+class CrlStore(IssuanceBase):
     """Base class that builds, stores and serves the CRLs of a mount."""
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._building: dict[str, asyncio.Lock] = {}  # By CA ID.
-        self._failed: dict[str, float] = {}  # Time of the last failed build, by CA ID.
+        self._build_locks: dict[str, asyncio.Lock] = {}  # By CA ID.
+        self._last_failure: dict[str, float] = {}  # Time of the last failed build, by CA ID.
 
     async def crl_settings(self, storage: ReadView) -> dict[str, Any]:
         return {**DEFAULTS, **await self.settings(storage, SETTINGS)}
 
-    async def crl(self, storage: ReadView, issuer: Issuer, kind: str, *, anew: bool = False) -> bytes:
+    async def crl(self, storage: ReadView, issuer: Issuer, kind: str, *, force: bool = False) -> bytes:
         """Return an issuer's complete or delta CRL (``kind``) in DER, rebuilding it if it is stale or ``force`` is set.
 
         ``storage`` must not belong to a transaction.
         """
-        if not anew and (stored := await self._current(storage, issuer, kind)) is not None:
+        if not force and (stored := await self._fresh_crl(storage, issuer, kind)) is not None:
             return stored
-        async with self._building.setdefault(issuer.authority, asyncio.Lock()):
-            if not anew and (stored := await self._current(storage, issuer, kind)) is not None:
+        async with self._build_locks.setdefault(issuer.authority, asyncio.Lock()):
+            if not force and (stored := await self._fresh_crl(storage, issuer, kind)) is not None:
                 return stored
             try:
-                return (await self._build(storage, issuer, kind))[kind]
+                return (await self._build_crls(storage, issuer, kind))[kind]
             except CannotSign:  # No new CRL can be built, and clients may reject everything without one.
-                if anew or (stored := await storage.get(f"{CRLS}{issuer.authority}/{kind}")) is None:
+                if force or (stored := await storage.get(f"{CRLS}{issuer.authority}/{kind}")) is None:
                     raise
                 return stored
             except CaveauError as error:  # For example, an external key is unreachable.
-                self._failed[issuer.authority] = self.clock.time()
-                if anew or (stored := await self._current(storage, issuer, kind)) is None:
+                self._last_failure[issuer.authority] = self.clock.time()
+                if force or (stored := await self._fresh_crl(storage, issuer, kind)) is None:
                     raise
                 _log.warning(
                     "%s: the CRL of issuer %s cannot be renewed: %s", self.context.mount_point, issuer.id, error
                 )
                 return stored
 
-    async def crl_begins(self, storage: ReadView, issuer: Issuer, kind: str) -> float:
+    async def crl_build_time(self, storage: ReadView, issuer: Issuer, kind: str) -> float:
         """Return when the stored CRL was built, in seconds since the epoch; 0 if there is none."""
         raw = await storage.get(f"{CRLS}{issuer.authority}/state")
         return 0.0 if raw is None else orjson.loads(raw).get(kind, {"begins": 0.0})["begins"]
 
-    async def _current(self, storage: ReadView, issuer: Issuer, kind: str) -> bytes | None:
+    async def _fresh_crl(self, storage: ReadView, issuer: Issuer, kind: str) -> bytes | None:
         """Return the stored CRL, or None if it must be rebuilt. After a failed rebuild, it is served until it
         expires.
         """
         settings, prefix = await self.crl_settings(storage), f"{CRLS}{issuer.authority}/"
         raw = await storage.get(prefix + "state")
         state = {} if raw is None else orjson.loads(raw)
-        if kind not in state or state["settings"] != _followed(settings):
+        if kind not in state or state["settings"] != _invalidating_settings(settings):
             return None
         now, built = self.clock.time(), state[kind]
         # Rebuild early: clients download CRLs only periodically, and would keep using one after it has expired.
         grace = (built["ends"] - built["begins"]) / 2
         if settings["auto_rebuild"]:
             grace = parse_duration(settings["auto_rebuild_grace_period"])
-        if now < self._failed.get(issuer.authority, -_PAUSE) + _PAUSE:
+        if now < self._last_failure.get(issuer.authority, -_RETRY_INTERVAL_SECONDS) + _RETRY_INTERVAL_SECONDS:
             grace = 0
         if now >= built["ends"] - grace:
             return None
@@ -120,7 +120,7 @@ class Status(Issuing):
                 return None
         return await storage.get(prefix + kind)
 
-    async def _build(self, storage: ReadView, issuer: Issuer, kind: str) -> dict[str, bytes]:
+    async def _build_crls(self, storage: ReadView, issuer: Issuer, kind: str) -> dict[str, bytes]:
         """Build and store the complete and the delta CRL, and return them by kind.
 
         With ``auto_rebuild``, a request for the delta CRL reuses the stored complete CRL if the settings are unchanged.
@@ -129,31 +129,41 @@ class Status(Issuing):
         changed = await storage.get(prefix + "changed")
         authorities, settings = await self.authorities(storage), await self.crl_settings(storage)
         self.crl_signer(authorities, issuer)
-        state = await self.transact(partial(_numbered, prefix=prefix))  # fails unless this is the active node
-        revoked = [] if settings["disable"] else await self._revoked(storage, issuer)
+        # fails unless this is the active node
+        state = await self.transact(partial(_reserve_crl_numbers, prefix=prefix))
+        revoked = [] if settings["disable"] else await self._list_revocations(storage, issuer)
         if 0 <= settings["max_crl_entries"] < len(revoked):
             raise InvalidRequest(f"{len(revoked)} certificates are revoked, which is more than max_crl_entries allows")
         now = self.clock.time()
         next_update = now + parse_duration(settings["expiry"])
         urls = await self.urls(storage, issuer.id, issuer.urls)
         built: dict[str, bytes] = {}
-        delta_only = kind == DELTA and settings["auto_rebuild"] and state["settings"] == _followed(settings)
+        delta_only = (
+            kind == DELTA and settings["auto_rebuild"] and state["settings"] == _invalidating_settings(settings)
+        )
         delta_revocations: list[str] = []
         if delta_only and WHOLE in state:
             base_crl = await storage.get(prefix + WHOLE) or b""
             delta_revocations = await run_in_thread(
-                crl_builder.since, base_crl, int(state[WHOLE]["begins"]) - _LATE, revoked
+                crl_builder.revocations_missing_from,
+                base_crl,
+                int(state[WHOLE]["begins"]) - _DELTA_OVERLAP_SECONDS,
+                revoked,
             )
         else:
-            entries = await _entries(revoked)
-            contents = List(state["number"] - 1, now, next_update, entries, deltas=urls.delta_crl_distribution_points)
-            built[WHOLE] = await self.sign_list(authorities, issuer, contents)
+            entries = await _build_entries(revoked)
+            contents = CrlContents(
+                state["number"] - 1, now, next_update, entries, deltas=urls.delta_crl_distribution_points
+            )
+            built[WHOLE] = await self.sign_crl(authorities, issuer, contents)
             state[WHOLE] = {"number": state["number"] - 1, "begins": now, "ends": next_update}
-        contents = List(state["number"], now, next_update, await _entries(delta_revocations), state[WHOLE]["number"])
-        built[DELTA] = await self.sign_list(authorities, issuer, contents)
+        contents = CrlContents(
+            state["number"], now, next_update, await _build_entries(delta_revocations), state[WHOLE]["number"]
+        )
+        built[DELTA] = await self.sign_crl(authorities, issuer, contents)
         state |= {
             DELTA: {"number": state["number"], "begins": now, "ends": next_update},
-            "settings": _followed(settings),
+            "settings": _invalidating_settings(settings),
         }
 
         async def save(view: View) -> None:
@@ -166,7 +176,7 @@ class Status(Issuing):
         await self.transact(save)
         return built
 
-    async def sign_list(self, authorities: Authorities, issuer: Issuer, contents: List) -> bytes:
+    async def sign_crl(self, authorities: Authorities, issuer: Issuer, contents: CrlContents) -> bytes:
         """Sign ``contents`` as a CRL of ``issuer`` and return it in DER. Raises CannotSign if no issuer of the CA
         may.
         """
@@ -179,38 +189,38 @@ class Status(Issuing):
         """Return ``issuer`` or another issuer of the same authority that may sign CRLs; raises CannotSign."""
         siblings = (candidate for candidate in authorities.issuers.values() if candidate.authority == issuer.authority)
         for candidate in (issuer, *siblings):
-            if signs_crls(authorities, candidate):
+            if can_sign_crls(authorities, candidate):
                 return candidate
         raise CannotSign(  # "vault pki health-check" matches the start of this message.
             f"unable to find CRL for issuer {issuer.id}: it cannot sign any, because it has no key in this mount, or"
             " not the usage crl-signing, or its certificate lacks the key usage cRLSign"
         )
 
-    async def _revoked(self, storage: ReadView, issuer: Issuer) -> Sequence[str]:
+    async def _list_revocations(self, storage: ReadView, issuer: Issuer) -> Sequence[str]:
         """Return the index names of a CA's revoked certificates, as input for ``crl_builder.build_entry``."""
         return await storage.list(f"{REVOKED_BY}{issuer.authority}/")
 
 
-async def _entries(revoked: Sequence[str]) -> list[x509.RevokedCertificate]:
+async def _build_entries(revoked: Sequence[str]) -> list[x509.RevokedCertificate]:
     """Build the entries of a CRL, yielding to other requests in between. A thread would delay those requests more,
     because it would hold the GIL."""
-    entries, yielder = [], Slices()
+    entries, yielder = [], CooperativeYield()
     for name in revoked:
-        entries.append(crl_builder.entry(name))
-        await yielder.next()
+        entries.append(crl_builder.build_entry(name))
+        await yielder.maybe_yield()
     return entries
 
 
-def signs_crls(authorities: Authorities, issuer: Issuer) -> bool:
+def can_sign_crls(authorities: Authorities, issuer: Issuer) -> bool:
     return CRL_SIGNING in issuer.usage and issuer.may_sign_crls and issuer.key_id in authorities.keys
 
 
-def _followed(settings: dict[str, Any]) -> list[Any]:
+def _invalidating_settings(settings: dict[str, Any]) -> list[Any]:
     """Return the settings that make CRLs out of date when they change."""
     return [settings[name] for name in ("disable", "expiry", "auto_rebuild", "enable_delta")]
 
 
-async def _numbered(view: View, prefix: str) -> dict[str, Any]:
+async def _reserve_crl_numbers(view: View, prefix: str) -> dict[str, Any]:
     """Reserve the next two CRL numbers of an authority, and return the state of its CRLs."""
     raw = await view.get(prefix + "state")
     state: dict[str, Any] = {"number": 0, "settings": []} if raw is None else orjson.loads(raw)

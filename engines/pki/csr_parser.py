@@ -17,18 +17,18 @@ from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
 from .der import csr_with_version_0, signed_content
 from .keypairs import PublicKey, check_key
-from .names import Address, Names, OtherName, alternative_names, plain, unique, uris
+from .names import Address, Names, OtherName, alternative_names, unique, unmap_ipv4, validate_uris
 from .x509_extensions import Extensions
 
-DAMAGED = (
+PARSE_ERRORS = (
     ValueError, TypeError, KeyError, UnsupportedAlgorithm, x509.InvalidVersion, x509.DuplicateExtension,
     x509.UnsupportedGeneralNameType,
 )  # fmt: skip
-_DAMAGED = "certificate request could not be parsed: it is damaged, or no PKCS #10"
+_MALFORMED_CSR_MESSAGE = "certificate request could not be parsed: it is damaged, or no PKCS #10"
 _UTF8_STRING_TAG = b"\x0c"
 _MAX_OTHER_NAME_BYTES = 127
 
-_OF_ISSUER = (
+_ISSUER_EXTENSIONS = (
     x509.BasicConstraints, x509.SubjectKeyIdentifier, x509.AuthorityKeyIdentifier, x509.AuthorityInformationAccess,
     x509.CRLDistributionPoints, x509.FreshestCRL,
 )  # fmt: skip
@@ -52,11 +52,11 @@ class SigningRequest:
         """The subject, for copying into a certificate. Raises InvalidRequest if it cannot be encoded again."""
         try:
             self.name.public_bytes()
-        except DAMAGED:
-            raise InvalidRequest(_DAMAGED) from None
+        except PARSE_ERRORS:
+            raise InvalidRequest(_MALFORMED_CSR_MESSAGE) from None
         return self.name
 
-    def is_signed(self) -> bool:
+    def has_valid_signature(self) -> bool:
         """Return whether the signature is valid. Raises InvalidRequest if its algorithm is not supported.
 
         Unlike ``csr.is_signature_valid``, this distinguishes an unsupported algorithm from a wrong signature, and works
@@ -75,7 +75,7 @@ class SigningRequest:
             key.verify(csr.signature, signed, *verify_args)
         except InvalidSignature:
             return False
-        except DAMAGED:
+        except PARSE_ERRORS:
             raise InvalidRequest(
                 "certificate request has an unsupported signature algorithm: sign it with SHA-256, for example"
             ) from None
@@ -90,12 +90,12 @@ class SigningRequest:
             raise InvalidRequest("certificate request could not be parsed: an extension of it is damaged") from None
 
     @property
-    def copied(self) -> Extensions:
+    def copyable_extensions(self) -> Extensions:
         """The extensions that may be copied verbatim into a certificate. Raises InvalidRequest if one is malformed."""
         return [
             (extension.value, extension.critical)
             for extension in self.extensions
-            if not isinstance(extension.value, _OF_ISSUER)
+            if not isinstance(extension.value, _ISSUER_EXTENSIONS)
         ]
 
     @property
@@ -116,7 +116,7 @@ class SigningRequest:
         )
 
     @property
-    def asks_for_authority(self) -> bool:
+    def has_basic_constraints(self) -> bool:
         """Whether there are basic constraints, which only the issuer may set. Raises InvalidRequest."""
         return any(extension.oid == x509.BasicConstraints.oid for extension in self.extensions)
 
@@ -141,13 +141,13 @@ class SigningRequest:
             for name in extension.value:
                 alternative[type(name)].append(name if type(name) is x509.OtherName else name.value)
         texts = alternative_names([*alternative[x509.DNSName], *alternative[x509.RFC822Name]])
-        addresses = (plain(address) for address in alternative[x509.IPAddress] if isinstance(address, Address))
+        addresses = (unmap_ipv4(address) for address in alternative[x509.IPAddress] if isinstance(address, Address))
         return replace(
             self.subject_names,
             hosts=texts.hosts,
             emails=texts.emails,
             addresses=unique((*texts.addresses, *addresses)),
-            uris=uris(alternative[x509.UniformResourceIdentifier]),
+            uris=validate_uris(alternative[x509.UniformResourceIdentifier]),
             others=tuple(map(_other_name, alternative[x509.OtherName])),
             warnings=texts.warnings,
         )
@@ -161,7 +161,7 @@ def _other_name(name: x509.OtherName) -> OtherName:
     return OtherName(name.type_id.dotted_string, bytes(value.data).decode(errors="replace"))
 
 
-def read(der: bytes) -> SigningRequest:
+def parse_csr(der: bytes) -> SigningRequest:
     """Parse a DER CSR without verifying its signature. Raises InvalidRequest if it is malformed.
 
     Invalid extension values are only reported when the extensions are used.
@@ -174,6 +174,6 @@ def read(der: bytes) -> SigningRequest:
         key, name = check_key(csr.public_key()), csr.subject
         with suppress(ValueError):
             len(csr.extensions)
-    except DAMAGED:
-        raise InvalidRequest(_DAMAGED) from None
+    except PARSE_ERRORS:
+        raise InvalidRequest(_MALFORMED_CSR_MESSAGE) from None
     return SigningRequest(der, csr, key, name)

@@ -14,8 +14,8 @@ from ...framework.offload import run_in_thread
 from ...framework.params import Field, Params
 from ...framework.routes import update
 from . import pem
-from .authorities import USAGES, Authorities, Issuer, Key, new_key, without_crls
-from .ca_generation import Signing
+from .authorities import USAGES, Authorities, Issuer, Key, new_key, without_crl_signing
+from .ca_generation import CaGenerationBase
 from .keypairs import check_key
 from .store import new_id
 
@@ -26,21 +26,21 @@ class BundleFields(Params):
     ] = ""
 
 
-class ImportRoutes(Signing):
+class ImportRoutes(CaGenerationBase):
     @update("issuers/import/bundle", "config/ca")
     async def import_bundle(self, req: Request, p: BundleFields) -> Response:
         """Import CA certificates and their private keys."""
-        return await self._import(req, await pem.bundle(_text(p)))
+        return await self._import_parsed_bundle(req, await pem.bundle(_require_pem_bundle(p)))
 
     @update("issuers/import/cert")
     async def import_certificates(self, req: Request, p: BundleFields) -> Response:
         """Import CA certificates without private keys."""
-        bundle = await pem.bundle(_text(p))
+        bundle = await pem.bundle(_require_pem_bundle(p))
         if bundle.keys:
             raise InvalidRequest(
                 "private keys found in the PEM bundle but not allowed by the path; use /issuers/import/bundle"
             )
-        return await self._import(req, bundle)
+        return await self._import_parsed_bundle(req, bundle)
 
     @update("intermediate/set-signed")
     async def set_signed(self, req: Request, p: BundleFields) -> Response:
@@ -50,14 +50,14 @@ class ImportRoutes(Signing):
             response.warnings = [*response.warnings, "None of these certificates belongs to a key of this mount."]
         return response
 
-    async def _import(self, req: Request, bundle: pem.Bundle) -> Response:
+    async def _import_parsed_bundle(self, req: Request, bundle: pem.Bundle) -> Response:
         """Import all certificates and keys of a bundle. If one is invalid, nothing is imported."""
         before = await self.authorities(req.storage)
-        authorities, data = await run_in_thread(joined, before, bundle)
+        authorities, data = await run_in_thread(merge_bundle, before, bundle)
         for id_ in data["imported_issuers"] or ():
             issuer = authorities.issuers[id_]
             if (revoked := await self.revocation_of(req.storage, authorities, issuer.certificate)) is not None:
-                authorities = authorities.with_issuer(issuer.revoked_at(revoked.time))
+                authorities = authorities.with_issuer(issuer.as_revoked(revoked.time))
         if authorities is not before:
             self.save_authorities(req.storage, authorities)
         warnings = await self.url_warnings(req.storage)
@@ -79,10 +79,10 @@ class ImportRoutes(Signing):
 def new_issuer(der: bytes) -> Issuer:
     """Return an issuer with the usages that its certificate allows."""
     issuer = Issuer(new_id(), "", der)
-    return issuer if issuer.may_sign_crls else replace(issuer, usage=without_crls(USAGES))
+    return issuer if issuer.may_sign_crls else replace(issuer, usage=without_crl_signing(USAGES))
 
 
-def joined(before: Authorities, bundle: pem.Bundle) -> tuple[Authorities, dict[str, Any]]:
+def merge_bundle(before: Authorities, bundle: pem.Bundle) -> tuple[Authorities, dict[str, Any]]:
     """Merge a bundle into the mount's keys and issuers, skipping duplicates. Returns the result and the response data.
 
     Raises InvalidRequest if a certificate is not a CA certificate or has an unsupported key.
@@ -96,7 +96,7 @@ def joined(before: Authorities, bundle: pem.Bundle) -> tuple[Authorities, dict[s
         key = keys.setdefault(key.spki, key)
         bundle_keys[key.id] = key
     for number, certificate in enumerate(bundle.certificates, 1):
-        der = _authority(certificate, number)
+        der = _require_ca_der(certificate, number)
         issuer = issuers.setdefault(der, new_issuer(der))
         bundle_issuers[issuer.id] = issuer
     new_keys = [item for id_, item in bundle_keys.items() if id_ not in before.keys]
@@ -111,7 +111,7 @@ def joined(before: Authorities, bundle: pem.Bundle) -> tuple[Authorities, dict[s
     }
 
 
-def _authority(certificate: x509.Certificate, number: int) -> bytes:
+def _require_ca_der(certificate: x509.Certificate, number: int) -> bytes:
     """Return the bundle's certificate at position ``number`` in DER. Raises InvalidRequest unless it is a CA's."""
     if not pem.is_authority(certificate):
         raise InvalidRequest(
@@ -123,7 +123,7 @@ def _authority(certificate: x509.Certificate, number: int) -> bytes:
     return certificate.public_bytes(Encoding.DER)
 
 
-def _text(p: BundleFields) -> str:
+def _require_pem_bundle(p: BundleFields) -> str:
     if not p.pem_bundle:
         raise InvalidRequest("'pem_bundle' and 'certificate' parameters were empty")
     return p.pem_bundle

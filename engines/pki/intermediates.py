@@ -15,16 +15,16 @@ from . import certificate_builder, pem, responses
 from .authorities import key_identifier
 from .ca_generation import (
     AuthorityFields,
+    CaGenerationBase,
     ConstraintFields,
-    Exported,
-    Signing,
+    ExportedParams,
     authority_extensions,
-    subject_of,
-    warnings_about,
+    build_ca_subject,
+    ca_request_warnings,
 )
 from .certificate_builder import CertificateTemplate
 from .fields import KeyFields, PathIssuer
-from .lifetimes import Lifetime, within
+from .lifetimes import Lifetime, limit_to_issuer_expiry
 from .signature_algorithms import algorithm
 from .x509_extensions import key_usage, usage_names
 
@@ -38,7 +38,7 @@ class RequestFields(AuthorityFields, KeyFields):
     )
 
 
-class Intermediate(RequestFields, Exported):
+class Intermediate(RequestFields, ExportedParams):
     pass
 
 
@@ -46,7 +46,7 @@ class CrossSigned(RequestFields):
     exported: Annotated[str, Field("Ignored. The key is always an existing one of this mount.")] = "existing"
 
 
-class SignedAuthority(AuthorityFields, ConstraintFields, PathIssuer):
+class SignIntermediateParams(AuthorityFields, ConstraintFields, PathIssuer):
     csr: Annotated[str, Field("The certificate signing request, in PEM.")] = ""
     use_csr_values: Annotated[bool, Field(
         "Take the subject and the extensions from the signing request. Limits in parameters have priority.",
@@ -59,42 +59,42 @@ class SignedAuthority(AuthorityFields, ConstraintFields, PathIssuer):
     )] = False  # fmt: skip
 
 
-class IntermediateRoutes(Signing):
+class IntermediateRoutes(CaGenerationBase):
     @update("intermediate/generate/{exported}", "issuers/generate/intermediate/{exported}")
     async def generate_intermediate(self, req: Request, p: Intermediate) -> Response:
         """Generate a key and a signing request for an intermediate CA."""
-        return await self._request(req, p, p.exported)
+        return await self._generate_csr(req, p, p.exported)
 
     @update("intermediate/cross-sign")
     async def cross_sign(self, req: Request, p: CrossSigned) -> Response:
         """Generate a signing request with the key of an issuer, so that another CA can cross-sign it."""
-        return await self._request(req, p, "existing")
+        return await self._generate_csr(req, p, "existing")
 
     @update("root/sign-intermediate", "issuer/{issuer_ref}/sign-intermediate")
-    async def sign_intermediate(self, req: Request, p: SignedAuthority) -> Response:
+    async def sign_intermediate(self, req: Request, p: SignIntermediateParams) -> Response:
         """Sign the certificate of an intermediate CA."""
         responses.check_format(p.format)
         authorities = await self.authorities(req.storage)
         issuer, _ = authorities.signer(p.issuer_ref, self.clock.time())
-        csr = await self.signing_request(pem.request(p.csr))
+        csr = await self.parse_verified_csr(pem.request(p.csr))
         ancestors = None if p.use_csr_values else authorities.chain(issuer)
-        subject, requested = subject_of(p, [csr.name], csr.subject_names, ancestors)
+        subject, requested = build_ca_subject(p, [csr.name], csr.subject_names, ancestors)
         if p.use_csr_values:
             subject = csr.subject if csr.name else subject
-            requested = [*csr.copied, *(requested if csr.alternative_names is None else ())]
-        max_path_length = path_length(issuer.certificate, p.max_path_length)
+            requested = [*csr.copyable_extensions, *(requested if csr.alternative_names is None else ())]
+        max_path_length = subordinate_path_length(issuer.certificate, p.max_path_length)
         warnings = []
         validity = self.authority_lifetime(p)
-        if validity.ends > issuer.ends:
+        if validity.not_after > issuer.expires_at:
             behavior = issuer.leaf_not_after_behavior
             enforce_behavior = p.enforce_leaf_not_after_behavior or behavior == "always_enforce_err"
-            validity = within(validity, issuer.ends, behavior if enforce_behavior else "truncate")
+            validity = limit_to_issuer_expiry(validity, issuer.expires_at, behavior if enforce_behavior else "truncate")
             if not enforce_behavior and behavior != "truncate":
                 warnings.append(
                     "The certificate ends at the same time as that of its issuer, because clients would refuse it from"
                     " then on. To decide otherwise, use enforce_leaf_not_after_behavior."
                 )
-            if validity.ends > issuer.ends:
+            if validity.not_after > issuer.expires_at:
                 warnings.append(
                     "The expiration time for the signed certificate is after the CA's expiration time. If the new"
                     " certificate is not treated as a root, validation paths with the certificate past the issuing CA's"
@@ -109,16 +109,16 @@ class IntermediateRoutes(Signing):
         extensions = authority_extensions(p, max_path_length, key_usages)  # Parameters take precedence over the CSR.
         overridden_oids = {extension.oid for extension, _ in extensions}
         extensions = [*extensions, *(extension for extension in requested if extension[0].oid not in overridden_oids)]
-        identifier = _identifier(p.skid) or (csr.key_identifier if p.use_csr_values else b"")
+        identifier = _parse_skid(p.skid) or (csr.key_identifier if p.use_csr_values else b"")
         template = CertificateTemplate(
-            subject, csr.key, Lifetime(validity.begins, validity.ends), extensions, identifier
+            subject, csr.key, Lifetime(validity.not_before, validity.not_after), extensions, identifier
         )
-        issued = await self.sign_plan(req.storage, authorities, issuer, template, p.signature_bits, pss=p.use_pss)
-        self.keep(req.storage, issued.serial, issued.der)
-        data = responses.issued(issued, p.format, {})
+        issued = await self.sign_template(req.storage, authorities, issuer, template, p.signature_bits, pss=p.use_pss)
+        self.store_certificate(req.storage, issued.serial, issued.der)
+        data = responses.issued_certificate_data(issued, p.format, {})
         del data["not_before"]
-        data["ca_chain"] = [responses.certificate(issued.der, p.format), *data["ca_chain"]]
-        warnings += [*await self.url_warnings(req.storage), *warnings_about(p)]
+        data["ca_chain"] = [responses.format_certificate(issued.der, p.format), *data["ca_chain"]]
+        warnings += [*await self.url_warnings(req.storage), *ca_request_warnings(p)]
         if max_path_length == 0:
             warnings.append(
                 "Max path length of the signed certificate is zero. This certificate cannot be used to issue"
@@ -126,11 +126,11 @@ class IntermediateRoutes(Signing):
             )
         return Response(data=data, warnings=[*warnings, *issued.warnings, *validity.warnings])
 
-    async def _request(self, req: Request, p: RequestFields, exported: str) -> Response:
+    async def _generate_csr(self, req: Request, p: RequestFields, exported: str) -> Response:
         """Generate or look up a key, and return the response with a CSR for an intermediate CA certificate."""
         responses.check_format(p.format)
-        authorities, key = await self.key_for(await self.authorities(req.storage), p, exported)
-        subject, names = subject_of(p, authorities.subjects(key))
+        authorities, key = await self.resolve_key(await self.authorities(req.storage), p, exported)
+        subject, names = build_ca_subject(p, authorities.subjects(key))
         extensions = [*names]
         if p.add_basic_constraints:
             extensions.append((x509.BasicConstraints(True, None), True))
@@ -142,8 +142,10 @@ class IntermediateRoutes(Signing):
         signature_algorithm = algorithm(signing_key, p.signature_bits, pss=p.use_pss)
         csr = await certificate_builder.sign_csr(subject, extensions, signing_key, signature_algorithm)
         self.save_authorities(req.storage, authorities)
-        private = responses.key(key.private, p.format, p.private_key_format) if exported == "exported" else {}
-        text = responses.request(csr, p.format)
+        private = (
+            responses.private_key_data(key.private, p.format, p.private_key_format) if exported == "exported" else {}
+        )
+        text = responses.format_csr(csr, p.format)
         if private and p.format == "pem_bundle":
             text = f"{private['private_key']}\n{text}"
         warnings = await self.url_warnings(
@@ -151,10 +153,10 @@ class IntermediateRoutes(Signing):
             " Since this certificate is an intermediate, it might be useful to regenerate this certificate after fixing"
             " this problem for the root mount.",
         )
-        return Response(data={"csr": text, "key_id": key.id, **private}, warnings=[*warnings, *warnings_about(p)])
+        return Response(data={"csr": text, "key_id": key.id, **private}, warnings=[*warnings, *ca_request_warnings(p)])
 
 
-def path_length(issuer: x509.Certificate, requested: int) -> int | None:
+def subordinate_path_length(issuer: x509.Certificate, requested: int) -> int | None:
     """Return the path length for a new CA certificate below ``issuer``, or None for no limit.
 
     A negative ``requested`` means the maximum allowed. Raises InvalidRequest if the issuer's own limit forbids the
@@ -173,7 +175,7 @@ def path_length(issuer: x509.Certificate, requested: int) -> int | None:
     return length
 
 
-def _identifier(text: str) -> bytes:
+def _parse_skid(text: str) -> bytes:
     try:
         return bytes.fromhex(text.replace(":", "").replace("-", ""))
     except ValueError:

@@ -25,25 +25,33 @@ from ...framework.storage import ReadView, View
 from ...framework.stored_record import from_stored
 from ..external_keys import private_key
 from . import certificate_builder, constraints, name_policy, pem, subject, x509_extensions
-from .authorities import Authorities, Issuer, Key, authority_id, issued, serial_text, subject_key_identifier
+from .authorities import (
+    Authorities,
+    Issuer,
+    Key,
+    authority_id,
+    format_serial,
+    is_issued_by_parent,
+    subject_key_identifier,
+)
 from .certificate_builder import CertificateTemplate
 from .crl_builder import Revocation
-from .csr_parser import SigningRequest, read
-from .keypairs import PrivateKey, PublicKey, kind
-from .lifetimes import Lifetime, Mount, lifetime, within
+from .csr_parser import SigningRequest, parse_csr
+from .keypairs import PrivateKey, PublicKey, key_type_and_bits
+from .lifetimes import Lifetime, MountTtls, compute_validity, limit_to_issuer_expiry
 from .names import Names, host_name
-from .role_fields import FLAGS, SIZELESS, RoleFields
+from .role_fields import FLAGS, KEY_TYPES_WITHOUT_BITS, RoleFields
 from .signature_algorithms import algorithm
 from .store import CERTIFICATES, CRLS, REVOKED, Cluster, Store, storage_name
 from .x509_extensions import Extensions
 
-__all__ = ["Cluster", "Issued", "Issuing"]
+__all__ = ["Cluster", "IssuanceBase", "IssuedCertificate"]
 
-_DAY = 86400
+_SECONDS_PER_DAY = 86400
 
 
 @dataclass(frozen=True, slots=True)
-class Issued:
+class IssuedCertificate:
     """A signed certificate in DER, with warnings for the client.
 
     ``serial`` has the form ``"1f:02:..."``. ``issuers`` is the CA chain, starting with the direct issuer.
@@ -63,7 +71,7 @@ class Issued:
 
 
 @dataclass(frozen=True, slots=True)
-class Wishes:
+class RequestedValidity:
     """The requested lifetime of a certificate."""
 
     ttl: int = 0
@@ -71,13 +79,15 @@ class Wishes:
     not_after: str = ""
 
 
-class Issuing(Store):
+class IssuanceBase(Store):
     """Base class with the certificate signing and revocation logic that the routes share."""
 
-    async def signing_request(self, der: bytes) -> SigningRequest:
+    async def parse_verified_csr(self, der: bytes) -> SigningRequest:
         """Parse a signing request, and verify its signature. Raises InvalidRequest."""
-        csr = read(der)
-        is_signed = csr.is_signed() if _verifies_quickly(csr.key) else await run_in_thread(csr.is_signed)
+        csr = parse_csr(der)
+        is_signed = (
+            csr.has_valid_signature() if _verifies_quickly(csr.key) else await run_in_thread(csr.has_valid_signature)
+        )
         if not is_signed:
             raise InvalidRequest(
                 "request signature invalid: the CSR was changed, or signed with another key than its own"
@@ -101,7 +111,7 @@ class Issuing(Store):
         """Check whether the issuer ``ref`` (a name, an id or ``default``) exists."""
         return (await self.authorities(storage)).issuer(ref) is not None
 
-    async def need_role(self, storage: ReadView, name: str) -> RoleFields:
+    async def require_role(self, storage: ReadView, name: str) -> RoleFields:
         role = await self.role(storage, name)
         if role is None:
             raise InvalidRequest(f"unknown role: {name[:128]}")
@@ -110,14 +120,22 @@ class Issuing(Store):
     async def sign(
         self, storage: View, names: Names, key: PublicKey, role: RoleFields, issuer_ref: str, requested: Any,
         client: Client | None = None, *, exclude_common_name: bool = False,
-    ) -> Issued:  # fmt: skip
+    ) -> IssuedCertificate:  # fmt: skip
         """Issue a certificate for ``key`` with ``names``, if ``role`` allows them for ``client``."""
         globs = role.allow_globs_in_identity_templates
-        domains = await self._filled(role.allowed_domains, client, globs) if role.allowed_domains_template else None
-        uris = await self._filled(role.allowed_uri_sans, client, globs) if role.allowed_uri_sans_template else None
+        domains = (
+            await self._expand_identity_templates(role.allowed_domains, client, globs)
+            if role.allowed_domains_template
+            else None
+        )
+        uris = (
+            await self._expand_identity_templates(role.allowed_uri_sans, client, globs)
+            if role.allowed_uri_sans_template
+            else None
+        )
         sans = names if exclude_common_name else names.with_common_name()
         if role.enforce_hostnames:
-            sans = sans.without_other_hosts()
+            sans = sans.without_invalid_hosts()
         name_policy.check(
             sans,
             role,
@@ -125,24 +143,26 @@ class Issuing(Store):
             role.allowed_uri_sans if uris is None else uris,
             client.display_name if client else "",
         )
-        _check_key(key, role)
-        attributes, role_extensions = _of_role(role)
+        _check_role_allows_key(key, role)
+        attributes, role_extensions = _role_subject_and_extensions(role)
         name = names.common_name
-        name_too_long = len(name) > subject.LONGEST_COMMON_NAME and host_name(name) in sans.hosts
+        name_too_long = len(name) > subject.MAX_COMMON_NAME_LENGTH and host_name(name) in sans.hosts
         names = replace(names, common_name="") if name_too_long else names
         subject_ = subject.build(attributes, names)
         extensions = [*certificate_builder.alternative_names(sans, subject_), *role_extensions]
-        issued = await self._sign(storage, subject_, key, extensions, role, issuer_ref, requested)
+        issued = await self._sign_and_store(storage, subject_, key, extensions, role, issuer_ref, requested)
         if name_too_long:
             issued.warnings.append(
                 f"The common name is only a subject alternative name: it has {len(name)} characters, but may"
-                f" have only {subject.LONGEST_COMMON_NAME} (RFC 5280)."
+                f" have only {subject.MAX_COMMON_NAME_LENGTH} (RFC 5280)."
             )
-        issued.warnings.extend(subject.warnings_about(names.subject_fields))
+        issued.warnings.extend(subject.subject_warnings(names.subject_fields))
         issued.warnings.extend(sans.warnings)
         return issued
 
-    async def _filled(self, templates: Sequence[str], client: Client | None, wildcards: bool) -> list[str]:
+    async def _expand_identity_templates(
+        self, templates: Sequence[str], client: Client | None, wildcards: bool
+    ) -> list[str]:
         """Expand identity templates with the values of ``client``. Templates that have no value are omitted."""
         system = self.context.system
         assert system is not None
@@ -151,36 +171,38 @@ class Issuing(Store):
 
     async def sign_verbatim(
         self, storage: View, csr: SigningRequest, names: Names, role: RoleFields, issuer_ref: str, requested: Any
-    ) -> Issued:
+    ) -> IssuedCertificate:
         """Issue a certificate with the subject and extensions of ``csr``, except the extensions that the issuer sets.
 
         ``names`` are used if the CSR has no subject or no SANs.
         """
-        subject_, copied = csr.subject, csr.copied
+        subject_, copied = csr.subject, csr.copyable_extensions
         if not csr.name:
             subject_, names = subject.build((), names), names.with_common_name()
         copied_oids = {extension.oid for extension, _ in copied}
-        added = [*certificate_builder.alternative_names(names, subject_), *_extensions(role, flags=False)]
+        added = [*certificate_builder.alternative_names(names, subject_), *_role_extensions(role, flags=False)]
         extensions = [*copied, *(extra for extra in added if extra[0].oid not in copied_oids)]
-        return await self._sign(storage, subject_, csr.key, extensions, role, issuer_ref, requested)
+        return await self._sign_and_store(storage, subject_, csr.key, extensions, role, issuer_ref, requested)
 
-    async def _sign(
+    async def _sign_and_store(
         self, storage: View, subject: x509.Name, key: PublicKey, extensions: Extensions,
         role: RoleFields, issuer_ref: str, requested: Any,
-    ) -> Issued:  # fmt: skip
+    ) -> IssuedCertificate:  # fmt: skip
         """Sign a certificate with the role's validity limits, and store it unless the role has ``no_store``."""
         authorities = await self.authorities(storage)
         issuer, _ = authorities.signer(issuer_ref, self.clock.time())
-        validity = within(
-            lifetime(requested, role, self.lifetimes(), self.clock.time()), issuer.ends, issuer.leaf_not_after_behavior
+        validity = limit_to_issuer_expiry(
+            compute_validity(requested, role, self.mount_ttls(), self.clock.time()),
+            issuer.expires_at,
+            issuer.leaf_not_after_behavior,
         )
         template = CertificateTemplate(subject, key, validity, extensions)
-        issued = await self.sign_plan(storage, authorities, issuer, template, role.signature_bits, pss=role.use_pss)
+        issued = await self.sign_template(storage, authorities, issuer, template, role.signature_bits, pss=role.use_pss)
         if not role.no_store:
-            self.keep(storage, issued.serial, issued.der)
+            self.store_certificate(storage, issued.serial, issued.der)
         return issued
 
-    async def sign_plan(
+    async def sign_template(
         self,
         storage: View,
         authorities: Authorities,
@@ -189,7 +211,7 @@ class Issuing(Store):
         bits: int,
         *,
         pss: bool,
-    ) -> Issued:
+    ) -> IssuedCertificate:
         """Sign the certificate in ``template`` without storing it. ``bits`` (the hash size) and ``pss`` apply to RSA
         keys.
 
@@ -201,8 +223,14 @@ class Issuing(Store):
         urls = await self.urls(storage, issuer.id, issuer.urls)
         der_ = await certificate_builder.sign_certificate(template, serial, issuer, urls, key, signature_algorithm)
         constraint_warnings = constraints.check(der_, issuer, authorities.parents(issuer))
-        warnings = [*template.lifetime.warnings, *certificate_builder.warnings_about(template), *constraint_warnings]
-        return Issued(der_, serial_text(serial), template.lifetime, issuer, authorities.chain(issuer), warnings)
+        warnings = [
+            *template.lifetime.warnings,
+            *certificate_builder.missing_subject_warnings(template),
+            *constraint_warnings,
+        ]
+        return IssuedCertificate(
+            der_, format_serial(serial), template.lifetime, issuer, authorities.chain(issuer), warnings
+        )
 
     async def private_key(self, key: Key) -> PrivateKey:
         """Return the private key, or a signing proxy for an external key.
@@ -216,24 +244,28 @@ class Issuing(Store):
         assert system is not None
         return await system.external_key(reference)
 
-    def lifetimes(self) -> Mount:
+    def mount_ttls(self) -> MountTtls:
         """Return the default and the maximum lifetime of certificates in this mount."""
         system = self.context.system
-        return Mount(system.default_ttl(), system.max_ttl()) if system else Mount(32 * _DAY, 32 * _DAY)
+        return (
+            MountTtls(system.default_ttl(), system.max_ttl())
+            if system
+            else MountTtls(32 * _SECONDS_PER_DAY, 32 * _SECONDS_PER_DAY)
+        )
 
     async def revoke_certificate(self, storage: View, certificate: x509.Certificate, reason: int = 0) -> float:
         """Record the revocation of a certificate, and return the revocation time in seconds since the epoch.
 
         If it is the certificate of one of the mount's issuers, that issuer can no longer issue certificates.
         """
-        name, der_ = storage_name(serial_text(certificate.serial_number)), certificate.public_bytes(Encoding.DER)
-        claimed_authority, authorities = authority_of(certificate), await self.authorities(storage)
-        authority = known_authority(authorities, certificate, claimed_authority)
+        name, der_ = storage_name(format_serial(certificate.serial_number)), certificate.public_bytes(Encoding.DER)
+        claimed_authority, authorities = issuing_authority_id(certificate), await self.authorities(storage)
+        authority = resolve_authority_id(authorities, certificate, claimed_authority)
         tbs_bytes = certificate.tbs_certificate_bytes  # The same certificate can have several valid signatures.
         active = (issuer for issuer in authorities.issuers.values() if not issuer.revoked)
         if revoked_issuers := [issuer for issuer in active if issuer.certificate.tbs_certificate_bytes == tbs_bytes]:
             for issuer in revoked_issuers:
-                authorities = authorities.with_issuer(issuer.revoked_at(self.clock.time()))
+                authorities = authorities.with_issuer(issuer.as_revoked(self.clock.time()))
             self.save_authorities(storage, authorities)
         previous = await self.revocation(storage, name)
         if previous and previous.authority == authority:
@@ -241,12 +273,12 @@ class Issuing(Store):
         if previous and previous.authority != claimed_authority:
             raise InvalidRequest("a certificate of another issuer with the same serial number was revoked before")
         if await storage.get(CERTIFICATES + name) is None:
-            self.keep(storage, name, der_)  # tidy needs to know when it expires
+            self.store_certificate(storage, name, der_)  # tidy needs to know when it expires
         if previous:  # It was revoked under a CA ID that no issuer has, so no CRL lists it yet.
-            storage.delete(previous.entry(name))
+            storage.delete(previous.index_key(name))
         revocation = Revocation(previous.time if previous else self.clock.time(), authority, reason)
         storage.put(REVOKED + name, revocation.encode())
-        storage.put(revocation.entry(name), b"-", new=True)
+        storage.put(revocation.index_key(name), b"-", new=True)
         storage.put(f"{CRLS}{authority}/changed", name.encode())
         return revocation.time
 
@@ -254,13 +286,13 @@ class Issuing(Store):
         self, storage: ReadView, authorities: Authorities, certificate: x509.Certificate
     ) -> Revocation | None:
         """Like ``revocation``, for a certificate that may come from an issuer outside of this mount."""
-        revocation = await self.revocation(storage, storage_name(serial_text(certificate.serial_number)))
-        claimed_authority = authority_of(certificate)
+        revocation = await self.revocation(storage, storage_name(format_serial(certificate.serial_number)))
+        claimed_authority = issuing_authority_id(certificate)
         return (
             revocation
             if revocation
             and revocation.authority
-            in (claimed_authority, known_authority(authorities, certificate, claimed_authority))
+            in (claimed_authority, resolve_authority_id(authorities, certificate, claimed_authority))
             else None
         )
 
@@ -270,7 +302,7 @@ class Issuing(Store):
         return None if raw is None else from_stored(Revocation, orjson.loads(raw))
 
 
-def authority_of(certificate: x509.Certificate) -> str:
+def issuing_authority_id(certificate: x509.Certificate) -> str:
     """Compute the ``authority_id`` of the issuer from the certificate alone."""
     try:
         key_id = certificate.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value.key_identifier
@@ -281,7 +313,7 @@ def authority_of(certificate: x509.Certificate) -> str:
     return authority_id(certificate.issuer, key_id or b"")
 
 
-def known_authority(authorities: Authorities, certificate: x509.Certificate, claimed_authority: str) -> str:
+def resolve_authority_id(authorities: Authorities, certificate: x509.Certificate, claimed_authority: str) -> str:
     """Return the ID of the CA in this mount that issued ``certificate``, falling back to ``claimed_authority``.
 
     If no issuer has that ID, for example because the certificate lacks an authority key identifier, the issuer is found
@@ -290,35 +322,40 @@ def known_authority(authorities: Authorities, certificate: x509.Certificate, cla
     issuers = authorities.issuers.values()
     if any(issuer.authority == claimed_authority for issuer in issuers):
         return claimed_authority
-    return next((issuer.authority for issuer in issuers if issued(issuer.certificate, certificate)), claimed_authority)
+    return next(
+        (issuer.authority for issuer in issuers if is_issued_by_parent(issuer.certificate, certificate)),
+        claimed_authority,
+    )
 
 
 def _verifies_quickly(key: PublicKey) -> bool:
     """Return whether verifying a signature with ``key`` is so fast that handing it to a thread would gain nothing."""
     if isinstance(key, RSAPublicKey):
         return key.key_size <= 4096 and key.public_numbers().e <= 65537
-    return kind(key) in (("ec", 256), ("ed25519", 0))
+    return key_type_and_bits(key) in (("ec", 256), ("ed25519", 0))
 
 
-def _check_key(key: PublicKey, role: RoleFields) -> None:
+def _check_role_allows_key(key: PublicKey, role: RoleFields) -> None:
     """Raise InvalidRequest unless the role allows the type and the size of ``key``."""
-    type_, bits = kind(key)
+    type_, bits = key_type_and_bits(key)
     if role.key_type == "any":
         return
     if type_ != role.key_type:
         raise InvalidRequest(f"role requires keys of type {role.key_type}, and the CSR has one of type {type_}")
-    if type_ not in SIZELESS and bits < role.key_bits:
+    if type_ not in KEY_TYPES_WITHOUT_BITS and bits < role.key_bits:
         raise InvalidRequest(f"role requires a minimum of a {role.key_bits}-bit key, but CSR's key is {bits} bits")
 
 
-def _extensions(role: RoleFields, *, flags: bool = True) -> Extensions:
+def _role_extensions(role: RoleFields, *, flags: bool = True) -> Extensions:
     """Build the extensions that a role defines, such as key usage. ``flags``: include ``server_flag`` and the like."""
     extensions: list[tuple[x509.ExtensionType, bool]] = []
     usage = x509_extensions.key_usage(tuple(role.key_usage))
     if usage is not None:
         extensions.append((usage, True))
     names = [usage for flag, usage in FLAGS.items() if flags and getattr(role, flag)]
-    if extended := x509_extensions.extended((*names, *role.ext_key_usage), tuple(role.ext_key_usage_oids)):
+    if extended := x509_extensions.extended_key_usage_oids(
+        (*names, *role.ext_key_usage), tuple(role.ext_key_usage_oids)
+    ):
         extensions.append((x509.ExtendedKeyUsage(extended), False))
     if role.basic_constraints_valid_for_non_ca:
         extensions.append((x509.BasicConstraints(False, None), True))
@@ -328,6 +365,6 @@ def _extensions(role: RoleFields, *, flags: bool = True) -> Extensions:
 
 
 @lru_cache(256)  # A stored role keeps the same object until it changes.
-def _of_role(role: RoleFields) -> tuple[Sequence[x509.RelativeDistinguishedName], Extensions]:
+def _role_subject_and_extensions(role: RoleFields) -> tuple[Sequence[x509.RelativeDistinguishedName], Extensions]:
     """Return what all certificates of a role share: a part of the subject, and extensions."""
-    return subject.attributes(vars(role)), tuple(_extensions(role))
+    return subject.attributes(vars(role)), tuple(_role_extensions(role))

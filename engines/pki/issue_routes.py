@@ -11,19 +11,19 @@ from ...framework.params import Field
 from ...framework.routes import update
 from . import pem, responses
 from .fields import FormatFields, LifetimeFields, NameFields, PathIssuer, SignatureFields, UsageFields
-from .issuance import Issued, Issuing
+from .issuance import IssuanceBase, IssuedCertificate
 from .keypairs import PublicKey, generate
-from .names import Names, asked
+from .names import Names, requested_names
 from .role_fields import ALLOW_ALL, FIELDS, JSON, KEY_USAGE, RoleFields
 
-_ENDING = 5  # A certificate that expires sooner than this is not revoked.
+_EXPIRY_MARGIN_SECONDS = 5  # A certificate that expires sooner than this is not revoked.
 
 
-class RoleOf(PathIssuer):
+class RolePathParams(PathIssuer):
     role: Annotated[str, Field("Name of the role.")]
 
 
-class Leaf(NameFields, LifetimeFields, FormatFields, RoleOf):
+class Leaf(NameFields, LifetimeFields, FormatFields, RolePathParams):
     user_ids: Annotated[list[str], Field("User ids of the subject.")] = field(default_factory=list)
     remove_roots_from_chain: Annotated[bool, Field("Leave self-signed certificates out of ca_chain.")] = False
 
@@ -56,78 +56,85 @@ class Verbatim(Sign, SignatureFields, UsageFields):
     basic_constraints_valid_for_non_ca: Annotated[bool, Field("Add basic constraints with CA:FALSE.")] = False
 
 
-class IssueRoutes(Issuing):
+class IssueRoutes(IssuanceBase):
     @update("issue/{role}", "issuer/{issuer_ref}/issue/{role}")
     async def issue(self, req: Request, p: Issue) -> Response:
         """Generate a key and issue a certificate for it."""
         responses.check_format(p.format)
-        role = await self.need_role(req.storage, p.role)
+        role = await self.require_role(req.storage, p.role)
         warnings = []
         type_, bits = role.key_type, role.key_bits
         if type_ == "any":
             type_, bits = p.key_type or "rsa", p.key_bits
         elif (p.key_type, p.key_bits) != ("", 0):
             warnings.append("parameters key_type and key_bits ignored as role had specific values")
-        names = asked(p)
+        names = requested_names(p)
         private = await generate(type_, bits)
-        issued = await self._signed(req, p, role, names, private.public_key())
-        key = responses.key(private, p.format, p.private_key_format)
-        return self._answer(issued, p, role, key, warnings)
+        issued = await self._sign_leaf(req, p, role, names, private.public_key())
+        key = responses.private_key_data(private, p.format, p.private_key_format)
+        return self._leaf_response(issued, p, role, key, warnings)
 
     @update("sign/{role}", "issuer/{issuer_ref}/sign/{role}")
     async def sign_csr(self, req: Request, p: Sign) -> Response:
         """Issue a certificate for a signing request. The private key stays with the client."""
         responses.check_format(p.format)
-        role = await self.need_role(req.storage, p.role)
-        csr = await self.signing_request(pem.request(p.csr))
-        names, warnings = _merge(csr.names, asked(p), role)
-        if csr.asks_for_authority:
+        role = await self.require_role(req.storage, p.role)
+        csr = await self.parse_verified_csr(pem.request(p.csr))
+        names, warnings = _merge_names(csr.names, requested_names(p), role)
+        if csr.has_basic_constraints:
             warnings.append("specified CSR contained a Basic Constraints extension that was ignored during issuance")
-        issued = await self._signed(req, p, role, names, csr.key)
-        return self._answer(issued, p, role, {}, warnings)
+        issued = await self._sign_leaf(req, p, role, names, csr.key)
+        return self._leaf_response(issued, p, role, {}, warnings)
 
     @update("sign-verbatim[/{role}]", "issuer/{issuer_ref}/sign-verbatim[/{role}]")
     async def sign_as_it_is(self, req: Request, p: Verbatim) -> Response:
         """Sign a CSR verbatim, with any names. Grant this only to clients that may obtain any certificate."""
         responses.check_format(p.format)
-        role = await self.need_role(req.storage, p.role) if p.role else ALLOW_ALL
+        role = await self.require_role(req.storage, p.role) if p.role else ALLOW_ALL
         role = RoleFields(**{name: getattr(role, name) for name in FIELDS} | {
             "key_usage": p.key_usage, "ext_key_usage": p.ext_key_usage, "ext_key_usage_oids": p.ext_key_usage_oids,
             "signature_bits": p.signature_bits or role.signature_bits, "use_pss": p.use_pss or role.use_pss,
             "basic_constraints_valid_for_non_ca": p.basic_constraints_valid_for_non_ca,
             "policy_identifiers": [],  # Policies would assert that the role's checks were applied.
         })  # fmt: skip
-        issuer_ref = _issuer(req, p, role) if p.role else p.issuer_ref
+        issuer_ref = _issuer_ref(req, p, role) if p.role else p.issuer_ref
         (await self.authorities(req.storage)).signer(issuer_ref, self.clock.time())  # Report issuer errors first.
-        csr = await self.signing_request(pem.request(p.csr))
+        csr = await self.parse_verified_csr(pem.request(p.csr))
         warnings = []
-        if csr.asks_for_authority:
+        if csr.has_basic_constraints:
             warnings.append("specified CSR contained a Basic Constraints extension that was ignored during issuance")
-        issued = await self.sign_verbatim(req.storage, csr, asked(p), role, issuer_ref, p)
-        return self._answer(issued, p, role, {}, warnings)
+        issued = await self.sign_verbatim(req.storage, csr, requested_names(p), role, issuer_ref, p)
+        return self._leaf_response(issued, p, role, {}, warnings)
 
     @revoke("certificate")
-    async def end_certificate(self, req: Request, lease: Lease) -> None:
+    async def revoke_leased_certificate(self, req: Request, lease: Lease) -> None:
         """Revoke the certificate of a revoked lease, unless it has expired or is about to."""
         certificate = await self.stored_certificate(req.storage, lease.internal["serial_number"])
-        if certificate is not None and certificate.not_valid_after_utc.timestamp() > self.clock.time() + _ENDING:
+        if (
+            certificate is not None
+            and certificate.not_valid_after_utc.timestamp() > self.clock.time() + _EXPIRY_MARGIN_SECONDS
+        ):
             await self.revoke_certificate(req.storage, certificate)
 
-    async def _signed(self, req: Request, p: Leaf, role: RoleFields, names: Names, key: PublicKey) -> Issued:
+    async def _sign_leaf(
+        self, req: Request, p: Leaf, role: RoleFields, names: Names, key: PublicKey
+    ) -> IssuedCertificate:
         return await self.sign(
             req.storage,
             names,
             key,
             role,
-            _issuer(req, p, role),
+            _issuer_ref(req, p, role),
             p,
             req.client,
             exclude_common_name=p.exclude_cn_from_sans,
         )
 
-    def _answer(self, issued: Issued, p: Leaf, role: RoleFields, key: dict[str, str], warnings: list[str]) -> Response:
+    def _leaf_response(
+        self, issued: IssuedCertificate, p: Leaf, role: RoleFields, key: dict[str, str], warnings: list[str]
+    ) -> Response:
         """Build the response for an issued certificate, with a lease if the role has ``generate_lease``."""
-        data = responses.issued(issued, p.format, key, without_roots=p.remove_roots_from_chain)
+        data = responses.issued_certificate_data(issued, p.format, key, without_roots=p.remove_roots_from_chain)
         data["authority_key_id"] = issued.issuer.key_identifier.hex(":")
         lease = None
         if role.generate_lease and not role.no_store:
@@ -136,19 +143,19 @@ class IssueRoutes(Issuing):
         return Response(data=data, warnings=[*issued.warnings, *warnings], lease=lease)
 
 
-def _issuer(req: Request, p: Leaf, role: RoleFields) -> str:
+def _issuer_ref(req: Request, p: Leaf, role: RoleFields) -> str:
     """Return the issuer from the path, or else from the role."""
     return p.issuer_ref if req.path.startswith("issuer/") else role.issuer_ref
 
 
-def _merge(csr: Names, request: Names, role: RoleFields) -> tuple[Names, list[str]]:
+def _merge_names(csr: Names, request: Names, role: RoleFields) -> tuple[Names, list[str]]:
     """Combine the names in the CSR with those in the request parameters, as the role specifies. Also returns warnings.
 
     Names that the CSR lacks are always taken from the parameters. The reverse would let clients bypass policies that
     restrict the parameters.
     """
     use_csr_name = role.use_csr_common_name and csr.common_name
-    use_csr_sans = role.use_csr_sans and csr.has_alternative
+    use_csr_sans = role.use_csr_sans and csr.has_sans
     warnings = []
     for name, ignored in (
         ("common_name", use_csr_name and request.common_name),

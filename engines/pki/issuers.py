@@ -12,8 +12,8 @@ from ...framework.messages import Request, Response
 from ...framework.params import Field, NoParams, PageParams, Params
 from ...framework.routes import delete, list_, patch, read, update
 from .aia import Urls
-from .authorities import CRL_SIGNING, DEFAULT, ISSUING, USAGES, Authorities, Issuer, without_crls
-from .ca_generation import Signing, check_name
+from .authorities import CRL_SIGNING, DEFAULT, ISSUING, USAGES, Authorities, Issuer, without_crl_signing
+from .ca_generation import CaGenerationBase, check_name
 from .conditional_requests import conditional
 from .fields import PathIssuer
 from .signature_algorithms import named_algorithm
@@ -55,7 +55,7 @@ class Defaults(Params):
     default_follows_latest_issuer: Annotated[bool, Field("Make each new issuer with a key the default.")] = False
 
 
-class IssuerRoutes(Signing):
+class IssuerRoutes(CaGenerationBase):
     @list_("issuers", auth=False)
     async def list_issuers(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the issuers."""
@@ -75,17 +75,17 @@ class IssuerRoutes(Signing):
     async def read_issuer(self, req: Request, p: PathIssuer) -> dict[str, Any]:
         """Show an issuer."""
         authorities = await self.authorities(req.storage)
-        return described(authorities, authorities.need_issuer(p.issuer_ref))
+        return describe_issuer(authorities, authorities.require_issuer(p.issuer_ref))
 
     @update("issuer/{issuer_ref}")
     async def write_issuer(self, req: Request, p: IssuerFields) -> Response:
         """Replace the settings of an issuer. Omitted settings are reset to their defaults."""
-        return await self._change(req, p, set(IssuerFields.specs))
+        return await self._update_issuer(req, p, set(IssuerFields.specs))
 
     @patch("issuer/{issuer_ref}")
     async def patch_issuer(self, req: Request, p: IssuerFields) -> Response:
         """Update the settings of an issuer. Omitted settings keep their values."""
-        return await self._change(req, p, set(p.given))
+        return await self._update_issuer(req, p, set(p.given))
 
     @delete("issuer/{issuer_ref}")
     async def delete_issuer(self, req: Request, p: PathIssuer) -> Response:
@@ -109,15 +109,15 @@ class IssuerRoutes(Signing):
     async def show_json(self, req: Request, p: PathIssuer) -> dict[str, Any]:
         """Show the certificate of an issuer and its chain (no token needed)."""
         authorities = await self.authorities(req.storage)
-        issuer = authorities.need_issuer(p.issuer_ref)
-        data = described(authorities, issuer)
+        issuer = authorities.require_issuer(p.issuer_ref)
+        data = describe_issuer(authorities, issuer)
         return {name: data[name] for name in ("ca_chain", "certificate", "issuer_id", "issuer_name")}
 
     @read("issuer/{issuer_ref}/der", auth=False)
     @conditional()
     async def show_der(self, req: Request, p: PathIssuer) -> Response:
         """Show the certificate of an issuer in DER (no token needed)."""
-        issuer = (await self.authorities(req.storage)).need_issuer(p.issuer_ref)
+        issuer = (await self.authorities(req.storage)).require_issuer(p.issuer_ref)
         return Response(body=issuer.der, content_type="application/pkix-cert")
 
     @read("issuer/{issuer_ref}/pem", auth=False)
@@ -125,7 +125,7 @@ class IssuerRoutes(Signing):
     async def show_pem(self, req: Request, p: PathIssuer) -> Response:
         """Show the certificate of an issuer in PEM (no token needed)."""
         try:
-            issuer = (await self.authorities(req.storage)).need_issuer(p.issuer_ref)
+            issuer = (await self.authorities(req.storage)).require_issuer(p.issuer_ref)
         except InvalidRequest as error:
             # As in Vault. Terraform creates a deleted root again only if it gets this status with this message.
             error.response = Response(status=500, body=dumps({"errors": [str(error)]}) + b"\n")
@@ -135,7 +135,7 @@ class IssuerRoutes(Signing):
     @read("config/issuers")
     async def read_defaults(self, req: Request, p: NoParams) -> dict[str, Any]:
         """Show which issuer is the default."""
-        return described_default(await self.authorities(req.storage))
+        return describe_default_issuer(await self.authorities(req.storage))
 
     @update("config/issuers")
     async def write_defaults(self, req: Request, p: Defaults) -> Response:
@@ -144,15 +144,15 @@ class IssuerRoutes(Signing):
         if "default_follows_latest_issuer" in p.given:
             authorities = replace(authorities, follows=p.default_follows_latest_issuer)
         self.save_authorities(req.storage, authorities)
-        return Response(data=described_default(authorities), warnings=warnings)
+        return Response(data=describe_default_issuer(authorities), warnings=warnings)
 
-    async def _change(self, req: Request, p: IssuerFields, names: set[str]) -> Response:
+    async def _update_issuer(self, req: Request, p: IssuerFields, names: set[str]) -> Response:
         """Apply the fields in ``names`` from ``p`` to the issuer, save it, and return the response."""
         authorities = await self.authorities(req.storage)
-        issuer = changed(authorities, authorities.need_issuer(p.issuer_ref), p, names)
+        issuer = apply_issuer_changes(authorities, authorities.require_issuer(p.issuer_ref), p, names)
         authorities = authorities.with_issuer(issuer)
         self.save_authorities(req.storage, authorities)
-        return Response(data=described(authorities, issuer), warnings=pss_warnings(issuer))
+        return Response(data=describe_issuer(authorities, issuer), warnings=pss_warnings(issuer))
 
 
 def pss_warnings(issuer: Issuer) -> list[str]:
@@ -162,7 +162,7 @@ def pss_warnings(issuer: Issuer) -> list[str]:
     return ["This issuer signs CRLs with RSA-PSS. Its answers to OCSP requests are signed with PKCS#1 v1.5."]
 
 
-def changed(authorities: Authorities, issuer: Issuer, p: IssuerFields, names: set[str]) -> Issuer:
+def apply_issuer_changes(authorities: Authorities, issuer: Issuer, p: IssuerFields, names: set[str]) -> Issuer:
     """Return ``issuer`` with the values of ``p`` for the fields in ``names``. Raises InvalidRequest."""
     changes: dict[str, Any] = {}
     if "issuer_name" in names:
@@ -188,7 +188,7 @@ def changed(authorities: Authorities, issuer: Issuer, p: IssuerFields, names: se
                 "the usage crl-signing is not possible: the certificate of this issuer lacks the key usage cRLSign"
             )
         usage = tuple(name for name in USAGES if name in p.usage)
-        changes["usage"] = usage if issuer.may_sign_crls else without_crls(usage)
+        changes["usage"] = usage if issuer.may_sign_crls else without_crl_signing(usage)
     if "revocation_signature_algorithm" in names:
         algorithm_name = ""
         if p.revocation_signature_algorithm and issuer.key_id in authorities.keys:
@@ -197,16 +197,16 @@ def changed(authorities: Authorities, issuer: Issuer, p: IssuerFields, names: se
             ).name
         changes["revocation_signature_algorithm"] = algorithm_name
     if "manual_chain" in names:
-        changes["manual_chain"] = _chain(authorities, issuer, p.manual_chain)
+        changes["manual_chain"] = _resolve_manual_chain(authorities, issuer, p.manual_chain)
     if {*URL_FIELDS, "enable_aia_url_templating"} & names:
-        changes["urls"] = _urls(issuer.urls or Urls(), p, names)
+        changes["urls"] = _apply_url_changes(issuer.urls or Urls(), p, names)
     return replace(issuer, **changes)
 
 
-def _chain(authorities: Authorities, issuer: Issuer, refs: list[str]) -> tuple[str, ...]:
+def _resolve_manual_chain(authorities: Authorities, issuer: Issuer, refs: list[str]) -> tuple[str, ...]:
     """Resolve ``manual_chain`` references to issuer IDs. Raises InvalidRequest unless it starts with ``issuer``."""
     try:
-        chain = [issuer if ref == "self" else authorities.need_issuer(ref) for ref in refs]
+        chain = [issuer if ref == "self" else authorities.require_issuer(ref) for ref in refs]
     except InvalidRequest as error:
         raise InvalidRequest(f"manual_chain: {error}") from None
     if chain and chain[0].id != issuer.id:
@@ -218,7 +218,7 @@ def _chain(authorities: Authorities, issuer: Issuer, refs: list[str]) -> tuple[s
     return tuple(ca.id for ca in chain)
 
 
-def _urls(urls: Urls, p: IssuerFields, names: set[str]) -> Urls | None:
+def _apply_url_changes(urls: Urls, p: IssuerFields, names: set[str]) -> Urls | None:
     """Return the issuer's own URLs after the change, or None if it has none. Raises InvalidRequest."""
     changes: dict[str, Any] = {name: tuple(getattr(p, name)) for name in URL_FIELDS if name in names}
     if "enable_aia_url_templating" in names:
@@ -228,7 +228,7 @@ def _urls(urls: Urls, p: IssuerFields, names: set[str]) -> Urls | None:
     return urls if any(getattr(urls, name) for name in URL_FIELDS) else None
 
 
-def described(authorities: Authorities, issuer: Issuer) -> dict[str, Any]:
+def describe_issuer(authorities: Authorities, issuer: Issuer) -> dict[str, Any]:
     """Return the response data for an issuer."""
     urls = issuer.urls or Urls()
     data: dict[str, Any] = {
@@ -250,7 +250,7 @@ def described(authorities: Authorities, issuer: Issuer) -> dict[str, Any]:
     return data
 
 
-def described_default(authorities: Authorities) -> dict[str, Any]:
+def describe_default_issuer(authorities: Authorities) -> dict[str, Any]:
     return {"default": authorities.default_issuer, "default_follows_latest_issuer": authorities.follows}
 
 
@@ -259,7 +259,7 @@ def set_default(authorities: Authorities, ref: str) -> tuple[Authorities, list[s
     if ref in ("", DEFAULT):
         raise InvalidRequest("Invalid issuer specification; must be non-empty and can't be 'default'.")
     try:
-        issuer = authorities.need_issuer(ref)
+        issuer = authorities.require_issuer(ref)
     except InvalidRequest as error:
         raise InvalidRequest(f"Error resolving issuer reference: {error}") from None
     warnings = [] if issuer.key_id else [

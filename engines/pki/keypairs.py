@@ -8,7 +8,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, mldsa, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from ...framework.errors import InvalidRequest
-from ...framework.offload import make
+from ...framework.offload import run_keygen
 
 PrivateKey = (
     rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey | mldsa.MLDSA44PrivateKey
@@ -31,7 +31,7 @@ ML_DSA = (44, 65, 87)
 DEFAULT_BITS = {"rsa": 2048, "ec": 256, "mldsa": 44}
 
 
-def check_kind(key_type: str, bits: int) -> int:
+def check_key_type_and_bits(key_type: str, bits: int) -> int:
     """Check the type and size of a new key, and return its bits. 0 means the default. Raises InvalidRequest."""
     if key_type not in KEY_TYPES:
         raise InvalidRequest(f"unknown key type {key_type[:64]}: use rsa, ec, ed25519 or mldsa")
@@ -51,17 +51,17 @@ def check_kind(key_type: str, bits: int) -> int:
 
 async def generate(key_type: str, bits: int) -> PrivateKey:
     """Generate a private key. Raises InvalidRequest."""
-    bits = check_kind(key_type, bits)
+    bits = check_key_type_and_bits(key_type, bits)
     if key_type == "ec":
         return ec.generate_private_key(CURVES[bits])
     if key_type == "ed25519":
         return ed25519.Ed25519PrivateKey.generate()
     if key_type == "mldsa":
-        return _ml_dsa(bits)
-    return await make(rsa.generate_private_key, 65537, bits)
+        return _generate_ml_dsa(bits)
+    return await run_keygen(rsa.generate_private_key, 65537, bits)
 
 
-def _ml_dsa(bits: int) -> PrivateKey:
+def _generate_ml_dsa(bits: int) -> PrivateKey:
     if bits == 44:
         return mldsa.MLDSA44PrivateKey.generate()
     return mldsa.MLDSA65PrivateKey.generate() if bits == 65 else mldsa.MLDSA87PrivateKey.generate()
@@ -76,13 +76,13 @@ _CLASSES: dict[str, tuple[type, ...]] = {
 
 
 @cache  # because ``isinstance`` takes a microsecond for these abstract classes
-def _type(class_: type) -> str:
+def _key_type_of_class(class_: type) -> str:
     return next(name for name, classes in _CLASSES.items() if issubclass(class_, classes))
 
 
-def kind(key: PublicKey | PrivateKey) -> tuple[str, int]:
+def key_type_and_bits(key: PublicKey | PrivateKey) -> tuple[str, int]:
     """Return the type of ``key`` and its bits (0 for Ed25519)."""
-    type_ = _type(type(key))
+    type_ = _key_type_of_class(type(key))
     if type_ == "ed25519":
         return type_, 0
     if type_ == "mldsa":
@@ -113,9 +113,9 @@ def pkcs8(key: PrivateKey) -> bytes:
     return key.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption())
 
 
-def private_text(key: PrivateKey, encoding: Encoding, *, as_pkcs8: bool) -> bytes:
+def encode_private_key(key: PrivateKey, encoding: Encoding, *, as_pkcs8: bool) -> bytes:
     """Encode ``key`` for its owner, in PKCS #8 or in the traditional format of its type (PKCS #1, SEC 1)."""
-    traditional = not as_pkcs8 and kind(key)[0] in ("rsa", "ec")
+    traditional = not as_pkcs8 and key_type_and_bits(key)[0] in ("rsa", "ec")
     return key.private_bytes(
         encoding, PrivateFormat.TraditionalOpenSSL if traditional else PrivateFormat.PKCS8, NoEncryption()
     )

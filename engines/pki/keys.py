@@ -13,7 +13,7 @@ from ...framework.params import Field, NoParams, PageParams, Params
 from ...framework.routes import delete, list_, read, update
 from . import pem, responses
 from .authorities import DEFAULT, Key, new_key
-from .ca_generation import Signing, check_name
+from .ca_generation import CaGenerationBase, check_name
 from .fields import KeyFields
 from .store import new_id
 
@@ -35,7 +35,7 @@ class DefaultKey(Params):
     default: Annotated[str, Field("Name or id of the default key.")] = ""
 
 
-class KeyRoutes(Signing):
+class KeyRoutes(CaGenerationBase):
     @list_("keys")
     async def list_keys(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the keys."""
@@ -49,19 +49,19 @@ class KeyRoutes(Signing):
     @read("key/{key_ref}")
     async def read_key(self, req: Request, p: KeyRef) -> dict[str, Any]:
         """Show a key without its private part."""
-        key = (await self.authorities(req.storage)).need_key(p.key_ref)
+        key = (await self.authorities(req.storage)).require_key(p.key_ref)
         identifier = x509.SubjectKeyIdentifier.from_public_key(key.public).digest
         type_ = {"key_type": "external-key"} if key.external else {}
-        return {**_shown(key), **type_, "subject_key_id": identifier.hex(":")}
+        return {**_describe_key(key), **type_, "subject_key_id": identifier.hex(":")}
 
     @update("key/{key_ref}")
     async def rename_key(self, req: Request, p: NewName) -> dict[str, Any]:
         """Rename a key."""
         authorities = await self.authorities(req.storage)
-        key = authorities.need_key(p.key_ref)
+        key = authorities.require_key(p.key_ref)
         key = replace(key, name=check_name("key", p.key_name, authorities.key_names, key.id))
         self.save_authorities(req.storage, authorities.with_key(key))
-        return _shown(key)
+        return _describe_key(key)
 
     @delete("key/{key_ref}")
     async def delete_key(self, req: Request, p: KeyRef) -> Response | None:
@@ -85,19 +85,19 @@ class KeyRoutes(Signing):
     @update("keys/generate/internal")
     async def generate_internal(self, req: Request, p: KeyFields) -> dict[str, Any]:
         """Generate a key that stays in the server."""
-        return _shown(await self._make(req, p, "internal"))
+        return _describe_key(await self._create_key(req, p, "internal"))
 
     @update("keys/generate/exported")
     async def generate_exported(self, req: Request, p: KeyFields) -> dict[str, Any]:
         """Generate a key and return its private key, which cannot be retrieved later."""
-        key = await self._make(req, p, "exported")
-        return {**_shown(key), "private_key": responses.key(key.private, "pem", "")["private_key"]}
+        key = await self._create_key(req, p, "exported")
+        return {**_describe_key(key), "private_key": responses.private_key_data(key.private, "pem", "")["private_key"]}
 
     @update("keys/generate/kms")
     async def use_external(self, req: Request, p: KeyFields) -> dict[str, Any]:
         """Register an external key, such as one in a KMS. See ``sys/external-keys``."""
-        key = await self._make(req, p, "kms")
-        return {**_shown(key), "external_key_ref": key.external}
+        key = await self._create_key(req, p, "kms")
+        return {**_describe_key(key), "external_key_ref": key.external}
 
     @update("keys/import")
     async def import_key(self, req: Request, p: Imported) -> Response:
@@ -110,11 +110,12 @@ class KeyRoutes(Signing):
         for existing_key in authorities.keys.values():
             if existing_key.spki == key.spki:
                 return Response(
-                    data=_shown(existing_key), warnings=["Key already imported, use key/ endpoint to update name."]
+                    data=_describe_key(existing_key),
+                    warnings=["Key already imported, use key/ endpoint to update name."],
                 )
         check_name("key", key.name, authorities.key_names)
         self.save_authorities(req.storage, authorities.with_key(key))
-        return Response(data=_shown(key))
+        return Response(data=_describe_key(key))
 
     @read("config/keys")
     async def read_default_key(self, req: Request, p: NoParams) -> dict[str, Any]:
@@ -135,11 +136,11 @@ class KeyRoutes(Signing):
         self.save_authorities(req.storage, replace(authorities, default_key=key.id))
         return {"default": key.id}
 
-    async def _make(self, req: Request, p: KeyFields, exported: str) -> Key:
-        authorities, key = await self.key_for(await self.authorities(req.storage), p, exported)
+    async def _create_key(self, req: Request, p: KeyFields, exported: str) -> Key:
+        authorities, key = await self.resolve_key(await self.authorities(req.storage), p, exported)
         self.save_authorities(req.storage, authorities)
         return key
 
 
-def _shown(key: Key) -> dict[str, Any]:
+def _describe_key(key: Key) -> dict[str, Any]:
     return {"key_id": key.id, "key_name": key.name, "key_type": key.type}

@@ -12,7 +12,7 @@ from ...framework.records import dataclass
 from ...framework.wire import format_duration, parse_moment
 
 
-class Wishes(Protocol):
+class ValidityRequest(Protocol):
     """The fields of a request that set the validity period. ``ttl`` is in seconds, the times are in RFC 3339 format."""
 
     ttl: int
@@ -20,7 +20,7 @@ class Wishes(Protocol):
     not_after: str
 
 
-class Limits(Wishes, Protocol):
+class ValidityLimits(ValidityRequest, Protocol):
     """The fields of a role that set or limit the validity period."""
 
     max_ttl: int
@@ -30,7 +30,7 @@ class Limits(Wishes, Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Mount:
+class MountTtls:
     """The default and the maximum validity of certificates of a mount, in seconds."""
 
     default_ttl: int
@@ -41,12 +41,12 @@ class Mount:
 class Lifetime:
     """A validity period in seconds since the epoch, with warnings for the client."""
 
-    begins: float
-    ends: float
+    not_before: float
+    not_after: float
     warnings: Sequence[str] = ()
 
 
-def moment(text: str, field_name: str) -> float:
+def parse_timestamp(text: str, field_name: str) -> float:
     """Convert a time such as ``2030-12-31T00:00:00Z`` to seconds since the epoch, and an empty string to 0.
 
     Raises InvalidRequest, with ``field_name`` in the message, if the time is invalid.
@@ -59,7 +59,7 @@ def moment(text: str, field_name: str) -> float:
         raise InvalidRequest(f"{field_name}: {error}; expected a form such as 2030-12-31T00:00:00Z") from None
 
 
-def lifetime(requested: Wishes, limits: Limits, mount: Mount, now: float) -> Lifetime:
+def compute_validity(requested: ValidityRequest, limits: ValidityLimits, mount: MountTtls, now: float) -> Lifetime:
     """Return the validity period of a certificate issued at ``now``, within the limits of the role and the mount.
 
     ``limit_to_issuer_expiry`` applies the issuer's limit. Raises InvalidRequest if the request violates the role's
@@ -71,7 +71,7 @@ def lifetime(requested: Wishes, limits: Limits, mount: Mount, now: float) -> Lif
         raise InvalidRequest(
             "Either ttl or not_after should be provided. Both should not be provided in the same request."
         )
-    candidates = [moment(text, "not_after") for text in (limits.not_after, requested.not_after)]
+    candidates = [parse_timestamp(text, "not_after") for text in (limits.not_after, requested.not_after)]
     if limits.not_after and requested.ttl:
         candidates.append(now + requested.ttl)
     not_after = min(filter(None, candidates), default=0.0)
@@ -101,7 +101,7 @@ def lifetime(requested: Wishes, limits: Limits, mount: Mount, now: float) -> Lif
         )
         not_after = now + max_ttl
     if limits.not_after_bound not in ("", "permit", "ttl-limited", "forbid"):
-        latest = moment(limits.not_after_bound, "not_after_bound")
+        latest = parse_timestamp(limits.not_after_bound, "not_after_bound")
         if not_after > latest:
             raise InvalidRequest(
                 f"not_after_bound is set to {limits.not_after_bound}. Cannot satisfy request as that would result in"
@@ -109,7 +109,7 @@ def lifetime(requested: Wishes, limits: Limits, mount: Mount, now: float) -> Lif
             )
     if not_after <= now:
         raise InvalidRequest(f"the certificate would be expired from the beginning: not_after is {rfc3339(not_after)}")
-    not_before = _begins(requested, limits, now)
+    not_before = _compute_not_before(requested, limits, now)
     if not_before > not_after:
         raise InvalidRequest(
             f"The certificate's Not Before ({rfc3339(not_before)}) is later than the certificate's Not After"
@@ -118,11 +118,11 @@ def lifetime(requested: Wishes, limits: Limits, mount: Mount, now: float) -> Lif
     return Lifetime(not_before, not_after, warnings)
 
 
-def _begins(requested: Wishes, limits: Limits, now: float) -> float:
+def _compute_not_before(requested: ValidityRequest, limits: ValidityLimits, now: float) -> float:
     default_start = now - limits.not_before_duration
     if requested.not_before and limits.not_before_bound == "forbid":
         raise InvalidRequest("not_before_bound is set to forbid. not_before cannot be provided.")
-    not_before = moment(limits.not_before or requested.not_before, "not_before")
+    not_before = parse_timestamp(limits.not_before or requested.not_before, "not_before")
     if not_before and limits.not_before_bound == "duration" and not_before < default_start:
         raise InvalidRequest(
             "not_before_bound is set to duration. Cannot satisfy request as it would result in notBefore of"
@@ -132,17 +132,17 @@ def _begins(requested: Wishes, limits: Limits, now: float) -> float:
     return not_before or default_start
 
 
-def within(lifetime: Lifetime, issuer_expiry: float, behavior: str) -> Lifetime:
+def limit_to_issuer_expiry(lifetime: Lifetime, issuer_expiry: float, behavior: str) -> Lifetime:
     """Apply the issuer's ``leaf_not_after_behavior`` to a validity period that may outlast ``issuer_expiry``.
 
     The period is truncated or permitted as it is. For any other ``behavior``, InvalidRequest is raised.
     """
-    if lifetime.ends <= issuer_expiry or behavior == "permit":
+    if lifetime.not_after <= issuer_expiry or behavior == "permit":
         return lifetime
     if behavior == "truncate":
-        return Lifetime(lifetime.begins, issuer_expiry, lifetime.warnings)
+        return Lifetime(lifetime.not_before, issuer_expiry, lifetime.warnings)
     raise InvalidRequest(
-        f"cannot satisfy request, as TTL would result in notAfter of {rfc3339(lifetime.ends)} that is beyond the"
+        f"cannot satisfy request, as TTL would result in notAfter of {rfc3339(lifetime.not_after)} that is beyond the"
         f" expiration of the CA certificate at {rfc3339(issuer_expiry)}: ask for a shorter ttl, or set"
         " leaf_not_after_behavior=truncate for the issuer"
     )

@@ -11,7 +11,7 @@ from fnmatch import fnmatchcase
 
 from ...framework.cidr import address_in
 from ...framework.errors import InvalidRequest
-from .names import HOST_LABEL, Names, email_address, host_name, ip_address, other_names
+from .names import HOST_LABEL, Names, email_address, host_name, ip_address, parse_other_sans
 from .role_fields import RoleFields
 
 _HOST_OR_GLOB = re.compile(rf"(?:[a-z0-9-]*\*[a-z0-9-]*\.)?{HOST_LABEL}(?:\.{HOST_LABEL})*", re.IGNORECASE | re.ASCII)
@@ -30,26 +30,26 @@ def check(
             'the common_name field is required, or must be provided in a CSR with "use_csr_common_name" set to true, '
             'unless "require_cn" is set to false'
         )
-    if names.common_name and not _common_name_allowed(names.common_name, role, domains, display_name):
+    if names.common_name and not _is_common_name_allowed(names.common_name, role, domains, display_name):
         raise InvalidRequest(f"common name {names.common_name[:256]} not allowed by this role")
     for host in names.hosts:
-        if not _allowed(host, role, domains, display_name):
+        if not _is_name_allowed(host, role, domains, display_name):
             raise InvalidRequest(f"subject alternate name {host} not allowed by this role")
     for email in names.emails:
-        if not _allowed(email, role, domains, display_name):
+        if not _is_name_allowed(email, role, domains, display_name):
             raise InvalidRequest(f"email address {email} not allowed by this role")
-    _check_addresses(names, role)
+    _check_ip_sans(names, role)
     _check_uris(names, uri_patterns)
-    _check_others(names, role)
+    _check_other_sans(names, role)
     for text, patterns, message in (
         (names.serial_number, role.allowed_serial_numbers, "serial_number {} not allowed by this role"),
         *((user_id, role.allowed_user_ids, "user_id {} is not allowed by this role") for user_id in names.user_ids),
     ):
-        if text and not any(fnmatchcase(text, _glob(pattern)) for pattern in patterns):
+        if text and not any(fnmatchcase(text, _escape_glob(pattern)) for pattern in patterns):
             raise InvalidRequest(message.format(text[:128]))
 
 
-def _common_name_allowed(name: str, role: RoleFields, domains: Sequence[str], display_name: str) -> bool:
+def _is_common_name_allowed(name: str, role: RoleFields, domains: Sequence[str], display_name: str) -> bool:
     validations = role.cn_validations
     if "disabled" in validations:
         return True
@@ -60,10 +60,10 @@ def _common_name_allowed(name: str, role: RoleFields, domains: Sequence[str], di
         return False
     if name.endswith("."):
         raise InvalidRequest(f"the common name {name[:256]} ends in a dot, which a certificate's names do not")
-    return _allowed(name, role, domains, display_name)
+    return _is_name_allowed(name, role, domains, display_name)
 
 
-def _allowed(name: str, role: RoleFields, domains: Sequence[str], display_name: str) -> bool:
+def _is_name_allowed(name: str, role: RoleFields, domains: Sequence[str], display_name: str) -> bool:
     """Return whether ``role`` allows a host name, or the host of an e-mail address."""
     _, at, host = name.rpartition("@")
     if not host.isascii():
@@ -75,7 +75,7 @@ def _allowed(name: str, role: RoleFields, domains: Sequence[str], display_name: 
     if role.allow_any_name:
         return True
     host, full_name = host.lower(), name.lower()
-    if role.allow_localhost and _matches(host, _LOCAL_HOSTS, bare=True, below=role.allow_subdomains):
+    if role.allow_localhost and _matches_domain(host, _LOCAL_HOSTS, bare=True, below=role.allow_subdomains):
         return True
     if role.allow_token_displayname and display_name:
         if full_name == display_name.lower():
@@ -85,30 +85,30 @@ def _allowed(name: str, role: RoleFields, domains: Sequence[str], display_name: 
     allowed_domains = [domain.lower() for domain in domains]
     if role.allow_bare_domains and at and full_name in allowed_domains:
         return True
-    if _matches(host, allowed_domains, bare=role.allow_bare_domains, below=role.allow_subdomains):
+    if _matches_domain(host, allowed_domains, bare=role.allow_bare_domains, below=role.allow_subdomains):
         return True
     if not role.allow_glob_domains:
         return False
     # The client chooses the local part of an e-mail address, so a pattern is matched against the whole address only if
     # it contains an @.
     return any(
-        fnmatchcase(full_name if "@" in pattern else host, _glob(pattern))
+        fnmatchcase(full_name if "@" in pattern else host, _escape_glob(pattern))
         for pattern in allowed_domains
         if "*" in pattern
     )
 
 
-def _matches(host: str, domains: Iterable[str], *, bare: bool, below: bool) -> bool:
+def _matches_domain(host: str, domains: Iterable[str], *, bare: bool, below: bool) -> bool:
     """Return whether ``host`` equals one of ``domains`` (if ``bare``) or is a subdomain of one (if ``below``)."""
     return any((bare and host == domain) or (below and host.endswith("." + domain)) for domain in domains if domain)
 
 
-def _glob(pattern: str) -> str:
+def _escape_glob(pattern: str) -> str:
     """Escape ``pattern`` for fnmatch, so that only ``*`` has a special meaning."""
     return pattern.replace("[", "[[]").replace("?", "[?]")
 
 
-def _check_addresses(names: Names, role: RoleFields) -> None:
+def _check_ip_sans(names: Names, role: RoleFields) -> None:
     if names.addresses and not role.allow_ip_sans:
         raise InvalidRequest(
             f"IP Subject Alternative Names are not allowed in this role, but was provided via {names.source}"
@@ -124,19 +124,19 @@ def _check_uris(names: Names, patterns: Sequence[str]) -> None:
             f"URI Subject Alternative Names are not allowed in this role, but were provided via {names.source}"
         )
     for uri in names.uris:
-        if not any(fnmatchcase(uri, _glob(pattern)) for pattern in patterns):
+        if not any(fnmatchcase(uri, _escape_glob(pattern)) for pattern in patterns):
             raise InvalidRequest(
                 f"URI Subject Alternative Names were provided via {names.source} which are not valid for this role"
             )
 
 
-def _check_others(names: Names, role: RoleFields) -> None:
+def _check_other_sans(names: Names, role: RoleFields) -> None:
     if "*" in role.allowed_other_sans:
         return
-    allowed = other_names(role.allowed_other_sans, "allowed_other_sans")
+    allowed = parse_other_sans(role.allowed_other_sans, "allowed_other_sans")
     for other_san in names.others:
         patterns = [rule.value for rule in allowed if rule.oid == other_san.oid]
         if not patterns:
             raise InvalidRequest(f"other SAN OID {other_san.oid} not allowed by this role")
-        if not any(fnmatchcase(other_san.value, _glob(pattern)) for pattern in patterns):
+        if not any(fnmatchcase(other_san.value, _escape_glob(pattern)) for pattern in patterns):
             raise InvalidRequest(f"other SAN {other_san.value[:128]} not allowed for OID {other_san.oid} by this role")

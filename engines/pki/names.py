@@ -19,8 +19,8 @@ Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 T = TypeVar("T")
 
-MOST_NAMES = 1000
-_LONGEST_NAME = 253
+MAX_NAMES = 1000
+_MAX_NAME_LENGTH = 253
 HOST_LABEL = r"(?!-)[a-z0-9-]{1,63}(?<!-)"
 _DNS = re.compile(r"(?:\*\.)?(?:[a-z0-9_-]{1,63}\.)*[a-z0-9_-]{1,63}", re.IGNORECASE | re.ASCII)
 _HOST = re.compile(rf"(?:\*\.)?{HOST_LABEL}(?:\.{HOST_LABEL})*", re.IGNORECASE | re.ASCII)
@@ -75,7 +75,7 @@ class Names:
             self.warnings,
         )  # fmt: skip
 
-    def without_other_hosts(self) -> Names:
+    def without_invalid_hosts(self) -> Names:
         """Return a copy without the DNS names that are not valid host names, such as ``a_b.example.com``, with
         warnings.
         """
@@ -94,7 +94,7 @@ class Names:
         return {"common_name": self.common_name, "serial_number": self.serial_number, "user_ids": self.user_ids}
 
     @property
-    def has_alternative(self) -> bool:
+    def has_sans(self) -> bool:
         return bool(self.hosts or self.emails or self.addresses or self.uris or self.others)
 
     @property
@@ -120,13 +120,13 @@ def host_name(name: str) -> str:
     """
     star, rest = ("*.", name[2:]) if name.startswith("*.") else ("", name)
     if not rest.isascii():
-        if len(rest) > _LONGEST_NAME:  # conversion takes quadratic time, and would not make it shorter
+        if len(rest) > _MAX_NAME_LENGTH:  # conversion takes quadratic time, and would not make it shorter
             return ""
         try:
             rest = idna.encode(rest, uts46=True).decode()
         except (idna.IDNAError, UnicodeError):
             return ""
-    return star + rest if len(rest) <= _LONGEST_NAME and _DNS.fullmatch(rest) else ""
+    return star + rest if len(rest) <= _MAX_NAME_LENGTH and _DNS.fullmatch(rest) else ""
 
 
 def email_address(name: str) -> str:
@@ -142,12 +142,12 @@ def ip_address(text: str) -> Address | None:
     if ":" not in text and not text[-1:].isdigit():
         return None  # Fast path: most names are host names.
     try:
-        return plain(ipaddress.ip_address(text)) if "%" not in text else None
+        return unmap_ipv4(ipaddress.ip_address(text)) if "%" not in text else None
     except ValueError:
         return None
 
 
-def plain(address: Address) -> Address:
+def unmap_ipv4(address: Address) -> Address:
     """Convert an IPv4-mapped address (``::ffff:192.0.2.1``) to IPv4, the form that clients look for in certificates."""
     return getattr(address, "ipv4_mapped", None) or address
 
@@ -169,7 +169,7 @@ def alternative_names(texts: Iterable[str]) -> Names:
     return Names("", unique(hosts), unique(emails), unique(ips), warnings=tuple(warnings))
 
 
-def addresses(texts: Iterable[str]) -> tuple[Address, ...]:
+def parse_ip_sans(texts: Iterable[str]) -> tuple[Address, ...]:
     parsed = []
     for text in texts:
         address = ip_address(text.strip())
@@ -179,7 +179,7 @@ def addresses(texts: Iterable[str]) -> tuple[Address, ...]:
     return tuple(parsed)
 
 
-def uris(texts: Iterable[str]) -> tuple[str, ...]:
+def validate_uris(texts: Iterable[str]) -> tuple[str, ...]:
     for text in texts:
         if not _URI_TEXT.fullmatch(text):
             raise InvalidRequest(
@@ -188,7 +188,7 @@ def uris(texts: Iterable[str]) -> tuple[str, ...]:
     return tuple(texts)
 
 
-def other_names(texts: Iterable[str], label: str = "requested other SAN") -> tuple[OtherName, ...]:
+def parse_other_sans(texts: Iterable[str], label: str = "requested other SAN") -> tuple[OtherName, ...]:
     """Parse other SANs such as ``"1.2.3;UTF8:text"``. Raises InvalidRequest, with ``label`` in the message."""
     parsed = []
     for text in filter(None, texts):
@@ -219,18 +219,24 @@ def is_oid(text: str) -> bool:
     return True
 
 
-def asked(p: Any) -> Names:
+def requested_names(p: Any) -> Names:
     """Parse the names in a request's parameters, without checking them against a role. Raises InvalidRequest."""
     if not p.common_name.isprintable():
         raise InvalidRequest("the common name has characters that cannot be printed")
     texts = p.alt_names.split(",")
-    if len(texts) + len(p.ip_sans) + len(p.uri_sans) + len(p.other_sans) > MOST_NAMES:
-        raise InvalidRequest(f"a certificate has at most {MOST_NAMES} names")
+    if len(texts) + len(p.ip_sans) + len(p.uri_sans) + len(p.other_sans) > MAX_NAMES:
+        raise InvalidRequest(f"a certificate has at most {MAX_NAMES} names")
     sans = alternative_names(texts)
     uri_warnings = [f"{uri[:256]!r} has no scheme, such as spiffe://, which URIs in certificates need (RFC 5280)"
                 for uri in p.uri_sans if not _WITH_SCHEME.match(uri)]  # fmt: skip
     return Names(
-        p.common_name, sans.hosts, sans.emails, unique((*sans.addresses, *addresses(p.ip_sans))), uris(p.uri_sans),
-        other_names(p.other_sans), p.serial_number, tuple(getattr(p, "user_ids", ())),
+        p.common_name,
+        sans.hosts,
+        sans.emails,
+        unique((*sans.addresses, *parse_ip_sans(p.ip_sans))),
+        validate_uris(p.uri_sans),
+        parse_other_sans(p.other_sans),
+        p.serial_number,
+        tuple(getattr(p, "user_ids", ())),
         warnings=(*sans.warnings, *uri_warnings),
-    )  # fmt: skip
+    )

@@ -20,18 +20,18 @@ from ...framework.records import dataclass
 from ...framework.routes import read, update
 from ...framework.storage import ReadView
 from ...framework.wire import parse_duration
-from .authorities import DEFAULT, Authorities, Issuer, serial_text
+from .authorities import DEFAULT, Authorities, Issuer, format_serial
 from .crl_builder import REASONS
-from .crl_store import SETTINGS, Status
+from .crl_store import SETTINGS, CrlStore
 from .der import utc_datetime
 from .keypairs import PrivateKey
 from .signature_algorithms import named_algorithm, run_signing
 from .store import AUTHORITIES, REVOKED, storage_name
 
-_TYPE = "application/ocsp-response"
-_LONGEST = 2048
+_CONTENT_TYPE = "application/ocsp-response"
+_MAX_REQUEST_BYTES = 2048
 """Maximum size of a request in bytes. A request with a nonce has about a hundred."""
-_KEPT, _KEPT_SECONDS = 4096, 300
+_CACHE_SIZE, _CACHE_TTL_SECONDS = 4096, 300
 _ERRORS = {
     ocsp.OCSPResponseStatus.MALFORMED_REQUEST: 400, ocsp.OCSPResponseStatus.UNAUTHORIZED: 401,
     ocsp.OCSPResponseStatus.INTERNAL_ERROR: 500,
@@ -43,19 +43,19 @@ class Encoded(Params):
 
 
 @dataclass(frozen=True, slots=True)
-class _Answer:
+class _CachedResponse:
     """A cached response, the stored values that it depends on, and when it expires (seconds since the epoch)."""
 
     body: bytes
     serial: str
-    basis: tuple[bytes | None, ...]
-    until: float
+    dependencies: tuple[bytes | None, ...]
+    expires_at: float
 
 
-class OcspRoutes(Status):
+class OcspRoutes(CrlStore):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._answers: dict[bytes, _Answer] = {}
+        self._response_cache: dict[bytes, _CachedResponse] = {}
 
     @update("ocsp", auth=False, writes=False)
     async def ask(self, req: Request, p: NoParams) -> Response:
@@ -74,33 +74,35 @@ class OcspRoutes(Status):
 
     async def _respond(self, storage: ReadView, body: bytes) -> Response:
         """Return the signed response to a DER OCSP request, from the cache if its dependencies are unchanged."""
-        cached = self._answers.get(body)
+        cached = self._response_cache.get(body)
         if (
             cached is not None
-            and cached.until > self.clock.time()
-            and cached.basis == await self._basis(storage, cached.serial)
+            and cached.expires_at > self.clock.time()
+            and cached.dependencies == await self._read_dependencies(storage, cached.serial)
         ):
-            return Response(body=cached.body, content_type=_TYPE)
-        if len(body) > _LONGEST:
-            return _error(ocsp.OCSPResponseStatus.MALFORMED_REQUEST)
+            return Response(body=cached.body, content_type=_CONTENT_TYPE)
+        if len(body) > _MAX_REQUEST_BYTES:
+            return _error_response(ocsp.OCSPResponseStatus.MALFORMED_REQUEST)
         try:
             request = ocsp.load_der_ocsp_request(body)
             algorithm = request.hash_algorithm
             nonce = _nonce(request)
         except (ValueError, UnsupportedAlgorithm, NotImplementedError, DuplicateExtension):
-            return _error(ocsp.OCSPResponseStatus.MALFORMED_REQUEST)
+            return _error_response(ocsp.OCSPResponseStatus.MALFORMED_REQUEST)
         if request.serial_number < 0:
-            return _error(ocsp.OCSPResponseStatus.MALFORMED_REQUEST)
+            return _error_response(ocsp.OCSPResponseStatus.MALFORMED_REQUEST)
         settings = await self.crl_settings(storage)
         if settings["ocsp_disable"]:
-            return _error(ocsp.OCSPResponseStatus.UNAUTHORIZED)
+            return _error_response(ocsp.OCSPResponseStatus.UNAUTHORIZED)
         authorities = await self.authorities(storage)
-        subject = next((issuer for issuer in authorities.issuers.values() if _is(issuer, request, algorithm)), None)
-        signer = _signer(authorities, subject)
+        subject = next(
+            (issuer for issuer in authorities.issuers.values() if _matches_request(issuer, request, algorithm)), None
+        )
+        signer = _find_ocsp_signer(authorities, subject)
         if signer is None:
-            return _error(ocsp.OCSPResponseStatus.UNAUTHORIZED)
-        serial = storage_name(serial_text(request.serial_number))
-        dependencies = await self._basis(storage, serial)
+            return _error_response(ocsp.OCSPResponseStatus.UNAUTHORIZED)
+        serial = storage_name(format_serial(request.serial_number))
+        dependencies = await self._read_dependencies(storage, serial)
         now, ttl = self.clock.time(), parse_duration(settings["ocsp_expiry"])
         revocation = await self.revocation(storage, serial) if subject else None
         if revocation and subject and revocation.authority != subject.authority:
@@ -121,24 +123,26 @@ class OcspRoutes(Status):
         if nonce is not None:
             builder = builder.add_extension(nonce, False)
         key = await self.private_key(authorities.keys[signer.key_id])
-        signed = await _signed(builder, key, signer.revocation_signature_algorithm)
+        signed = await _sign_response(builder, key, signer.revocation_signature_algorithm)
         if nonce is None and ttl:
-            if len(self._answers) >= _KEPT:
-                self._answers.clear()
-            self._answers[body] = _Answer(signed, serial, dependencies, now + min(_KEPT_SECONDS, ttl / 2))
-        return Response(body=signed, content_type=_TYPE)
+            if len(self._response_cache) >= _CACHE_SIZE:
+                self._response_cache.clear()
+            self._response_cache[body] = _CachedResponse(
+                signed, serial, dependencies, now + min(_CACHE_TTL_SECONDS, ttl / 2)
+            )
+        return Response(body=signed, content_type=_CONTENT_TYPE)
 
-    async def _basis(self, storage: ReadView, serial: str) -> tuple[bytes | None, ...]:
+    async def _read_dependencies(self, storage: ReadView, serial: str) -> tuple[bytes | None, ...]:
         """Return the stored values that a response depends on. ``serial`` is in the form of ``storage_name``."""
         return await storage.get(REVOKED + serial), await storage.get(AUTHORITIES), await storage.get(SETTINGS)
 
 
-def _is(issuer: Issuer, request: ocsp.OCSPRequest, algorithm: hashes.HashAlgorithm) -> bool:
+def _matches_request(issuer: Issuer, request: ocsp.OCSPRequest, algorithm: hashes.HashAlgorithm) -> bool:
     """Return whether ``request`` names ``issuer``, by the hashes of its name and key."""
-    return issuer.hashes(algorithm) == (request.issuer_name_hash, request.issuer_key_hash)
+    return issuer.ocsp_hashes(algorithm) == (request.issuer_name_hash, request.issuer_key_hash)
 
 
-def _signer(authorities: Authorities, subject: Issuer | None) -> Issuer | None:
+def _find_ocsp_signer(authorities: Authorities, subject: Issuer | None) -> Issuer | None:
     """Return an issuer that may sign responses about certificates of ``subject``, or None. For certificates of unknown
     issuers, ``subject`` is None and the default issuer signs."""
     if subject is None:
@@ -158,7 +162,7 @@ def _nonce(request: ocsp.OCSPRequest) -> OCSPNonce | None:
     return nonce if 1 <= len(nonce.nonce) <= 128 else None
 
 
-async def _signed(builder: Any, key: PrivateKey, name: str) -> bytes:
+async def _sign_response(builder: Any, key: PrivateKey, name: str) -> bytes:
     """Sign an OCSP response with the hash of the signature algorithm ``name``, and return it in DER."""
     algorithm = named_algorithm(key, name)
     response = await run_signing(key, builder.sign, key, algorithm.hash)  # the library has no PSS for OCSP responses
@@ -166,6 +170,6 @@ async def _signed(builder: Any, key: PrivateKey, name: str) -> bytes:
     return raw
 
 
-def _error(status: ocsp.OCSPResponseStatus) -> Response:
+def _error_response(status: ocsp.OCSPResponseStatus) -> Response:
     body = ocsp.OCSPResponseBuilder.build_unsuccessful(status).public_bytes(Encoding.DER)
-    return Response(status=_ERRORS[status], body=body, content_type=_TYPE)
+    return Response(status=_ERRORS[status], body=body, content_type=_CONTENT_TYPE)

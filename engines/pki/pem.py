@@ -20,24 +20,24 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from pybase64 import b64decode
 
 from ...framework.errors import InvalidRequest
-from ...framework.offload import make, run_in_thread
+from ...framework.offload import run_in_thread, run_keygen
 from ...framework.records import dataclass
 from ..private_keys import load_private_key
 from ..rsa_keys import is_consistent
-from .csr_parser import DAMAGED
+from .csr_parser import PARSE_ERRORS
 from .der import first_value
 from .keypairs import PrivateKey, check_key
 
-LONGEST = 1 << 20
+MAX_PEM_LENGTH = 1 << 20
 """Maximum length of a text with PEM blocks, in characters: a thousand certificates."""
 
-_SHORTEST = 75
+_MIN_PEM_LENGTH = 75
 _BLOCK = re.compile(r"-----BEGIN ([A-Z0-9 ]{1,40})-----([^-]*(?:-(?!----)[^-]*)*)-----END \1-----")
 """The content ends at the next five hyphens. Searching further would take minutes for many blocks without an end."""
 _HEADERS = re.compile(r"^\s*(?:[\w-]+:.*\n)+\s*\n", re.ASCII)  # RFC 1421 headers, as in old encrypted keys
 _CERTIFICATES = {"CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE"}
 _REQUESTS = {"CERTIFICATE REQUEST", "NEW CERTIFICATE REQUEST"}
-_CHAIN = asn1.encode_der(x509.ObjectIdentifier("1.2.840.113549.1.7.2"))
+_PKCS7_SIGNED_DATA_OID = asn1.encode_der(x509.ObjectIdentifier("1.2.840.113549.1.7.2"))
 """The OID that marks a PKCS #7 certificate chain. Windows saves such chains with the PEM label of one certificate."""
 
 
@@ -68,14 +68,14 @@ def _parse_bundle(text: str) -> tuple[list[x509.Certificate], dict[str, PrivateK
     """Return the certificates in ``text``, and its unvalidated private keys by their description for errors."""
     certificates: list[x509.Certificate] = []
     keys: dict[str, PrivateKey] = {}
-    for number, (label, der) in enumerate(_blocks(text, "provided data for import"), 1):
-        if _CHAIN in der[:30]:
-            certificates += _chain(der, f"chain in PEM block {number}")
+    for number, (label, der) in enumerate(_iter_blocks(text, "provided data for import"), 1):
+        if _PKCS7_SIGNED_DATA_OID in der[:30]:
+            certificates += _parse_pkcs7(der, f"chain in PEM block {number}")
         elif label in _CERTIFICATES:
-            certificates.append(_certificate(der, f"certificate in PEM block {number}"))
+            certificates.append(_parse_certificate(der, f"certificate in PEM block {number}"))
         elif label.endswith("PRIVATE KEY"):
             description = f"private key in PEM block {number}"
-            keys[description] = _private_key(label, der, description)
+            keys[description] = _parse_private_key(label, der, description)
         elif label != "EC PARAMETERS":
             raise InvalidRequest(f"PEM block {number} is a {label.lower()}: import takes certificates and private keys")
     return certificates, keys
@@ -83,9 +83,9 @@ def _parse_bundle(text: str) -> tuple[list[x509.Certificate], dict[str, PrivateK
 
 def certificate(text: str) -> x509.Certificate:
     """Return the first certificate in ``text``. Raises InvalidRequest."""
-    for label, der in _blocks(text, "provided certificate data"):
+    for label, der in _iter_blocks(text, "provided certificate data"):
         if label in _CERTIFICATES:
-            return _certificate(der, "certificate")
+            return _parse_certificate(der, "certificate")
     raise InvalidRequest("the provided PEM data has no certificate")
 
 
@@ -98,9 +98,9 @@ async def private_key(text: str) -> PrivateKey:
 
 def stored_private_key(text: str) -> PrivateKey:
     """Return the first private key in ``text``. If it is untrusted, call ``validate_private_key`` before using it."""
-    for label, der in _blocks(text, "provided private key"):
+    for label, der in _iter_blocks(text, "provided private key"):
         if label.endswith("PRIVATE KEY"):
-            return _private_key(label, der, "private key")
+            return _parse_private_key(label, der, "private key")
     raise InvalidRequest("the provided PEM data has no private key")
 
 
@@ -108,7 +108,7 @@ def request(text: str) -> bytes:
     """Return the certificate signing request in ``text``, in DER. Raises InvalidRequest."""
     if not text.strip():
         raise InvalidRequest('"csr" is empty')
-    for label, der in _blocks(text, "csr", shortest=0):
+    for label, der in _iter_blocks(text, "csr", shortest=0):
         if label in _REQUESTS:
             return der
     raise InvalidRequest("csr contains no data: a PEM block 'CERTIFICATE REQUEST' is expected")
@@ -124,24 +124,24 @@ def is_authority(certificate: x509.Certificate) -> bool:
 
 def revocation_list(text: str) -> x509.CertificateRevocationList:
     """Return the first CRL in ``text``. Raises InvalidRequest."""
-    for label, der in _blocks(text, "provided CRL"):
+    for label, der in _iter_blocks(text, "provided CRL"):
         if label == "X509 CRL":
             try:
                 return x509.load_der_x509_crl(der)
-            except DAMAGED:
+            except PARSE_ERRORS:
                 raise InvalidRequest("CRL could not be parsed: it is damaged") from None
     raise InvalidRequest("the provided PEM data has no CRL")
 
 
-def _blocks(text: str, description: str, *, shortest: int = _SHORTEST) -> Iterator[tuple[str, bytes]]:
+def _iter_blocks(text: str, description: str, *, shortest: int = _MIN_PEM_LENGTH) -> Iterator[tuple[str, bytes]]:
     """Yield the label and DER of each PEM block. Raises InvalidRequest, also if there is no block."""
     text = text.replace("\0", "")
     if len(text) < shortest:
         raise InvalidRequest(
             f"{description} was too short; perhaps a path was passed to the API rather than the contents of a PEM file"
         )
-    if len(text) > LONGEST:
-        raise InvalidRequest(f"{description} is too long: at most {LONGEST} characters")
+    if len(text) > MAX_PEM_LENGTH:
+        raise InvalidRequest(f"{description} is too long: at most {MAX_PEM_LENGTH} characters")
     blocks = list(_BLOCK.finditer(text.replace("\\n", "\n") if "\n" not in text else text))
     if len(blocks) < text.count("-----BEGIN "):
         raise InvalidRequest(f"{description} has a PEM block without its end: a '-----END ...-----' line is missing")
@@ -157,7 +157,7 @@ def _blocks(text: str, description: str, *, shortest: int = _SHORTEST) -> Iterat
         yield block[1], first_value(der) if block[1] == "TRUSTED CERTIFICATE" else der
 
 
-def _chain(der: bytes, description: str) -> list[x509.Certificate]:
+def _parse_pkcs7(der: bytes, description: str) -> list[x509.Certificate]:
     """Return the certificates in a PKCS #7 message (RFC 2315)."""
     from cryptography.hazmat.primitives.serialization import pkcs7  # imported here because it is slow
 
@@ -166,11 +166,12 @@ def _chain(der: bytes, description: str) -> list[x509.Certificate]:
     except (ValueError, UnsupportedAlgorithm):
         raise InvalidRequest(f"{description} cannot be read: it is damaged") from None
     return [
-        _certificate(parsed.public_bytes(Encoding.DER), f"certificate in the {description}") for parsed in certificates
+        _parse_certificate(parsed.public_bytes(Encoding.DER), f"certificate in the {description}")
+        for parsed in certificates
     ]
 
 
-def _certificate(der: bytes, description: str) -> x509.Certificate:
+def _parse_certificate(der: bytes, description: str) -> x509.Certificate:
     """Parse a certificate, except for its extensions: errors in them matter only where they are used."""
     try:
         parsed = x509.load_der_x509_certificate(der)
@@ -178,7 +179,7 @@ def _certificate(der: bytes, description: str) -> x509.Certificate:
         negative = parsed.serial_number < 0
         with suppress(ValueError):
             len(parsed.extensions)
-    except DAMAGED:
+    except PARSE_ERRORS:
         raise InvalidRequest(
             f"{description} cannot be read: it is damaged, no X.509, or for an unknown kind of key"
         ) from None
@@ -187,7 +188,7 @@ def _certificate(der: bytes, description: str) -> x509.Certificate:
     try:
         for name in (parsed.subject, parsed.issuer):
             name.public_bytes()
-    except DAMAGED:
+    except PARSE_ERRORS:
         raise InvalidRequest(
             f"{description} cannot be read: its subject or issuer has text in an unsupported encoding, such as the "
             "T61String"
@@ -196,7 +197,7 @@ def _certificate(der: bytes, description: str) -> x509.Certificate:
     return parsed
 
 
-def _private_key(label: str, der: bytes, description: str) -> PrivateKey:
+def _parse_private_key(label: str, der: bytes, description: str) -> PrivateKey:
     """Parse a DER private key of a supported type, without the slow RSA consistency check. Raises InvalidRequest."""
     if label == "ENCRYPTED PRIVATE KEY":
         raise InvalidRequest(f"{description} is encrypted: remove its password first")
@@ -215,5 +216,5 @@ async def validate_private_key(key: PrivateKey, description: str) -> None:
 
     Each key is a separate job in the thread pool, so the work stops when the request times out or is cancelled.
     """
-    if isinstance(key, RSAPrivateKey) and not await make(is_consistent, key):
+    if isinstance(key, RSAPrivateKey) and not await run_keygen(is_consistent, key):
         raise InvalidRequest(f"{description} is damaged: its numbers do not belong together")

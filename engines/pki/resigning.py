@@ -16,9 +16,9 @@ from ...framework.params import Field
 from ...framework.routes import update
 from ...framework.wire import LIST, STRINGS, parse_duration, parse_moment
 from . import crl_builder, der, pem
-from .crl_builder import List
-from .crl_store import Status
-from .csr_parser import DAMAGED
+from .crl_builder import CrlContents
+from .crl_store import CrlStore
+from .csr_parser import PARSE_ERRORS
 from .fields import PathIssuer
 from .keypairs import check_key
 from .names import is_oid
@@ -47,11 +47,11 @@ class RevocationList(CrlRequest):
     ] = field(default_factory=list)
 
 
-class ResigningRoutes(Status):
+class ResigningRoutes(CrlStore):
     @update("issuer/{issuer_ref}/resign-crls", writes=False)
     async def resign_crls(self, req: Request, p: Resigned) -> dict[str, Any]:
         """Combine several CRLs of this issuer into one, for example from several clusters."""
-        issuer = (await self.authorities(req.storage)).need_issuer(p.issuer_ref)
+        issuer = (await self.authorities(req.storage)).require_issuer(p.issuer_ref)
         key = check_key(issuer.certificate.public_key())
         entries: dict[int, x509.RevokedCertificate] = {}
         for number, text in enumerate(p.crls, 1):
@@ -60,17 +60,17 @@ class ResigningRoutes(Status):
                 raise InvalidRequest(f"CRL {number} was not signed by this issuer")
             try:
                 entries |= {entry.serial_number: _copy_entry(entry) for entry in crl}
-            except DAMAGED:
+            except PARSE_ERRORS:
                 raise InvalidRequest(f"CRL {number} has an entry with a malformed extension") from None
-        return await self._signed_list(req, p, list(entries.values()), [])
+        return await self._signed_crl_data(req, p, list(entries.values()), [])
 
     @update("issuer/{issuer_ref}/sign-revocation-list", writes=False)
     async def sign_list_as_it_is(self, req: Request, p: RevocationList) -> dict[str, Any]:
         """Sign a CRL with any content. Allow this only to clients that may revoke every certificate."""
-        revoked = [_revoked(entry, number) for number, entry in enumerate(p.revoked_certs)]
-        return await self._signed_list(req, p, revoked, _extensions(p.extensions, "extensions"))
+        revoked = [_parse_revoked_entry(entry, number) for number, entry in enumerate(p.revoked_certs)]
+        return await self._signed_crl_data(req, p, revoked, _parse_extensions(p.extensions, "extensions"))
 
-    async def _signed_list(
+    async def _signed_crl_data(
         self, req: Request, p: CrlRequest, revoked: list[x509.RevokedCertificate], extensions: Extensions
     ) -> dict[str, Any]:
         """Sign a CRL with these entries and extensions, and return the response data in the requested format."""
@@ -86,8 +86,8 @@ class ResigningRoutes(Status):
             raise InvalidRequest("next_update must be greater than 0")
         now = self.clock.time()
         authorities = await self.authorities(req.storage)
-        contents = List(p.crl_number, now, now + ttl, revoked, p.delta_crl_base_number, extensions=extensions)
-        signed = await self.sign_list(authorities, authorities.need_issuer(p.issuer_ref), contents)
+        contents = CrlContents(p.crl_number, now, now + ttl, revoked, p.delta_crl_base_number, extensions=extensions)
+        signed = await self.sign_crl(authorities, authorities.require_issuer(p.issuer_ref), contents)
         return {"crl": base64.b64encode(signed).decode() if p.format == "der" else crl_builder.pem(signed) + "\n"}
 
 
@@ -97,7 +97,7 @@ def _copy_entry(entry: x509.RevokedCertificate) -> x509.RevokedCertificate:
     return crl_builder.revoked_certificate(entry.serial_number, entry.revocation_date_utc.timestamp(), extensions)
 
 
-def _revoked(raw: Any, number: int) -> x509.RevokedCertificate:
+def _parse_revoked_entry(raw: Any, number: int) -> x509.RevokedCertificate:
     label = f"entry {number} of revoked_certs"
     if not isinstance(raw, Mapping):
         raise InvalidRequest(f"{label} must be an object")
@@ -115,10 +115,10 @@ def _revoked(raw: Any, number: int) -> x509.RevokedCertificate:
         raise InvalidRequest(f"{label}: revocation_time must not be before 1950 (RFC 5280)")
     if serial <= 0 or serial.bit_length() > 159:
         raise InvalidRequest(f"{label}: serial_number must be positive, and at most 20 bytes long")
-    return crl_builder.revoked_certificate(serial, time, _extensions(raw.get("extensions") or [], label))
+    return crl_builder.revoked_certificate(serial, time, _parse_extensions(raw.get("extensions") or [], label))
 
 
-def _extensions(raw: Any, label: str) -> Extensions:
+def _parse_extensions(raw: Any, label: str) -> Extensions:
     extensions: list[tuple[x509.ExtensionType, bool]] = []
     for extension in raw if isinstance(raw, list) else [raw]:
         try:

@@ -9,8 +9,8 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from ...framework.errors import InvalidRequest
 from . import pem
-from .issuance import Issued
-from .keypairs import PrivateKey, kind, private_text
+from .issuance import IssuedCertificate
+from .keypairs import PrivateKey, encode_private_key, key_type_and_bits
 
 
 def check_format(name: str) -> None:
@@ -19,29 +19,33 @@ def check_format(name: str) -> None:
         raise InvalidRequest('the "format" path parameter must be "pem", "der", or "pem_bundle"')
 
 
-def certificate(der: bytes, form: str) -> str:
+def format_certificate(der: bytes, form: str) -> str:
     return base64.b64encode(der).decode() if form == "der" else pem.encode(der)
 
 
-def request(der: bytes, form: str) -> str:
+def format_csr(der: bytes, form: str) -> str:
     return base64.b64encode(der).decode() if form == "der" else pem.encode(der, "CERTIFICATE REQUEST")
 
 
-def key(private: PrivateKey, form: str, key_form: str) -> dict[str, str]:
+def private_key_data(private: PrivateKey, form: str, key_form: str) -> dict[str, str]:
     """Return the response fields for a private key."""
     encoding = Encoding.DER if form == "der" else Encoding.PEM
-    raw = private_text(private, encoding, as_pkcs8=key_form == "pkcs8")
+    raw = encode_private_key(private, encoding, as_pkcs8=key_form == "pkcs8")
     text = base64.b64encode(raw).decode() if form == "der" else raw.decode().rstrip("\n")
-    return {"private_key": text, "private_key_type": kind(private)[0]}
+    return {"private_key": text, "private_key_type": key_type_and_bits(private)[0]}
 
 
-def issued(result: Issued, form: str, private: dict[str, str], *, without_roots: bool = False) -> dict[str, Any]:
+def issued_certificate_data(
+    result: IssuedCertificate, form: str, private: dict[str, str], *, without_roots: bool = False
+) -> dict[str, Any]:
     """Return the response data for an issued certificate.
 
     ``private`` is the result of ``private_key_data``, or empty if the client generated the key.
     """
-    encoded_issuers = [issuer.pem if form != "der" else certificate(issuer.der, form) for issuer in result.issuers]
-    text = certificate(result.der, form)
+    encoded_issuers = [
+        issuer.pem if form != "der" else format_certificate(issuer.der, form) for issuer in result.issuers
+    ]
+    text = format_certificate(result.der, form)
     if form == "pem_bundle":
         text = "\n".join([*([private["private_key"]] if private else []), text, *encoded_issuers])
     chain = [
@@ -52,9 +56,9 @@ def issued(result: Issued, form: str, private: dict[str, str], *, without_roots:
     return {
         **({"ca_chain": chain} if chain else {}),
         "certificate": text,
-        "expiration": int(result.lifetime.ends),
-        "issuing_ca": result.issuer.pem if form != "der" else certificate(result.issuer.der, form),
-        "not_before": int(result.lifetime.begins),
+        "expiration": int(result.lifetime.not_after),
+        "issuing_ca": result.issuer.pem if form != "der" else format_certificate(result.issuer.der, form),
+        "not_before": int(result.lifetime.not_before),
         "serial_number": result.serial,
         **private,
     }

@@ -8,17 +8,17 @@ from cryptography import x509
 
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest
+from ...framework.kv_backend import noop_handler
 from ...framework.messages import Request, Response
 from ...framework.offload import run_in_thread
 from ...framework.params import Field, Params
 from ...framework.routes import update
-from ...framework.secret_keeper import nothing
 from . import pem
-from .authorities import Issuer, issued, serial_text, spki
-from .crl_store import Status, signs_crls
+from .authorities import Issuer, format_serial, is_issued_by_parent, spki
+from .crl_store import CrlStore, can_sign_crls
 from .fields import PathIssuer
-from .issuance import authority_of, known_authority
-from .issuers import described, pss_warnings
+from .issuance import issuing_authority_id, resolve_authority_id
+from .issuers import describe_issuer, pss_warnings
 from .keypairs import check_key
 
 
@@ -31,16 +31,16 @@ class WithKey(Revocation):
     private_key: Annotated[str, Field("Private key of the certificate, in PEM.", sensitive=True)] = ""
 
 
-class RevocationRoutes(Status):
+class RevocationRoutes(CrlStore):
     @update("revoke")
     async def revoke_one(self, req: Request, p: Revocation) -> Response:
         """Revoke a certificate."""
-        certificate = await self._meant(req, p)
+        certificate = await self._resolve_certificate(req, p)
         for issuer in (await self.authorities(req.storage)).issuers.values():
             if issuer.certificate == certificate and not issuer.revoked:
                 # This disables the issuer permanently, so permission to revoke leaf certificates is not sufficient.
-                await req.further().ask("update", f"issuer/{issuer.id}/revoke", handler=nothing)
-        return await self._revoke(req, certificate)
+                await req.further().ask("update", f"issuer/{issuer.id}/revoke", handler=noop_handler)
+        return await self._revoke_and_respond(req, certificate)
 
     @update("revoke-with-key")
     async def revoke_with_key(self, req: Request, p: WithKey) -> Response:
@@ -48,29 +48,31 @@ class RevocationRoutes(Status):
         if not p.private_key:
             raise InvalidRequest("Must have private key to revoke via the /revoke-with-key path.")
         private = await run_in_thread(pem.stored_private_key, p.private_key)
-        certificate = await self._meant(req, p)
+        certificate = await self._resolve_certificate(req, p)
         if spki(private.public_key()) != spki(check_key(certificate.public_key())):
             raise InvalidRequest("the private key is not that of the certificate")
         await pem.validate_private_key(private, "private key")  # last, because it can take a second
-        return await self._revoke(req, certificate)
+        return await self._revoke_and_respond(req, certificate)
 
     @update("issuer/{issuer_ref}/revoke")
     async def revoke_issuer(self, req: Request, p: PathIssuer) -> Response:
         """Revoke an issuer. It can no longer issue certificates, and is listed in the CRL of its parent issuer."""
         authorities = await self.authorities(req.storage)
-        issuer = authorities.need_issuer(p.issuer_ref)
+        issuer = authorities.require_issuer(p.issuer_ref)
         warnings = pss_warnings(issuer)
         if not issuer.revoked:
-            issuer = issuer.revoked_at(self.clock.time())
+            issuer = issuer.as_revoked(self.clock.time())
             authorities = authorities.with_issuer(issuer)
             self.save_authorities(req.storage, authorities)
             parents = authorities.parents(issuer)
             if parents and not issuer.self_signed:
                 await self.revoke_certificate(req.storage, issuer.certificate)
-            warnings += _warnings(issuer, alone=not parents, default=issuer.id == authorities.default_issuer)
-        return Response(data=described(authorities, issuer), warnings=warnings)
+            warnings += _revoked_issuer_warnings(
+                issuer, alone=not parents, default=issuer.id == authorities.default_issuer
+            )
+        return Response(data=describe_issuer(authorities, issuer), warnings=warnings)
 
-    async def _meant(self, req: Request, p: Revocation) -> x509.Certificate:
+    async def _resolve_certificate(self, req: Request, p: Revocation) -> x509.Certificate:
         """Return the certificate that a request names. Raises InvalidRequest, also if it was not issued here."""
         if p.certificate and p.serial_number:
             raise InvalidRequest("Must provide either the certificate or the serial to revoke; not both.")
@@ -83,10 +85,10 @@ class RevocationRoutes(Status):
                 raise InvalidRequest(f"certificate with serial {p.serial_number[:128]} not found.")
         else:
             certificate = pem.certificate(p.certificate)
-            serial = serial_text(certificate.serial_number)
+            serial = format_serial(certificate.serial_number)
             stored = await self.stored_certificate(req.storage, serial)
             if stored != certificate and not any(
-                issued(ca.certificate, certificate) for ca in authorities.issuers.values()
+                is_issued_by_parent(ca.certificate, certificate) for ca in authorities.issuers.values()
             ):
                 raise InvalidRequest(
                     "unable to verify signature on presented cert from any present issuer in this mount; certificates"
@@ -103,13 +105,14 @@ class RevocationRoutes(Status):
                     return issuer.certificate
         return certificate
 
-    async def _revoke(self, req: Request, certificate: x509.Certificate) -> Response:
+    async def _revoke_and_respond(self, req: Request, certificate: x509.Certificate) -> Response:
         """Revoke ``certificate`` and build the response. An expired one is skipped unless the CRL settings allow it."""
         expired = certificate.not_valid_after_utc.timestamp() < self.clock.time()
         if expired and not (await self.crl_settings(req.storage))["allow_expired_cert_revocation"]:
             return Response(
                 warnings=[
-                    f"certificate with serial {serial_text(certificate.serial_number)} already expired; refusing to add"
+                    f"certificate with serial {format_serial(certificate.serial_number)} already expired; refusing to "
+                    "add"
                     " to CRL. Set allow_expired_cert_revocation in config/crl to revoke it nevertheless"
                 ]
             )
@@ -119,9 +122,9 @@ class RevocationRoutes(Status):
             for issuer in authorities.issuers.values()
             if issuer.certificate == certificate and not issuer.revoked
         ]
-        authority = known_authority(authorities, certificate, authority_of(certificate))
+        authority = resolve_authority_id(authorities, certificate, issuing_authority_id(certificate))
         ca_issuers = [issuer for issuer in authorities.issuers.values() if issuer.authority == authority]
-        if not any(signs_crls(authorities, issuer) for issuer in ca_issuers):
+        if not any(can_sign_crls(authorities, issuer) for issuer in ca_issuers):
             warnings.append("No CRL lists this certificate, because its issuer cannot sign any: see its usage and key.")
         time = await self.revoke_certificate(req.storage, certificate)
         data: dict[str, Any] = {
@@ -130,7 +133,7 @@ class RevocationRoutes(Status):
         return Response(data=data, warnings=warnings)
 
 
-def _warnings(issuer: Issuer, *, alone: bool, default: bool) -> list[str]:
+def _revoked_issuer_warnings(issuer: Issuer, *, alone: bool, default: bool) -> list[str]:
     """Return the warnings for a revoked issuer. ``alone`` means that its parent issuer is not in the mount."""
     warnings = []
     if issuer.self_signed:

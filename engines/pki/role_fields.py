@@ -12,13 +12,13 @@ from ...framework.params import Field, Params
 from ...framework.wire import LIMITS, LIST, SECONDS, Wire
 from . import signature_algorithms, subject, x509_extensions
 from .authorities import DEFAULT
-from .keypairs import check_kind
-from .lifetimes import moment
-from .names import other_names
+from .keypairs import check_key_type_and_bits
+from .lifetimes import parse_timestamp
+from .names import parse_other_sans
 
 POLICIES = Wire("slice", LIST.schema, x509_extensions.read_policies, list)
 
-SIZELESS = ("any", "ed25519")
+KEY_TYPES_WITHOUT_BITS = ("any", "ed25519")
 """Values of ``key_type`` for which ``key_bits`` has no meaning. It is stored as it was written, because Terraform
 always sends it, and compares what it reads."""
 
@@ -150,18 +150,18 @@ ALLOW_ALL = RoleFields(**{
 """The role that applies if the client names none, in ``sign-verbatim`` and in ACME directories."""
 
 
-def complete(fields: dict[str, Any]) -> list[str]:
+def validate_and_fill_defaults(fields: dict[str, Any]) -> list[str]:
     """Check the fields of a role and fill in defaults. Returns warnings. Raises InvalidRequest."""
     fields["issuer_ref"] = fields["issuer_ref"] or DEFAULT
     fields["signature_bits"] = fields["signature_bits"] or 256  # Regardless of the issuer, which may change later.
     if fields["max_ttl"] and fields["ttl"] > fields["max_ttl"]:
         raise InvalidRequest('"ttl" value must be less than "max_ttl" value')
-    if fields["key_type"] not in SIZELESS:
-        fields["key_bits"] = check_kind(fields["key_type"], fields["key_bits"])
+    if fields["key_type"] not in KEY_TYPES_WITHOUT_BITS:
+        fields["key_bits"] = check_key_type_and_bits(fields["key_type"], fields["key_bits"])
     by_flag = [usage for flag, usage in FLAGS.items() if fields[flag]]
-    x509_extensions.extended((*by_flag, *fields["ext_key_usage"]), tuple(fields["ext_key_usage_oids"]))
+    x509_extensions.extended_key_usage_oids((*by_flag, *fields["ext_key_usage"]), tuple(fields["ext_key_usage_oids"]))
     if fields["allowed_other_sans"] != ["*"]:
-        other_names(fields["allowed_other_sans"], "allowed_other_sans")
+        parse_other_sans(fields["allowed_other_sans"], "allowed_other_sans")
     for block in fields["allowed_ip_sans_cidr"]:
         try:
             network(block)
@@ -171,12 +171,12 @@ def complete(fields: dict[str, Any]) -> list[str]:
     fields["serial_number_source"] = fields["serial_number_source"] or JSON_CSR
     if fields["serial_number_source"] not in (JSON, JSON_CSR):
         raise InvalidRequest("serial_number_source must be json-csr or json")
-    _check_validations(fields["cn_validations"])
-    _check_bounds(fields)
+    _check_cn_validations(fields["cn_validations"])
+    _check_validity_bounds(fields)
     warnings = [
-        *subject.warnings_about(fields),
-        *x509_extensions.warnings_about(fields),
-        *signature_algorithms.warnings_about(fields),
+        *subject.subject_warnings(fields),
+        *x509_extensions.key_usage_warnings(fields),
+        *signature_algorithms.signature_warnings(fields),
     ]
     warnings += [
         f"No name matches {domain[:128]} in allowed_domains: a domain has neither a scheme nor a path."
@@ -197,7 +197,7 @@ def complete(fields: dict[str, Any]) -> list[str]:
     return warnings
 
 
-def _check_validations(names: list[str]) -> None:
+def _check_cn_validations(names: list[str]) -> None:
     if unknown := set(names) - {"email", "hostname", "disabled"}:
         raise InvalidRequest(f"cn_validations value incorrect: unknown type: `{min(unknown)[:64]}`")
     if "disabled" in names and len(names) > 1:
@@ -206,17 +206,17 @@ def _check_validations(names: list[str]) -> None:
         )
 
 
-def _check_bounds(fields: Mapping[str, Any]) -> None:
+def _check_validity_bounds(fields: Mapping[str, Any]) -> None:
     """Raise InvalidRequest if a field for the validity period of certificates is not valid."""
     for name in ("not_before", "not_after"):
-        moment(fields[name], name)
+        parse_timestamp(fields[name], name)
     if fields["not_before_bound"] not in ("permit", "duration", "forbid"):
         raise InvalidRequest(
             "Unknown value for field `not_before_bound`. Possible values are `permit` `duration` or `forbid`"
         )
     if fields["not_after_bound"] not in ("permit", "ttl-limited", "forbid"):
         try:
-            moment(fields["not_after_bound"], "not_after_bound")
+            parse_timestamp(fields["not_after_bound"], "not_after_bound")
         except InvalidRequest:
             raise InvalidRequest(
                 "Unknown value for field `not_after_bound`. Possible values are `permit`, `ttl-limited`, `forbid`, or"

@@ -5,14 +5,14 @@ from __future__ import annotations
 from typing import Annotated, Any
 
 from ...framework.errors import InvalidRequest, existing
-from ...framework.listing import listed
+from ...framework.listing import list_response
 from ...framework.messages import Request, Response
 from ...framework.params import Field, PageParams, Params
 from ...framework.routes import delete, list_, patch, read, update
 from ...framework.storage import View
 from ...framework.stored_record import to_stored
 from .authorities import DEFAULT
-from .role_fields import FIELDS, RoleFields, complete
+from .role_fields import FIELDS, RoleFields, validate_and_fill_defaults
 from .store import ROLES, Store
 
 
@@ -28,18 +28,18 @@ class RoleRoutes(Store):
     @list_("roles")
     async def list_roles(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the roles."""
-        return await listed(req, ROLES, p)
+        return await list_response(req, ROLES, p)
 
     @read("roles/{name}")
     async def read_role(self, req: Request, p: RoleName) -> dict[str, Any]:
         """Show a role."""
         role = existing(await self.role(req.storage, p.name))
-        return _shown(role)
+        return _describe_role(role)
 
     @update("roles/{name}")
     async def write_role(self, req: Request, p: Role) -> Response:
         """Create or replace a role. Omitted fields are set to their defaults."""
-        return await self._save(req.storage, p.name, {name: getattr(p, name) for name in FIELDS})
+        return await self._validate_and_save_role(req.storage, p.name, {name: getattr(p, name) for name in FIELDS})
 
     @patch("roles/{name}")
     async def patch_role(self, req: Request, p: Role) -> Response:
@@ -50,15 +50,15 @@ class RoleRoutes(Store):
         changed = {name: getattr(p if name in p.given else role, name) for name in FIELDS}
         if "key_type" in p.given and "key_bits" not in p.given:
             changed["key_bits"] = 0
-        return await self._save(req.storage, p.name, changed)
+        return await self._validate_and_save_role(req.storage, p.name, changed)
 
     @delete("roles/{name}", loses="nothing")
     async def delete_role(self, req: Request, p: RoleName) -> None:
         """Delete a role. Certificates issued with it stay valid."""
         req.storage.delete(ROLES + p.name)
 
-    async def _save(self, storage: View, name: str, fields: dict[str, Any]) -> Response:
-        warnings = complete(fields)
+    async def _validate_and_save_role(self, storage: View, name: str, fields: dict[str, Any]) -> Response:
+        warnings = validate_and_fill_defaults(fields)
         if not (await self.authorities(storage)).issuer(fields["issuer_ref"]):
             warnings.append(
                 "Issuing Certificate was set to default, but no default issuing certificate (configurable at"
@@ -69,8 +69,8 @@ class RoleRoutes(Store):
             )
         role = RoleFields(**fields)
         storage.put(ROLES + name, to_stored(role))
-        return Response(data=_shown(role), warnings=warnings)
+        return Response(data=_describe_role(role), warnings=warnings)
 
 
-def _shown(role: RoleFields) -> dict[str, Any]:
+def _describe_role(role: RoleFields) -> dict[str, Any]:
     return {name: getattr(role, name) for name in FIELDS}

@@ -15,25 +15,25 @@ from . import certificate_builder, constraints, pem, responses
 from .authorities import Authorities, Issuer, Key
 from .ca_generation import (
     AuthorityFields,
+    CaGenerationBase,
     ConstraintFields,
-    Exported,
-    Signing,
+    ExportedParams,
     authority_extensions,
+    build_ca_subject,
+    ca_request_warnings,
     check_name,
-    subject_of,
-    warnings_about,
 )
 from .certificate_builder import CertificateTemplate
 from .fields import KeyFields, PathIssuer
-from .intermediates import path_length
-from .issuers import described_default, set_default
+from .intermediates import subordinate_path_length
+from .issuers import describe_default_issuer, set_default
 from .keypairs import check_key
-from .lifetimes import Lifetime, within
+from .lifetimes import Lifetime, limit_to_issuer_expiry
 from .signature_algorithms import algorithm
 from .store import new_id
 
 
-class Root(Exported, AuthorityFields, ConstraintFields, KeyFields):
+class Root(ExportedParams, AuthorityFields, ConstraintFields, KeyFields):
     issuer_name: Annotated[str, Field("Name of the new issuer.")] = ""
 
 
@@ -48,17 +48,17 @@ class SelfIssued(PathIssuer):
     ] = False
 
 
-class RootRoutes(Signing):
+class RootRoutes(CaGenerationBase):
     @update("root/generate/{exported}", "issuers/generate/root/{exported}")
     async def generate_root(self, req: Request, p: Root) -> Response:
         """Generate a root CA with a self-signed certificate."""
-        return await self._generate(req, p, p.issuer_name)
+        return await self._generate_root_ca(req, p, p.issuer_name)
 
     @update("root/rotate/{exported}")
     async def rotate_root(self, req: Request, p: Root) -> Response:
         """Generate a root CA to replace the default issuer later. Its default name is next, unless that is in use."""
         taken = "next" in (await self.authorities(req.storage)).issuer_names
-        response = await self._generate(req, p, p.issuer_name or ("" if taken else "next"))
+        response = await self._generate_root_ca(req, p, p.issuer_name or ("" if taken else "next"))
         if taken and not p.issuer_name:
             response.warnings = [
                 *response.warnings,
@@ -75,7 +75,7 @@ class RootRoutes(Signing):
         if authorities.default_issuer == before.default_issuer:
             warnings.append(f"The issuer {p.default} was the default already, so nothing has changed.")
         self.save_authorities(req.storage, authorities)
-        return Response(data=described_default(authorities), warnings=warnings)
+        return Response(data=describe_default_issuer(authorities), warnings=warnings)
 
     @delete("root", sudo=True)
     async def delete_root(self, req: Request, p: NoParams) -> Response:
@@ -105,40 +105,44 @@ class RootRoutes(Signing):
         issuer, signing_key = authorities.signer(p.issuer_ref, self.clock.time())
         if p.require_matching_certificate_algorithms and issuer.key_type != candidate.key_type:
             raise InvalidRequest("signing certificate's public key algorithm does not match submitted certificate's")
-        path_length(issuer.certificate, -1)
+        subordinate_path_length(issuer.certificate, -1)
         if issuer.leaf_not_after_behavior == "always_enforce_err":
-            within(Lifetime(0.0, candidate.ends), issuer.ends, issuer.leaf_not_after_behavior)
+            limit_to_issuer_expiry(
+                Lifetime(0.0, candidate.expires_at), issuer.expires_at, issuer.leaf_not_after_behavior
+            )
         private = await self.private_key(signing_key)
         urls = await self.urls(req.storage, issuer.id, issuer.urls)
         der = await certificate_builder.cross_sign(certificate, issuer, urls, private, algorithm(private))
         warnings = constraints.check(der, issuer, authorities.parents(issuer))
-        expired = candidate.ends <= self.clock.time()
+        expired = candidate.expires_at <= self.clock.time()
         return Response(
-            data={"certificate": responses.certificate(der, "pem"), "issuing_ca": issuer.pem},
+            data={"certificate": responses.format_certificate(der, "pem"), "issuing_ca": issuer.pem},
             warnings=[
                 *warnings,
-                *[f"the certificate expired at {rfc3339(candidate.ends)}, and so has the new one"] * expired,
+                *[f"the certificate expired at {rfc3339(candidate.expires_at)}, and so has the new one"] * expired,
             ],
         )
 
-    async def _generate(self, req: Request, p: Root, issuer_name: str) -> Response:
+    async def _generate_root_ca(self, req: Request, p: Root, issuer_name: str) -> Response:
         """Create a root issuer and its key, store them, and return the response."""
         responses.check_format(p.format)
         before = await self.authorities(req.storage)
         name = check_name("issuer", issuer_name, before.issuer_names)
-        authorities, key = await self.key_for(before, p, p.exported)
-        issuer, warnings = await self._root(req, p, name, key, before)
+        authorities, key = await self.resolve_key(before, p, p.exported)
+        issuer, warnings = await self._create_self_signed_issuer(req, p, name, key, before)
         authorities = authorities.with_issuer(issuer)
         self.save_authorities(req.storage, authorities)
-        self.keep(req.storage, issuer.serial, issuer.der)
-        private = responses.key(key.private, p.format, p.private_key_format) if p.exported == "exported" else {}
-        text = responses.certificate(issuer.der, p.format)
+        self.store_certificate(req.storage, issuer.serial, issuer.der)
+        private = (
+            responses.private_key_data(key.private, p.format, p.private_key_format) if p.exported == "exported" else {}
+        )
+        text = responses.format_certificate(issuer.der, p.format)
         data = {
             "certificate": "\n".join([private["private_key"], text]) if private and p.format == "pem_bundle" else text,
-            "expiration": int(issuer.ends), "issuer_id": issuer.id, "issuer_name": name, "issuing_ca": text,
+            "expiration": int(issuer.expires_at), "issuer_id": issuer.id, "issuer_name": name, "issuing_ca": text,
             "key_id": key.id, "key_name": key.name, "serial_number": issuer.serial, **private,
         }  # fmt: skip
-        warnings += [*await self.url_warnings(req.storage), *warnings_about(p)]
+        warnings += [*await self.url_warnings(req.storage), *ca_request_warnings(p)]
         if p.max_path_length == 0:
             warnings.append(
                 "Max path length of the generated certificate is zero. This certificate cannot be used to issue"
@@ -146,13 +150,15 @@ class RootRoutes(Signing):
             )
         return Response(data=data, warnings=warnings)
 
-    async def _root(self, req: Request, p: Root, name: str, key: Key, before: Authorities) -> tuple[Issuer, list[str]]:
+    async def _create_self_signed_issuer(
+        self, req: Request, p: Root, name: str, key: Key, before: Authorities
+    ) -> tuple[Issuer, list[str]]:
         """Create an issuer whose certificate is self-signed with ``key``, and return it with warnings.
 
         ``before`` holds the existing issuers. If some have the same key, their subject encoding and key identifier are
         reused.
         """
-        subject, names = subject_of(p, before.subjects(key), above=())
+        subject, names = build_ca_subject(p, before.subjects(key), ancestors=())
         validity = self.authority_lifetime(p)
         public, private = key.public, await self.private_key(key)
         max_path_length = p.max_path_length if p.max_path_length >= 0 else None
@@ -165,4 +171,4 @@ class RootRoutes(Signing):
             template, certificate_builder.new_serial(), None, urls, private, signature_algorithm
         )
         issuer = Issuer(id_, name, der, key.id, revocation_signature_algorithm=signature_algorithm.name)
-        return issuer, [*validity.warnings, *certificate_builder.warnings_about(template)]
+        return issuer, [*validity.warnings, *certificate_builder.missing_subject_warnings(template)]

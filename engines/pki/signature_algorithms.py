@@ -11,11 +11,11 @@ from cryptography.hazmat.primitives.asymmetric import ec, padding
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from ...framework.errors import InvalidRequest
-from ...framework.offload import outside, run_in_thread
+from ...framework.offload import run_external, run_in_thread
 from ...framework.records import dataclass
-from ..external_keys import Outside
+from ..external_keys import ExternalPrivateKey
 from . import der
-from .keypairs import ML_DSA, PrivateKey, PublicKey, kind
+from .keypairs import ML_DSA, PrivateKey, PublicKey, key_type_and_bits
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -23,7 +23,7 @@ T = TypeVar("T")
 Builder = x509.CertificateBuilder | x509.CertificateSigningRequestBuilder | x509.CertificateRevocationListBuilder
 Hash = hashes.SHA256 | hashes.SHA384 | hashes.SHA512
 _HASHES: dict[int, Hash] = {256: hashes.SHA256(), 384: hashes.SHA384(), 512: hashes.SHA512()}
-_OF_CURVE = {384: 384, 521: 512}
+_HASH_BITS_BY_CURVE = {384: 384, 521: 512}
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,7 +60,7 @@ def check_signature_bits(bits: int) -> None:
         raise InvalidRequest(f"unsupported hash signature algorithm: {bits}")
 
 
-def warnings_about(fields: Mapping[str, Any]) -> list[str]:
+def signature_warnings(fields: Mapping[str, Any]) -> list[str]:
     """Return a warning if the field ``signature_bits`` has no effect."""
     bits = fields.get("signature_bits", 0)
     return [] if not bits or bits in _HASHES else [f"signature_bits {bits} is not 256, 384 or 512, so 256 is used."]
@@ -74,8 +74,10 @@ def named_algorithm(key: PrivateKey | PublicKey, name: str) -> Algorithm:
     match = next((candidate for candidate in _ALGORITHMS.values() if candidate.name.lower() == normalized), None)
     if match is None:
         raise InvalidRequest(f"Unknown signature algorithm value: valid values are {', '.join(_ALGORITHMS)}")
-    if match.key_type != kind(key)[0]:
-        raise InvalidRequest(f"unable to use issuer with a key of type {kind(key)[0]} to sign with {match.name}")
+    if match.key_type != key_type_and_bits(key)[0]:
+        raise InvalidRequest(
+            f"unable to use issuer with a key of type {key_type_and_bits(key)[0]} to sign with {match.name}"
+        )
     return match if match.key_type != "mldsa" else algorithm(key)
 
 
@@ -84,9 +86,9 @@ def algorithm(key: PrivateKey | PublicKey, bits: int = 0, *, pss: bool = False) 
 
     For RSA, ``bits`` selects the hash, with SHA-256 as the fallback. For EC keys, the curve determines the hash.
     """
-    type_, size = kind(key)
+    type_, size = key_type_and_bits(key)
     if type_ == "ec":
-        return _ALGORITHMS[f"ECDSAWithSHA{_OF_CURVE.get(size, 256)}"]
+        return _ALGORITHMS[f"ECDSAWithSHA{_HASH_BITS_BY_CURVE.get(size, 256)}"]
     if type_ == "ed25519":
         return _ALGORITHMS["Ed25519"]
     if type_ == "mldsa":
@@ -110,7 +112,7 @@ def sign_amended(template: bytes, content: bytes, key: PrivateKey, algorithm: Al
 
 async def run_signing(key: PrivateKey, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Run ``work``, which signs a small object with ``key``. Only RSA and external keys need a thread."""
-    if isinstance(key, Outside) or kind(key)[0] == "rsa":
+    if isinstance(key, ExternalPrivateKey) or key_type_and_bits(key)[0] == "rsa":
         return await run_signing_in_thread(key, work, *args, **kwargs)
     return work(*args, **kwargs)
 
@@ -118,6 +120,6 @@ async def run_signing(key: PrivateKey, work: Callable[P, T], *args: P.args, **kw
 async def run_signing_in_thread(key: PrivateKey, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Run ``work``, which signs with ``key``, in a thread. External keys have their own thread pool, so that a slow one
     does not delay local keys."""
-    if isinstance(key, Outside):
-        return await outside(work, *args, **kwargs)
+    if isinstance(key, ExternalPrivateKey):
+        return await run_external(work, *args, **kwargs)
     return await run_in_thread(work, *args, **kwargs)

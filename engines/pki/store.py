@@ -37,7 +37,7 @@ URLS, CLUSTER = "config/urls", "config/cluster"
 
 T = TypeVar("T")
 
-_NONE, _NO_URLS = Authorities(), Urls()
+_NO_AUTHORITIES, _NO_URLS = Authorities(), Urls()
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +66,7 @@ class Store(Engine):
 
     async def authorities(self, storage: ReadView) -> Authorities:
         raw = await storage.get(AUTHORITIES)
-        return _NONE if raw is None else self._authorities("", raw)
+        return _NO_AUTHORITIES if raw is None else self._authorities("", raw)
 
     def save_authorities(self, storage: View, authorities: Authorities) -> None:
         storage.put(AUTHORITIES, replace(authorities, changed=self.clock.time()).encode())
@@ -93,9 +93,9 @@ class Store(Engine):
         if urls is None:
             raw = await storage.get(URLS)
             urls = _NO_URLS if raw is None else self._urls("", raw)
-        return _filled(urls, issuer_id, await self.cluster(storage)) if urls.templates else urls
+        return _expand_url_templates(urls, issuer_id, await self.cluster(storage)) if urls.templates else urls
 
-    def keep(self, storage: View, serial: str, der: bytes) -> None:
+    def store_certificate(self, storage: View, serial: str, der: bytes) -> None:
         """Store an issued certificate."""
         storage.put(CERTIFICATES + storage_name(serial), der, new=True)
 
@@ -110,8 +110,10 @@ class Store(Engine):
 
 
 @lru_cache(64)
-def _filled(urls: Urls, issuer_id: str, cluster: Cluster) -> Urls:
-    return urls.filled({"issuer_id": issuer_id, "cluster_path": cluster.path, "cluster_aia_path": cluster.aia_path})
+def _expand_url_templates(urls: Urls, issuer_id: str, cluster: Cluster) -> Urls:
+    return urls.expand_templates(
+        {"issuer_id": issuer_id, "cluster_path": cluster.path, "cluster_aia_path": cluster.aia_path}
+    )
 
 
 def storage_name(serial: str) -> str:

@@ -23,7 +23,7 @@ _MAX_VALUE_LENGTH = 1024  # characters
 
 
 @dataclass(frozen=True, slots=True)
-class _Part:
+class _AttributeType:
     """A subject attribute type, with its maximum length and whether it is a PrintableString (RFC 5280, appendix A)."""
 
     oid: x509.ObjectIdentifier
@@ -47,7 +47,7 @@ class _Part:
         except ValueError:  # the length of a country or a common name
             return der.nonconforming_attribute(self.oid, value, printable=self.printable)
 
-    def problem(self, value: str) -> str:
+    def rfc_violation(self, value: str) -> str:
         """Describe how ``value`` violates RFC 5280. Returns an empty string if it does not."""
         if len(value) > self.most:
             return f"has {len(value)} characters, but may have only {self.most}"
@@ -57,19 +57,19 @@ class _Part:
 
 
 _FIELDS = {
-    "country": _Part(NameOID.COUNTRY_NAME, 2, printable=True),
-    "province": _Part(NameOID.STATE_OR_PROVINCE_NAME, 128),
-    "locality": _Part(NameOID.LOCALITY_NAME, 128),
-    "street_address": _Part(NameOID.STREET_ADDRESS, 128),
-    "postal_code": _Part(NameOID.POSTAL_CODE, 40),
-    "organization": _Part(NameOID.ORGANIZATION_NAME, 64),
-    "ou": _Part(NameOID.ORGANIZATIONAL_UNIT_NAME, 64),
+    "country": _AttributeType(NameOID.COUNTRY_NAME, 2, printable=True),
+    "province": _AttributeType(NameOID.STATE_OR_PROVINCE_NAME, 128),
+    "locality": _AttributeType(NameOID.LOCALITY_NAME, 128),
+    "street_address": _AttributeType(NameOID.STREET_ADDRESS, 128),
+    "postal_code": _AttributeType(NameOID.POSTAL_CODE, 40),
+    "organization": _AttributeType(NameOID.ORGANIZATION_NAME, 64),
+    "ou": _AttributeType(NameOID.ORGANIZATIONAL_UNIT_NAME, 64),
 }
-LONGEST_COMMON_NAME = 64
+MAX_COMMON_NAME_LENGTH = 64
 _NAMES = {
-    "common_name": _Part(NameOID.COMMON_NAME, LONGEST_COMMON_NAME),
-    "serial_number": _Part(NameOID.SERIAL_NUMBER, 64, printable=True),
-    "user_ids": _Part(NameOID.USER_ID, 256),  # RFC 4524
+    "common_name": _AttributeType(NameOID.COMMON_NAME, MAX_COMMON_NAME_LENGTH),
+    "serial_number": _AttributeType(NameOID.SERIAL_NUMBER, 64, printable=True),
+    "user_ids": _AttributeType(NameOID.USER_ID, 256),  # RFC 4524
 }
 _PARTS = {**_FIELDS, **_NAMES}
 
@@ -82,7 +82,7 @@ def attributes(fields: Mapping[str, Any]) -> Sequence[x509.RelativeDistinguished
     return tuple(rdn for name, part in _FIELDS.items() for rdn in part.rdns(filter(None, fields[name]), name))
 
 
-def is_asked(name: x509.Name, fields: Mapping[str, Any], names: Names) -> bool:
+def matches_request(name: x509.Name, fields: Mapping[str, Any], names: Names) -> bool:
     """Return whether ``name`` has exactly the parts in ``fields`` and ``names``, in any order and encoding."""
     requested = {(part.oid, value) for field, part in _FIELDS.items() for value in fields[field] if value}
     requested |= {(_NAMES[field].oid, getattr(names, field)) for field in ("common_name", "serial_number")}
@@ -100,7 +100,7 @@ def build(attributes: Sequence[x509.RelativeDistinguishedName], names: Names) ->
     )
 
 
-def warnings_about(fields: Mapping[str, Any]) -> list[str]:
+def subject_warnings(fields: Mapping[str, Any]) -> list[str]:
     """Return a warning for each subject value in ``fields`` that RFC 5280 does not allow. Other fields are ignored."""
     messages = []
     for name, values in fields.items():
@@ -108,7 +108,7 @@ def warnings_about(fields: Mapping[str, Any]) -> list[str]:
         if not values or part is None:
             continue
         for value in (values,) if isinstance(values, str) else values:
-            problem = part.problem(value)
+            problem = part.rfc_violation(value)
             if name == "country" and value and len(value) != 2:
                 problem = "must be a two-letter code, such as DE"
             if problem:

@@ -27,16 +27,16 @@ from ...framework.records import dataclass
 from ...framework.routes import read, update
 from ...framework.storage import ReadView, View
 from ...framework.wire import SECONDS, parse_duration
-from .crl_store import Status
+from .crl_store import CrlStore
 from .store import CERTIFICATES, CRLS, REVOKED
 
 SETTINGS = "config/auto-tidy"
-DUE = "tidy"
+AUTO_TIDY_TASK_ID = "tidy"
 """Id under which automatic tidying is scheduled."""
 
-_STEP = 50  # Certificates per transaction.
+_BATCH_SIZE = 50  # Certificates per transaction.
 _log = logging.getLogger(__name__)
-_UNUSUAL_BACKOFF = (
+_BACKOFF_WARNING = (
     "min_startup_backoff_duration should be at least one second, and not more than max_startup_backoff_duration. Vault "
     "rejects these values; Caveau waits for a time between the two."
 )
@@ -83,12 +83,12 @@ class AutoTidyFields(TidyFields):
     ] = False
 
 
-_SWITCHES = (
+_OPERATION_FLAGS = (
     "tidy_cert_store", "tidy_revoked_certs", "tidy_invalid_certs", "tidy_revoked_cert_issuer_associations",
     "tidy_expired_issuers", "tidy_move_legacy_ca_bundle", "tidy_acme",
 )  # fmt: skip
-_SHOWN = (
-    *_SWITCHES, "acme_account_safety_buffer", "issuer_safety_buffer", "page_size", "pause_duration",
+_STATUS_SETTINGS = (
+    *_OPERATION_FLAGS, "acme_account_safety_buffer", "issuer_safety_buffer", "page_size", "pause_duration",
     "revoked_safety_buffer", "safety_buffer",
 )  # fmt: skip
 _COUNTS = (
@@ -98,7 +98,7 @@ _COUNTS = (
 
 
 @dataclass(slots=True)
-class Run:
+class TidyRun:
     """One run of the tidy operation. ``state`` is the value in ``tidy-status``. Times are in seconds since the
     epoch.
     """
@@ -112,30 +112,30 @@ class Run:
     counts: dict[str, int] = field(default_factory=lambda: dict.fromkeys(_COUNTS, 0))
 
 
-class TidyRoutes(Status):
+class TidyRoutes(CrlStore):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._run: Run | None = None
+        self._run: TidyRun | None = None
         self._task: asyncio.Task[None] | None = None
-        self._last_auto = 0.0
-        self._ready = self.clock.time()
+        self._last_auto_tidy_time = 0.0
+        self._start_time = self.clock.time()
 
     @update("tidy")
     async def tidy(self, req: Request, p: TidyFields) -> Response:
         """Remove expired data of the selected kinds in the background."""
-        settings = _checked({name: getattr(p, name) for name in _SHOWN})
-        response = tidying(self._begin(settings))
-        if response.status and not any(settings[name] for name in _SWITCHES):
+        settings = _validate_settings({name: getattr(p, name) for name in _STATUS_SETTINGS})
+        response = tidying(self._start_tidy(settings))
+        if response.status and not any(settings[name] for name in _OPERATION_FLAGS):
             response.warnings = [
                 "Manual tidy requested but no tidy operations were set. Enable at least one tidy operation to be run"
-                f" ({' / '.join(_SWITCHES)})."
+                f" ({' / '.join(_OPERATION_FLAGS)})."
             ]
         return response
 
     @read("tidy-status", writes=True)  # on the active node, where tidying runs
     async def tidy_status(self, req: Request, p: NoParams) -> dict[str, Any]:
         """Show the current or last tidy run."""
-        return await self._described(req.storage)
+        return await self._describe_status(req.storage)
 
     @update("tidy-cancel")
     async def cancel_tidy(self, req: Request, p: NoParams) -> Response:
@@ -144,22 +144,22 @@ class TidyRoutes(Status):
             return Response(warnings=["Tidy operation cannot be cancelled as none is currently running."])
         self._run.state = "Cancelling"
         self._task.cancel()
-        return Response(data=await self._described(req.storage))
+        return Response(data=await self._describe_status(req.storage))
 
     @read("config/auto-tidy")
     async def read_auto_tidy(self, req: Request, p: NoParams) -> dict[str, Any]:
         """Show the settings of automatic tidying."""
-        return _checked(await self._auto(req.storage))
+        return _validate_settings(await self._auto_tidy_settings(req.storage))
 
     @update("config/auto-tidy")
     async def write_auto_tidy(self, req: Request, p: AutoTidyFields) -> Response | dict[str, Any]:
         """Update the auto-tidy settings. Omitted settings keep their values."""
-        settings = await self._auto(req.storage) | {name: getattr(p, name) for name in p.given}
-        effective = _checked(settings)
-        if settings["enabled"] and not any(settings[name] for name in _SWITCHES):
+        settings = await self._auto_tidy_settings(req.storage) | {name: getattr(p, name) for name in p.given}
+        effective = _validate_settings(settings)
+        if settings["enabled"] and not any(settings[name] for name in _OPERATION_FLAGS):
             raise InvalidRequest(
                 "Auto-tidy enabled but no tidy operations were requested. Enable at least one tidy operation to be run"
-                f" ({' / '.join(_SWITCHES)})."
+                f" ({' / '.join(_OPERATION_FLAGS)})."
             )
         if settings["publish_stored_certificate_count_metrics"] and not settings["maintain_stored_certificate_counts"]:
             raise InvalidRequest(
@@ -168,17 +168,17 @@ class TidyRoutes(Status):
             )
         self.schedule_tidying(req.storage, settings, (await self.settings(req.storage, SETTINGS)).get("next", 0.0))
         if not 1 <= effective["min_startup_backoff_duration"] <= effective["max_startup_backoff_duration"]:
-            return with_warning(effective, _UNUSUAL_BACKOFF)
+            return with_warning(effective, _BACKOFF_WARNING)
         return effective
 
     async def usage(self, storage: ReadView) -> Iterable[Value]:
         """Return the counts of stored and revoked certificates as metrics, if the auto-tidy settings enable that."""
-        if not (await self._auto(storage))["publish_stored_certificate_count_metrics"]:
+        if not (await self._auto_tidy_settings(storage))["publish_stored_certificate_count_metrics"]:
             return ()
         name = f"secrets.pki.{self.context.uuid}.total_"
         return (
-            value(f"{name}certificates_stored", await _count(storage, CERTIFICATES)),
-            value(f"{name}revoked_certificates_stored", await _count(storage, REVOKED)),
+            value(f"{name}certificates_stored", await _count_entries(storage, CERTIFICATES)),
+            value(f"{name}revoked_certificates_stored", await _count_entries(storage, REVOKED)),
         )
 
     async def due(self, storage: View, id: str) -> None:
@@ -187,27 +187,27 @@ class TidyRoutes(Status):
         A run that became due before the mount was loaded is first delayed by a random startup backoff.
         """
         stored = await self.settings(storage, SETTINGS)
-        if id != DUE or not stored.get("enabled") or self.clock.time() < stored["next"]:
+        if id != AUTO_TIDY_TASK_ID or not stored.get("enabled") or self.clock.time() < stored["next"]:
             await super().due(storage, id)
             return
-        settings = _checked(await self._auto(storage))
-        if stored["next"] < self._ready:
+        settings = _validate_settings(await self._auto_tidy_settings(storage))
+        if stored["next"] < self._start_time:
             backoff_range = settings["min_startup_backoff_duration"], settings["max_startup_backoff_duration"]
             wait = SystemRandom().uniform(*backoff_range)
-            if (when := self._ready + wait) > self.clock.time():
-                self._schedule(storage, stored, when)
+            if (when := self._start_time + wait) > self.clock.time():
+                self._save_schedule(storage, stored, when)
                 return
-        self._begin(settings, auto=True)
+        self._start_tidy(settings, auto=True)
         self.schedule_tidying(storage, stored, 0.0)
 
     async def cleanup(self) -> None:
-        await tasks.end(self._task)
+        await tasks.cancel_and_wait(self._task)
         await super().cleanup()
 
-    async def tidy_acme(self, run: Run) -> None:
+    async def tidy_acme(self, run: TidyRun) -> None:
         """Remove unused ACME data, and count it in ``run``. Overridden in ``acme.cleanup``."""
 
-    async def _auto(self, storage: ReadView) -> dict[str, Any]:
+    async def _auto_tidy_settings(self, storage: ReadView) -> dict[str, Any]:
         stored = await self.settings(storage, SETTINGS)
         defaults = AutoTidyFields()
         return {name: stored.get(name, getattr(defaults, name)) for name in AutoTidyFields.specs}
@@ -219,33 +219,33 @@ class TidyRoutes(Status):
         system = self.context.system
         assert system is not None
         if previous_time:
-            system.unschedule(storage, previous_time, DUE)
+            system.unschedule(storage, previous_time, AUTO_TIDY_TASK_ID)
         when = self.clock.time() + max(settings["interval_duration"], 60) if settings["enabled"] else 0.0
-        self._schedule(storage, settings, when)
+        self._save_schedule(storage, settings, when)
 
-    def _schedule(self, storage: View, settings: dict[str, Any], when: float) -> None:
+    def _save_schedule(self, storage: View, settings: dict[str, Any], when: float) -> None:
         """Store the settings and schedule the next auto-tidy at ``when``, unless that is 0."""
         if when:
             assert self.context.system is not None
-            self.context.system.schedule(storage, when, DUE)
+            self.context.system.schedule(storage, when, AUTO_TIDY_TASK_ID)
         storage.put(SETTINGS, orjson.dumps({**settings, "next": when}))
 
-    def _begin(self, settings: dict[str, Any], *, auto: bool = False) -> bool:
+    def _start_tidy(self, settings: dict[str, Any], *, auto: bool = False) -> bool:
         """Start tidying in the background; return False if it is running already."""
         if self._task is not None and not self._task.done():
             return False
-        self._run = run = Run(settings, self.clock.time())
-        self._task = asyncio.create_task(self._tidy(run, auto=auto), name=f"tidy {self.context.mount_point}")
+        self._run = run = TidyRun(settings, self.clock.time())
+        self._task = asyncio.create_task(self._run_tidy(run, auto=auto), name=f"tidy {self.context.mount_point}")
         return True
 
-    async def _tidy(self, run: Run, *, auto: bool) -> None:
+    async def _run_tidy(self, run: TidyRun, *, auto: bool) -> None:
         """Perform the tidy operations enabled in ``run.settings``, and record the outcome in ``run``."""
         settings = run.settings
         try:
             if settings["tidy_cert_store"] or settings["tidy_invalid_certs"]:
-                await self._pages(run, CERTIFICATES, self._tidy_certificate)
+                await self._tidy_prefix(run, CERTIFICATES, self._tidy_certificate)
             if settings["tidy_revoked_certs"]:
-                await self._pages(run, REVOKED, self._tidy_revoked)
+                await self._tidy_prefix(run, REVOKED, self._tidy_revoked)
             if settings["tidy_expired_issuers"]:
                 await self.transact(lambda storage: self._tidy_issuers(storage, run))
             if settings["tidy_acme"]:
@@ -258,19 +258,19 @@ class TidyRoutes(Status):
             _log.exception("%s was not all tidied", self.context.mount_point)
         run.message, run.finished = None, self.clock.time()
         if auto:
-            self._last_auto = run.finished
+            self._last_auto_tidy_time = run.finished
         _log.info("tidied %s: %s", self.context.mount_point, {name: n for name, n in run.counts.items() if n})
 
-    async def _pages(self, run: Run, prefix: str, tidy: Any) -> None:
+    async def _tidy_prefix(self, run: TidyRun, prefix: str, tidy: Any) -> None:
         """Call ``tidy`` for every entry below ``prefix``, one batch per transaction, with the configured pauses."""
         after, seen, pause = "", 0, parse_duration(run.settings["pause_duration"])
 
         async def step(storage: View) -> tuple[str, int, int]:
-            names = await storage.list(prefix, after, _STEP)
+            names = await storage.list(prefix, after, _BATCH_SIZE)
             removed = 0
             for name in names:
                 removed += await tidy(storage, run, name)
-            return (names[-1] if len(names) == _STEP else ""), len(names), removed
+            return (names[-1] if len(names) == _BATCH_SIZE else ""), len(names), removed
 
         counter_name = "revoked_cert_deleted_count" if prefix == REVOKED else "cert_store_deleted_count"
         while True:
@@ -282,27 +282,27 @@ class TidyRoutes(Status):
             run.message = f"Tidying {prefix}: {seen} entries checked"
             await asyncio.sleep(pause if seen // run.settings["page_size"] > previous_page else 0)
 
-    async def _tidy_certificate(self, storage: View, run: Run, name: str) -> bool:
+    async def _tidy_certificate(self, storage: View, run: TidyRun, name: str) -> bool:
         """Remove an expired or unreadable certificate, unless it was revoked; return whether it was removed."""
-        expired = await self._ended(storage, name, run.settings["safety_buffer"])
+        expired = await self._is_expired(storage, name, run.settings["safety_buffer"])
         remove = run.settings["tidy_invalid_certs"] if expired is None else expired and run.settings["tidy_cert_store"]
         if not remove or await storage.get(REVOKED + name) is not None:
             return False
         storage.delete(CERTIFICATES + name)
         return True
 
-    async def _tidy_revoked(self, storage: View, run: Run, name: str) -> bool:
+    async def _tidy_revoked(self, storage: View, run: TidyRun, name: str) -> bool:
         """Remove a revoked certificate and its revocation if it has expired; return whether it was removed."""
         revocation = await self.revocation(storage, name)
-        if revocation is None or not await self._ended(storage, name, run.settings["revoked_safety_buffer"]):
+        if revocation is None or not await self._is_expired(storage, name, run.settings["revoked_safety_buffer"]):
             return False
         storage.delete(REVOKED + name)
-        storage.delete(revocation.entry(name))
+        storage.delete(revocation.index_key(name))
         storage.delete(CERTIFICATES + name)
         storage.put(f"{CRLS}{revocation.authority}/changed", name.encode())
         return True
 
-    async def _ended(self, storage: View, name: str, buffer: int) -> bool | None:
+    async def _is_expired(self, storage: View, name: str, buffer: int) -> bool | None:
         """Return whether a certificate expired more than ``buffer`` seconds ago; None if it cannot be read."""
         raw = await storage.get(CERTIFICATES + name)
         try:
@@ -311,47 +311,47 @@ class TidyRoutes(Status):
             return None
         return expiry + buffer < self.clock.time()
 
-    async def _tidy_issuers(self, storage: View, run: Run) -> None:
+    async def _tidy_issuers(self, storage: View, run: TidyRun) -> None:
         """Remove issuers that expired more than ``issuer_safety_buffer`` ago, except the default issuer."""
         authorities = before = await self.authorities(storage)
         cutoff = self.clock.time() - run.settings["issuer_safety_buffer"]
         for issuer in list(authorities.issuers.values()):
-            if issuer.ends < cutoff and issuer.id != authorities.default_issuer:
+            if issuer.expires_at < cutoff and issuer.id != authorities.default_issuer:
                 authorities = authorities.without_issuer(issuer)
                 _log.warning("removed the issuer %s of %s, which has ended:\n%s", issuer.id, self.context.mount_point,
                              issuer.pem)  # fmt: skip
         if authorities is not before:
             self.save_authorities(storage, authorities)
 
-    async def _described(self, storage: ReadView) -> dict[str, Any]:
+    async def _describe_status(self, storage: ReadView) -> dict[str, Any]:
         """Return the response data of ``tidy-status``."""
-        run, auto = self._run, await self._auto(storage)
+        run, auto = self._run, await self._auto_tidy_settings(storage)
         status: dict[str, Any] = dict.fromkeys(
-            (*_SHOWN, *_COUNTS, "current_cert_store_count", "current_revoked_cert_count", "error", "message",
+            (*_STATUS_SETTINGS, *_COUNTS, "current_cert_store_count", "current_revoked_cert_count", "error", "message",
              "time_finished", "time_started")
         )  # fmt: skip
         status |= {"state": "Inactive", "internal_backend_uuid": self.context.uuid}
         if run is not None:
-            status |= {name: run.settings[name] for name in _SHOWN} | run.counts
+            status |= {name: run.settings[name] for name in _STATUS_SETTINGS} | run.counts
             status |= {
                 "state": run.state, "message": run.message, "error": run.error, "time_started": rfc3339(run.started),
                 "time_finished": rfc3339(run.finished) if run.finished else None,
             }  # fmt: skip
-        status["last_auto_tidy_finished"] = rfc3339(self._last_auto) if self._last_auto else None
+        status["last_auto_tidy_finished"] = rfc3339(self._last_auto_tidy_time) if self._last_auto_tidy_time else None
         if auto["maintain_stored_certificate_counts"]:
-            status["current_cert_store_count"] = await _count(storage, CERTIFICATES)
-            status["current_revoked_cert_count"] = await _count(storage, REVOKED)
+            status["current_cert_store_count"] = await _count_entries(storage, CERTIFICATES)
+            status["current_revoked_cert_count"] = await _count_entries(storage, REVOKED)
         return status
 
 
-async def _count(storage: ReadView, prefix: str) -> int:
+async def _count_entries(storage: ReadView, prefix: str) -> int:
     count, after = 0, ""
     while names := await storage.list(prefix, after, 1000):
         count, after = count + len(names), names[-1]
     return count
 
 
-def _checked(settings: dict[str, Any]) -> dict[str, Any]:
+def _validate_settings(settings: dict[str, Any]) -> dict[str, Any]:
     """Check the settings, and return them with ``revoked_safety_buffer`` filled in; raises InvalidRequest."""
     for name in ("safety_buffer", "issuer_safety_buffer"):
         if settings[name] < 1:

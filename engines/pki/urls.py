@@ -34,7 +34,7 @@ class UrlRoutes(Store):
     @read("config/urls")
     async def read_urls(self, req: Request, p: NoParams) -> dict[str, Any]:
         """Show the URLs that certificates contain."""
-        return _shown(Urls.load(await self.settings(req.storage, URLS)))
+        return _describe_urls(Urls.load(await self.settings(req.storage, URLS)))
 
     @update("config/urls")
     async def write_urls(self, req: Request, p: UrlFields) -> Response:
@@ -49,20 +49,22 @@ class UrlRoutes(Store):
         if urls.templates:
             cluster = await self.cluster(req.storage)
             try:
-                urls.filled({"issuer_id": "x", "cluster_path": cluster.path, "cluster_aia_path": cluster.aia_path})
+                urls.expand_templates(
+                    {"issuer_id": "x", "cluster_path": cluster.path, "cluster_aia_path": cluster.aia_path}
+                )
             except InvalidRequest as error:
                 warnings.append(f"issuance will fail: {error}")
-        return Response(data=_shown(urls), warnings=warnings)
+        return Response(data=_describe_urls(urls), warnings=warnings)
 
     @read("config/cluster")
     async def read_cluster(self, req: Request, p: NoParams) -> dict[str, Any]:
         """Show the URLs of the mount for clients."""
-        return dict(_cluster(await self.settings(req.storage, CLUSTER)))
+        return dict(_with_cluster_defaults(await self.settings(req.storage, CLUSTER)))
 
     @update("config/cluster")
     async def write_cluster(self, req: Request, p: ClusterFields) -> Response:
         """Set the URLs at which clients reach this mount. Omitted settings keep their values."""
-        settings = _cluster(await self.settings(req.storage, CLUSTER))
+        settings = _with_cluster_defaults(await self.settings(req.storage, CLUSTER))
         for name in p.given:
             url = getattr(p, name)
             if url and not is_url(url):
@@ -75,11 +77,11 @@ class UrlRoutes(Store):
         return Response(data=settings, warnings=warnings)
 
 
-def _cluster(stored: dict[str, str]) -> dict[str, str]:
+def _with_cluster_defaults(stored: dict[str, str]) -> dict[str, str]:
     return {"path": "", "aia_path": "", **stored}
 
 
-def _shown(urls: Urls) -> dict[str, Any]:
+def _describe_urls(urls: Urls) -> dict[str, Any]:
     data = urls.dump()
     return {"enable_templating": data.pop("templates"), **data}
 
@@ -98,7 +100,7 @@ def is_url(text: str) -> bool:
 def check_urls(urls: Urls) -> None:
     """Raise InvalidRequest for a URL that is invalid once templates are filled in."""
     placeholders = {"issuer_id": "x", "cluster_path": "http://x", "cluster_aia_path": "http://x"}
-    for name, value in urls.filled(placeholders).dump().items():
+    for name, value in urls.expand_templates(placeholders).dump().items():
         for url in value if isinstance(value, tuple) else ():
             if not is_url(url):
                 raise InvalidRequest(

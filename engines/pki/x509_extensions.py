@@ -26,7 +26,7 @@ KEY_USAGES = {
 """Arguments of ``x509.KeyUsage`` by the names that clients use, in any case, with or without "KeyUsage" before them.
 Other names are ignored, as in Vault."""
 
-EXTENDED = {
+EXTENDED_KEY_USAGES = {
     "any": Eku.ANY_EXTENDED_KEY_USAGE,
     "serverauth": Eku.SERVER_AUTH,
     "clientauth": Eku.CLIENT_AUTH,
@@ -52,7 +52,7 @@ def extension_list(extensions: Extensions) -> list[x509.Extension[x509.Extension
 @lru_cache(256)
 def key_usage(names: tuple[str, ...], *, authority: bool = False) -> x509.KeyUsage | None:
     """Build the keyUsage extension, or return None if it would be empty. ``authority`` adds CertSign and CRLSign."""
-    requested = {KEY_USAGES.get(_plain(name, "keyusage")) for name in names}
+    requested = {KEY_USAGES.get(_normalize_usage_name(name, "keyusage")) for name in names}
     bits = {bit: bit in requested for bit in KEY_USAGES.values()}
     if authority:
         bits |= {"key_cert_sign": True, "crl_sign": True}
@@ -68,13 +68,13 @@ def usage_names(extension: x509.KeyUsage) -> list[str]:
 
 
 @lru_cache(256)
-def extended(names: tuple[str, ...], oids: tuple[str, ...] = ()) -> tuple[x509.ObjectIdentifier, ...]:
+def extended_key_usage_oids(names: tuple[str, ...], oids: tuple[str, ...] = ()) -> tuple[x509.ObjectIdentifier, ...]:
     """Return the object identifiers of the extended key usages ``names`` and ``oids``. Raises InvalidRequest."""
-    result = [oid for name in names if (oid := EXTENDED.get(_plain(name, "extkeyusage")))]
+    result = [oid for name in names if (oid := EXTENDED_KEY_USAGES.get(_normalize_usage_name(name, "extkeyusage")))]
     if (unknown := next(filter(None, names), "")) and not result and not oids:
         raise InvalidRequest(
             f"unknown ext_key_usage {unknown[:64]!r}: without any other usage, certificates would be valid for"
-            f" everything. Use {', '.join(EXTENDED)}, or ext_key_usage_oids"
+            f" everything. Use {', '.join(EXTENDED_KEY_USAGES)}, or ext_key_usage_oids"
         )
     for text in oids:
         if not is_oid(text):
@@ -83,17 +83,17 @@ def extended(names: tuple[str, ...], oids: tuple[str, ...] = ()) -> tuple[x509.O
     return tuple(dict.fromkeys(result))
 
 
-def warnings_about(fields: Mapping[str, Any]) -> list[str]:
+def key_usage_warnings(fields: Mapping[str, Any]) -> list[str]:
     """Return a warning for each unknown name in the fields ``key_usage`` and ``ext_key_usage``."""
     return [
         f"{field} {name[:64]!r} is unknown and has no effect: use {', '.join(supported)}"
-        for field, supported in (("key_usage", KEY_USAGES), ("ext_key_usage", EXTENDED))
+        for field, supported in (("key_usage", KEY_USAGES), ("ext_key_usage", EXTENDED_KEY_USAGES))
         for name in fields.get(field, ())
-        if name.strip() and _plain(name, field.replace("_", "")) not in supported
+        if name.strip() and _normalize_usage_name(name, field.replace("_", "")) not in supported
     ]
 
 
-def _plain(name: str, prefix: str) -> str:
+def _normalize_usage_name(name: str, prefix: str) -> str:
     """Normalize a usage name: both ``ExtKeyUsageServerAuth`` and ``server auth`` become ``serverauth``."""
     return re.sub(r"[\s_-]", "", name.lower()).removeprefix(prefix)
 
@@ -108,17 +108,17 @@ def read_policies(raw: Any) -> list[str]:
     items = raw if isinstance(raw, list) else [raw]
     texts = [orjson.dumps(item).decode() if isinstance(item, dict) else str(item) for item in items if item]
     for text in texts:
-        _policy(text)
+        _parse_policy(text)
     return texts
 
 
 def policies(texts: Iterable[str]) -> x509.CertificatePolicies | None:
     """Return the extension certificatePolicies; None if there are no policies."""
-    parsed = [_policy(text) for text in texts]
+    parsed = [_parse_policy(text) for text in texts]
     return x509.CertificatePolicies(parsed) if parsed else None
 
 
-def _policy(text: str) -> x509.PolicyInformation:
+def _parse_policy(text: str) -> x509.PolicyInformation:
     stored: Any = {"oid": text}
     if text.startswith("{"):
         stored = orjson.loads(text)

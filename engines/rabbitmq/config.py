@@ -15,12 +15,12 @@ from ...framework.storage import ReadView, View
 from ...framework.stored_config import KEY, StoredConfig, check_url
 from ...framework.wire import SECONDS
 from .. import passwords
-from ..accounts import AccountEngine, AccountFailed, Event, PasswordChanges, Refused
+from ..accounts import AccountEngine, AccountError, ChangeRejected, PasswordRotator, RotationEvent
 from ..name_templates import render
-from .connection import Connection, Login
-from .management import Management
+from .connection import Connection, RootCredentials
+from .management import ManagementClient
 
-LEASE = "lease"
+LEASE_CONFIG_KEY = "lease"
 
 T = TypeVar("T")
 ROOT = "root"
@@ -33,14 +33,14 @@ class ConnectionParams(Params, fields_of=Connection):
 
 
 @dataclass(frozen=True, slots=True)
-class Lifetimes(Settings):
+class LeaseConfig(Settings):
     """The stored lease settings (``config/lease``), which apply to all users."""
 
     ttl: Annotated[int, Field("Lifetime of a user; 0: that of the mount.", SECONDS)] = 0
     max_ttl: Annotated[int, Field("Maximum lifetime of a user; 0: that of the mount.", SECONDS)] = 0
 
 
-class LifetimeParams(Params, fields_of=Lifetimes):
+class LeaseConfigParams(Params, fields_of=LeaseConfig):
     pass
 
 
@@ -49,13 +49,13 @@ class ConfigRoutes(AccountEngine, StoredConfig[Connection]):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self.rabbitmq = Management()
-        self.root = RootPassword(self)
+        self.rabbitmq = ManagementClient()
+        self.root = RootPasswordRotator(self)
 
     async def cleanup(self) -> None:
         await self.rabbitmq.close()
 
-    async def connection(self) -> Connection:
+    async def require_connection(self) -> Connection:
         """Return the connection. Raises InvalidRequest if there is none.
 
         It is read outside the request's transaction. Otherwise, requests that use it would fail whenever its settings
@@ -66,57 +66,61 @@ class ConfigRoutes(AccountEngine, StoredConfig[Connection]):
             raise InvalidRequest("there is no connection to RabbitMQ: write config/connection first")
         return connection
 
-    async def login(self) -> Login:
+    async def root_credentials(self) -> RootCredentials:
         """Return the root user's credentials, including pending passwords. Raises InvalidRequest if not configured."""
-        connection = await self.connection()
-        return connection.login(await self.system.transact(lambda view: self.root.pending.passwords(view, ROOT)))
+        connection = await self.require_connection()
+        return connection.root_credentials(
+            await self.system.transact(lambda view: self.root.pending.passwords(view, ROOT))
+        )
 
-    async def as_root(self, operation: Callable[[Login], Awaitable[T]]) -> T:
+    async def run_as_root(self, operation: Callable[[RootCredentials], Awaitable[T]]) -> T:
         """Run ``operation`` with the root user's credentials, retrying after a 401 if they have changed meanwhile."""
-        login = await self.login()
+        login = await self.root_credentials()
         while True:
             try:
                 return await operation(login)
             except ApiError as error:
-                previous_login, login = login, await self.login()
-                if error.answered != 401 or login == previous_login:
+                previous_login, login = login, await self.root_credentials()
+                if error.upstream_status != 401 or login == previous_login:
                     raise
 
-    async def lifetimes(self, storage: ReadView) -> Lifetimes | None:
+    async def load_lease_config(self, storage: ReadView) -> LeaseConfig | None:
         """Return the stored lease settings, or None if there are none."""
-        raw = await storage.get(LEASE)
-        return None if raw is None else Lifetimes.load(raw)
+        raw = await storage.get(LEASE_CONFIG_KEY)
+        return None if raw is None else LeaseConfig.load(raw)
 
     @update("config/connection")
     async def write_connection(self, req: Request, p: ConnectionParams) -> None:
         """Configure the connection to RabbitMQ. The password can be omitted if the username and URI are unchanged."""
-        async with self.root.writing(req.storage, ROOT):
+        async with self.root.write_lock(req.storage, ROOT):
             old = await self.config(req.storage) or Connection()
-            connection = _completed(p, old).scheduled(old, self.clock.time())
+            connection = _merge_connection(p, old).with_next_rotation(old, self.clock.time())
             if connection.password != old.password:
                 self.root.pending.clear(req.storage, ROOT)
             if connection.username_template:
                 render(connection.username_template, {"DisplayName": "token", "RoleName": "role"}, self.clock.time())
             if p.verify_connection:
                 try:
-                    await self.rabbitmq.check(connection.login(await self.root.pending.passwords(req.storage, ROOT)))
+                    await self.rabbitmq.verify_admin(
+                        connection.root_credentials(await self.root.pending.passwords(req.storage, ROOT))
+                    )
                 except InvalidRequest as error:
                     raise InvalidRequest(f"failed to validate the connection: {error}") from None
-            self.root.keep(req.storage, ROOT, old, connection)
+            self.root.store_and_schedule(req.storage, ROOT, old, connection)
             req.notify("rabbitmq/config-write")
 
     @read("config/lease")
     async def read_lifetimes(self, req: Request, p: NoParams) -> dict[str, Any]:
         """Read the TTL and maximum TTL of generated users."""
-        return existing(await self.lifetimes(req.storage)).wire()
+        return existing(await self.load_lease_config(req.storage)).wire()
 
     @update("config/lease")
-    async def write_lifetimes(self, req: Request, p: LifetimeParams) -> None:
+    async def write_lifetimes(self, req: Request, p: LeaseConfigParams) -> None:
         """Set the TTL and maximum TTL of generated users."""
-        req.storage.put(LEASE, Lifetimes.given(p).dump())
+        req.storage.put(LEASE_CONFIG_KEY, LeaseConfig.given(p).dump())
 
 
-def _completed(p: ConnectionParams, old: Connection) -> Connection:
+def _merge_connection(p: ConnectionParams, old: Connection) -> Connection:
     """Return the connection in a request, with an omitted URI, username or password taken from ``old``.
 
     The stored password must be reusable, because clients do not know it after ``rotate-root``. As in Vault, it is not
@@ -136,58 +140,58 @@ def _completed(p: ConnectionParams, old: Connection) -> Connection:
 class RootAccount:
     """Adapts RabbitMQ's root user to the ``Account`` protocol."""
 
-    def __init__(self, rabbitmq: Management, login: Login) -> None:
+    def __init__(self, rabbitmq: ManagementClient, login: RootCredentials) -> None:
         self._rabbitmq = rabbitmq
         self._login = login
 
-    async def accepts(self, password: str) -> bool:
+    async def accepts_password(self, password: str) -> bool:
         try:
-            await self._rabbitmq.check(replace(self._login, passwords=(password,)))
+            await self._rabbitmq.verify_admin(replace(self._login, passwords=(password,)))
         except ApiError as error:
-            if error.answered == 401:
+            if error.upstream_status == 401:
                 return False
-            raise AccountFailed(str(error)) from None
+            raise AccountError(str(error)) from None
         return True
 
-    async def change(self, password: str) -> None:
+    async def set_password(self, password: str) -> None:
         try:
             await self._rabbitmq.change_password(self._login, password)
         except ApiError as error:
-            rejected = 400 <= error.answered < 500
-            raise (Refused if rejected else AccountFailed)(str(error)) from None
+            rejected = 400 <= error.upstream_status < 500
+            raise (ChangeRejected if rejected else AccountError)(str(error)) from None
 
 
-class RootPassword(PasswordChanges[Connection]):
+class RootPasswordRotator(PasswordRotator[Connection]):
     """Stores and rotates the password of RabbitMQ's root user."""
 
     kind = "root"
     engine: ConfigRoutes
 
-    async def stored(self, view: ReadView, name: str) -> Connection | None:
+    async def load_record(self, view: ReadView, name: str) -> Connection | None:
         return await self.engine.config(view)
 
-    def put(self, view: View, name: str, record: Connection) -> None:
+    def put_record(self, view: View, name: str, record: Connection) -> None:
         view.put(KEY, record.dump())
 
-    def password(self, record: Connection) -> str:
+    def get_password(self, record: Connection) -> str:
         return record.password
 
-    def changed(self, record: Connection, password: str, now: float) -> Connection:
+    def with_password(self, record: Connection, password: str, now: float) -> Connection:
         return replace(record, password=password, due=record.due_after(now))
 
-    def identity(self, record: Connection) -> Mapping[str, str]:
+    def account_identity(self, record: Connection) -> Mapping[str, str]:
         return {"connection_uri": record.connection_uri, "username": record.username}
 
-    def event(self, name: str, record: Connection) -> Event:
-        return Event(["rabbitmq/root-rotate"], "rotate-root", {})
+    def rotation_event(self, name: str, record: Connection) -> RotationEvent:
+        return RotationEvent(["rabbitmq/root-rotate"], "rotate-root", {})
 
-    async def check(self, name: str, record: Connection) -> None:
-        await self.engine.rabbitmq.check(await self.engine.login())
+    async def check_rotatable(self, name: str, record: Connection) -> None:
+        await self.engine.rabbitmq.verify_admin(await self.engine.root_credentials())
 
-    async def account(self, name: str, record: Connection) -> RootAccount:
-        return RootAccount(self.engine.rabbitmq, await self.engine.login())
+    async def get_account(self, name: str, record: Connection) -> RootAccount:
+        return RootAccount(self.engine.rabbitmq, await self.engine.root_credentials())
 
-    async def new_password(self, name: str, record: Connection) -> str:
+    async def generate_password(self, name: str, record: Connection) -> str:
         return await passwords.generate(self.engine.system, record.password_policy, PASSWORD_LENGTH)
 
 
@@ -195,10 +199,10 @@ class RootUserRoutes(ConfigRoutes):
     @update("rotate-root", external=True)
     async def rotate_root(self, req: Request, p: NoParams) -> None:
         """Rotate the password of the root user. The new password is never returned."""
-        await self.connection()  # Raises if there is no connection.
-        await self.root.change(ROOT)
+        await self.require_connection()  # Raises if there is no connection.
+        await self.root.rotate(ROOT)
 
     @recover("root")
-    async def settle_root(self, req: Request, intent: Intent) -> None:
+    async def recover_root_rotation(self, req: Request, intent: Intent) -> None:
         """Recover an interrupted rotation of the root password."""
-        await self.root.settle(intent)
+        await self.root.recover_rotation(intent)

@@ -23,16 +23,16 @@ class Connection(AutomatedRotation):
     password_policy: Annotated[str, Field("Password policy for new passwords.")] = ""
     username_template: Annotated[str, Field("Template for the names of new users.")] = ""
 
-    def login(self, pending: Sequence[str] = ()) -> Login:
+    def root_credentials(self, pending: Sequence[str] = ()) -> RootCredentials:
         """Return the root user's credentials, with the stored password followed by the ``pending`` ones.
 
         RabbitMQ may already have a pending password if a rotation is in progress or was interrupted.
         """
-        return Login(self.connection_uri, self.username, (self.password, *pending))
+        return RootCredentials(self.connection_uri, self.username, (self.password, *pending))
 
 
 @dataclass(frozen=True, slots=True)
-class Login:
+class RootCredentials:
     """The API URI and credentials of the root user. One of ``passwords`` is the valid one."""
 
     uri: str

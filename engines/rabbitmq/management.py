@@ -10,79 +10,81 @@ from urllib.parse import quote
 
 from ...framework.errors import InvalidRequest
 from ...framework.http_client import HttpClient
-from ...framework.json_api import ApiError, ask
-from .connection import Login
+from ...framework.json_api import ApiError, request_json
+from .connection import RootCredentials
 from .roles import Role
 
-_AT_ONCE = 16
+_MAX_CONCURRENT_REQUESTS = 16
 
 
-class Management:
+class ManagementClient:
     """Sends management API requests as the root user, with limited concurrency."""
 
     def __init__(self) -> None:
         self._client = HttpClient()
-        self._turns = asyncio.Semaphore(_AT_ONCE)  # Waiting for a slot has no timeout here.
+        self._semaphore = asyncio.Semaphore(_MAX_CONCURRENT_REQUESTS)  # Waiting for a slot has no timeout here.
 
     async def close(self) -> None:
         await self._client.close()
 
-    async def check(self, login: Login) -> None:
+    async def verify_admin(self, login: RootCredentials) -> None:
         """Raise InvalidRequest unless the root user can log in and is an administrator."""
-        user = await self._ask(login, "GET", "whoami")
+        user = await self._request(login, "GET", "whoami")
         if "administrator" not in (user.get("tags") or ()):
             raise InvalidRequest(f"the user {login.username!r} needs the tag administrator")
 
-    async def exists(self, login: Login, username: str) -> bool:
+    async def user_exists(self, login: RootCredentials, username: str) -> bool:
         """Return whether the RabbitMQ user ``username`` exists."""
-        return await self._user(login, username) is not None
+        return await self._get_user(login, username) is not None
 
-    async def create_user(self, login: Login, username: str, password: str, role: Role) -> None:
+    async def create_user(self, login: RootCredentials, username: str, password: str, role: Role) -> None:
         """Create a user with the tags, virtual host permissions and topic permissions of ``role``."""
-        await self._ask(login, "PUT", _path("users", username), {"password": password, "tags": role.tags})
+        await self._request(login, "PUT", _path("users", username), {"password": password, "tags": role.tags})
         for vhost, permissions in role.vhosts.items():
-            await self._ask(login, "PUT", _path("permissions", vhost, username), permissions)
+            await self._request(login, "PUT", _path("permissions", vhost, username), permissions)
         for vhost, exchanges in role.vhost_topics.items():
             for exchange, permissions in exchanges.items():
                 path = _path("topic-permissions", vhost, username)
-                await self._ask(login, "PUT", path, {"exchange": exchange, **permissions})
+                await self._request(login, "PUT", path, {"exchange": exchange, **permissions})
 
-    async def delete_user(self, login: Login, username: str) -> None:
+    async def delete_user(self, login: RootCredentials, username: str) -> None:
         """Delete a user, if there is one. RabbitMQ then closes its connections."""
         try:
-            await self._ask(login, "DELETE", _path("users", username))
+            await self._request(login, "DELETE", _path("users", username))
         except ApiError as error:
-            if error.answered != 404:
+            if error.upstream_status != 404:
                 raise
-            await self.check(login)  # A proxy without RabbitMQ behind it also returns 404.
+            await self.verify_admin(login)  # A proxy without RabbitMQ behind it also returns 404.
 
-    async def change_password(self, login: Login, password: str) -> None:
+    async def change_password(self, login: RootCredentials, password: str) -> None:
         """Set the root user's password, keeping its tags."""
-        user = await self._user(login, login.username)
+        user = await self._get_user(login, login.username)
         if user is None:
             raise InvalidRequest(f"RabbitMQ has no password for {login.username!r}: another service checks it")
         path = _path("users", login.username)
-        await self._ask(login, "PUT", path, {"password": password, "tags": user["tags"]})
+        await self._request(login, "PUT", path, {"password": password, "tags": user["tags"]})
 
-    async def _user(self, login: Login, username: str) -> dict[str, Any] | None:
+    async def _get_user(self, login: RootCredentials, username: str) -> dict[str, Any] | None:
         """Return RabbitMQ's record of a user, or None if it does not exist."""
         try:
-            return await self._ask(login, "GET", _path("users", username))
+            return await self._request(login, "GET", _path("users", username))
         except ApiError as error:
-            if error.answered != 404:
+            if error.upstream_status != 404:
                 raise
             return None
 
-    async def _ask(self, login: Login, method: str, path: str, body: Mapping[str, Any] | None = None) -> dict[str, Any]:
+    async def _request(
+        self, login: RootCredentials, method: str, path: str, body: Mapping[str, Any] | None = None
+    ) -> dict[str, Any]:
         """Send a request and return the JSON response, trying the next password after a 401. Raises ApiError."""
         url = f"{login.uri.rstrip('/')}/api/{path}"
-        async with self._turns:
+        async with self._semaphore:
             *others, last = login.passwords
             for password in others:
                 try:
                     return await self._send(login.username, password, method, url, body)
                 except ApiError as error:
-                    if error.answered != 401:
+                    if error.upstream_status != 401:
                         raise
             return await self._send(login.username, last, method, url, body)
 
@@ -92,7 +94,9 @@ class Management:
         """Send one request with basic authentication, and return the JSON response."""
         credentials = b64encode(f"{username}:{password}".encode()).decode()
         headers = {"Authorization": f"Basic {credentials}"}
-        return await ask(self._client, "RabbitMQ", method, url, body=body, headers=headers, retries={"most": 2})
+        return await request_json(
+            self._client, "RabbitMQ", method, url, body=body, headers=headers, retries={"most": 2}
+        )
 
 
 def _path(*names: str) -> str:

@@ -13,17 +13,17 @@ from ...framework.settings import Settings
 from ...framework.wire import COMMA_TEXT, OBJECT
 from ..stored_roles import RoleName, RoleRoutes
 
-_RIGHTS = ("configure", "write", "read")
-_TOPIC_RIGHTS = ("write", "read")
+_PERMISSIONS = ("configure", "write", "read")
+_TOPIC_PERMISSIONS = ("write", "read")
 
 
-def _objects(raw: Any) -> dict[str, Any]:
+def _parse_map(raw: Any) -> dict[str, Any]:
     """Parse a map or its JSON text. An empty string is an empty map."""
     parsed: dict[str, Any] = {} if raw == "" else OBJECT.parse(raw)
     return parsed
 
 
-_MAP = replace(OBJECT, parse=_objects)
+_MAP = replace(OBJECT, parse=_parse_map)
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,34 +57,41 @@ class RabbitmqRoles(RoleRoutes[Role]):
         # Terraform sends the string "{}" for a role without permissions.
         if not role.tags and not req.data.get("vhosts"):
             raise InvalidRequest("both tags and vhosts not specified")
-        self.store_role(req, p.name, new_role(role.tags, role.vhosts, role.vhost_topics))
+        self.store_role(req, p.name, build_role(role.tags, role.vhosts, role.vhost_topics))
 
 
-def new_role(tags: str, vhosts: Mapping[str, Any], vhost_topics: Mapping[str, Any]) -> Role:
+def build_role(tags: str, vhosts: Mapping[str, Any], vhost_topics: Mapping[str, Any]) -> Role:
     """Return a role with normalized permissions. Raises InvalidRequest if they are malformed.
 
     An omitted permission becomes an empty pattern, which grants nothing.
     """
     topics = {
-        vhost: {exchange: _rights(permissions, _TOPIC_RIGHTS) for exchange, permissions in _checked(exchanges).items()}
+        vhost: {
+            exchange: _normalize_permissions(permissions, _TOPIC_PERMISSIONS)
+            for exchange, permissions in _require_mapping(exchanges).items()
+        }
         for vhost, exchanges in vhost_topics.items()
     }
-    return Role(tags, {vhost: _rights(permissions, _RIGHTS) for vhost, permissions in vhosts.items()}, topics)
+    return Role(
+        tags,
+        {vhost: _normalize_permissions(permissions, _PERMISSIONS) for vhost, permissions in vhosts.items()},
+        topics,
+    )
 
 
-def _rights(raw: Any, names: tuple[str, ...]) -> dict[str, str]:
+def _normalize_permissions(raw: Any, names: tuple[str, ...]) -> dict[str, str]:
     """Return the pattern for each permission in ``names``, matching keys case-insensitively and defaulting to "".
 
     Raises InvalidRequest unless ``raw`` is a map of strings.
     """
-    patterns = {name.lower(): "" if value is None else value for name, value in _checked(raw).items()}
+    patterns = {name.lower(): "" if value is None else value for name, value in _require_mapping(raw).items()}
     permissions = {name: patterns.get(name, "") for name in names}
     if not all(isinstance(value, str) for value in permissions.values()):
         raise InvalidRequest(f"{', '.join(names)} must be regular expressions, such as '.*'")
     return permissions
 
 
-def _checked(value: Any) -> Mapping[str, Any]:
+def _require_mapping(value: Any) -> Mapping[str, Any]:
     """Return ``value`` if it is a mapping, and raise InvalidRequest otherwise."""
     if not isinstance(value, Mapping):
         raise InvalidRequest(f"expected a map of rights, such as {{'read': '.*'}}, got {str(value)[:64]!r}")

@@ -9,23 +9,25 @@ from typing import Annotated, Any, ClassVar, Final
 
 from ...framework.errors import InvalidRequest, existing
 from ...framework.messages import Request, Response
-from ...framework.offload import make
+from ...framework.offload import run_keygen
 from ...framework.params import Field, NoParams, PageParams, Params
 from ...framework.routes import compile_template, delete, list_, read, update
 from .issuers import DEFAULT, Issuer, Issuers
-from .keys import PublicKey, cleaned, generate, parse_private, public_text
+from .keys import PublicKey, encode_public_key, generate, normalize_key_text, parse_private
 from .store import ISSUERS, Store
 
-_CONFIGURED: Final = (
+_ALREADY_CONFIGURED_MESSAGE: Final = (
     "keys are already configured; delete them before reconfiguring, or add another one with issuers/import"
 )
 
 
-_NOT_OUTSIDE: Final = "this engine keeps its keys itself, and not in an HSM"
+_NO_MANAGED_KEYS_MESSAGE: Final = "this engine keeps its keys itself, and not in an HSM"
 
 
 class KeyParams(Params):
-    refused: ClassVar[Mapping[str, str]] = dict.fromkeys(("managed_key_name", "managed_key_id"), _NOT_OUTSIDE)
+    refused: ClassVar[Mapping[str, str]] = dict.fromkeys(
+        ("managed_key_name", "managed_key_id"), _NO_MANAGED_KEYS_MESSAGE
+    )
 
     private_key: Annotated[str, Field("An existing private key. Default: generate one.", sensitive=True)] = ""
     public_key: Annotated[str, Field("The public key that belongs to private_key.")] = ""
@@ -57,7 +59,7 @@ class CaRoutes(Store):
     @read("config/ca")
     async def read_ca(self, req: Request, p: NoParams) -> dict[str, str]:
         """Show the default issuer."""
-        return (await self.issuers(req.storage)).find(DEFAULT).shown()
+        return (await self.issuers(req.storage)).find(DEFAULT).describe()
 
     @update("config/ca")
     async def write_ca(self, req: Request, p: KeyParams) -> Response:
@@ -67,9 +69,11 @@ class CaRoutes(Store):
         from another key. Add more keys with issuers/import, and choose the default with config/issuers.
         """
         issuers = await self.issuers(req.storage)
-        if issuers.default and not (p.private_key and _blob(await _new(p)) == _blob(issuers.find(DEFAULT))):
-            raise InvalidRequest(_CONFIGURED)
-        return await self._add(req, p, make_default=True)
+        if issuers.default and not (
+            p.private_key and _public_key_blob(await _issuer_from_params(p)) == _public_key_blob(issuers.find(DEFAULT))
+        ):
+            raise InvalidRequest(_ALREADY_CONFIGURED_MESSAGE)
+        return await self._add_issuer(req, p, make_default=True)
 
     @delete("config/ca")
     async def delete_ca(self, req: Request, p: NoParams) -> Response | None:
@@ -83,7 +87,7 @@ class CaRoutes(Store):
     @read("public_key", auth=False)
     async def read_public_key(self, req: Request, p: NoParams) -> Response:
         """Return the public key of the default issuer, as a line of text."""
-        return _line((await self.issuers(req.storage)).find(DEFAULT))
+        return _public_key_response((await self.issuers(req.storage)).find(DEFAULT))
 
     @read("config/issuers")
     async def read_default(self, req: Request, p: NoParams) -> dict[str, str]:
@@ -120,17 +124,17 @@ class CaRoutes(Store):
     @update("issuers/import[/{issuer_name}]")
     async def import_issuer(self, req: Request, p: ImportParams) -> Response:
         """Generate or import a key as an additional issuer. The first one becomes the default."""
-        return await self._add(req, p, make_default=p.set_default)
+        return await self._add_issuer(req, p, make_default=p.set_default)
 
     @read("issuer/{issuer_ref}")
     async def read_issuer(self, req: Request, p: IssuerRef) -> dict[str, str]:
         """Show an issuer."""
-        return (await self.issuers(req.storage)).find(p.issuer_ref).shown()
+        return (await self.issuers(req.storage)).find(p.issuer_ref).describe()
 
     @read("issuer/{issuer_ref}/public_key", auth=False)
     async def read_issuer_key(self, req: Request, p: IssuerRef) -> Response:
         """Return the public key of an issuer, as a line of text."""
-        return _line((await self.issuers(req.storage)).find(p.issuer_ref))
+        return _public_key_response((await self.issuers(req.storage)).find(p.issuer_ref))
 
     @update("issuer/{issuer_ref}")
     async def rename_issuer(self, req: Request, p: IssuerParams) -> dict[str, str]:
@@ -138,10 +142,10 @@ class CaRoutes(Store):
         issuers = await self.issuers(req.storage)
         issuer = issuers.find(p.issuer_ref)
         if p.issuer_name != issuer.name:
-            _check_name(issuers, p.issuer_name)
+            _check_issuer_name(issuers, p.issuer_name)
             issuer = replace(issuer, name=p.issuer_name)
             self.save_issuers(req.storage, issuers.with_issuer(issuer))
-        return issuer.shown()
+        return issuer.describe()
 
     @delete("issuer/{issuer_ref}")
     async def delete_issuer(self, req: Request, p: IssuerRef) -> Response:
@@ -159,31 +163,33 @@ class CaRoutes(Store):
             " Operations without an explicit issuer will not work until a new default is configured."
         ])  # fmt: skip
 
-    async def _add(self, req: Request, p: KeyParams, *, make_default: bool) -> Response:
+    async def _add_issuer(self, req: Request, p: KeyParams, *, make_default: bool) -> Response:
         """Generate or import a CA key and store it as an issuer. An existing issuer with the same public key is
         reused.
         """
         issuers = await self.issuers(req.storage)
-        issuer = await _new(p)
-        duplicate = next((other for other in issuers.all.values() if _blob(other) == _blob(issuer)), None)
+        issuer = await _issuer_from_params(p)
+        duplicate = next(
+            (other for other in issuers.all.values() if _public_key_blob(other) == _public_key_blob(issuer)), None
+        )
         warnings = []
         if duplicate:
             issuer = duplicate
             warnings = ["An issuer with the provided public key already exists, returning the existing issuer"]
         else:
-            _check_name(issuers, p.issuer_name)
+            _check_issuer_name(issuers, p.issuer_name)
         default = issuer.id if make_default or not issuers.default else issuers.default
         self.save_issuers(req.storage, replace(issuers.with_issuer(issuer), default=default))
-        return Response(data=issuer.shown(), warnings=warnings)
+        return Response(data=issuer.describe(), warnings=warnings)
 
 
-async def _new(p: KeyParams) -> Issuer:
+async def _issuer_from_params(p: KeyParams) -> Issuer:
     """Create an issuer from the key in the request, or from a newly generated one. Raises InvalidRequest."""
     if p.private_key:
-        key = await make(parse_private, p.private_key)  # too slow for the threads that sign
-        public = cleaned(p.public_key).lstrip() or public_text(key)
+        key = await run_keygen(parse_private, p.private_key)  # too slow for the threads that sign
+        public = normalize_key_text(p.public_key).lstrip() or encode_public_key(key)
         try:
-            matches = PublicKey.parse(public).blob == PublicKey.parse(public_text(key)).blob
+            matches = PublicKey.parse(public).blob == PublicKey.parse(encode_public_key(key)).blob
         except ValueError as error:
             raise InvalidRequest(f"could not parse public_key provided value: {error}") from None
         if not matches:
@@ -197,16 +203,16 @@ async def _new(p: KeyParams) -> Issuer:
         raise InvalidRequest("missing public_key")
     else:
         key = await generate(p.key_type, p.key_bits)
-        public = public_text(key)
+        public = encode_public_key(key)
     return Issuer(str(uuid.uuid4()), p.issuer_name, public, key)
 
 
-def _blob(issuer: Issuer) -> bytes:
+def _public_key_blob(issuer: Issuer) -> bytes:
     """Return the issuer's public key in SSH wire format, without its comment."""
     return PublicKey.parse(issuer.public_key).blob
 
 
-def _check_name(issuers: Issuers, name: str) -> None:
+def _check_issuer_name(issuers: Issuers, name: str) -> None:
     """Raise InvalidRequest if ``name`` is reserved, malformed or already in use."""
     if name == DEFAULT:
         raise InvalidRequest("reserved keyword 'default' can not be used as issuer name")
@@ -216,5 +222,5 @@ def _check_name(issuers: Issuers, name: str) -> None:
         raise InvalidRequest("issuer name already in use")
 
 
-def _line(issuer: Issuer) -> Response:
+def _public_key_response(issuer: Issuer) -> Response:
     return Response(body=issuer.public_key.encode(), content_type="text/plain")

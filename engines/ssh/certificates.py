@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature
 
 from ...framework.records import dataclass
-from .keys import PrivateKey, PublicKey, public_text
+from .keys import PrivateKey, PublicKey, encode_public_key
 
 TYPES = {"user": 1, "host": 2}
 RSA_ALGORITHMS: dict[str, hashes.HashAlgorithm] = {
@@ -45,50 +45,54 @@ class Certificate:
     def sign(self, issuer: PrivateKey, rsa_algorithm: str) -> str:
         """Return the signed certificate as a line of a ``-cert.pub`` file. ``rsa_algorithm`` is only for RSA keys."""
         type_ = self.key.type.removesuffix("@openssh.com") + "-cert-v01@openssh.com"
-        ca = PublicKey.parse(public_text(issuer))
+        ca = PublicKey.parse(encode_public_key(issuer))
         content = b"".join((
-            _string(type_),
-            _string(secrets.token_bytes(32)),
-            self.key.blob[len(_string(self.key.type)) :],
+            _encode_string(type_),
+            _encode_string(secrets.token_bytes(32)),
+            self.key.blob[len(_encode_string(self.key.type)) :],
             self.serial.to_bytes(8, "big"),
             TYPES[self.type].to_bytes(4, "big"),
-            _string(self.key_id),
-            _string(b"".join(map(_string, self.principals))),
+            _encode_string(self.key_id),
+            _encode_string(b"".join(map(_encode_string, self.principals))),
             self.valid_after.to_bytes(8, "big"),
             self.valid_before.to_bytes(8, "big"),
-            _options(self.critical_options.items()),
-            _options(self.extensions.items()),
-            _string(b""),  # reserved
-            _string(ca.blob),
+            _encode_options(self.critical_options.items()),
+            _encode_options(self.extensions.items()),
+            _encode_string(b""),  # reserved
+            _encode_string(ca.blob),
         ))  # fmt: skip
-        signed = content + _string(_signature(issuer, ca.type, rsa_algorithm, content))
+        signed = content + _encode_string(_encode_signature(issuer, ca.type, rsa_algorithm, content))
         return f"{type_} {base64.b64encode(signed).decode()}\n"
 
 
-def _string(value: str | bytes) -> bytes:
+def _encode_string(value: str | bytes) -> bytes:
     """Encode a length-prefixed SSH ``string`` (RFC 4251, section 5)."""
     data = value.encode() if isinstance(value, str) else value
     return len(data).to_bytes(4, "big") + data
 
 
-def _options(options: Iterable[tuple[str, str]]) -> bytes:
+def _encode_options(options: Iterable[tuple[str, str]]) -> bytes:
     """Encode critical options or extensions, sorted by name as OpenSSH requires. Each value is a nested string."""
     ordered = sorted((name.encode(), value) for name, value in options)
-    return _string(b"".join(_string(name) + _string(_string(value) if value else b"") for name, value in ordered))
+    return _encode_string(
+        b"".join(
+            _encode_string(name) + _encode_string(_encode_string(value) if value else b"") for name, value in ordered
+        )
+    )
 
 
-def _signature(key: PrivateKey, key_type: str, rsa_algorithm: str, content: bytes) -> bytes:
+def _encode_signature(key: PrivateKey, key_type: str, rsa_algorithm: str, content: bytes) -> bytes:
     """Sign ``content`` and return the signature in SSH wire format."""
     if isinstance(key, rsa.RSAPrivateKey):
         signature = key.sign(content, padding.PKCS1v15(), RSA_ALGORITHMS[rsa_algorithm])
-        return _string(rsa_algorithm) + _string(signature)
+        return _encode_string(rsa_algorithm) + _encode_string(signature)
     if isinstance(key, ec.EllipticCurvePrivateKey):  # RFC 5656, section 6.2.1
         hash_ = {256: hashes.SHA256(), 384: hashes.SHA384(), 521: hashes.SHA512()}[key.key_size]
         numbers = decode_dss_signature(key.sign(content, ec.ECDSA(hash_)))
-        return _string(key_type) + _string(b"".join(map(_number, numbers)))
-    return _string(key_type) + _string(key.sign(content))
+        return _encode_string(key_type) + _encode_string(b"".join(map(_encode_mpint, numbers)))
+    return _encode_string(key_type) + _encode_string(key.sign(content))
 
 
-def _number(value: int) -> bytes:
+def _encode_mpint(value: int) -> bytes:
     """Encode a positive integer as an SSH ``mpint``, with a leading zero bit (RFC 4251, section 5)."""
-    return _string(value.to_bytes(value.bit_length() // 8 + 1, "big"))
+    return _encode_string(value.to_bytes(value.bit_length() // 8 + 1, "big"))

@@ -27,7 +27,7 @@ class Issuer:
     public_key: str
     key: PrivateKey = field(repr=False)
 
-    def shown(self) -> dict[str, str]:
+    def describe(self) -> dict[str, str]:
         return {"issuer_id": self.id, "issuer_name": self.name, "public_key": self.public_key}
 
 
@@ -59,21 +59,23 @@ class Issuers:
         return Issuers(remaining, self.default if self.default in remaining else "")
 
     def encode(self) -> bytes:
-        return orjson.dumps({"default": self.default, "issuers": [_encoded(issuer) for issuer in self.all.values()]})
+        return orjson.dumps(
+            {"default": self.default, "issuers": [_encode_issuer(issuer) for issuer in self.all.values()]}
+        )
 
     @classmethod
     def decode(cls, raw: bytes) -> Issuers:
         values = orjson.loads(raw)
-        return cls({stored["id"]: _decoded(stored) for stored in values["issuers"]}, values["default"])
+        return cls({stored["id"]: _decode_issuer(stored) for stored in values["issuers"]}, values["default"])
 
 
-def _encoded(issuer: Issuer) -> dict[str, str]:
+def _encode_issuer(issuer: Issuer) -> dict[str, str]:
     key = issuer.key.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption())
     return {"id": issuer.id, "name": issuer.name, "public_key": issuer.public_key,
             "key": base64.b64encode(key).decode()}  # fmt: skip
 
 
-def _decoded(values: dict[str, Any]) -> Issuer:
+def _decode_issuer(values: dict[str, Any]) -> Issuer:
     key = load_private_key(base64.b64decode(values["key"]))
     assert isinstance(key, PrivateKey)
     return Issuer(values["id"], values["name"], values["public_key"], key)

@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.serialization import (
 )  # fmt: skip
 
 from ...framework.errors import InvalidRequest
-from ...framework.offload import make
+from ...framework.offload import run_keygen
 from ...framework.records import dataclass
 from ..rsa_keys import is_consistent
 
@@ -26,9 +26,9 @@ PrivateKey = ed25519.Ed25519PrivateKey | ec.EllipticCurvePrivateKey | rsa.RSAPri
 _CURVES: dict[int, ec.EllipticCurve] = {256: ec.SECP256R1(), 384: ec.SECP384R1(), 521: ec.SECP521R1()}
 _CURVE_NAMES = {curve.name for curve in _CURVES.values()}
 _RSA_BITS = (2048, 3072, 4096, 8192)
-_LONGEST = 16384  # characters
+_MAX_PUBLIC_KEY_LENGTH = 16384  # characters
 
-NAMES = {
+KEY_TYPE_ALIASES = {
     "ssh-rsa": ("rsa",),
     "ssh-ed25519": ("ed25519",),
     "sk-ssh-ed25519@openssh.com": ("ed25519",),
@@ -49,15 +49,15 @@ class PublicKey:
     @classmethod
     def parse(cls, text: str) -> PublicKey:
         """Parse a line such as ``ssh-ed25519 AAAA... comment``, or only its base64 part. Raises ValueError."""
-        if len(text) > _LONGEST:
-            raise ValueError(f"it has more than {_LONGEST} characters")
-        words = cleaned(text).split()
+        if len(text) > _MAX_PUBLIC_KEY_LENGTH:
+            raise ValueError(f"it has more than {_MAX_PUBLIC_KEY_LENGTH} characters")
+        words = normalize_key_text(text).split()
         if len(words) == 1:
             blob = base64.b64decode(words[0])
             words = [blob[4 : 4 + int.from_bytes(blob[:4])].decode("ascii", "replace"), *words]
         type_, rest = words[0] if words else "", " ".join(words[1:])
-        if type_ not in NAMES:
-            raise ValueError(f"use the content of a .pub file, with a key of type {', '.join(NAMES)}")
+        if type_ not in KEY_TYPE_ALIASES:
+            raise ValueError(f"use the content of a .pub file, with a key of type {', '.join(KEY_TYPE_ALIASES)}")
         try:
             key = load_ssh_public_key(f"{type_} {rest}".encode())
         except (UnsupportedAlgorithm, NotImplementedError) as error:  # The latter is raised for a compressed point.
@@ -68,7 +68,7 @@ class PublicKey:
         return cls(type_, base64.b64decode(rest.split()[0]), bits)
 
 
-def cleaned(text: str) -> str:
+def normalize_key_text(text: str) -> str:
     """Remove artifacts of editors and shells from a key: byte order marks, quotes, and newlines escaped as
     ``\\n``.
     """
@@ -78,12 +78,12 @@ def cleaned(text: str) -> str:
     return text if bare == text.strip() else f"{bare.strip()}\n"
 
 
-def public_text(key: PrivateKey) -> str:
+def encode_public_key(key: PrivateKey) -> str:
     """Return the public half of ``key`` as a line of a ``.pub`` file."""
     return key.public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).decode() + "\n"
 
 
-def private_text(key: PrivateKey) -> str:
+def encode_private_key(key: PrivateKey) -> str:
     """Return ``key`` in a file format that ``ssh -i`` accepts."""
     form = PrivateFormat.OpenSSH if isinstance(key, ed25519.Ed25519PrivateKey) else PrivateFormat.TraditionalOpenSSL
     return key.private_bytes(Encoding.PEM, form, NoEncryption()).decode()
@@ -91,7 +91,7 @@ def private_text(key: PrivateKey) -> str:
 
 def parse_private(text: str) -> PrivateKey:
     """Parse a private key in OpenSSH or PEM format. Raises InvalidRequest, whose message never includes the key."""
-    data = cleaned(text).strip().encode() + b"\n"
+    data = normalize_key_text(text).strip().encode() + b"\n"
     try:  # ``is_consistent`` validates RSA keys below. See ``rsa_keys`` for why the loaders must not.
         if b"BEGIN OPENSSH" in data:
             key: object = load_ssh_private_key(data, None, unsafe_skip_rsa_key_validation=True)
@@ -126,8 +126,8 @@ async def generate(key_type: str, bits: int) -> PrivateKey:
             raise InvalidRequest(f"refusing to generate weak rsa key: {bits} bits < 2048 bits")
         if bits > _RSA_BITS[-1]:
             raise InvalidRequest(f"unsupported key_bits for RSA: {bits}; use 2048, 3072, 4096 or 8192")
-        return await make(rsa.generate_private_key, 65537, bits)
-    if key_type in ("ec", "ecdsa") or (key_type.startswith("ecdsa-") and key_type in NAMES):
+        return await run_keygen(rsa.generate_private_key, 65537, bits)
+    if key_type in ("ec", "ecdsa") or (key_type.startswith("ecdsa-") and key_type in KEY_TYPE_ALIASES):
         size = int(key_type[-3:]) if "-" in key_type else bits or 256
         if size in _CURVES:
             return ec.generate_private_key(_CURVES[size])

@@ -15,7 +15,7 @@ from ...framework import Context, Lease, Request, Response, View, delete, read, 
 from ...framework.cidr import address_in
 from ...framework.errors import InvalidRequest, NotFound
 from ...framework.params import Field, NoParams, Params
-from .role import OTP, RoleFields, names
+from .role_fields import OTP, RoleFields, split_names
 from .roles import RoleName
 from .store import OLD_SALT, PASSWORDS, ROLES, ZERO_ADDRESS, Store
 
@@ -48,7 +48,7 @@ class PasswordRoutes(Store):
         """Convert the type and internal data of a Vault OTP lease during migration. Returns None for other types."""
         if secret_type != "secret_otp_type":
             return None
-        return OTP, {"name": _stored_name(self._old_salt + internal["otp"])}
+        return OTP, {"name": _otp_storage_key(self._old_salt + internal["otp"])}
 
     @update("creds/{role:account}")
     async def create_password(self, req: Request, p: PasswordParams) -> Response:
@@ -56,16 +56,20 @@ class PasswordRoutes(Store):
         role = await self.role(req.storage, p.role)
         if role is None:
             raise InvalidRequest(f'Role "{p.role}" not found')
-        address = _address(p.ip)
+        address = _normalize_address(p.ip)
         if role.key_type != OTP:
             raise InvalidRequest(f"role {p.role} issues certificates, not one-time passwords; use sign/{p.role}")
         username = p.username or role.default_user
-        if username != role.default_user and role.allowed_users != "*" and username not in names(role.allowed_users):
+        if (
+            username != role.default_user
+            and role.allowed_users != "*"
+            and username not in split_names(role.allowed_users)
+        ):
             raise InvalidRequest("Username is not present is allowed users list")
-        if not _allows(role, address, anywhere=p.role in await self.zero_address(req.storage)):
+        if not _is_address_allowed(role, address, anywhere=p.role in await self.zero_address_roles(req.storage)):
             raise InvalidRequest("Error validating IP: IP does not belong to role")
         password = str(uuid.uuid4())
-        name = _stored_name(password)
+        name = _otp_storage_key(password)
         req.storage.put(name, orjson.dumps({"ip": address, "username": username, "role_name": p.role}))
         return Response(
             data={"ip": address, "key": password, "key_type": OTP, "port": role.port, "username": username},
@@ -82,10 +86,10 @@ class PasswordRoutes(Store):
         """Verify and consume a one-time password. SSH hosts call this when a user logs in."""
         if p.otp == "verify-echo-request":  # vault-ssh-helper sends this to test its configuration.
             return {"message": "verify-echo-response"}
-        name = _stored_name(p.otp)
+        name = _otp_storage_key(p.otp)
         raw = await req.storage.get(name)
         if raw is None and self._old_salt:
-            name = _stored_name(self._old_salt + p.otp)
+            name = _otp_storage_key(self._old_salt + p.otp)
             raw = await req.storage.get(name)
         if raw is None:
             raise InvalidRequest("OTP not found")
@@ -96,11 +100,15 @@ class PasswordRoutes(Store):
     @update("lookup", writes=False)
     async def find_roles(self, req: Request, p: AddressParams) -> dict[str, Sequence[str]]:
         """List the roles that issue one-time passwords for a machine."""
-        address, zero_address_roles = _address(p.ip), await self.zero_address(req.storage)
+        address, zero_address_roles = _normalize_address(p.ip), await self.zero_address_roles(req.storage)
         matching_roles = []
         for name in await req.storage.list(ROLES):
             role = await self.role(req.storage, name)
-            if role and role.key_type == OTP and _allows(role, address, anywhere=name in zero_address_roles):
+            if (
+                role
+                and role.key_type == OTP
+                and _is_address_allowed(role, address, anywhere=name in zero_address_roles)
+            ):
                 matching_roles.append(name)
         return {"roles": matching_roles}
 
@@ -109,7 +117,7 @@ class PasswordRoutes(Store):
         """List the roles that may issue one-time passwords for any IP address."""
         if await req.storage.get(ZERO_ADDRESS) is None:
             raise NotFound
-        return {"roles": await self.zero_address(req.storage)}
+        return {"roles": await self.zero_address_roles(req.storage)}
 
     @update("config/zeroaddress")
     async def write_zero_address(self, req: Request, p: ZeroAddressParams) -> None:
@@ -132,7 +140,7 @@ class PasswordRoutes(Store):
         return {"message": "Removed 0 of 0 host keys."}
 
 
-def _address(text: str) -> str:
+def _normalize_address(text: str) -> str:
     """Return the canonical form of an IP address, with IPv4-mapped addresses as IPv4. Raises InvalidRequest."""
     if not text:
         raise InvalidRequest("Missing ip")
@@ -143,13 +151,13 @@ def _address(text: str) -> str:
     return str((address.version == 6 and address.ipv4_mapped) or address)
 
 
-def _allows(role: RoleFields, address: str, *, anywhere: bool) -> bool:
+def _is_address_allowed(role: RoleFields, address: str, *, anywhere: bool) -> bool:
     """Return whether the role's CIDR lists allow ``address``. With ``anywhere``, only the exclusions apply."""
-    if address_in(address, names(role.exclude_cidr_list)):
+    if address_in(address, split_names(role.exclude_cidr_list)):
         return False
-    return anywhere or address_in(address, names(role.cidr_list))
+    return anywhere or address_in(address, split_names(role.cidr_list))
 
 
-def _stored_name(password: str) -> str:
+def _otp_storage_key(password: str) -> str:
     """Return the storage key of an OTP. It uses a hash of the password, because storage keys are not encrypted."""
     return PASSWORDS + sha256(password.encode()).hexdigest()

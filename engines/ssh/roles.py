@@ -7,11 +7,11 @@ from typing import Annotated, Any
 import orjson
 
 from ...framework.errors import NotFound
-from ...framework.listing import listed
+from ...framework.listing import list_response
 from ...framework.messages import Request, Response
 from ...framework.params import Field, PageParams, Params
 from ...framework.routes import delete, list_, read, update
-from .role import CA, RoleFields, checked, warnings_about
+from .role_fields import CA, RoleFields, role_warnings, validate_role
 from .store import ROLES, ZERO_ADDRESS, Store
 
 
@@ -19,18 +19,20 @@ class RoleName(Params):
     role: Annotated[str, Field("Name of the role.")]
 
 
-_DYNAMIC = "Accepted for hvac, which sends it with every role; ignored. It belongs to a removed type of Vault's roles."
+_IGNORED_FIELD_HELP = (
+    "Accepted for hvac, which sends it with every role; ignored. It belongs to a removed type of Vault's roles."
+)
 
 
-class Ignored(Params):
-    admin_user: Annotated[str, Field(_DYNAMIC, deprecated=True)] = ""
-    install_script: Annotated[str, Field(_DYNAMIC, deprecated=True)] = ""
-    key: Annotated[str, Field(_DYNAMIC, deprecated=True)] = ""
-    key_bits: Annotated[int, Field(_DYNAMIC, deprecated=True)] = 0
-    key_option_specs: Annotated[str, Field(_DYNAMIC, deprecated=True)] = ""
+class IgnoredParams(Params):
+    admin_user: Annotated[str, Field(_IGNORED_FIELD_HELP, deprecated=True)] = ""
+    install_script: Annotated[str, Field(_IGNORED_FIELD_HELP, deprecated=True)] = ""
+    key: Annotated[str, Field(_IGNORED_FIELD_HELP, deprecated=True)] = ""
+    key_bits: Annotated[int, Field(_IGNORED_FIELD_HELP, deprecated=True)] = 0
+    key_option_specs: Annotated[str, Field(_IGNORED_FIELD_HELP, deprecated=True)] = ""
 
 
-class RoleParams(RoleFields, Ignored, RoleName):
+class RoleParams(RoleFields, IgnoredParams, RoleName):
     pass
 
 
@@ -38,7 +40,7 @@ class RoleRoutes(Store):
     @list_("roles")
     async def list_roles(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the roles."""
-        listing = await listed(req, ROLES, p)
+        listing = await list_response(req, ROLES, p)
         info = {}
         for name in listing["keys"]:
             role = await self.role(req.storage, name)
@@ -58,14 +60,14 @@ class RoleRoutes(Store):
     @update("roles/{role:account}")
     async def write_role(self, req: Request, p: RoleParams) -> Response:
         """Create or replace a role. Omitted fields are set to their defaults."""
-        req.storage.put(ROLES + p.role, orjson.dumps(checked(p)))
-        return Response(warnings=warnings_about(p))
+        req.storage.put(ROLES + p.role, orjson.dumps(validate_role(p)))
+        return Response(warnings=role_warnings(p))
 
     @delete("roles/{role:account}", loses="nothing")
     async def delete_role(self, req: Request, p: RoleName) -> None:
         """Delete a role. Certificates that it has issued stay valid."""
         req.storage.delete(ROLES + p.role)
-        zero_address_roles = await self.zero_address(req.storage)
+        zero_address_roles = await self.zero_address_roles(req.storage)
         if p.role in zero_address_roles:  # A new role with this name must not inherit access to all addresses.
             zero_address_roles.remove(p.role)
             req.storage.put(ZERO_ADDRESS, orjson.dumps(zero_address_roles))

@@ -17,12 +17,12 @@ from ...framework.routes import update
 from ...framework.wire import COMMA_TEXT, PAIRS, SECONDS
 from .certificates import TYPES, Certificate
 from .issuers import DEFAULT
-from .keys import PublicKey, generate, private_text, public_text
-from .role import CA, RoleFields, check_key, names
+from .keys import PublicKey, encode_private_key, encode_public_key, generate
+from .role_fields import CA, RoleFields, check_key, split_names
 from .roles import RoleName
 from .store import Store
 
-_KEY_ID = "vault-{{token_display_name}}-{{public_key_hash}}"
+_DEFAULT_KEY_ID_FORMAT = "vault-{{token_display_name}}-{{public_key_hash}}"
 
 
 class CertificateParams(RoleName):
@@ -58,7 +58,7 @@ class SigningRoutes(Store):
             raise InvalidRequest(f"Unknown role: {p.role}")
         if not p.public_key:
             raise InvalidRequest("missing public_key")
-        return await self._certify(req, role, p, p.public_key)
+        return await self._sign_certificate(req, role, p, p.public_key)
 
     @update("issue/{role:account}", writes=False)
     async def issue_key(self, req: Request, p: IssueParams) -> Response:
@@ -67,11 +67,13 @@ class SigningRoutes(Store):
         if role is None:
             raise InvalidRequest(f"unknown role: {p.role}")
         key = await generate(p.key_type, p.key_bits)
-        response = await self._certify(req, role, p, public_text(key))
-        response.data |= {"private_key": private_text(key), "private_key_type": p.key_type}
+        response = await self._sign_certificate(req, role, p, encode_public_key(key))
+        response.data |= {"private_key": encode_private_key(key), "private_key_type": p.key_type}
         return response
 
-    async def _certify(self, req: Request, role: RoleFields, p: CertificateParams, public_key: str) -> Response:
+    async def _sign_certificate(
+        self, req: Request, role: RoleFields, p: CertificateParams, public_key: str
+    ) -> Response:
         """Check the request against the role, sign ``public_key`` with the role's issuer, and return the response."""
         if p.cert_type not in TYPES:
             raise InvalidRequest("cert_type must be either 'user' or 'host'")
@@ -83,18 +85,18 @@ class SigningRoutes(Store):
         except ValueError as error:
             raise InvalidRequest(f"failed to parse public_key as SSH key: {error}") from None
         check_key(role, key)
-        principals = await self._principals(role, p, req.client)
-        extensions, warnings = await self._extensions(role, p.extensions, req.client)
+        principals = await self._resolve_principals(role, p, req.client)
+        extensions, warnings = await self._resolve_extensions(role, p.extensions, req.client)
         now = int(self.clock.time())
         certificate = Certificate(
             key=key,
             serial=secrets.randbits(64),
             type=p.cert_type,
-            key_id=_key_id(role, p, key, req.client),
+            key_id=_resolve_key_id(role, p, key, req.client),
             principals=principals,
             valid_after=max(now - role.not_before_duration, 0),
-            valid_before=now + self._lifetime(role, p.ttl),
-            critical_options=_critical_options(role, p.critical_options),
+            valid_before=now + self._resolve_ttl(role, p.ttl),
+            critical_options=_resolve_critical_options(role, p.critical_options),
             extensions=extensions,
         )
         issuer = (await self.issuers(req.storage)).find(role.issuer_ref)
@@ -103,19 +105,19 @@ class SigningRoutes(Store):
         data = {"issuer_id": issuer.id, "serial_number": f"{certificate.serial:016x}", "signed_key": signed}
         return Response(data=data, warnings=[*warnings, *_principal_warnings(p, principals)])
 
-    async def _principals(self, role: RoleFields, p: CertificateParams, client: Client | None) -> Sequence[str]:
+    async def _resolve_principals(self, role: RoleFields, p: CertificateParams, client: Client | None) -> Sequence[str]:
         """Return the principals for the certificate. Raises InvalidRequest if the role does not allow one of them."""
         host = p.cert_type == "host"
         text = role.allowed_domains if host else role.allowed_users
         allowed: Sequence[str] = ()
         if text != "*":
             template = role.allowed_domains_template if host else role.allowed_users_template
-            allowed = await self._filled(role, text, client, template=template)
-        requested = names(p.valid_principals)
+            allowed = await self._expand_names(role, text, client, template=template)
+        requested = split_names(p.valid_principals)
         if not requested and host and not role.allow_empty_principals:
-            requested = _hosts(role, allowed)
+            requested = _default_host_principals(role, allowed)
         elif not requested and not host:
-            requested = await self._filled(role, role.default_user, client, template=role.default_user_template)
+            requested = await self._expand_names(role, role.default_user, client, template=role.default_user_template)
         if not requested:
             if role.allow_empty_principals:
                 return []
@@ -128,53 +130,56 @@ class SigningRoutes(Store):
         if not allowed:
             raise InvalidRequest("role is not configured to allow any principals")
         for name in requested:
-            if not (_in_domains(role, name, allowed) if host else name in allowed):
+            if not (_is_host_allowed(role, name, allowed) if host else name in allowed):
                 raise InvalidRequest(f"{name} is not a valid value for valid_principals")
         return requested
 
-    async def _filled(self, role: RoleFields, text: str, client: Client | None, *, template: bool) -> Sequence[str]:
+    async def _expand_names(
+        self, role: RoleFields, text: str, client: Client | None, *, template: bool
+    ) -> Sequence[str]:
         """Split a comma-separated list, expanding identity templates if ``template`` is set.
 
         Templates without a value are omitted. Unless the role allows commas, raises PermissionDenied if an expanded
         value has a comma or surrounding whitespace.
         """
         if not template:
-            return names(text)
+            return split_names(text)
         filled = []
-        for name in names(text):
-            value = await self._fill(name, client, wildcards=role.allow_wildcards_in_identity_templates)
+        for name in split_names(text):
+            value = await self._expand_template(name, client, wildcards=role.allow_wildcards_in_identity_templates)
             if value and not role.allow_commas_in_identity_templates:
                 if "," in value:
                     raise PermissionDenied('template substitution contains forbidden value: ","')
                 if value != value.strip():  # trimming would give the user "ann " the principal of the user "ann"
                     raise PermissionDenied("template substitution contains forbidden value: surrounding whitespace")
             filled.append(value or "")
-        return names(",".join(filled))
+        return split_names(",".join(filled))
 
-    async def _fill(self, template: str, client: Client | None, *, wildcards: bool) -> str | None:
+    async def _expand_template(self, template: str, client: Client | None, *, wildcards: bool) -> str | None:
         system = self.context.system
         assert system is not None
         return await system.fill_template(template, client, wildcards=wildcards)
 
-    async def _extensions(
+    async def _resolve_extensions(
         self, role: RoleFields, requested: Mapping[str, str], client: Client | None
     ) -> tuple[Mapping[str, str], list[str]]:
         """Return the extensions of a certificate, and warnings. Raises InvalidRequest."""
         if requested:
-            allowed = names(role.allowed_extensions)
+            allowed = split_names(role.allowed_extensions)
             if disallowed := [name for name in requested if name not in allowed and role.allowed_extensions != "*"]:
                 raise InvalidRequest(f"extensions [{' '.join(disallowed)}] are not on allowed list")
             return requested, []
         if not role.default_extensions_template:
             return role.default_extensions, []
         filled = {
-            name: await self._fill(value, client, wildcards=True) for name, value in role.default_extensions.items()
+            name: await self._expand_template(value, client, wildcards=True)
+            for name, value in role.default_extensions.items()
         }
         missing = sorted(name for name, value in filled.items() if value is None)
         warning = f"These extensions were left out, because their identity templates have no value: {missing}"
         return {name: value for name, value in filled.items() if value is not None}, [warning] if missing else []
 
-    def _lifetime(self, role: RoleFields, requested: int) -> int:
+    def _resolve_ttl(self, role: RoleFields, requested: int) -> int:
         """Return the certificate's TTL in seconds. Raises InvalidRequest if ``requested`` exceeds the maximum."""
         system = self.context.system
         assert system is not None
@@ -184,7 +189,7 @@ class SigningRoutes(Store):
         return requested or min(role.ttl or system.default_ttl(), max_ttl)
 
 
-def _hosts(role: RoleFields, domains: Sequence[str]) -> Sequence[str]:
+def _default_host_principals(role: RoleFields, domains: Sequence[str]) -> Sequence[str]:
     """Return patterns for all host names that the role allows, for a request that specifies no principals."""
     bare = domains if role.allow_bare_domains else ()
     return (*bare, *(f"*.{domain}" for domain in domains if role.allow_subdomains))
@@ -202,19 +207,19 @@ def _principal_warnings(p: CertificateParams, principals: Sequence[str]) -> list
     return []
 
 
-def _in_domains(role: RoleFields, name: str, domains: Sequence[str]) -> bool:
+def _is_host_allowed(role: RoleFields, name: str, domains: Sequence[str]) -> bool:
     if role.allow_bare_domains and name in domains:
         return True
     return role.allow_subdomains and any(name.endswith(f".{domain}") for domain in domains)
 
 
-def _critical_options(role: RoleFields, requested: Mapping[str, str]) -> Mapping[str, str]:
+def _resolve_critical_options(role: RoleFields, requested: Mapping[str, str]) -> Mapping[str, str]:
     """Merge the requested critical options with the role's defaults. Raises InvalidRequest if one is not allowed.
 
     Critical options restrict a certificate, so a client may add some, but may override a default only if the role
     allows it.
     """
-    allowed = names(role.allowed_critical_options)
+    allowed = split_names(role.allowed_critical_options)
     disallowed = [
         name for name in requested if name not in allowed and (allowed or name in role.default_critical_options)
     ]
@@ -223,7 +228,7 @@ def _critical_options(role: RoleFields, requested: Mapping[str, str]) -> Mapping
     return {**role.default_critical_options, **requested}
 
 
-def _key_id(role: RoleFields, p: CertificateParams, key: PublicKey, client: Client | None) -> str:
+def _resolve_key_id(role: RoleFields, p: CertificateParams, key: PublicKey, client: Client | None) -> str:
     """Return the certificate's key ID: the requested one if the role allows that, or else from ``key_id_format``."""
     if p.key_id:
         if not role.allow_user_key_ids:
@@ -234,4 +239,6 @@ def _key_id(role: RoleFields, p: CertificateParams, key: PublicKey, client: Clie
         "role_name": p.role,
         "public_key_hash": sha256(key.blob).hexdigest(),
     }
-    return re.sub(r"{{(\w+)}}", lambda match: values.get(match[1], match[0]), role.key_id_format or _KEY_ID)
+    return re.sub(
+        r"{{(\w+)}}", lambda match: values.get(match[1], match[0]), role.key_id_format or _DEFAULT_KEY_ID_FORMAT
+    )

@@ -16,12 +16,12 @@ from ...framework.memo import Memo
 from ...framework.storage import ReadView, View
 from ...framework.stored_record import from_stored
 from .issuers import Issuers
-from .role import RoleFields
+from .role_fields import RoleFields
 
 ISSUERS, ROLES, ZERO_ADDRESS, PASSWORDS = "issuers", "role/", "zero-address", "otp/"
 OLD_SALT = "old-salt"
 
-_NONE = Issuers()
+_NO_ISSUERS = Issuers()
 
 
 class Store(Engine):
@@ -34,7 +34,7 @@ class Store(Engine):
 
     async def issuers(self, storage: ReadView) -> Issuers:
         raw = await storage.get(ISSUERS)
-        return _NONE if raw is None else self._issuers("", raw)
+        return _NO_ISSUERS if raw is None else self._issuers("", raw)
 
     def save_issuers(self, storage: View, issuers: Issuers) -> None:
         storage.put(ISSUERS, issuers.encode())
@@ -43,7 +43,7 @@ class Store(Engine):
         raw = await storage.get(ROLES + name)
         return None if raw is None else self._roles(name, raw)
 
-    async def zero_address(self, storage: ReadView) -> list[str]:
+    async def zero_address_roles(self, storage: ReadView) -> list[str]:
         """Return the names of the roles that may issue one-time passwords for any IP address."""
         raw = await storage.get(ZERO_ADDRESS)
         return [] if raw is None else list(orjson.loads(raw))

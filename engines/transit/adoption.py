@@ -12,31 +12,31 @@ from typing import Any
 import orjson
 from pybase64 import b64encode_as_string
 
-from ...framework.adoption import NewMount, OldMount, reported
+from ...framework.adoption import NewMount, OldMount, skip_on_error
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest
 from ...framework.storage import View
 from . import backup_format
 from .imports import WRAPPING_KEY
 from .named_key import CONVERGENT, Key
-from .store import CACHE, POLICIES, SETTINGS, Keys
+from .store import CACHE, POLICIES, SETTINGS, KeyStore
 
 _OLD_WRAPPING_KEY = "import/wrapping-key"
 _EXTERNAL = 10_000
 _VAULT_MANAGED, _VAULT_HMAC = 10, 11
 _HMAC_SIZE = 32
-_DECRYPTS_ONLY = 2  # Its ciphertexts decrypt in the same way as those of version 3.
+_LEGACY_CONVERGENT_VERSION = 2  # Its ciphertexts decrypt in the same way as those of version 3.
 
 
-async def adopt(engine: Keys, old: OldMount, new: NewMount) -> None:
+async def adopt(engine: KeyStore, old: OldMount, new: NewMount) -> None:
     """Migrate the Vault or OpenBao transit mount ``old`` to ``new``, and report keys that cannot be converted."""
     for entry in (SETTINGS, CACHE):
         if (stored := old.json(entry)) is not None:
             await new.put(entry, orjson.dumps(stored["size"] if entry == CACHE else stored))
     for storage_key in old.keys(POLICIES):
         name = storage_key.removeprefix(POLICIES)
-        with reported(new, f"keys/{name}"):
-            key = await _key(old, new, name, old.json(storage_key))
+        with skip_on_error(new, f"keys/{name}"):
+            key = await _convert_key(old, new, name, old.json(storage_key))
             if name == _OLD_WRAPPING_KEY:
                 await new.put(WRAPPING_KEY, key.latest.material)
                 continue
@@ -50,7 +50,7 @@ async def adopt(engine: Keys, old: OldMount, new: NewMount) -> None:
     await new.run(engine.setup)
 
 
-async def _key(old: OldMount, new: NewMount, name: str, policy: dict[str, Any]) -> Key:
+async def _convert_key(old: OldMount, new: NewMount, name: str, policy: dict[str, Any]) -> Key:
     """Convert a stored Vault key (``policy``) and its archive. Raises InvalidRequest if it cannot be migrated."""
     kind = policy.get("type") or 0
     if kind == _EXTERNAL or (old.is_vault and kind == _VAULT_MANAGED):
@@ -63,25 +63,25 @@ async def _key(old: OldMount, new: NewMount, name: str, policy: dict[str, Any]) 
     archived = (old.json(f"archive/{name}") or {}).get("keys") or []
     entries = [*policy["keys"].values(), *archived]
     for entry in entries:
-        _complete(entry)
+        _fill_legacy_fields(entry)
     if policy.get("convergent_encryption"):
         if policy.get("convergent_version") != -1:
             for entry in entries:
                 entry["convergent_version"] = policy["convergent_version"]
             policy["convergent_version"] = -1
-        outdated = [entry for entry in entries if entry.get("convergent_version") == _DECRYPTS_ONLY]
+        outdated = [entry for entry in entries if entry.get("convergent_version") == _LEGACY_CONVERGENT_VERSION]
         for entry in outdated:
             entry["convergent_version"] = CONVERGENT
         if outdated:
-            new.leave(f"keys/{name}", "what it encrypts gets other ciphertexts than before; the old ones decrypt")
+            new.retire(f"keys/{name}", "what it encrypts gets other ciphertexts than before; the old ones decrypt")
     key = await backup_format.parse(policy, archived)
-    return key.changed(name=name, restore_info=backup_format.info_of(policy.get("restore_info")))
+    return key.changed(name=name, restore_info=backup_format.parse_info(policy.get("restore_info")))
 
 
-def _complete(entry: dict[str, Any]) -> None:
+def _fill_legacy_fields(entry: dict[str, Any]) -> None:
     """Add the creation time and the HMAC key to a key version from an old Vault release, if they are missing."""
     if not any(entry.get(name) for name in ("key", "ec_x", "rsa_key", "rsa_public_key", "public_key")):
         return  # A placeholder for a version that does not exist.
-    if entry.get("time") in (None, backup_format.NEVER):
+    if entry.get("time") in (None, backup_format.ZERO_TIME):
         entry["time"] = rfc3339(entry.get("creation_time") or 0)
     entry["hmac_key"] = entry.get("hmac_key") or b64encode_as_string(secrets.token_bytes(_HMAC_SIZE))

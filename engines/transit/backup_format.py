@@ -21,9 +21,9 @@ from pybase64 import b64encode_as_string
 from ...framework.base64text import decode
 from ...framework.clock import parse_rfc3339, rfc3339, utc_rfc3339
 from ...framework.errors import InvalidRequest
-from ...framework.offload import make, run_in_thread
+from ...framework.offload import run_in_thread, run_keygen
 from ..rsa_keys import is_consistent
-from .key_material import check_pair, check_size
+from .key_material import check_public_key_type, check_size
 from .keytypes import KEY_TYPES, KeyType, pkcs8
 from .named_key import CONVERGENT, COUNTER_HMAC, HKDF_SHA256, Key, PublicKey, Version, public_text
 
@@ -34,22 +34,22 @@ _TYPES = {
     "ecdsa-p384": 6, "ecdsa-p521": 7, "aes128-gcm96": 8, "rsa-3072": 9, "hmac": 10, "xchacha20-poly1305": 11,
     "aes128-cmac": 12, "aes256-cmac": 13,
 }  # fmt: skip
-_NAMES = {number: name for name, number in _TYPES.items()}
+_TYPE_NAMES = {number: name for name, number in _TYPES.items()}
 _VAULT_HMAC = 11  # OpenBao uses this number for XChaCha20. Only HMAC keys have a key_size.
 
 _KDFS = {COUNTER_HMAC: 0, HKDF_SHA256: 1}
 _CURVES: dict[str, ec.EllipticCurve] = {
     "ecdsa-p256": ec.SECP256R1(), "ecdsa-p384": ec.SECP384R1(), "ecdsa-p521": ec.SECP521R1(),
 }  # fmt: skip
-NEVER = "0001-01-01T00:00:00Z"
-_NANOSECONDS = 1_000_000_000
+ZERO_TIME = "0001-01-01T00:00:00Z"
+_NANOSECONDS_PER_SECOND = 1_000_000_000
 
 
 def dump(key: Key) -> str:
     """Export ``key`` with all its versions and their secrets."""
     entries = {number: _dump_version(version) for number, version in sorted(key.versions.items())}
     oldest = key.min_available_version
-    archived = [entries.get(number) or _entry() for number in range(oldest, key.latest_version + 1)]
+    archived = [entries.get(number) or _version_entry() for number in range(oldest, key.latest_version + 1)]
     policy = {
         "name": key.name,
         **({"key_size": key.key_size} if key.key_size else {}),
@@ -72,7 +72,7 @@ def dump(key: Key) -> str:
         "allow_plaintext_backup": key.allow_plaintext_backup,
         "version_template": "",
         "storage_prefix": "",
-        "auto_rotate_period": key.auto_rotate_period * _NANOSECONDS,
+        "auto_rotate_period": key.auto_rotate_period * _NANOSECONDS_PER_SECOND,
         "Imported": key.imported_key,
         "AllowImportedKeyRotation": key.allow_rotation,
         "soft_deleted": key.soft_deleted,
@@ -103,42 +103,42 @@ def _decode_backup(backup: str) -> tuple[Any, Any]:
 async def parse(policy: Mapping[str, Any], archived: Sequence[Mapping[str, Any]]) -> Key:
     """Build the key with these settings and versions. Raises InvalidRequest if they are damaged or inconsistent."""
     try:
-        key = await run_in_thread(_parse, policy, archived)
+        key = await run_in_thread(_parse_key, policy, archived)
     # The error could contain a secret.
     except (ValueError, TypeError, LookupError, AttributeError, ArithmeticError, RecursionError):
         raise InvalidRequest("it is damaged") from None
     # Each version is a separate job in the thread pool, so the work stops when the request times out or is cancelled.
     for version in key.versions.values():
         private = version.private if version.material and key.type.family == "rsa" else None
-        if isinstance(private, rsa.RSAPrivateKey) and not await make(is_consistent, private):
+        if isinstance(private, rsa.RSAPrivateKey) and not await run_keygen(is_consistent, private):
             raise InvalidRequest("the halves of a pair do not go together")
     return key
 
 
-def _parse(policy: Mapping[str, Any], archived: Sequence[Mapping[str, Any]]) -> Key:
+def _parse_key(policy: Mapping[str, Any], archived: Sequence[Mapping[str, Any]]) -> Key:
     """Build a Key from a backup's policy and archived versions, without the slow RSA consistency check."""
-    type_ = _type(policy)
-    latest = _number(policy, "latest_version")
-    min_decryption = _number(policy, "min_decryption_version") or 1
-    min_encryption = _number(policy, "min_encryption_version")
-    min_available = _number(policy, "min_available_version")
+    type_ = _parse_key_type(policy)
+    latest = _int_field(policy, "latest_version")
+    min_decryption = _int_field(policy, "min_decryption_version") or 1
+    min_encryption = _int_field(policy, "min_encryption_version")
+    min_available = _int_field(policy, "min_available_version")
     if not latest >= 1 or min_decryption > latest or min_encryption > latest or min_available > min_decryption:
         raise InvalidRequest("its minimum versions and its latest version contradict each other")
     derived, convergent = bool(policy.get("derived")), bool(policy.get("convergent_encryption"))
-    if (derived and not type_.derives) or (convergent and not (derived and type_.converges)):
+    if (derived and not type_.derives) or (convergent and not (derived and type_.supports_convergent)):
         raise InvalidRequest(f"keys of type {type_.name} are not derived")
     # OpenBao marks imported Ed25519 keys like other imported keys, and then cannot sign with them.
     kdf = COUNTER_HMAC if derived and type_.encrypts and not policy.get("kdf") else HKDF_SHA256
-    first = _number(policy, "archive_min_version")
+    first = _int_field(policy, "archive_min_version")
     entries = {first + index: entry for index, entry in enumerate(archived)}
     entries |= {int(number): entry for number, entry in (policy.get("keys") or {}).items()}
-    convergent_version = _number(policy, "convergent_version", least=-1)
+    convergent_version = _int_field(policy, "convergent_version", minimum=-1)
     versions: dict[int, Version] = {}
     for number in range(latest, max(min_available, 1) - 1, -1):  # versions before a gap cannot be restored
-        if number not in entries or entries[number].get("time") in (None, NEVER):
+        if number not in entries or entries[number].get("time") in (None, ZERO_TIME):
             break
         versions[number] = _load_version(
-            type_, entries[number], convergent=convergent, nonces=convergent_version, kdf=kdf
+            type_, entries[number], convergent=convergent, convergent_version=convergent_version, kdf=kdf
         )
     oldest = min(versions, default=latest + 1)
     if oldest > min_decryption:
@@ -152,7 +152,7 @@ def _parse(policy: Mapping[str, Any], archived: Sequence[Mapping[str, Any]]) -> 
         min_encryption,
         oldest if oldest > 1 else min_available,
         key_size=len(versions[latest].material) if type_.name == "hmac" else 0,
-        auto_rotate_period=_number(policy, "auto_rotate_period") // _NANOSECONDS,
+        auto_rotate_period=_int_field(policy, "auto_rotate_period") // _NANOSECONDS_PER_SECOND,
         derived=derived,
         convergent_encryption=convergent,
         exportable=bool(policy.get("exportable")),
@@ -161,40 +161,40 @@ def _parse(policy: Mapping[str, Any], archived: Sequence[Mapping[str, Any]]) -> 
         soft_deleted=bool(policy.get("soft_deleted")),
         imported_key=bool(policy.get("Imported")),
         allow_rotation=bool(policy.get("AllowImportedKeyRotation")),
-        backup_info=info_of(policy.get("backup_info")),
+        backup_info=parse_info(policy.get("backup_info")),
     )
 
 
-def info(time: float, version: int) -> dict[str, Any]:
+def make_info(time: float, version: int) -> dict[str, Any]:
     """Return a ``backup_info`` or ``restore_info`` value: the time, and the key's latest version at that time."""
     return {"time": rfc3339(time), "version": version}
 
 
-def info_of(stored: Mapping[str, Any] | None) -> dict[str, Any] | None:
+def parse_info(stored: Mapping[str, Any] | None) -> dict[str, Any] | None:
     """Parse the ``backup_info`` or ``restore_info`` of a backup. Returns None if it is missing."""
-    return info(parse_rfc3339(stored["time"]), _number(stored, "version")) if stored else None
+    return make_info(parse_rfc3339(stored["time"]), _int_field(stored, "version")) if stored else None
 
 
-def _type(policy: Mapping[str, Any]) -> KeyType:
+def _parse_key_type(policy: Mapping[str, Any]) -> KeyType:
     number = policy.get("type", 0)
-    name = "hmac" if number == _VAULT_HMAC and policy.get("key_size") else _NAMES.get(number)
+    name = "hmac" if number == _VAULT_HMAC and policy.get("key_size") else _TYPE_NAMES.get(number)
     if name is None:
         raise InvalidRequest("its key type is unknown")
     return KEY_TYPES[name]
 
 
-def _number(mapping: Mapping[str, Any], name: str, *, least: int = 0) -> int:
+def _int_field(mapping: Mapping[str, Any], name: str, *, minimum: int = 0) -> int:
     """Return the integer field ``name``, or 0 if it is missing. Raises InvalidRequest if it is out of range."""
     value = mapping.get(name) or 0
-    if type(value) is not int or not least <= value < 2**63:
+    if type(value) is not int or not minimum <= value < 2**63:
         raise InvalidRequest(f"{name} is not a valid number")
     return value
 
 
-def _entry(**values: Any) -> dict[str, Any]:
+def _version_entry(**values: Any) -> dict[str, Any]:
     """Return the backup entry for a key version, with empty defaults for the fields that are not in ``values``."""
     return {
-        "key": None, "hmac_key": None, "time": NEVER, "ec_x": None, "ec_y": None, "ec_d": None, "rsa_key": None,
+        "key": None, "hmac_key": None, "time": ZERO_TIME, "ec_x": None, "ec_y": None, "ec_d": None, "rsa_key": None,
         "rsa_public_key": None, "public_key": "", "convergent_version": 0, "creation_time": 0,
         "certificate_chain": None, "external_key_ref": "",
     } | values  # fmt: skip
@@ -202,7 +202,7 @@ def _entry(**values: Any) -> dict[str, Any]:
 
 def _dump_version(version: Version) -> dict[str, Any]:
     dumpers = {"": _dump_symmetric, "ed25519": _dump_ed25519, "ecdsa": _dump_ecdsa, "rsa": _dump_rsa}
-    return _entry(
+    return _version_entry(
         hmac_key=b64encode_as_string(version.hmac_key),
         time=version.created,
         creation_time=int(parse_rfc3339(version.created)),
@@ -212,12 +212,17 @@ def _dump_version(version: Version) -> dict[str, Any]:
     )
 
 
-def _load_version(type_: KeyType, entry: Mapping[str, Any], *, convergent: bool, nonces: int, kdf: str) -> Version:
+def _load_version(
+    type_: KeyType, entry: Mapping[str, Any], *, convergent: bool, convergent_version: int, kdf: str
+) -> Version:
     """Parse a key version from a backup entry. Raises InvalidRequest if it is unsupported or incomplete.
 
     ``convergent_version`` applies to all versions of the key, or is -1 if each version has its own.
     """
-    if convergent and (entry.get("convergent_version") if nonces == -1 else nonces) != CONVERGENT:
+    if (
+        convergent
+        and (entry.get("convergent_version") if convergent_version == -1 else convergent_version) != CONVERGENT
+    ):
         raise InvalidRequest(f"only convergent encryption of version {CONVERGENT} is supported")
     loaders: dict[str, Callable[[KeyType, Mapping[str, Any]], tuple[bytes, PublicKey | None]]] = {
         "": _load_symmetric, "ed25519": _load_ed25519, "ecdsa": _load_ecdsa, "rsa": _load_rsa,
@@ -304,7 +309,7 @@ def _load_rsa(type_: KeyType, entry: Mapping[str, Any]) -> tuple[bytes, PublicKe
     numbers = entry.get("rsa_key") or entry["rsa_public_key"]
     public = rsa.RSAPublicNumbers(numbers["E"], numbers["N"])
     key = public.public_key()
-    check_pair(type_, key)
+    check_public_key_type(type_, key)
     if not entry.get("rsa_key"):
         return b"", key
     d, (p, q) = numbers["D"], numbers["Primes"]

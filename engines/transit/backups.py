@@ -13,12 +13,12 @@ from ...framework.routes import read, update
 from . import backup_format
 from .keytypes import EXTERNAL
 from .named_key import Key
-from .store import KeyName, Keys
+from .store import KeyName, KeyStore
 
-_NAME = re.compile(r"\w(?:[\w.-]*\w)?", re.ASCII)
+_KEY_NAME_PATTERN = re.compile(r"\w(?:[\w.-]*\w)?", re.ASCII)
 
 
-def _lost(key: Key, backup: Key) -> str:
+def _lost_versions(key: Key, backup: Key) -> str:
     """Return the comma-separated version numbers of ``key`` that would be lost if ``backup`` replaced it."""
     kept = {number: (version.material, version.public_bytes) for number, version in backup.versions.items()}
     lost = [n for n, version in key.versions.items() if kept.get(n) != (version.material, version.public_bytes)]
@@ -31,14 +31,14 @@ class Backup(Params):
     force: Annotated[bool, Field("Replace an existing key of this name.")] = False
 
 
-class BackupRoutes(Keys):
+class BackupRoutes(KeyStore):
     @read("backup/{name}", writes=True)
     async def back_up_key(self, req: Request, p: KeyName) -> dict[str, Any]:
         """Back up a key with all its versions, in plaintext.
 
         The key must be exportable and must allow plaintext backups.
         """
-        key = await self.need(req.storage, p.name, f'key "{p.name}" not found', NotFound)
+        key = await self.require_key(req.storage, p.name, f'key "{p.name}" not found', NotFound)
         key.check_usable()
         if not key.exportable:
             raise InvalidRequest("exporting is disallowed on the policy")
@@ -46,7 +46,7 @@ class BackupRoutes(Keys):
             raise InvalidRequest("plaintext backup is disallowed on the policy")
         if key.type is EXTERNAL:
             raise InvalidRequest("an external key cannot be backed up, because it is outside the server")
-        key = key.changed(backup_info=backup_format.info(self.clock.time(), key.latest_version))
+        key = key.changed(backup_info=backup_format.make_info(self.clock.time(), key.latest_version))
         self.save(req.storage, key)
         return {"backup": await run_in_thread(backup_format.dump, key)}
 
@@ -59,14 +59,14 @@ class BackupRoutes(Keys):
         name = p.name or key.name
         if "/" in name:
             raise InvalidRequest("key names cannot be paths")
-        if not _NAME.fullmatch(name):
+        if not _KEY_NAME_PATTERN.fullmatch(name):
             raise InvalidRequest("a key name has letters, digits, and _ - . between them")
         existing_key = await self.find(req.storage, name)
         if existing_key and not p.force:
             raise InvalidRequest(f'key "{name}" already exists')
-        restored = backup_format.info(self.clock.time(), key.latest_version)
+        restored = backup_format.make_info(self.clock.time(), key.latest_version)
         self.save(req.storage, key.changed(name=name, restore_info=restored))
-        if existing_key and (lost := _lost(existing_key, key)):
+        if existing_key and (lost := _lost_versions(existing_key, key)):
             warning = f'the backup lacked versions of the key "{name}" that are gone now: {lost}'
             return Response(warnings=[warning])
         return None

@@ -14,12 +14,12 @@ from ...framework.params import Field, Params
 from ...framework.wire import LIST, STRING, Wire, type_name
 
 Item = Mapping[str, Any]
-Work = Callable[[Item], dict[str, Any]]
+ItemHandler = Callable[[Item], dict[str, Any]]
 """Returns the result of one item, or raises InvalidRequest."""
-Thread = Callable[..., Awaitable[Any]]
+ThreadRunner = Callable[..., Awaitable[Any]]
 """Runs slow work in a thread, off the event loop. See ``framework/offload.py``."""
 
-_TURN = 0.005  # Yield to other requests after this long.
+_TIME_SLICE_SECONDS = 0.005  # Yield to other requests after this long.
 _BATCH = Wire("slice", {"type": "array", "items": {"type": "object"}}, LIST.parse, lambda: None)
 
 
@@ -40,18 +40,18 @@ SIGNATURE_CONTEXT = "signature_context"
 NO_SIGNATURE_CONTEXT = "Ed25519 keys sign without a context (RFC 8032)"
 
 
-def text(item: Item, name: str) -> str:
+def text_field(item: Item, name: str) -> str:
     """Return a string field of a batch item, or "" if it is missing. Raises InvalidRequest if it is not convertible."""
     value = item.get(name, "")
-    return value if type(value) is str else _parse(STRING, name, value)
+    return value if type(value) is str else _parse_field(STRING, name, value)
 
 
-def number(item: Item, name: str, wire: Wire) -> Any:
+def typed_field(item: Item, name: str, wire: Wire) -> Any:
     """Return a field of a batch item parsed as ``wire``, or its zero value if missing. Raises InvalidRequest."""
-    return _parse(wire, name, item.get(name))
+    return _parse_field(wire, name, item.get(name))
 
 
-def input_of(item: Item, problem: str = "missing input") -> bytes:
+def item_input(item: Item, problem: str = "missing input") -> bytes:
     """Return the decoded ``input`` of a batch item. Raises InvalidRequest with the message ``problem`` if it is
     missing.
     """
@@ -59,17 +59,17 @@ def input_of(item: Item, problem: str = "missing input") -> bytes:
         raise InvalidRequest(f"{SIGNATURE_CONTEXT} is not supported: {NO_SIGNATURE_CONTEXT}")
     if "input" not in item:
         raise InvalidRequest(problem)
-    return decode_input(text(item, "input"))
+    return decode_input(text_field(item, "input"))
 
 
-def _parse(wire: Wire, name: str, value: Any) -> Any:
+def _parse_field(wire: Wire, name: str, value: Any) -> Any:
     try:
         return wire.zero() if value is None else wire.parse(value)
     except (TypeError, ValueError, OverflowError) as error:
         raise InvalidRequest(f"error converting input for field {name!r}: {error}") from None
 
 
-def check(items: list[Any]) -> None:
+def validate_batch(items: list[Any]) -> None:
     """Raise InvalidRequest unless ``items`` is a non-empty list of objects."""
     if not items:
         raise InvalidRequest("missing batch input to process")
@@ -78,21 +78,21 @@ def check(items: list[Any]) -> None:
             raise InvalidRequest(f"failed to parse batch input: [{index}] expected a map, got {type_name(item)!r}")
 
 
-def require(items: list[Any], name: str, problem: str) -> None:
+def require_field(items: list[Any], name: str, problem: str) -> None:
     """Raise InvalidRequest if the batch is invalid, or if an item lacks the field ``name``."""
-    check(items)
+    validate_batch(items)
     for index, item in enumerate(items):
         if name not in item:
             raise InvalidRequest(f"failed to parse batch input: '[{index}].{name}' {problem}")
 
 
-async def answer(
+async def process_batch(
     items: list[Any],
-    work: Work,
+    work: ItemHandler,
     *,
     code: int | None = None,
     failure: Item | None = None,
-    thread: Thread | None = None,
+    thread: ThreadRunner | None = None,
 ) -> Response:
     """Call ``work`` for each item, and return a response with the results, each with its item's ``reference``.
 
@@ -100,13 +100,13 @@ async def answer(
     ``failure`` is merged into the result of a failed item. If ``thread`` is given, it runs the work off the event loop.
     Raises InvalidRequest if the batch is invalid.
     """
-    check(items)
+    validate_batch(items)
     results: list[dict[str, Any]] = []
     arguments = iter(items), work, failure or {}
     while len(results) < len(items):
         if results:
             await asyncio.sleep(0)
-        results += await thread(_results, *arguments) if thread else _results(*arguments)
+        results += await thread(_process_time_slice, *arguments) if thread else _process_time_slice(*arguments)
     failed = sum("error" in result for result in results)
     response = Response(data={"batch_results": results})
     if failed and code is not None:
@@ -120,10 +120,10 @@ async def answer(
     return response
 
 
-def _results(items: Iterator[Item], work: Work, failure: Item) -> list[dict[str, Any]]:
+def _process_time_slice(items: Iterator[Item], work: ItemHandler, failure: Item) -> list[dict[str, Any]]:
     """Process items until the time slice is used up, and return their results."""
     results = []
-    deadline = perf_counter() + _TURN
+    deadline = perf_counter() + _TIME_SLICE_SECONDS
     for item in items:
         try:
             result = work(item)

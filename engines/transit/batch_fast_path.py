@@ -21,7 +21,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from pybase64 import b64decode, b64encode
 
 from ...framework.errors import InvalidRequest
-from .encryption import Symmetric, sealer
+from .encryption import SymmetricCipher, get_cipher
 from .keytypes import EXTERNAL
 from .named_key import Key, Version
 
@@ -57,7 +57,7 @@ async def decrypt(key: Key, items: list[Any]) -> dict[str, Any] | None:
         if match is None:
             return None
         prefix = match[0]
-        version, _ = key.split(prefix, "ciphertext")
+        version, _ = key.split_versioned(prefix, "ciphertext")
         aead = _aead(key, key.versions[version])
     except (IndexError, InvalidRequest, KeyError, TypeError, ValueError):
         return None
@@ -84,7 +84,7 @@ async def sign(key: Key, requested_version: int, items: list[Any]) -> dict[str, 
     if key.type.family != "ed25519" or key.derived or key.soft_deleted:
         return None
     try:
-        version = key.version_for(requested_version, "signing")
+        version = key.select_version(requested_version, "signing")
         private = key.versions[version].private
     except (InvalidRequest, KeyError):
         return None
@@ -97,12 +97,12 @@ async def sign(key: Key, requested_version: int, items: list[Any]) -> dict[str, 
     return await _process(items, "input", sign_chunk, _SIGNATURES_PER_CHUNK)
 
 
-def _aead(key: Key, version: Version) -> Symmetric | None:
+def _aead(key: Key, version: Version) -> SymmetricCipher | None:
     """Return the cipher of a version, or None if the key is derived, external, or not a symmetric encryption key."""
     if key.derived or key.soft_deleted or not key.type.encrypts or key.type is EXTERNAL:
         return None
-    cipher = sealer(key, version, b"")
-    return cipher if isinstance(cipher, Symmetric) else None
+    cipher = get_cipher(key, version, b"")
+    return cipher if isinstance(cipher, SymmetricCipher) else None
 
 
 async def _process(

@@ -15,13 +15,13 @@ from ...framework.errors import InvalidRequest
 from ...framework.messages import Request
 from ...framework.params import Field
 from ...framework.routes import update
-from .external import opened, thread
+from .external import resolve_external_keys, thread_runner
 from .named_key import Key, PrivateKey, Version
-from .store import KeyName, Keys
+from .store import KeyName, KeyStore
 
-LONGEST_CHAIN = 1 << 18
+MAX_CHAIN_LENGTH = 1 << 18
 """Maximum length of a PEM chain in characters: about eight times that of a dozen certificates."""
-_DAMAGED = (TypeError, KeyError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType)
+_EXTENSION_ERRORS = (TypeError, KeyError, x509.DuplicateExtension, x509.UnsupportedGeneralNameType)
 """What ``cryptography`` raises for extensions that it cannot read, besides ValueError."""
 
 
@@ -37,25 +37,25 @@ class ChainParams(KeyName):
     certificate_chain: Annotated[str, Field("Certificates in PEM: first that of the key, then each issuer's.")] = ""
 
 
-class CertificateRoutes(Keys):
+class CertificateRoutes(KeyStore):
     @update("keys/{name}/csr", writes=False)
     async def csr(self, req: Request, p: CsrParams) -> dict[str, Any]:
         """Create a certificate signing request (RFC 2986) for a key."""
-        key = await opened(await self._pair(req, p.name), self.context.system)
+        key = await resolve_external_keys(await self._require_signing_key(req, p.name), self.context.system)
         key.check_usable()
-        version = _version(key, p, "could not create the csr")
-        key.version_for(p.version, "signing")
-        template = _template(p.csr) if p.csr else None
-        request = await thread(key.type)(_request, version.private, template)
+        version = _select_version(key, p, "could not create the csr")
+        key.select_version(p.version, "signing")
+        template = _parse_csr_template(p.csr) if p.csr else None
+        request = await thread_runner(key.type)(_build_csr, version.private, template)
         return {"name": p.name, "type": key.type.name, "csr": request.public_bytes(Encoding.PEM).decode()}
 
     @update("keys/{name}/set-certificate")
     async def set_certificate(self, req: Request, p: ChainParams) -> dict[str, Any]:
         """Store the certificate chain of a key."""
-        key = await self._pair(req, p.name)
-        chain = _chain(p.certificate_chain)
-        version = _version(key, p, "failed to persist certificate chain")
-        if problem := _misfit(chain, version):
+        key = await self._require_signing_key(req, p.name)
+        chain = _parse_chain(p.certificate_chain)
+        version = _select_version(key, p, "failed to persist certificate chain")
+        if problem := _chain_mismatch(chain, version):
             raise InvalidRequest(f"failed to persist certificate chain: {problem}")
         number = p.version or key.latest_version
         certified = replace(
@@ -65,9 +65,9 @@ class CertificateRoutes(Keys):
         chain_text = dict.fromkeys(("certificate_chain", "certificate-chain"), p.certificate_chain)  # OpenBao, Vault
         return {"name": p.name, "type": key.type.name, **chain_text}
 
-    async def _pair(self, req: Request, name: str) -> Key:
+    async def _require_signing_key(self, req: Request, name: str) -> Key:
         """Return the key ``name``. Raises InvalidRequest unless it exists, can sign and is not derived."""
-        key = await self.need(req.storage, name, f"key with provided name '{name}' not found")
+        key = await self.require_key(req.storage, name, f"key with provided name '{name}' not found")
         if not key.type.signs:
             raise InvalidRequest(f"key type '{key.type.name}' does not support signing")
         if key.derived:
@@ -75,7 +75,7 @@ class CertificateRoutes(Keys):
         return key
 
 
-def _version(key: Key, p: CsrParams | ChainParams, error_prefix: str) -> Version:
+def _select_version(key: Key, p: CsrParams | ChainParams, error_prefix: str) -> Version:
     """Return the requested key version, by default the latest. Raises InvalidRequest if it is missing or too old."""
     number = p.version if "version" in p.given else key.latest_version
     if number not in key.versions or number < key.min_decryption_version:
@@ -83,14 +83,14 @@ def _version(key: Key, p: CsrParams | ChainParams, error_prefix: str) -> Version
     return key.versions[number]
 
 
-def _template(text: str) -> x509.CertificateSigningRequest:
+def _parse_csr_template(text: str) -> x509.CertificateSigningRequest:
     try:
         return x509.load_pem_x509_csr(text.encode())
     except ValueError:
         raise InvalidRequest("could not decode PEM CSR") from None
 
 
-def _request(key: PrivateKey, template: x509.CertificateSigningRequest | None) -> x509.CertificateSigningRequest:
+def _build_csr(key: PrivateKey, template: x509.CertificateSigningRequest | None) -> x509.CertificateSigningRequest:
     """Create a CSR signed with ``key``, copying the subject and extensions from ``template`` if there is one."""
     builder = x509.CertificateSigningRequestBuilder()
     if template is None:
@@ -100,12 +100,12 @@ def _request(key: PrivateKey, template: x509.CertificateSigningRequest | None) -
             builder = builder.subject_name(template.subject)
             for extension in template.extensions:
                 builder = builder.add_extension(extension.value, extension.critical)
-        except (ValueError, *_DAMAGED) as error:
+        except (ValueError, *_EXTENSION_ERRORS) as error:
             raise InvalidRequest(f"could not create the csr: {error}") from None
-    return builder.sign(key, _hash(key))
+    return builder.sign(key, _hash_for_key(key))
 
 
-def _hash(key: PrivateKey) -> hashes.SHA256 | hashes.SHA384 | hashes.SHA512 | None:
+def _hash_for_key(key: PrivateKey) -> hashes.SHA256 | hashes.SHA384 | hashes.SHA512 | None:
     """Choose a hash as strong as the key. None for Ed25519, which has its own."""
     if isinstance(key, Ed25519PrivateKey):
         return None
@@ -114,9 +114,9 @@ def _hash(key: PrivateKey) -> hashes.SHA256 | hashes.SHA384 | hashes.SHA512 | No
     return hashes.SHA256()
 
 
-def _chain(text: str) -> list[x509.Certificate]:
-    if len(text) > LONGEST_CHAIN:
-        raise InvalidRequest(f"a certificate chain has at most {LONGEST_CHAIN} characters")
+def _parse_chain(text: str) -> list[x509.Certificate]:
+    if len(text) > MAX_CHAIN_LENGTH:
+        raise InvalidRequest(f"a certificate chain has at most {MAX_CHAIN_LENGTH} characters")
     if not text:
         raise InvalidRequest("provided certificate chain did not contain any valid PEM encoded certificate")
     try:
@@ -125,22 +125,22 @@ def _chain(text: str) -> list[x509.Certificate]:
         raise InvalidRequest("could not decode a PEM block in the certificate chain") from None
 
 
-def _misfit(chain: list[x509.Certificate], version: Version) -> str:
+def _chain_mismatch(chain: list[x509.Certificate], version: Version) -> str:
     """Return why ``chain`` is not valid for this key version, or an empty string if it is."""
     leaf, last = chain[0], chain[-1]
-    if _for_issuers(leaf):
+    if _is_ca_certificate(leaf):
         return "certificate in the first element is not a valid leaf certificate"
-    if len(chain) > 1 and not _for_issuers(last):
+    if len(chain) > 1 and not _is_ca_certificate(last):
         return "certificate in the last element is not a valid CA certificate"
     if _spki(leaf.public_key()) != _spki(version.public):
         return "leaf certificate public key does not match the selected key version"
     return ""
 
 
-def _for_issuers(certificate: x509.Certificate) -> bool:
+def _is_ca_certificate(certificate: x509.Certificate) -> bool:
     try:
         return certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
-    except (x509.ExtensionNotFound, ValueError, *_DAMAGED):
+    except (x509.ExtensionNotFound, ValueError, *_EXTENSION_ERRORS):
         return False
 
 

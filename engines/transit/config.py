@@ -10,12 +10,12 @@ from ...framework.errors import InvalidRequest
 from ...framework.messages import Request, Response
 from ...framework.params import Field, NoParams, Params
 from ...framework.routes import read, update
-from .keys import SHORTEST_PERIOD
+from .keys import MIN_ROTATION_PERIOD_SECONDS
 from .keytypes import EXTERNAL
 from .named_key import Key
-from .store import CACHE, SETTINGS, KeyName, Keys
+from .store import CACHE, SETTINGS, KeyName, KeyStore
 
-_FEWEST = 10  # Number of keys.
+_MIN_CACHE_SIZE = 10  # Number of keys.
 
 
 class KeySettings(KeyName, fields_of=Key):
@@ -30,15 +30,15 @@ class CacheSettings(Params):
     size: Annotated[int, Field("How many keys to cache, at least 10; 0 lets the server decide.")] = 0
 
 
-class ConfigRoutes(Keys):
+class ConfigRoutes(KeyStore):
     @update("keys/{name}/config")
     async def configure_key(self, req: Request, p: KeySettings) -> Response:
         """Change settings of a key. Missing settings keep their values."""
-        key = await self.need(req.storage, p.name, f"no existing key named {p.name} could be found")
-        changes, warnings = _changes(key, p)
+        key = await self.require_key(req.storage, p.name, f"no existing key named {p.name} could be found")
+        changes, warnings = _requested_changes(key, p)
         if changes:
             key = key.changed(**changes)
-            _check(key)
+            _check_min_versions(key)
             self.save(req.storage, key)
         return Response(data=key.describe(), warnings=warnings)
 
@@ -62,14 +62,14 @@ class ConfigRoutes(Keys):
     @update("cache-config")
     async def write_cache(self, req: Request, p: CacheSettings) -> dict[str, Any]:
         """Set how many keys are cached. Other keys are read from storage for each request."""
-        if p.size and p.size < _FEWEST:
-            raise InvalidRequest(f"size must be 0 or a value greater or equal to {_FEWEST}")
+        if p.size and p.size < _MIN_CACHE_SIZE:
+            raise InvalidRequest(f"size must be 0 or a value greater or equal to {_MIN_CACHE_SIZE}")
         req.storage.put(CACHE, orjson.dumps(p.size))
-        self.remember(p.size)
+        self.reset_cache(p.size)
         return {"size": p.size}
 
 
-def _changes(key: Key, p: KeySettings) -> tuple[dict[str, Any], list[str]]:
+def _requested_changes(key: Key, p: KeySettings) -> tuple[dict[str, Any], list[str]]:
     """Return the key settings that the request changes, and warnings. Raises InvalidRequest if a value is invalid."""
     warnings, changes = [], {}
     for name in p.given & KeySettings.specs.keys() - {"name"}:
@@ -91,12 +91,12 @@ def _changes(key: Key, p: KeySettings) -> tuple[dict[str, Any], list[str]]:
             raise InvalidRequest(f"cannot set {label} of {value}, latest key version is {key.latest_version}")
     if changes.get("auto_rotate_period") and key.type is EXTERNAL:
         raise InvalidRequest("auto rotate period must be disabled on external keys")
-    if 0 < changes.get("auto_rotate_period", 0) < SHORTEST_PERIOD:
+    if 0 < changes.get("auto_rotate_period", 0) < MIN_ROTATION_PERIOD_SECONDS:
         raise InvalidRequest("auto rotate period must be 0 to disable or at least an hour")
     return changes, warnings
 
 
-def _check(key: Key) -> None:
+def _check_min_versions(key: Key) -> None:
     """Raise InvalidRequest if the minimum versions of a key contradict each other."""
     decryption, encryption = key.min_decryption_version, key.min_encryption_version
     if encryption and encryption < decryption:

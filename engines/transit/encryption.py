@@ -23,7 +23,7 @@ from ...framework.errors import InvalidRequest
 from .keytypes import EXTERNAL
 from .named_key import Key, Version
 
-_DERIVED_KEPT = 64  # Cached contexts per key version.
+_DERIVED_CACHE_SIZE = 64  # Cached contexts per key version.
 
 
 class Aead(Protocol):
@@ -45,17 +45,17 @@ class XChaCha20Poly1305:
         return sealed + tag
 
     def decrypt(self, nonce: bytes, data: bytes, associated_data: bytes | None) -> bytes:
-        if len(data) < _TAG:
+        if len(data) < _TAG_BYTES:
             raise InvalidTag
         cipher = ChaCha20_Poly1305.new(key=self._key, nonce=nonce)
         cipher.update(associated_data or b"")
         try:
-            return cipher.decrypt_and_verify(data[:-_TAG], data[-_TAG:])
+            return cipher.decrypt_and_verify(data[:-_TAG_BYTES], data[-_TAG_BYTES:])
         except ValueError:
             raise InvalidTag from None
 
 
-_TAG = 16
+_TAG_BYTES = 16
 _CIPHERS: dict[str, tuple[Callable[[bytes], Aead], int]] = {
     "aes128-gcm96": (AESGCM, 12),
     "aes256-gcm96": (AESGCM, 12),
@@ -64,7 +64,7 @@ _CIPHERS: dict[str, tuple[Callable[[bytes], Aead], int]] = {
 }
 
 
-class Sealer(Protocol):
+class Cipher(Protocol):
     """Encrypts (``seal``) and decrypts (``open``) with one key version. ``associated_data`` is None if there is
     none.
     """
@@ -76,7 +76,7 @@ class Sealer(Protocol):
         ...
 
 
-class Symmetric:
+class SymmetricCipher:
     """An AEAD cipher that prepends the nonce to the ciphertext.
 
     With a ``nonce_key``, the nonce is derived from the plaintext (convergent encryption). Otherwise it is random.
@@ -105,7 +105,7 @@ class Symmetric:
             raise InvalidRequest("cipher: message authentication failed") from None
 
 
-class _Derived(Symmetric):
+class _DerivedCipher(SymmetricCipher):
     """The cipher for one context of a derived key.
 
     The same key can be imported into several servers that use different KDFs, so decryption falls back to the other
@@ -124,8 +124,8 @@ class _Derived(Symmetric):
         except InvalidRequest:
             if (version := self._version()) is None:
                 raise
-            other = version.derived_otherwise.derive(self._context, version.type.size)
-            return Symmetric(version.type.name, other, b"").open(sealed, associated_data)
+            other = version.with_other_kdf.derive(self._context, version.type.size)
+            return SymmetricCipher(version.type.name, other, b"").open(sealed, associated_data)
 
 
 _PADDINGS: dict[str, AsymmetricPadding] = {
@@ -135,7 +135,7 @@ _PADDINGS: dict[str, AsymmetricPadding] = {
 }
 
 
-class _Rsa:
+class _RsaCipher:
     """RSA encryption with OAEP or PKCS #1 v1.5 padding. Decryption takes milliseconds."""
 
     __slots__ = ("_name", "_padding", "_version")
@@ -148,7 +148,7 @@ class _Rsa:
         self._padding = scheme
 
     def seal(self, data: bytes, associated_data: bytes | None) -> bytes:
-        self._check(associated_data)
+        self._reject_associated_data(associated_data)
         try:
             return self._version.public.encrypt(data, self._padding)  # type: ignore[union-attr]
         except ValueError:
@@ -157,21 +157,21 @@ class _Rsa:
             ) from None
 
     def open(self, sealed: bytes, associated_data: bytes | None) -> bytes:
-        self._check(associated_data)
+        self._reject_associated_data(associated_data)
         private = self._version.private
         try:
             if isinstance(self._padding, PKCS1v15) and isinstance(private, RSAPrivateKey):
-                return _without_pkcs1v15(private, sealed)
+                return _decrypt_pkcs1v15(private, sealed)
             return private.decrypt(sealed, self._padding)  # type: ignore[union-attr]
         except ValueError:
             raise InvalidRequest("failed to RSA decrypt the ciphertext: crypto/rsa: decryption error") from None
 
-    def _check(self, associated_data: bytes | None) -> None:
+    def _reject_associated_data(self, associated_data: bytes | None) -> None:
         if associated_data:
             raise InvalidRequest(f"'associated_data' provided for non-AEAD cipher suite {self._name}")
 
 
-def _without_pkcs1v15(key: RSAPrivateKey, sealed: bytes) -> bytes:
+def _decrypt_pkcs1v15(key: RSAPrivateKey, sealed: bytes) -> bytes:
     """Decrypt RSA PKCS #1 v1.5, and raise ValueError if the padding is invalid.
 
     OpenSSL would return random bytes instead (implicit rejection), which a client could mistake for the plaintext and
@@ -190,7 +190,7 @@ def _without_pkcs1v15(key: RSAPrivateKey, sealed: bytes) -> bytes:
     return plaintext
 
 
-class _External:
+class _ExternalCipher:
     """A cipher that delegates to a symmetric external key."""
 
     __slots__ = ("_version",)
@@ -199,48 +199,48 @@ class _External:
         self._version = version
 
     def seal(self, data: bytes, associated_data: bytes | None) -> bytes:
-        return self._version.opened.encrypt(data, associated_data or b"")
+        return self._version.external_key.encrypt(data, associated_data or b"")
 
     def open(self, sealed: bytes, associated_data: bytes | None) -> bytes:
-        return self._version.opened.decrypt(sealed, associated_data or b"")
+        return self._version.external_key.decrypt(sealed, associated_data or b"")
 
 
-def sealer(key: Key, version: Version, context: bytes, padding: str = "") -> Sealer:
+def get_cipher(key: Key, version: Version, context: bytes, padding: str = "") -> Cipher:
     """Return the cipher for a key version. ``padding`` only affects RSA keys. Raises InvalidRequest.
 
     Symmetric ciphers are cached on the version, by context for derived keys, because derivation takes longer than
     encryption. RSA and external ciphers only refer to the version, and are not cached.
     """
     if version.type is EXTERNAL:
-        return _External(version)
+        return _ExternalCipher(version)
     if version.type.family == "ecdsa":  # only external keys get here
         raise InvalidRequest(f'external key "{version.external}" is an EC key, so it does not encrypt')
     if version.type.family:
-        return _Rsa(version, padding)
-    cache: dict[bytes, Sealer] = version.kept
+        return _RsaCipher(version, padding)
+    cache: dict[bytes, Cipher] = version.cache
     if not key.derived:
         context = b""
     cipher = cache.get(context)
     if cipher is None:
-        if len(cache) >= _DERIVED_KEPT:
+        if len(cache) >= _DERIVED_CACHE_SIZE:
             cache.clear()
-        cipher = cache[context] = _sealer(key, version, context)
+        cipher = cache[context] = _create_symmetric_cipher(key, version, context)
     return cipher
 
 
-def _sealer(key: Key, version: Version, context: bytes) -> Sealer:
+def _create_symmetric_cipher(key: Key, version: Version, context: bytes) -> Cipher:
     if not key.derived:
-        return Symmetric(version.type.name, version.material, b"")
+        return SymmetricCipher(version.type.name, version.material, b"")
     if not context:
-        raise InvalidRequest(NO_CONTEXT)
+        raise InvalidRequest(MISSING_CONTEXT_MESSAGE)
     size = version.type.size
     if not key.convergent_encryption:
-        return _Derived(version, context)
+        return _DerivedCipher(version, context)
     derived = version.derive(context, size + 32)
-    return Symmetric(version.type.name, derived[:size], derived[size:])
+    return SymmetricCipher(version.type.name, derived[:size], derived[size:])
 
 
-NO_CONTEXT = (
+MISSING_CONTEXT_MESSAGE = (
     "missing 'context' for key derivation; the key was created using a derived key, which means additional, "
     "per-request information must be included in order to perform operations with the key"
 )

@@ -13,22 +13,22 @@ from pybase64 import b64encode_as_string
 
 from ...framework.base64text import decode
 from ...framework.errors import InvalidRequest, PermissionDenied
+from ...framework.kv_backend import noop_handler
 from ...framework.messages import NOT_ASKED, Request, Response, with_warning
 from ...framework.params import Field
 from ...framework.routes import update
-from ...framework.secret_keeper import nothing
 from ...framework.storage import View
 from ...framework.wire import INT
 from . import batch, batch_fast_path
-from .encryption import sealer
-from .external import opened, thread
+from .encryption import get_cipher
+from .external import resolve_external_keys, thread_runner
 from .keys import KeyRoutes
 from .keytypes import EXTERNAL, key_type
-from .named_key import BAD_CONTEXT, Key, versioned
+from .named_key import BAD_CONTEXT, Key, encode_versioned
 from .store import KeyName
 
 _NO_PLAINTEXT, _NO_CIPHERTEXT = "missing plaintext to encrypt", "missing ciphertext to decrypt"
-_OLD_PADDING = "pkcs1v15"
+_PKCS1V15 = "pkcs1v15"
 DATA_KEY_BITS = (128, 256, 512)
 
 _CONTEXT = Field("Context in base64; required for derived keys.")
@@ -85,17 +85,19 @@ class CipherRoutes(KeyRoutes):
         if p.batch_input is not None:
             if key is not None and (data := await batch_fast_path.encrypt(key, p.batch_input)):
                 return data
-            batch.require(p.batch_input, "plaintext", _NO_PLAINTEXT)
+            batch.require_field(p.batch_input, "plaintext", _NO_PLAINTEXT)
             derived = _have_contexts(p.batch_input)
-            key = await opened(key or await self._upsert(req, p, derived=derived), self.context.system)
-            return await batch.answer(
+            key = await resolve_external_keys(
+                key or await self._upsert_key(req, p, derived=derived), self.context.system
+            )
+            return await batch.process_batch(
                 p.batch_input, partial(_encrypt_item, key), code=p.partial_failure_response_code,
-                thread=thread(key.type) if key.type is EXTERNAL else None,
+                thread=thread_runner(key.type) if key.type is EXTERNAL else None,
             )  # fmt: skip
         if "plaintext" not in p.given:
             raise InvalidRequest(_NO_PLAINTEXT)
-        key = key or await self._upsert(req, p, derived=bool(p.context))
-        return _padded(await self._encrypt(key, decode(p.plaintext), p), key, p.padding_scheme)
+        key = key or await self._upsert_key(req, p, derived=bool(p.context))
+        return _add_padding_warning(await self._encrypt(key, decode(p.plaintext), p), key, p.padding_scheme)
 
     async def existing(self, req: Request, p: KeyName) -> Key | None:
         """Look up the key for the existence check of ``encrypt/``, which decides between create and update."""
@@ -106,18 +108,18 @@ class CipherRoutes(KeyRoutes):
         """Decrypt a ciphertext, or each item of a batch."""
         if p.batch_input is None and not p.ciphertext:
             raise InvalidRequest(_NO_CIPHERTEXT)
-        key = await opened(await self.need(req.storage, p.name), self.context.system)
+        key = await resolve_external_keys(await self.require_key(req.storage, p.name), self.context.system)
         if p.batch_input is not None:
             if data := await batch_fast_path.decrypt(key, p.batch_input):
                 return data
-            batch.require(p.batch_input, "ciphertext", _NO_CIPHERTEXT)
-            return await batch.answer(
+            batch.require_field(p.batch_input, "ciphertext", _NO_CIPHERTEXT)
+            return await batch.process_batch(
                 p.batch_input, partial(_decrypt_item, key), code=p.partial_failure_response_code,
-                failure={"plaintext": ""}, thread=thread(key.type) if key.type.slow else None,
+                failure={"plaintext": ""}, thread=thread_runner(key.type) if key.type.slow else None,
             )  # fmt: skip
         arguments = key, p.ciphertext, p.context, p.associated_data, p.padding_scheme
-        plaintext = await thread(key.type)(decrypt, *arguments) if key.type.slow else decrypt(*arguments)
-        return _padded({"plaintext": b64encode_as_string(plaintext)}, key, p.padding_scheme)
+        plaintext = await thread_runner(key.type)(decrypt, *arguments) if key.type.slow else decrypt(*arguments)
+        return _add_padding_warning({"plaintext": b64encode_as_string(plaintext)}, key, p.padding_scheme)
 
     @update("rewrap/{name}", writes=False)
     async def rewrap(self, req: Request, p: Rewrap) -> Response | dict[str, Any]:
@@ -128,19 +130,19 @@ class CipherRoutes(KeyRoutes):
         """
         if p.batch_input is None and not p.ciphertext:
             raise InvalidRequest(_NO_CIPHERTEXT)
-        key = await opened(await self.need(req.storage, p.name), self.context.system)
+        key = await resolve_external_keys(await self.require_key(req.storage, p.name), self.context.system)
         items = [item for item in p.batch_input or () if type(item) is dict]
         paddings = (p.decrypt_padding_scheme, *(item.get("decrypt_padding_scheme") for item in items))
-        if _OLD_PADDING in paddings and _may_be_rsa(key):
-            await _check_may_decrypt(req, p.name)
+        if _PKCS1V15 in paddings and _may_be_rsa(key):
+            await _require_decrypt_permission(req, p.name)
         if p.batch_input is not None:
-            runner = thread(key.type) if key.type.slow else None
-            return await batch.answer(p.batch_input, partial(_rewrap_item, key), thread=runner)
+            runner = thread_runner(key.type) if key.type.slow else None
+            return await batch.process_batch(p.batch_input, partial(_rewrap_item, key), thread=runner)
         arguments = (
             key, p.ciphertext, p.context, p.key_version, p.decrypt_padding_scheme, p.encrypt_padding_scheme,
         )  # fmt: skip
-        result = await thread(key.type)(rewrap, *arguments) if key.type.slow else rewrap(*arguments)
-        return _padded(result, key, p.decrypt_padding_scheme or p.encrypt_padding_scheme)
+        result = await thread_runner(key.type)(rewrap, *arguments) if key.type.slow else rewrap(*arguments)
+        return _add_padding_warning(result, key, p.decrypt_padding_scheme or p.encrypt_padding_scheme)
 
     @update("datakey/{plaintext}/{name}", writes=False)
     async def data_key(self, req: Request, p: DataKey) -> Response | dict[str, Any]:
@@ -149,21 +151,23 @@ class CipherRoutes(KeyRoutes):
             raise InvalidRequest("Invalid path, must be 'plaintext' or 'wrapped'")
         if p.bits not in DATA_KEY_BITS:
             raise InvalidRequest("invalid bit length")
-        key = await self.need(req.storage, p.name)
+        key = await self.require_key(req.storage, p.name)
         decode(p.context, BAD_CONTEXT)
         data_key = secrets.token_bytes(p.bits // 8)
         encrypted = await self._encrypt(key, data_key, p)
         result = {**encrypted, "plaintext": b64encode_as_string(data_key)} if p.plaintext == "plaintext" else encrypted
-        return _padded(result, key, p.padding_scheme)
+        return _add_padding_warning(result, key, p.padding_scheme)
 
     async def _encrypt(self, key: Key, plaintext: bytes, p: Encrypt | DataKey) -> dict[str, Any]:
         arguments = plaintext, p.context, p.associated_data, p.key_version, p.padding_scheme
         if key.type is not EXTERNAL:
             return encrypt(key, *arguments)
-        result: dict[str, Any] = await thread(key.type)(encrypt, await opened(key, self.context.system), *arguments)
+        result: dict[str, Any] = await thread_runner(key.type)(
+            encrypt, await resolve_external_keys(key, self.context.system), *arguments
+        )
         return result
 
-    async def _upsert(self, req: Request, p: Encrypt, *, derived: bool) -> Key:
+    async def _upsert_key(self, req: Request, p: Encrypt, *, derived: bool) -> Key:
         """Create the missing key for an encrypt request. Raises InvalidRequest if ``disable_upsert`` is set."""
         if (await self.settings(req.storage)).get("disable_upsert"):
             raise InvalidRequest("encryption key not found")
@@ -186,23 +190,23 @@ def _may_be_rsa(key: Key) -> bool:
     return key.type is EXTERNAL or bool(key.type.family)
 
 
-def _padded(result: dict[str, Any], key: Key, padding: str) -> Response | dict[str, Any]:
+def _add_padding_warning(result: dict[str, Any], key: Key, padding: str) -> Response | dict[str, Any]:
     """Return ``result``, with a warning if the request names a padding scheme that the key does not use."""
     if not padding or _may_be_rsa(key):
         return result
     return with_warning(result, f"the padding scheme has no effect with {key.type.name} keys; Vault rejects it")
 
 
-async def _check_may_decrypt(req: Request, name: str) -> None:
+async def _require_decrypt_permission(req: Request, name: str) -> None:
     """Raise PermissionDenied unless the client may also call ``decrypt/`` with this key.
 
     With PKCS #1 v1.5, errors reveal whether a ciphertext's padding is valid. From many such errors, a client could
     recover the plaintext of any ciphertext (Bleichenbacher's attack).
     """
     try:
-        await req.further().ask("update", f"decrypt/{name}", handler=nothing)
+        await req.further().ask("update", f"decrypt/{name}", handler=noop_handler)
     except PermissionDenied as error:
-        problem = f"rewrapping from {_OLD_PADDING} needs permission to decrypt, because its errors reveal plaintexts"
+        problem = f"rewrapping from {_PKCS1V15} needs permission to decrypt, because its errors reveal plaintexts"
         raise PermissionDenied(problem, error.hint) from None
 
 
@@ -224,11 +228,11 @@ def encrypt(
     if not key.type.encrypts:
         raise InvalidRequest(f"message encryption not supported for key type {key.type.name}")
     key.check_usable()
-    number = key.version_for(requested_version, "encryption")
-    sealed = sealer(key, key.versions[number], decode(context) if context else b"", padding).seal(
+    number = key.select_version(requested_version, "encryption")
+    sealed = get_cipher(key, key.versions[number], decode(context) if context else b"", padding).seal(
         plaintext, decode(associated_data) if associated_data else None
     )
-    return {"ciphertext": versioned(number, sealed), "key_version": number}
+    return {"ciphertext": encode_versioned(number, sealed), "key_version": number}
 
 
 def decrypt(key: Key, ciphertext: str, context: str, associated_data: str, padding: str = "") -> bytes:
@@ -238,8 +242,8 @@ def decrypt(key: Key, ciphertext: str, context: str, associated_data: str, paddi
     if not key.type.encrypts:
         raise InvalidRequest(f"message decryption not supported for key type {key.type.name}")
     key.check_usable()
-    number, text = key.split(ciphertext, "ciphertext")
-    return sealer(key, key.versions[number], decode(context) if context else b"", padding).open(
+    number, text = key.split_versioned(ciphertext, "ciphertext")
+    return get_cipher(key, key.versions[number], decode(context) if context else b"", padding).open(
         decode(text, "invalid ciphertext: could not decode base64"),
         decode(associated_data) if associated_data else None,
     )
@@ -254,18 +258,24 @@ def rewrap(
 
 def _encrypt_item(key: Key, item: batch.Item) -> dict[str, Any]:
     return encrypt(
-        key, decode(batch.text(item, "plaintext")), batch.text(item, "context"), batch.text(item, "associated_data"),
-        batch.number(item, "key_version", INT), batch.text(item, "padding_scheme"),
-    )  # fmt: skip
+        key,
+        decode(batch.text_field(item, "plaintext")),
+        batch.text_field(item, "context"),
+        batch.text_field(item, "associated_data"),
+        batch.typed_field(item, "key_version", INT),
+        batch.text_field(item, "padding_scheme"),
+    )
 
 
 def _decrypt_item(key: Key, item: batch.Item) -> dict[str, Any]:
-    text = batch.text
+    text = batch.text_field
     sealed, context, data = text(item, "ciphertext"), text(item, "context"), text(item, "associated_data")
     return {"plaintext": b64encode_as_string(decrypt(key, sealed, context, data, text(item, "padding_scheme")))}
 
 
 def _rewrap_item(key: Key, item: batch.Item) -> dict[str, Any]:
-    requested_version = batch.number(item, "key_version", INT)
-    paddings = batch.text(item, "decrypt_padding_scheme"), batch.text(item, "encrypt_padding_scheme")
-    return rewrap(key, batch.text(item, "ciphertext"), batch.text(item, "context"), requested_version, *paddings)
+    requested_version = batch.typed_field(item, "key_version", INT)
+    paddings = batch.text_field(item, "decrypt_padding_scheme"), batch.text_field(item, "encrypt_padding_scheme")
+    return rewrap(
+        key, batch.text_field(item, "ciphertext"), batch.text_field(item, "context"), requested_version, *paddings
+    )

@@ -15,15 +15,15 @@ from ...framework.wire import INT, NUMBER_OR_WORD
 from . import key_material, key_wrapping
 from .keytypes import EXTERNAL
 from .named_key import Key, Version
-from .store import KeyName, Keys
+from .store import KeyName, KeyStore
 
-_PUBLIC = ("public-key", "certificate-chain")
-_KINDS = ("encryption-key", "signing-key", "hmac-key", "cmac-key", *_PUBLIC)
+_PUBLIC_EXPORT_TYPES = ("public-key", "certificate-chain")
+_EXPORT_TYPES = ("encryption-key", "signing-key", "hmac-key", "cmac-key", *_PUBLIC_EXPORT_TYPES)
 _VERSION = Field("Which version: a number, or latest; all that can decrypt when it is left out.", NUMBER_OR_WORD)
 
 
 class ExportedKey(KeyName):
-    type: Annotated[str, Field(f"What to export: {', '.join(_KINDS)}.")]
+    type: Annotated[str, Field(f"What to export: {', '.join(_EXPORT_TYPES)}.")]
     version: Annotated[str, _VERSION] = ""
     format: Annotated[str, Field("raw, der or pem; what is usual for the kind of key when it is left out.")] = ""
 
@@ -35,17 +35,17 @@ class WrappedKey(Params):
     hash: Annotated[str, Field("Hash function of RSA-OAEP: SHA1, SHA224, SHA256, SHA384 or SHA512.")] = "SHA256"
 
 
-class ExportRoutes(Keys):
+class ExportRoutes(KeyStore):
     @read("export/{type}/{name}[/{version:some}]")
     async def export_key(self, req: Request, p: ExportedKey) -> dict[str, Any]:
         """Export an exportable key in plaintext, or the public key or certificate chain of any key."""
-        if p.type not in _KINDS:
+        if p.type not in _EXPORT_TYPES:
             raise InvalidRequest(f"invalid export type: {p.type[:64]}")
         if p.format not in key_material.FORMATS:
             raise InvalidRequest(f"invalid format: {p.format[:64]}")
         key = existing(await self.find(req.storage, p.name))
         key.check_usable()
-        if not key.exportable and p.type not in _PUBLIC:
+        if not key.exportable and p.type not in _PUBLIC_EXPORT_TYPES:
             raise InvalidRequest("private key material is not exportable")
         if key.type is EXTERNAL and p.type in ("encryption-key", "signing-key"):
             raise InvalidRequest(f"unknown key type {key.type.name} for export type {p.type}")
@@ -57,8 +57,10 @@ class ExportRoutes(Keys):
             raise InvalidRequest("CMAC not supported for the key")
         if p.type == "certificate-chain" and not key.type.signs:
             raise InvalidRequest("certificate chain not supported for keys that do not support signing")
-        versions = _chosen(key, p.version)
-        return _answer(key, {str(n): key_material.exported(v, p.type, p.format) for n, v in versions.items()})
+        versions = _select_versions(key, p.version)
+        return _export_data(
+            key, {str(n): key_material.export_version(v, p.type, p.format) for n, v in versions.items()}
+        )
 
     @read("byok-export/{destination}/{source}[/{version:some}]")
     async def export_wrapped_key(self, req: Request, p: WrappedKey) -> dict[str, Any]:
@@ -67,8 +69,10 @@ class ExportRoutes(Keys):
         The destination is the wrapping key of that system. Import it here as a public key first.
         """
         padding = key_wrapping.oaep(p.hash)
-        destination = await self.need(req.storage, p.destination, "no such destination key to export to", NotFound)
-        source = await self.need(req.storage, p.source, "no such source key for export", NotFound)
+        destination = await self.require_key(
+            req.storage, p.destination, "no such destination key to export to", NotFound
+        )
+        source = await self.require_key(req.storage, p.source, "no such source key for export", NotFound)
         destination.check_usable("destination")
         source.check_usable("source")
         if not source.exportable or source.type is EXTERNAL:
@@ -78,14 +82,14 @@ class ExportRoutes(Keys):
         recipient = destination.latest.public
         if not isinstance(recipient, RSAPublicKey):
             raise InvalidRequest("unsupported key type in use; must be a rsa key")
-        return _answer(source, {
+        return _export_data(source, {
             str(number): b64encode_as_string(key_wrapping.wrap(version.material, recipient, padding))
-            for number, version in _chosen(source, p.version).items()
+            for number, version in _select_versions(source, p.version).items()
             if version.material  # an imported public key has no private key to wrap
         })  # fmt: skip
 
 
-def _chosen(key: Key, version: str) -> dict[int, Version]:
+def _select_versions(key: Key, version: str) -> dict[int, Version]:
     """Return the key versions that ``version`` selects: a number, ``latest``, or empty for all that can decrypt.
 
     Raises InvalidRequest if the version is invalid, missing or too old.
@@ -107,5 +111,5 @@ def _chosen(key: Key, version: str) -> dict[int, Version]:
     return {number: key.versions[number]}
 
 
-def _answer(key: Key, keys: dict[str, str]) -> dict[str, Any]:
+def _export_data(key: Key, keys: dict[str, str]) -> dict[str, Any]:
     return {"name": key.name, "type": key.type.name, "keys": keys}

@@ -9,29 +9,29 @@ from dataclasses import replace
 
 from ...framework.engine import System
 from ...framework.errors import InvalidRequest
-from ...framework.offload import outside, run_in_thread
+from ...framework.offload import run_external, run_in_thread
 from ..external_keys import public_key
-from .batch import Thread
-from .keytypes import EXTERNAL, KeyType, pair_type
+from .batch import ThreadRunner
+from .keytypes import EXTERNAL, KeyType, type_of_public_key
 from .named_key import Key, Version
 
 
-def thread(kind: KeyType) -> Thread:
+def thread_runner(kind: KeyType) -> ThreadRunner:
     """Return the function that runs slow operations of this key type in a thread. External keys have their own pool."""
-    return outside if kind is EXTERNAL else run_in_thread
+    return run_external if kind is EXTERNAL else run_in_thread
 
 
-async def look_up(system: System, reference: str) -> tuple[KeyType, bytes]:
+async def look_up_external_key(system: System, reference: str) -> tuple[KeyType, bytes]:
     """Return the type of an external key, and its SubjectPublicKeyInfo in DER. For a symmetric key, these are EXTERNAL
     and empty. Raises InvalidRequest."""
     key = await system.external_key(reference)
-    public = await outside(key.public_key)
+    public = await run_external(key.public_key)
     if not public:
         return EXTERNAL, b""
-    return pair_type(public_key(public)), public
+    return type_of_public_key(public_key(public)), public
 
 
-async def opened(key: Key, system: System | None) -> Key:
+async def resolve_external_keys(key: Key, system: System | None) -> Key:
     """Return ``key`` with its external key references resolved. Other keys are returned unchanged.
 
     This is done for each request, because permissions and settings may have changed.
@@ -39,10 +39,12 @@ async def opened(key: Key, system: System | None) -> Key:
     if key.type is not EXTERNAL:
         return key
     assert system is not None
-    return key.changed(versions={number: await _open(version, system) for number, version in key.versions.items()})
+    return key.changed(
+        versions={number: await _resolve_version(version, system) for number, version in key.versions.items()}
+    )
 
 
-async def _open(version: Version, system: System) -> Version:
+async def _resolve_version(version: Version, system: System) -> Version:
     """Attach the external key to ``version``, or the error to raise if that version is used."""
     try:
         return replace(version, outside=await system.external_key(version.external))

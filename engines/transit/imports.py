@@ -17,22 +17,22 @@ from ...framework.engine import Context
 from ...framework.errors import InvalidRequest, NotFound
 from ...framework.memo import Memo
 from ...framework.messages import Request
-from ...framework.offload import make, run_in_thread
+from ...framework.offload import run_in_thread, run_keygen
 from ...framework.params import Field, NoParams
 from ...framework.routes import read, update
 from ...framework.storage import View
 from ...framework.wire import SECONDS
 from . import key_wrapping
 from .key_material import private_material, public_material
-from .keys import SHORTEST_PERIOD
+from .keys import MIN_ROTATION_PERIOD_SECONDS
 from .keytypes import KEY_TYPES, KeyType
 from .named_key import Key, Version, public_text
-from .store import KeyName, Keys
+from .store import KeyName, KeyStore
 
 WRAPPING_KEY = "import/wrapping-key"
 
 
-class Imported(KeyName):
+class ImportParams(KeyName):
     ciphertext: Annotated[str, Field(
         "The wrapped key in base64: an AES-256 key, encrypted with the wrapping key by RSA-OAEP, followed by the "
         "key itself, wrapped with the AES key by AES-KWP.",
@@ -43,7 +43,7 @@ class Imported(KeyName):
     public_key: Annotated[str, Field("A public key in PEM, instead of ciphertext. It can only verify or encrypt.")] = ""
 
 
-class ImportedKey(Imported):
+class ImportedKey(ImportParams):
     type: Annotated[str, Field("The type of the key.")] = "aes256-gcm96"
     derived: Annotated[bool, Field(
         "Derive a separate key for each context. Every request must then have a context.",
@@ -58,30 +58,30 @@ class ImportedKey(Imported):
     convergent_encryption: Annotated[bool, Field("Not possible for imported keys.")] = False
 
 
-class ImportedVersion(Imported):
+class ImportedVersion(ImportParams):
     version: Annotated[int, Field(
         "The version, imported as a public key, to which to add the private key. By default, this is the latest one if "
         "it has the same public key, and otherwise a new one.",
     )] = 0  # fmt: skip
 
 
-class ImportRoutes(Keys):
+class ImportRoutes(KeyStore):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._wrapping_key = Memo(
             lambda _, raw: cast(RSAPrivateKey, load_der_private_key(raw, None, unsafe_skip_rsa_key_validation=True)), 1
         )
-        self._created: asyncio.Task[bytes] | None = None
+        self._wrapping_key_task: asyncio.Task[bytes] | None = None
 
     @read("wrapping_key", writes=True)
     async def read_wrapping_key(self, req: Request, p: NoParams) -> dict[str, Any]:
         """Show the public key with which to wrap keys for import. The first request creates it."""
-        return {"public_key": public_text((await self._own(req.storage)).public_key())}
+        return {"public_key": public_text((await self._get_wrapping_key(req.storage)).public_key())}
 
     @update("keys/{name}/import")
     async def import_key(self, req: Request, p: ImportedKey) -> None:
         """Import a key that was created elsewhere: a wrapped key, or only the public key of a pair."""
-        if 0 < p.auto_rotate_period < SHORTEST_PERIOD:
+        if 0 < p.auto_rotate_period < MIN_ROTATION_PERIOD_SECONDS:
             raise InvalidRequest("auto rotate period must be 0 to disable or at least an hour")
         type_ = KEY_TYPES.get(p.type)
         if type_ is None:
@@ -97,7 +97,7 @@ class ImportRoutes(Keys):
             raise InvalidRequest(f"key derivation is not supported for keys of type {type_.name}")
         if p.auto_rotate_period and not p.allow_rotation:
             raise InvalidRequest("allow_rotation must be set to true if auto-rotation is enabled")
-        version = await self._version(req.storage, p, type_)
+        version = await self._version_from_request(req.storage, p, type_)
         if p.derived and not version.material:
             raise InvalidRequest("keys cannot be derived from a public key")
         self.save(req.storage, Key(
@@ -109,7 +109,7 @@ class ImportRoutes(Keys):
     @update("keys/{name}/import_version")
     async def import_version(self, req: Request, p: ImportedVersion) -> None:
         """Import another version of an imported key, or the private key for a version that has only a public key."""
-        key = await self.need(
+        key = await self.require_key(
             req.storage,
             p.name,
             f"no key found with name {p.name}; to import a new key, use the import/ endpoint",
@@ -119,11 +119,11 @@ class ImportRoutes(Keys):
         if not key.imported_key:
             raise InvalidRequest("the import_version endpoint can only be used with an imported key")
         if "version" not in p.given:
-            version = await self._version(req.storage, p, key.type)
+            version = await self._version_from_request(req.storage, p, key.type)
             if key.derived and not version.material:
                 raise InvalidRequest("keys cannot be derived from a public key")
             if version.material and not key.latest.material and version.public_text == key.latest.public_text:
-                return self._complete(req.storage, key, key.latest_version, version.material)
+                return self._add_private_key(req.storage, key, key.latest_version, version.material)
             return self.save(req.storage, key.with_version(version, imported=True))
         if "ciphertext" not in p.given:
             raise InvalidRequest(
@@ -138,40 +138,43 @@ class ImportRoutes(Keys):
             raise InvalidRequest("provided type does not support importing key versions")
         if existing_version.material:
             raise InvalidRequest("private key imported, key version cannot be updated")
-        version = await self._version(req.storage, p, key.type)
+        version = await self._version_from_request(req.storage, p, key.type)
         if version.public_text != existing_version.public_text:
             raise InvalidRequest("cannot import key, key pair does not match")
-        return self._complete(req.storage, key, p.version, version.material)
+        return self._add_private_key(req.storage, key, p.version, version.material)
 
-    def _complete(self, storage: View, key: Key, number: int, material: bytes) -> None:
+    def _add_private_key(self, storage: View, key: Key, number: int, material: bytes) -> None:
         """Add the private key to a version that has only the public one."""
         complete = replace(key.versions[number], material=material, public_bytes=b"")
         self.save(storage, key.changed(versions={**key.versions, number: complete}))
 
-    async def _version(self, storage: View, p: Imported, type_: KeyType) -> Version:
+    async def _version_from_request(self, storage: View, p: ImportParams, type_: KeyType) -> Version:
         """Create a version from the key in a request. Raises InvalidRequest."""
         material = public = b""
         if "ciphertext" in p.given:
             padding = key_wrapping.oaep(p.hash_function)
             wrapped = decode(p.ciphertext)
-            wrapping_key = await self._own(storage)
-            run = make if type_.family == "rsa" else run_in_thread  # validation is too slow for the threads that sign
+            wrapping_key = await self._get_wrapping_key(storage)
+            # validation is too slow for the threads that sign
+            run = run_keygen if type_.family == "rsa" else run_in_thread
             material = await run(lambda: private_material(type_, key_wrapping.unwrap(wrapped, wrapping_key, padding)))
         elif not type_.family:
             raise InvalidRequest("provided type does not support public_key import")
         else:
             public = public_material(type_, p.public_key)
-        return self.version(type_, material, public)
+        return self.version_from_material(type_, material, public)
 
-    async def _own(self, storage: View) -> RSAPrivateKey:
+    async def _get_wrapping_key(self, storage: View) -> RSAPrivateKey:
         """Return the mount's wrapping key, generating it on first use, which takes seconds.
 
         If a client times out and retries, it waits for the generation that is already in progress.
         """
         raw = await storage.get(WRAPPING_KEY)
         if raw is None:
-            if self._created is None:
-                self._created = asyncio.create_task(make(KEY_TYPES["rsa-4096"].generate, 0), name="create wrapping key")
-            raw = await asyncio.shield(self._created)
+            if self._wrapping_key_task is None:
+                self._wrapping_key_task = asyncio.create_task(
+                    run_keygen(KEY_TYPES["rsa-4096"].generate, 0), name="create wrapping key"
+                )
+            raw = await asyncio.shield(self._wrapping_key_task)
             storage.put(WRAPPING_KEY, raw)
         return self._wrapping_key("", raw)

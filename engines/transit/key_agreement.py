@@ -16,7 +16,7 @@ from ...framework.params import Field
 from ...framework.routes import update
 from .keytypes import KEY_TYPES
 from .named_key import Key, Version
-from .store import KeyName, Keys
+from .store import KeyName, KeyStore
 
 
 class Agreement(KeyName):
@@ -29,7 +29,7 @@ class Agreement(KeyName):
     )
 
 
-class AgreementRoutes(Keys):
+class AgreementRoutes(KeyStore):
     @update("derive-key/{name}")
     async def derive_key(self, req: Request, p: Agreement) -> None:
         """Derive a key from your own private key and another party's public key. The other party can derive the same
@@ -43,13 +43,13 @@ class AgreementRoutes(Keys):
         if p.key_derivation_algorithm != "ecdh":
             raise InvalidRequest(f"key derivation algorithm {p.key_derivation_algorithm[:64]} not supported")
         type_ = KEY_TYPES.get(p.derived_key_type)
-        if type_ is None or not type_.converges:
+        if type_ is None or not type_.supports_convergent:
             raise InvalidRequest(f"unknown key type {p.derived_key_type[:64]}")
-        base = await self.need(req.storage, p.base_key_name, "specified base key not found")
+        base = await self.require_key(req.storage, p.base_key_name, "specified base key not found")
         base.check_usable()
-        number = base.version_for(p.base_key_version, "the base key")
-        secret = _agreed(base.versions[number], p.peer_public_key)
-        version = self.version(type_, HKDF(hashes.SHA256(), type_.size, None, None).derive(secret))
+        number = base.select_version(p.base_key_version, "the base key")
+        secret = _ecdh_shared_secret(base.versions[number], p.peer_public_key)
+        version = self.version_from_material(type_, HKDF(hashes.SHA256(), type_.size, None, None).derive(secret))
         key = await self.find(req.storage, p.name)
         if key is None:
             key = Key(p.name, type_, {1: version}, imported_key=True)
@@ -61,7 +61,7 @@ class AgreementRoutes(Keys):
         self.save(req.storage, key)
 
 
-def _agreed(base: Version, peer_text: str) -> bytes:
+def _ecdh_shared_secret(base: Version, peer_text: str) -> bytes:
     """Compute the ECDH shared secret with the peer's PEM public key. Raises InvalidRequest if the keys do not match."""
     if base.type.family != "ecdsa":
         raise InvalidRequest(f"base key type {base.type.name} does not support key agreement")

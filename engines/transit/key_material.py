@@ -20,7 +20,7 @@ from pybase64 import b64encode_as_string
 from ...framework.errors import InvalidRequest
 from ..private_keys import load_private_key
 from ..rsa_keys import is_consistent
-from .keytypes import HMAC_SIZES, KeyType, pair_label, pkcs8
+from .keytypes import HMAC_SIZES, KeyType, label_of_public_key, pkcs8
 from .named_key import PrivateKey, PublicKey, Version
 
 FORMATS: Final = ("", "raw", "der", "pem")
@@ -39,7 +39,7 @@ def private_material(type_: KeyType, raw: bytes) -> bytes:
         key = load_private_key(raw)
     except (ValueError, TypeError, UnsupportedAlgorithm):
         raise InvalidRequest("error parsing asymmetric key: it is not a private key in PKCS #8 and DER") from None
-    check_pair(type_, key.public_key())
+    check_public_key_type(type_, key.public_key())
     if isinstance(key, RSAPrivateKey) and not is_consistent(key):
         raise InvalidRequest("error parsing asymmetric key: its numbers do not belong together")
     return pkcs8(cast(PrivateKey, key))
@@ -53,7 +53,7 @@ def public_material(type_: KeyType, pem: str) -> bytes:
         if "PRIVATE KEY-----" in pem:
             raise InvalidRequest("error parsing public key: it is a private key, which must be wrapped") from None
         raise InvalidRequest("error parsing public key: not in PEM format") from None
-    check_pair(type_, key)
+    check_public_key_type(type_, key)
     return key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
 
 
@@ -63,13 +63,13 @@ def check_size(type_: KeyType, length: int) -> None:
         raise InvalidRequest(f"invalid key size {length} bytes for key type {type_.name}")
 
 
-def check_pair(type_: KeyType, public: Any) -> None:
+def check_public_key_type(type_: KeyType, public: Any) -> None:
     """Raise InvalidRequest if the public key is not of this key type."""
-    if (label := pair_label(public)) != type_.label:
+    if (label := label_of_public_key(public)) != type_.label:
         raise InvalidRequest(f"invalid key type: expected {type_.label}, got {label}")
 
 
-def exported(version: Version, kind: str, format_: str) -> str:
+def export_version(version: Version, kind: str, format_: str) -> str:
     """Export a key version as ``kind`` (``encryption-key``, ``certificate-chain``, ...) in one of ``FORMATS``.
 
     A private key export is empty if only the public key was imported. Raises InvalidRequest if the version does not
@@ -91,13 +91,13 @@ def exported(version: Version, kind: str, format_: str) -> str:
         name = family.removesuffix("dsa")
         raise InvalidRequest(f"unknown key format for {name} key; supported values are ``, `der`, or `pem`")
     if kind == "public-key":
-        encoded = _public(version.public, format_)
+        encoded = _export_public_key(version.public, format_)
     else:
-        encoded = _private(version.private, format_) if version.material else ""
+        encoded = _export_private_key(version.private, format_) if version.material else ""
     return encoded if family == "rsa" else encoded.strip()  # As in Vault, only PEM RSA keys end with a newline.
 
 
-def _public(key: PublicKey, format_: str) -> str:
+def _export_public_key(key: PublicKey, format_: str) -> str:
     if isinstance(key, Ed25519PublicKey) and format_ in ("", "raw"):
         return b64encode_as_string(key.public_bytes_raw())
     if format_ == "der":
@@ -105,7 +105,7 @@ def _public(key: PublicKey, format_: str) -> str:
     return key.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
 
 
-def _private(key: PrivateKey, format_: str) -> str:
+def _export_private_key(key: PrivateKey, format_: str) -> str:
     if format_ == "der":
         return b64encode_as_string(pkcs8(key))
     if isinstance(key, Ed25519PrivateKey) and format_ in ("", "raw"):

@@ -7,21 +7,23 @@ from typing import Annotated, Any
 
 from ...framework.base64text import decode
 from ...framework.errors import InvalidRequest, existing
-from ...framework.listing import listed
+from ...framework.listing import list_response
 from ...framework.messages import Request, Response
 from ...framework.params import Field, PageParams
 from ...framework.routes import delete, list_, read, update
 from ...framework.storage import View
 from ...framework.wire import SECONDS
-from .external import look_up
+from .external import look_up_external_key
 from .keytypes import EXTERNAL, HMAC_SIZES, KeyType, key_type
 from .named_key import BAD_CONTEXT, Key, Version
-from .store import POLICIES, KeyName, Keys
+from .store import POLICIES, KeyName, KeyStore
 
-SHORTEST_PERIOD = 3600
+MIN_ROTATION_PERIOD_SECONDS = 3600
 
 
-_EXTERNAL = Field("For the type external-key: the key outside the server, as CONFIG:KEY. See sys/external-keys.")
+_EXTERNAL_KEY_REF_FIELD = Field(
+    "For the type external-key: the key outside the server, as CONFIG:KEY. See sys/external-keys."
+)
 
 
 class ReadKey(KeyName):
@@ -40,7 +42,7 @@ class NewKey(ReadKey):
     exportable: Annotated[bool, Field("Allow the key to be exported. Cannot be disabled again.")] = False
     allow_plaintext_backup: Annotated[bool, Field("Allow plaintext backups. Cannot be disabled again.")] = False
     auto_rotate_period: Annotated[int, Field("Rotate the key this often, at least every hour; 0 never.", SECONDS)] = 0
-    external_key_ref: Annotated[str, _EXTERNAL] = ""
+    external_key_ref: Annotated[str, _EXTERNAL_KEY_REF_FIELD] = ""
 
 
 _SETTINGS = (
@@ -49,7 +51,7 @@ _SETTINGS = (
 
 
 class RotateKey(KeyName):
-    external_key_ref: Annotated[str, _EXTERNAL] = ""
+    external_key_ref: Annotated[str, _EXTERNAL_KEY_REF_FIELD] = ""
 
 
 class TrimKey(KeyName):
@@ -58,22 +60,22 @@ class TrimKey(KeyName):
     ] = 0
 
 
-class KeyRoutes(Keys):
+class KeyRoutes(KeyStore):
     @list_("keys")
     async def list_keys(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the keys."""
-        return await listed(req, POLICIES, p)
+        return await list_response(req, POLICIES, p)
 
     @read("keys/{name}")
     async def read_key(self, req: Request, p: ReadKey) -> dict[str, Any]:
         """Show a key: its settings, the creation times of its versions, and the public keys of pairs."""
         key = existing(await self.find(req.storage, p.name))
-        return _shown(key, p.context)
+        return _describe_key(key, p.context)
 
     @update("keys/{name}")
     async def create_key(self, req: Request, p: NewKey) -> Response:
         """Create a key. If it already exists, it is shown and not changed."""
-        if 0 < p.auto_rotate_period < SHORTEST_PERIOD:
+        if 0 < p.auto_rotate_period < MIN_ROTATION_PERIOD_SECONDS:
             raise InvalidRequest("auto rotate period must be 0 to disable or at least an hour")
         type_ = EXTERNAL if p.type == EXTERNAL.name else key_type(p.type)
         if type_ is EXTERNAL:
@@ -93,16 +95,16 @@ class KeyRoutes(Keys):
         key = await self.find(req.storage, p.name)
         if key is None:
             key = await self.create(req.storage, p.name, type_, reference=p.external_key_ref, **settings)
-            return Response(data=_shown(key, p.context))
+            return Response(data=_describe_key(key, p.context))
         requested = {"type": type_, **settings}
         conflicts = [name for name, value in requested.items() if name in p.given and getattr(key, name) != value]
         warnings = [f"the key exists already, and keeps its {', '.join(conflicts)}"] if conflicts else []
-        return Response(data=_shown(key, p.context), warnings=warnings)
+        return Response(data=_describe_key(key, p.context), warnings=warnings)
 
     @update("keys/{name}/rotate")
     async def rotate_key(self, req: Request, p: RotateKey) -> dict[str, Any]:
         """Add a new version to a key. It is used for encryption and signing from now on."""
-        key = await self.need(req.storage, p.name, "key not found")
+        key = await self.require_key(req.storage, p.name, "key not found")
         key.check_usable()
         if key.imported_key and not key.allow_rotation:
             raise InvalidRequest(f"imported key {p.name} does not allow rotation within Vault")
@@ -118,7 +120,7 @@ class KeyRoutes(Keys):
 
         The minimum versions for decryption and for encryption must both be at least as high.
         """
-        key = await self.need(req.storage, p.name, "invalid key name")
+        key = await self.require_key(req.storage, p.name, "invalid key name")
         if "min_available_version" not in p.given:
             raise InvalidRequest("missing min_available_version")
         oldest = p.min_available_version
@@ -142,17 +144,19 @@ class KeyRoutes(Keys):
     @delete("keys/{name}/soft-delete")
     async def soft_delete_key(self, req: Request, p: KeyName) -> Response | None:
         """Disable a key. It can be restored."""
-        return await self._mark(req.storage, p.name, deleted=True)
+        return await self._set_soft_deleted(req.storage, p.name, deleted=True)
 
     @update("keys/{name}/soft-delete-restore")
     async def restore_soft_deleted_key(self, req: Request, p: KeyName) -> Response | None:
         """Restore a soft-deleted key."""
-        return await self._mark(req.storage, p.name, deleted=False)
+        return await self._set_soft_deleted(req.storage, p.name, deleted=False)
 
     @delete("keys/{name}")
     async def delete_key(self, req: Request, p: KeyName) -> None:
         """Delete a key permanently, if its configuration allows it. Its ciphertexts can never be decrypted again."""
-        key = await self.need(req.storage, p.name, f"error deleting policy {p.name}: could not delete key; not found")
+        key = await self.require_key(
+            req.storage, p.name, f"error deleting policy {p.name}: could not delete key; not found"
+        )
         if not key.deletion_allowed:
             raise InvalidRequest(f"error deleting policy {p.name}: deletion is not allowed for this key")
         self.remove(req.storage, key)
@@ -166,7 +170,7 @@ class KeyRoutes(Keys):
             raise InvalidRequest(
                 f"key derivation and convergent encryption not supported for keys of type {type_.name}"
             )
-        if settings.get("convergent_encryption") and not type_.converges:
+        if settings.get("convergent_encryption") and not type_.supports_convergent:
             raise InvalidRequest(f"convergent encryption not supported for keys of type {type_.name}")
         if type_.name == "hmac" and not key_size:
             raise InvalidRequest("invalid key size for HMAC key, must be between 32 and 512 bytes")
@@ -193,8 +197,8 @@ class KeyRoutes(Keys):
         """Create a key version that refers to the external key ``reference``."""
         system = self.context.system
         assert system is not None
-        type_, public = await look_up(system, reference)
-        return replace(self.version(type_, b"", public), external=reference)
+        type_, public = await look_up_external_key(system, reference)
+        return replace(self.version_from_material(type_, b"", public), external=reference)
 
     async def due(self, storage: View, id: str) -> None:
         """Rotate a key when its rotation period has passed."""
@@ -202,11 +206,11 @@ class KeyRoutes(Keys):
         if key is None or not 0 < key.rotates <= (now := self.clock.time()):
             return
         if key.soft_deleted or (key.imported_key and not key.allow_rotation):  # Check again after the next period.
-            self.schedule(storage, key, now + key.auto_rotate_period)
+            self.save_with_rotation(storage, key, now + key.auto_rotate_period)
         else:
             await self.rotate(storage, key)
 
-    async def _mark(self, storage: View, name: str, *, deleted: bool) -> Response | None:
+    async def _set_soft_deleted(self, storage: View, name: str, *, deleted: bool) -> Response | None:
         key = await self.find(storage, name)
         if key is None:
             return None
@@ -218,6 +222,6 @@ class KeyRoutes(Keys):
         return Response(data=key.describe())
 
 
-def _shown(key: Key, context: str) -> dict[str, Any]:
+def _describe_key(key: Key, context: str) -> dict[str, Any]:
     """Return the response data for a key. ``context`` (base64) selects the public key of a derived key."""
     return key.describe(decode(context, BAD_CONTEXT))

@@ -37,7 +37,7 @@ class KeyType:
     slow: bool = False
 
     @property
-    def converges(self) -> bool:
+    def supports_convergent(self) -> bool:
         """Whether convergent encryption is supported: the same plaintext gives the same ciphertext."""
         return self.derives and self.encrypts
 
@@ -46,15 +46,15 @@ def pkcs8(key: PrivateKeyTypes) -> bytes:
     return key.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption())
 
 
-def _ed25519(_: int) -> bytes:
+def _generate_ed25519(_: int) -> bytes:
     return pkcs8(ed25519.Ed25519PrivateKey.generate())
 
 
-def _ecdsa(curve: ec.EllipticCurve, _: int) -> bytes:
+def _generate_ecdsa(curve: ec.EllipticCurve, _: int) -> bytes:
     return pkcs8(ec.generate_private_key(curve))
 
 
-def _rsa(bits: int, _: int) -> bytes:
+def _generate_rsa(bits: int, _: int) -> bytes:
     return pkcs8(rsa.generate_private_key(65537, bits))
 
 
@@ -66,30 +66,37 @@ HMAC_SIZES = range(32, 513)
 
 _ALL = [
     *(KeyType(name, secrets.token_bytes, size, encrypts=True, derives=True) for name, size in _AEADS.items()),
-    KeyType("ed25519", _ed25519, family="ed25519", label="ed25519", signs=True, derives=True),
+    KeyType("ed25519", _generate_ed25519, family="ed25519", label="ed25519", signs=True, derives=True),
     *(
-        KeyType(name, partial(_ecdsa, curve), family="ecdsa", label=f"P-{curve.key_size}", signs=True)
+        KeyType(name, partial(_generate_ecdsa, curve), family="ecdsa", label=f"P-{curve.key_size}", signs=True)
         for name, curve in _CURVES.items()
     ),
     *(
-        KeyType(f"rsa-{bits}", partial(_rsa, bits), family="rsa", label=f"rsa-{bits}", encrypts=True, signs=True,
-                slow=True)
+        KeyType(
+            f"rsa-{bits}",
+            partial(_generate_rsa, bits),
+            family="rsa",
+            label=f"rsa-{bits}",
+            encrypts=True,
+            signs=True,
+            slow=True,
+        )
         for bits in (2048, 3072, 4096)
     ),
     KeyType("hmac", secrets.token_bytes),
     KeyType("aes128-cmac", secrets.token_bytes, 16),
     KeyType("aes256-cmac", secrets.token_bytes, 32),
-]  # fmt: skip
+]
 
 KEY_TYPES = {type_.name: type_ for type_ in _ALL}
 """The types of keys that the server generates and imports."""
 
 
-def _not_here(_: int) -> bytes:
+def _reject_generation(_: int) -> bytes:
     raise InvalidRequest("an external key is generated outside the server")
 
 
-EXTERNAL = KeyType("external-key", _not_here, encrypts=True, signs=True, slow=True)
+EXTERNAL = KeyType("external-key", _reject_generation, encrypts=True, signs=True, slow=True)
 """The type of external keys. Only the external system knows which operations each of them supports."""
 
 
@@ -100,16 +107,16 @@ def key_type(name: str) -> KeyType:
     return KEY_TYPES[name]
 
 
-def pair_type(public: object) -> KeyType:
+def type_of_public_key(public: object) -> KeyType:
     """Return the key type of a public key. Raises InvalidRequest if it is not supported."""
-    label = pair_label(public)
+    label = label_of_public_key(public)
     for type_ in _ALL:
         if type_.label == label:
             return type_
     raise InvalidRequest(f"unsupported kind of key: {label}")
 
 
-def pair_label(public: object) -> str:
+def label_of_public_key(public: object) -> str:
     """Return the type label of a public key, such as ``P-256`` or ``rsa-2048``, even if the type is not supported."""
     match public:
         case ed25519.Ed25519PublicKey():

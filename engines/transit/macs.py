@@ -18,8 +18,8 @@ from ...framework.params import Field
 from ...framework.routes import update
 from ...framework.wire import INT
 from . import batch
-from .named_key import Key, versioned
-from .store import KeyName, Keys
+from .named_key import Key, encode_versioned
+from .store import KeyName, KeyStore
 
 HASHES = {"sha1": "sha1", **tools.HASHES}
 """Hash functions for HMACs, with their names in ``hashlib``."""
@@ -28,7 +28,7 @@ _MIN_CMAC_BYTES, _MAX_CMAC_BYTES = 4, 16
 """Length of a CMAC in bytes. Shorter codes are easier to guess (SP 800-38B appendix A)."""
 
 
-def hmac_of(key: bytes, data: bytes, hash_name: str) -> bytes:
+def compute_hmac(key: bytes, data: bytes, hash_name: str) -> bytes:
     """Compute the HMAC of ``data``. Raises InvalidRequest if the hash algorithm is unknown."""
     name = HASHES.get(hash_name)
     if name is None:
@@ -38,7 +38,7 @@ def hmac_of(key: bytes, data: bytes, hash_name: str) -> bytes:
     return hmac.digest(key, data, name)
 
 
-def cmac_of(key: bytes, data: bytes, length: int) -> bytes:
+def compute_cmac(key: bytes, data: bytes, length: int) -> bytes:
     """Compute the AES-CMAC of ``data``, truncated to ``length`` bytes (0 for all 16). Raises InvalidRequest."""
     length = length or _MAX_CMAC_BYTES
     if not _MIN_CMAC_BYTES <= length <= _MAX_CMAC_BYTES:
@@ -48,7 +48,7 @@ def cmac_of(key: bytes, data: bytes, length: int) -> bytes:
     return cmac.finalize()[:length]
 
 
-def same(one: bytes, other: bytes) -> bool:
+def macs_equal(one: bytes, other: bytes) -> bool:
     """Compare two MACs in constant time."""
     return hmac.compare_digest(one, other)
 
@@ -70,53 +70,55 @@ class Cmac(MacParams):
     url_mac_length: Annotated[int, Field("Length of the code in bytes, as part of the path.", path=True)] = 0
 
 
-class MacRoutes(Keys):
+class MacRoutes(KeyStore):
     @update("hmac/{name}[/{urlalgorithm:some}]", writes=False)
     async def hmac(self, req: Request, p: Hmac) -> Response | dict[str, Any]:
         """Compute the HMAC of data, or of each item of a batch. Every key has a separate secret for this."""
-        key, number = await self._of(req, p)
+        key, number = await self._key_and_version(req, p)
         secret, name = key.versions[number].hmac_key, p.urlalgorithm or p.algorithm
-        hmac_of(secret, b"", name)  # reject an invalid algorithm once for the whole batch
+        compute_hmac(secret, b"", name)  # reject an invalid algorithm once for the whole batch
 
         def compute(data: bytes) -> dict[str, Any]:
-            return {"hmac": versioned(number, hmac_of(secret, data, name))}
+            return {"hmac": encode_versioned(number, compute_hmac(secret, data, name))}
 
         if p.batch_input is not None:
-            return await batch.answer(
-                p.batch_input, lambda item: compute(batch.input_of(item, "missing input for HMAC"))
+            return await batch.process_batch(
+                p.batch_input, lambda item: compute(batch.item_input(item, "missing input for HMAC"))
             )
-        return await _single(p, "HMAC", compute)
+        return await _compute_single(p, "HMAC", compute)
 
     @update("cmac/{name}[/{url_mac_length}]", writes=False)
     async def cmac(self, req: Request, p: Cmac) -> Response | dict[str, Any]:
         """Compute the CMAC of data, or of each item of a batch. This needs a key of a CMAC type."""
-        key, number = await self._of(req, p)
+        key, number = await self._key_and_version(req, p)
         check_cmac(key)
         secret, length = key.versions[number].material, p.url_mac_length or p.mac_length
 
         def compute(data: bytes, length: int) -> dict[str, Any]:
-            return {"cmac": versioned(number, cmac_of(secret, data, length))}
+            return {"cmac": encode_versioned(number, compute_cmac(secret, data, length))}
 
         if p.batch_input is not None:
-            return await batch.answer(
+            return await batch.process_batch(
                 p.batch_input,
-                lambda item: compute(batch.input_of(item, "missing input for CMAC"), item_length(item) or length),
+                lambda item: compute(batch.item_input(item, "missing input for CMAC"), item_mac_length(item) or length),
             )
-        return await _single(p, "CMAC", partial(compute, length=length))
+        return await _compute_single(p, "CMAC", partial(compute, length=length))
 
-    async def _of(self, req: Request, p: MacParams) -> tuple[Key, int]:
+    async def _key_and_version(self, req: Request, p: MacParams) -> tuple[Key, int]:
         """Return the key and the number of the version to use. Raises InvalidRequest if either cannot be used."""
-        key = await self.need(req.storage, p.name)
+        key = await self.require_key(req.storage, p.name)
         key.check_usable()
-        return key, key.version_for(p.key_version, "MACs")
+        return key, key.select_version(p.key_version, "MACs")
 
 
-async def _single(p: MacParams, mac_name: str, compute: Any) -> dict[str, Any]:
+async def _compute_single(p: MacParams, mac_name: str, compute: Any) -> dict[str, Any]:
     """Apply ``compute`` to the input of a non-batch request, in a thread if the input is large."""
     if "input" not in p.given:
         raise InvalidRequest(f"missing input for {mac_name}")
     data = decode_input(p.input)
-    result: dict[str, Any] = await run_in_thread(compute, data) if len(data) > tools.OFF_LOOP else compute(data)
+    result: dict[str, Any] = (
+        await run_in_thread(compute, data) if len(data) > tools.THREAD_THRESHOLD_BYTES else compute(data)
+    )
     return result
 
 
@@ -126,7 +128,7 @@ def check_cmac(key: Key) -> None:
         raise InvalidRequest(f"key type {key.type.name} does not support CMAC")
 
 
-def item_length(item: batch.Item) -> int:
+def item_mac_length(item: batch.Item) -> int:
     """Return the ``mac_length`` of a batch item, or 0 if it has none. Raises InvalidRequest if it is not an integer."""
-    length: int = batch.number(item, "mac_length", INT)
+    length: int = batch.typed_field(item, "mac_length", INT)
     return length

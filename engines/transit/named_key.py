@@ -38,7 +38,7 @@ from ...framework.records import dataclass
 from ...framework.stored_record import check_known, from_stored, stored_fields, to_stored
 from ...framework.wire import SECONDS
 from ..external_keys import private_key
-from .keytypes import EXTERNAL, KEY_TYPES, KeyType, pair_type
+from .keytypes import EXTERNAL, KEY_TYPES, KeyType, type_of_public_key
 
 PrivateKey = RSAPrivateKey | EllipticCurvePrivateKey | Ed25519PrivateKey
 PublicKey = RSAPublicKey | EllipticCurvePublicKey | Ed25519PublicKey
@@ -79,7 +79,7 @@ class Version:
     outside: ExternalKey | InvalidRequest | None = field(default=None, compare=False, repr=False)
 
     @cached_property
-    def kept(self) -> dict[bytes, Any]:
+    def cache(self) -> dict[bytes, Any]:
         """A cache of objects made from this version, such as ciphers, by context."""
         return {}
 
@@ -89,14 +89,14 @@ class Version:
         if self.external:
             if not self.public_bytes:
                 raise InvalidRequest(f'external key "{self.external}" is symmetric, so it does not sign')
-            return private_key(self.opened, self.public)
+            return private_key(self.external_key, self.public)
         if not self.material:
             raise InvalidRequest("this version of the key has no private key")
         # The key was checked when it was created or imported. A check takes a tenth of a second for RSA.
         return cast(PrivateKey, load_der_private_key(self.material, None, unsafe_skip_rsa_key_validation=True))
 
     @property
-    def opened(self) -> ExternalKey:
+    def external_key(self) -> ExternalKey:
         """The resolved external key. Raises InvalidRequest if it cannot be used."""
         if self.outside is None or isinstance(self.outside, InvalidRequest):
             raise self.outside or InvalidRequest(f'external key "{self.external}" does not support this operation')
@@ -131,18 +131,18 @@ class Version:
         return HKDF(hashes.SHA256(), length, None, context).derive(self._secret)
 
     @property
-    def derived_otherwise(self) -> Version:
+    def with_other_kdf(self) -> Version:
         """A copy of this version that uses the other key derivation function."""
         return replace(self, kdf=HKDF_SHA256 if self.kdf == COUNTER_HMAC else COUNTER_HMAC)
 
-    def signer(self, context: bytes) -> Ed25519PrivateKey:
+    def derive_signing_key(self, context: bytes) -> Ed25519PrivateKey:
         """Derive the Ed25519 private key for ``context``."""
         return Ed25519PrivateKey.from_private_bytes(self.derive(context, 32))
 
     def dump(self) -> list[Any]:
         return [
-            *map(_text, (self.material, self.public_bytes, self.hmac_key)),
-            self.created, self.convergent, [*map(_text, self.certificates)], self.kdf,
+            *map(_base64, (self.material, self.public_bytes, self.hmac_key)),
+            self.created, self.convergent, [*map(_base64, self.certificates)], self.kdf,
             *([self.external] if self.external else []),
         ]  # fmt: skip
 
@@ -155,7 +155,7 @@ class Version:
             check_known(unknown_field)
         chain = tuple(map(base64.b64decode, certificates))
         if external and public:
-            type_ = pair_type(load_der_public_key(public))
+            type_ = type_of_public_key(load_der_public_key(public))
         return cls(type_, material, hmac_key, created, public, convergent, chain, kdf, external)
 
     def describe(self, context: bytes = b"", *, derived: bool = False) -> Any:
@@ -166,7 +166,7 @@ class Version:
             return int(parse_rfc3339(self.created))
         public = "" if derived else self.public_text
         if derived and context:
-            public = public_text(self.signer(context).public_key())
+            public = public_text(self.derive_signing_key(context).public_key())
         chain = "".join(
             x509.load_der_x509_certificate(der).public_bytes(Encoding.PEM).decode() for der in self.certificates
         )
@@ -232,7 +232,7 @@ class Key:
         size = len(version.material) if self.key_size else 0
         return self.changed(versions=versions, latest_version=number, imported_key=imported, key_size=size)
 
-    def version_for(self, requested: int, purpose: str) -> int:
+    def select_version(self, requested: int, purpose: str) -> int:
         """Return the version number for new ciphertexts or signatures: ``requested``, or the latest if that is 0.
 
         Raises InvalidRequest, with ``purpose`` in the message, if that version may not be used.
@@ -249,7 +249,7 @@ class Key:
             raise InvalidRequest("no such key version")
         return requested
 
-    def split(self, text: str, kind: str) -> tuple[int, str]:
+    def split_versioned(self, text: str, kind: str) -> tuple[int, str]:
         """Split a ``vault:vN:...`` ciphertext, signature or MAC into its key version and payload.
 
         Raises InvalidRequest, with ``kind`` in the message, if it is malformed or its version may not be used.
@@ -259,7 +259,7 @@ class Key:
         digits, colon, rest = text[7:].partition(":")
         if not colon:
             raise InvalidRequest(f"invalid {kind}: wrong number of fields")
-        if not _NUMBER.fullmatch(digits):
+        if not _VERSION_PATTERN.fullmatch(digits):
             raise InvalidRequest(f"invalid {kind}: version number could not be decoded")
         number = int(digits)
         if not number and kind == "ciphertext":
@@ -288,7 +288,7 @@ class Key:
 
     def describe(self, context: bytes = b"") -> dict[str, Any]:
         """Return the response data for the key, without secrets. Versions that are too old to decrypt are omitted."""
-        data: dict[str, Any] = {name: self.__dict__[name] for name in _SHOWN}
+        data: dict[str, Any] = {name: self.__dict__[name] for name in _DESCRIBED_FIELDS}
         data |= {
             "type": self.type.name,
             "supports_decryption": self.type.encrypts,
@@ -318,16 +318,16 @@ class Key:
         return data
 
 
-_NUMBER = re.compile(r"-?[0-9]{1,9}")
+_VERSION_PATTERN = re.compile(r"-?[0-9]{1,9}")
 _FIELDS = tuple(Key.__dataclass_fields__)
-_SHOWN = (
+_DESCRIBED_FIELDS = (
     "name", "latest_version", "min_decryption_version", "min_encryption_version", "min_available_version",
     "auto_rotate_period", "derived", "exportable", "allow_plaintext_backup", "deletion_allowed", "soft_deleted",
     "imported_key",
 )  # fmt: skip
 
 
-def versioned(number: int, raw: bytes) -> str:
+def encode_versioned(number: int, raw: bytes) -> str:
     """Encode a ciphertext or MAC for the API as ``vault:vN:`` and base64. ``Key.split_versioned`` reverses this."""
     return f"vault:v{number}:{b64encode_as_string(raw)}"
 
@@ -335,9 +335,9 @@ def versioned(number: int, raw: bytes) -> str:
 def public_text(key: PublicKey) -> str:
     """Encode a public key for responses: the 32 raw bytes in base64 for Ed25519, and PEM otherwise."""
     if isinstance(key, Ed25519PublicKey):
-        return _text(key.public_bytes_raw())
+        return _base64(key.public_bytes_raw())
     return key.public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
 
 
-def _text(raw: bytes) -> str:
+def _base64(raw: bytes) -> str:
     return base64.b64encode(raw).decode()

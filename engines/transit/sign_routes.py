@@ -11,18 +11,18 @@ from ...framework.errors import InvalidRequest
 from ...framework.messages import Request, Response, with_warning
 from ...framework.params import Field
 from ...framework.routes import update
-from ...framework.tools import OFF_LOOP
+from ...framework.tools import THREAD_THRESHOLD_BYTES
 from . import batch, batch_fast_path
-from .encryption import NO_CONTEXT
-from .external import opened, thread
+from .encryption import MISSING_CONTEXT_MESSAGE
+from .external import resolve_external_keys, thread_runner
 from .keytypes import KeyType
 from .named_key import BAD_CONTEXT, Key, PrivateKey, Version, public_text
-from .signing import Scheme, scheme
-from .store import KeyName, Keys
+from .signing import Scheme, parse_scheme
+from .store import KeyName, KeyStore
 
-_DERIVED_KEPT = 64  # Cached contexts per key version.
+_DERIVED_CACHE_SIZE = 64  # Cached contexts per key version.
 _SLOW_CURVES = ("ecdsa-p384", "ecdsa-p521")
-_DIGEST_AS_DATA = (
+_PREHASHED_ED25519_WARNING = (
     "prehashed has no effect with Ed25519 keys: the input was signed as ordinary data, so the signature is valid for "
     "the digest and not for the original data. Vault rejects this request."
 )
@@ -54,7 +54,7 @@ class SchemeParams(KeyName, batch.BatchParams):
 
     @property
     def scheme(self) -> Scheme:
-        return scheme(
+        return parse_scheme(
             self.hash_name, self.signature_algorithm, self.marshaling_algorithm, self.salt_length, self.prehashed
         )
 
@@ -63,7 +63,7 @@ class Sign(SchemeParams):
     key_version: Annotated[int, Field("Version of the key to sign with; 0 is the latest.")] = 0
 
 
-class SignRoutes(Keys):
+class SignRoutes(KeyStore):
     @update("sign/{name}[/{urlalgorithm:some}]", writes=False)
     async def sign(self, req: Request, p: Sign) -> Response | dict[str, Any]:
         """Sign data, or each item of a batch.
@@ -72,13 +72,13 @@ class SignRoutes(Keys):
         key for the context.
         """
         signature_scheme = p.scheme
-        key = await self.need(req.storage, p.name, "signing key not found")
+        key = await self.require_key(req.storage, p.name, "signing key not found")
         if not key.type.signs:
             raise InvalidRequest(f"key type {key.type.name} does not support signing")
         signature_scheme.check(key.type.family)
-        result = await self._sign(await opened(key, self.context.system), signature_scheme, p)
+        result = await self._sign(await resolve_external_keys(key, self.context.system), signature_scheme, p)
         return (
-            with_warning(result, _DIGEST_AS_DATA)
+            with_warning(result, _PREHASHED_ED25519_WARNING)
             if signature_scheme.prehashed and key.type.family == "ed25519"
             else result
         )
@@ -90,15 +90,19 @@ class SignRoutes(Keys):
             ):
                 return batch_data
             work = partial(_sign_item, key, signature_scheme, p.key_version)
-            return await batch.answer(p.batch_input, work, failure={"key_version": 0}, thread=thread(key.type))
+            return await batch.process_batch(
+                p.batch_input, work, failure={"key_version": 0}, thread=thread_runner(key.type)
+            )
         data = decode_input(p.input)
-        if takes_long(key.type) or len(p.input) > OFF_LOOP:
-            signed: dict[str, Any] = await thread(key.type)(sign, key, signature_scheme, data, p.context, p.key_version)
+        if is_slow_to_sign(key.type) or len(p.input) > THREAD_THRESHOLD_BYTES:
+            signed: dict[str, Any] = await thread_runner(key.type)(
+                sign, key, signature_scheme, data, p.context, p.key_version
+            )
             return signed
         return sign(key, signature_scheme, data, p.context, p.key_version)
 
 
-def takes_long(kind: KeyType) -> bool:
+def is_slow_to_sign(kind: KeyType) -> bool:
     """Return whether signing with this key type takes longer than handing the work to a thread."""
     return kind.slow or kind.name in _SLOW_CURVES
 
@@ -118,10 +122,10 @@ def sign(
     """
     raw_context = decode(context, BAD_CONTEXT) if context else b""
     key.check_usable()
-    number = key.version_for(requested_version, "signing")
-    private = signer(key, key.versions[number], raw_context)
+    number = key.select_version(requested_version, "signing")
+    private = signing_key(key, key.versions[number], raw_context)
     result = {
-        "signature": f"vault:v{number}:{signature_scheme.write(signature_scheme.sign(private, data))}",
+        "signature": f"vault:v{number}:{signature_scheme.encode_signature(signature_scheme.sign(private, data))}",
         "key_version": number,
     }
     if key.derived:
@@ -129,22 +133,22 @@ def sign(
     return result
 
 
-def signer(key: Key, version: Version, context: bytes) -> PrivateKey:
+def signing_key(key: Key, version: Version, context: bytes) -> PrivateKey:
     """Return the private key of a version, derived for ``context`` if the key is derived. Raises InvalidRequest."""
     if not key.derived:
         return version.private
     if not context:
-        raise InvalidRequest(f"error deriving key: {NO_CONTEXT}")
-    cache: dict[bytes, PrivateKey] = version.kept
+        raise InvalidRequest(f"error deriving key: {MISSING_CONTEXT_MESSAGE}")
+    cache: dict[bytes, PrivateKey] = version.cache
     private = cache.get(context)
     if private is None:
-        if len(cache) >= _DERIVED_KEPT:
+        if len(cache) >= _DERIVED_CACHE_SIZE:
             cache.clear()
-        private = cache[context] = version.signer(context)
+        private = cache[context] = version.derive_signing_key(context)
     return private
 
 
 def _sign_item(key: Key, signature_scheme: Scheme, requested_version: int, item: batch.Item) -> dict[str, Any]:
     return sign(
-        key, signature_scheme, batch.input_of(item), batch.text(item, "context"), requested_version, "publickey"
+        key, signature_scheme, batch.item_input(item), batch.text_field(item, "context"), requested_version, "publickey"
     )

@@ -20,10 +20,10 @@ from cryptography.hazmat.primitives.asymmetric.utils import (
 )
 from pybase64 import b64encode_as_string
 
-from ...framework.base64text import decode, decode_unpadded, for_url
+from ...framework.base64text import decode, decode_unpadded, encode_urlsafe
 from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
-from ..external_keys import Outside, digest
+from ..external_keys import ExternalPrivateKey, digest
 from .named_key import PrivateKey, PublicKey
 
 HASHES: dict[str, hashes.HashAlgorithm] = {
@@ -35,7 +35,7 @@ HASHES: dict[str, hashes.HashAlgorithm] = {
 NO_HASH = "none"
 
 _SALT = re.compile(r"[+-]?[0-9]{1,9}")
-_AS_MUCH_AS_FITS, _AS_THE_HASH = 0, -1
+_SALT_LENGTH_AUTO, _SALT_LENGTH_EQUALS_HASH = 0, -1
 _PKCS1_OVERHEAD = 11  # bytes of a block that cannot hold data (RFC 8017 section 9.2)
 
 
@@ -79,17 +79,17 @@ class Scheme:
         """Sign ``data``. Raises InvalidRequest if the key does not support the parameters."""
         if isinstance(key, Ed25519PrivateKey):
             return key.sign(data)
-        if isinstance(key, Outside):
-            return self._outside(key, data)
+        if isinstance(key, ExternalPrivateKey):
+            return self._sign_with_external_key(key, data)
         if isinstance(key, EllipticCurvePrivateKey):
             if self.prehashed and not data:
                 raise InvalidRequest("ecdsa: hash cannot be empty")
-            signature = key.sign(data, self._ecdsa(data))
-            return _in_a_row(signature, key.curve) if self.jws else signature
+            signature = key.sign(data, self._ecdsa_algorithm(data))
+            return _der_to_jws(signature, key.curve) if self.jws else signature
         size = key.key_size // 8
-        if problem := self._misfit(data, size):
+        if problem := self._rsa_input_error(data, size):
             raise InvalidRequest(problem)
-        return key.sign(data, *self._rsa(size, PSS.MAX_LENGTH))
+        return key.sign(data, *self._rsa_padding_and_hash(size, PSS.MAX_LENGTH))
 
     def verify(self, key: PublicKey, signature: bytes, data: bytes) -> None:
         """Verify ``signature`` over ``data``.
@@ -102,20 +102,20 @@ class Scheme:
         elif isinstance(key, EcPublicKey):
             if self.prehashed and not data:
                 raise InvalidSignature
-            signature = _as_asn1(signature, key.curve) if self.jws else _checked(signature)
-            key.verify(signature, data, self._ecdsa(data))
+            signature = _jws_to_der(signature, key.curve) if self.jws else _require_der_signature(signature)
+            key.verify(signature, data, self._ecdsa_algorithm(data))
         else:
             size = key.key_size // 8
-            padding = self._rsa(size, PSS.AUTO)
-            if self._misfit(data, size):
+            padding = self._rsa_padding_and_hash(size, PSS.AUTO)
+            if self._rsa_input_error(data, size):
                 raise InvalidSignature
             key.verify(signature, data, *padding)
 
-    def write(self, signature: bytes) -> str:
+    def encode_signature(self, signature: bytes) -> str:
         """Encode a signature as base64, or as base64url for JWS."""
-        return for_url(signature) if self.jws else b64encode_as_string(signature)
+        return encode_urlsafe(signature) if self.jws else b64encode_as_string(signature)
 
-    def read(self, text: str) -> bytes:
+    def decode_signature(self, text: str) -> bytes:
         """Decode a signature from base64, or from base64url for JWS. Raises InvalidRequest if it is malformed."""
         problem = "invalid base64 signature value"
         if not self.jws:
@@ -124,7 +124,7 @@ class Scheme:
             raise InvalidRequest(problem)
         return decode_unpadded(text.translate(_FROM_URL), problem)
 
-    def _outside(self, key: Outside, data: bytes) -> bytes:
+    def _sign_with_external_key(self, key: ExternalPrivateKey, data: bytes) -> bytes:
         """Sign with an external key. These support fewer parameters."""
         if self.hash is None:
             raise InvalidRequest("external keys do not sign without the name of a hash function")
@@ -133,21 +133,21 @@ class Scheme:
         hashed = data if self.prehashed else digest(data, self.hash)
         if isinstance(key, EllipticCurvePrivateKey):
             signature = key.sign_digest(hashed, self.hash, "")
-            return _in_a_row(signature, key.curve) if self.jws else signature
+            return _der_to_jws(signature, key.curve) if self.jws else signature
         if self.algorithm == "pkcs1v15":
             return key.sign_digest(hashed, self.hash, "pkcs1v15")
         if self.algorithm != "pss":
             raise InvalidRequest(f"unsupported rsa signature algorithm {self.algorithm[:64]}")
-        if self.salt not in (_AS_MUCH_AS_FITS, _AS_THE_HASH, self.hash.digest_size):
+        if self.salt not in (_SALT_LENGTH_AUTO, _SALT_LENGTH_EQUALS_HASH, self.hash.digest_size):
             raise InvalidRequest("the salt of external keys is as long as the hash: use salt_length=hash")
         return key.sign_digest(hashed, self.hash, "pss")
 
-    def _ecdsa(self, data: bytes) -> ECDSA:
+    def _ecdsa_algorithm(self, data: bytes) -> ECDSA:
         if self.prehashed or self.hash is None:
             return ECDSA(Prehashed(_Digest(len(data))))
         return ECDSA(self.hash)
 
-    def _misfit(self, data: bytes, size: int) -> str:
+    def _rsa_input_error(self, data: bytes, size: int) -> str:
         """Return why an RSA key of ``size`` bytes cannot sign ``data``, or an empty string if it can."""
         if self.hash is None:
             return "crypto/rsa: message too long for RSA key size" if len(data) > size - _PKCS1_OVERHEAD else ""
@@ -157,7 +157,7 @@ class Scheme:
             )
         return ""
 
-    def _rsa(self, size: int, salt: Any) -> tuple[Any, Any]:
+    def _rsa_padding_and_hash(self, size: int, salt: Any) -> tuple[Any, Any]:
         """Return the padding and hash for an RSA key of ``size`` bytes. ``salt`` is the PSS salt length to use for
         auto.
         """
@@ -171,8 +171,8 @@ class Scheme:
             return PKCS1v15(), hashed
         if self.salt > size - self.hash.digest_size - 2:
             raise InvalidRequest(f"requested salt length {self.salt} is invalid")
-        if self.salt != _AS_MUCH_AS_FITS:
-            salt = self.hash.digest_size if self.salt == _AS_THE_HASH else self.salt
+        if self.salt != _SALT_LENGTH_AUTO:
+            salt = self.hash.digest_size if self.salt == _SALT_LENGTH_EQUALS_HASH else self.salt
         return PSS(MGF1(self.hash), salt), hashed
 
 
@@ -180,29 +180,29 @@ _FROM_URL = str.maketrans("-_", "+/")
 
 
 @lru_cache(256)
-def scheme(hash_name: str, algorithm: str, marshaling: str, salt_length: str, prehashed: bool) -> Scheme:
+def parse_scheme(hash_name: str, algorithm: str, marshaling: str, salt_length: str, prehashed: bool) -> Scheme:
     """Parse the parameters of a request. Raises InvalidRequest."""
     if marshaling not in ("asn1", "jws"):
         raise InvalidRequest(f'invalid marshaling type "{marshaling[:64]}"')
-    salt = {"auto": _AS_MUCH_AS_FITS, "hash": _AS_THE_HASH}.get(salt_length.lower())
+    salt = {"auto": _SALT_LENGTH_AUTO, "hash": _SALT_LENGTH_EQUALS_HASH}.get(salt_length.lower())
     if salt is None:
         if not _SALT.fullmatch(salt_length):
             raise InvalidRequest(f"salt length neither 'auto', 'hash', nor an int: {salt_length[:64]}")
         salt = int(salt_length)
-        if salt < _AS_THE_HASH:
+        if salt < _SALT_LENGTH_EQUALS_HASH:
             raise InvalidRequest(f"salt length is invalid: {salt}")
     if hash_name not in HASHES and hash_name != NO_HASH:
         raise InvalidRequest(f'invalid hash algorithm "{hash_name[:64]}"')
     return Scheme(HASHES.get(hash_name), prehashed, algorithm or "pss", salt, marshaling == "jws")
 
 
-def _in_a_row(signature: bytes, curve: EllipticCurve) -> bytes:
+def _der_to_jws(signature: bytes, curve: EllipticCurve) -> bytes:
     """Convert an ECDSA signature from DER to the JWS form, in which r and s are concatenated."""
     size = (curve.key_size + 7) // 8
     return b"".join(number.to_bytes(size) for number in decode_dss_signature(signature))
 
 
-def _as_asn1(signature: bytes, curve: EllipticCurve) -> bytes:
+def _jws_to_der(signature: bytes, curve: EllipticCurve) -> bytes:
     """Convert an ECDSA signature from the JWS form to DER. Raises InvalidSignature if its length is wrong."""
     size = (curve.key_size + 7) // 8
     if len(signature) != 2 * size:
@@ -210,7 +210,7 @@ def _as_asn1(signature: bytes, curve: EllipticCurve) -> bytes:
     return encode_dss_signature(int.from_bytes(signature[:size]), int.from_bytes(signature[size:]))
 
 
-def _checked(signature: bytes) -> bytes:
+def _require_der_signature(signature: bytes) -> bytes:
     """Return ``signature`` unchanged. Raises InvalidRequest unless it is a well-formed DER ECDSA signature."""
     try:
         decode_dss_signature(signature)

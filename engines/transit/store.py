@@ -21,14 +21,14 @@ from ...framework.clock import rfc3339
 from ...framework.engine import Context, Engine
 from ...framework.errors import CaveauError, InvalidRequest
 from ...framework.memo import Memo
-from ...framework.offload import make
+from ...framework.offload import run_keygen
 from ...framework.params import Field, Params
 from ...framework.storage import ReadView, View
 from .keytypes import KeyType
 from .named_key import CONVERGENT, Key, Version
 
 POLICIES, SETTINGS, CACHE = "policy/", "config/keys", "config/cache"
-_REMEMBERED = 2000
+_DEFAULT_CACHE_SIZE = 2000
 
 T = TypeVar("T")
 
@@ -37,19 +37,19 @@ class KeyName(Params):
     name: Annotated[str, Field("Name of the key.")]
 
 
-class Keys(Engine):
+class KeyStore(Engine):
     """Finds, creates and saves the keys of a mount."""
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self.remember(0)
+        self.reset_cache(0)
 
     async def setup(self, storage: View) -> None:
-        self.remember(await self.cache_size(storage))
+        self.reset_cache(await self.cache_size(storage))
 
-    def remember(self, limit: int) -> None:
+    def reset_cache(self, limit: int) -> None:
         """Replace the cache of decoded keys with an empty one that holds ``limit`` keys (0 for the default size)."""
-        self._decoded = Memo(lambda _, raw: Key.decode(raw), limit or _REMEMBERED)
+        self._key_cache = Memo(lambda _, raw: Key.decode(raw), limit or _DEFAULT_CACHE_SIZE)
 
     async def cache_size(self, storage: ReadView) -> int:
         raw = await storage.get(CACHE)
@@ -68,9 +68,9 @@ class Keys(Engine):
 
     async def find(self, storage: ReadView, name: str) -> Key | None:
         raw = await storage.get(POLICIES + name)
-        return None if raw is None else self._decoded(name, raw)
+        return None if raw is None else self._key_cache(name, raw)
 
-    async def need(
+    async def require_key(
         self,
         storage: ReadView,
         name: str,
@@ -88,9 +88,9 @@ class Keys(Engine):
 
     def save(self, storage: View, key: Key) -> None:
         """Store ``key``, and schedule its next automatic rotation."""
-        self.schedule(storage, key, key.next_rotation)
+        self.save_with_rotation(storage, key, key.next_rotation)
 
-    def schedule(self, storage: View, key: Key, when: float) -> None:
+    def save_with_rotation(self, storage: View, key: Key, when: float) -> None:
         """Save the key, and schedule its next rotation (``when`` is in seconds since the epoch; 0 for never)."""
         if when != key.rotates:
             system = self.context.system
@@ -102,7 +102,7 @@ class Keys(Engine):
             key = key.changed(rotates=when)
         raw = key.encode()
         storage.put(POLICIES + key.name, raw)
-        self._decoded.remember(key.name, raw, key)
+        self._key_cache.prime(key.name, raw, key)
 
     def remove(self, storage: View, key: Key) -> None:
         """Delete ``key``, and cancel its scheduled rotation."""
@@ -113,10 +113,12 @@ class Keys(Engine):
     async def new_version(self, type_: KeyType, *, size: int = 0, convergent: bool = False) -> Version:
         """Create a version with new key material. ``size`` is the length of an HMAC key in bytes."""
         size = type_.size or size
-        material = await make(type_.generate, size) if type_.slow else type_.generate(size)
-        return self.version(type_, material, convergent=CONVERGENT if convergent else 0)
+        material = await run_keygen(type_.generate, size) if type_.slow else type_.generate(size)
+        return self.version_from_material(type_, material, convergent=CONVERGENT if convergent else 0)
 
-    def version(self, type_: KeyType, material: bytes, public: bytes = b"", *, convergent: int = 0) -> Version:
+    def version_from_material(
+        self, type_: KeyType, material: bytes, public: bytes = b"", *, convergent: int = 0
+    ) -> Version:
         """Create a version from this material, or from only the public key of a pair."""
         hmac_key = material if type_.name == "hmac" else secrets.token_bytes(32)
         return Version(type_, material, hmac_key, rfc3339(self.clock.time()), public, convergent)

@@ -6,7 +6,7 @@ from ...framework.engine import Engine
 from ...framework.errors import InvalidRequest
 from ...framework.messages import Request, Response
 from ...framework.routes import update
-from ...framework.tools import HashParams, RandomParams, hashed, random_bytes
+from ...framework.tools import HashParams, RandomParams, hash_input, random_bytes
 
 
 class ToolRoutes(Engine):
@@ -15,7 +15,7 @@ class ToolRoutes(Engine):
         """Hash the input."""
         if "input" not in p.given:
             raise InvalidRequest("input missing")
-        return await hashed(p)
+        return await hash_input(p)
 
     @update("random[/{urlbytes}]", writes=False)
     async def random(self, req: Request, p: RandomParams) -> Response:

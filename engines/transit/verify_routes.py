@@ -13,14 +13,14 @@ from ...framework.messages import Request, Response
 from ...framework.offload import run_in_thread
 from ...framework.params import Field
 from ...framework.routes import update
-from ...framework.tools import OFF_LOOP
+from ...framework.tools import THREAD_THRESHOLD_BYTES
 from . import batch
-from .macs import check_cmac, cmac_of, hmac_of, item_length, same
+from .macs import check_cmac, compute_cmac, compute_hmac, item_mac_length, macs_equal
 from .named_key import BAD_CONTEXT, Key
-from .sign_routes import SchemeParams, signer
-from .store import Keys
+from .sign_routes import SchemeParams, signing_key
+from .store import KeyStore
 
-Check = Callable[[batch.Item, bytes], bool]
+Verifier = Callable[[batch.Item, bytes], bool]
 """Returns whether the signature or MAC in an item is valid for the data. An item has the same fields as a request."""
 
 
@@ -31,24 +31,24 @@ class Verify(SchemeParams):
     mac_length: Annotated[int, Field("Length of the CMAC in bytes; 0 is 16.")] = 0
 
 
-class VerifyRoutes(Keys):
+class VerifyRoutes(KeyStore):
     @update("verify/{name}[/{urlalgorithm:some}]", writes=False)
     async def verify(self, req: Request, p: Verify) -> Response | dict[str, Any]:
         """Verify the signature, HMAC or CMAC of data, or of each item of a batch. All items of a batch must be of the
         same kind."""
-        kind = _which(p)
+        kind = _verification_kind(p)
         not_found_message = (
             "signature verification key not found" if kind == "signature" else "encryption key not found"
         )
-        key = await self.need(req.storage, p.name, not_found_message)
-        check = {"signature": _signatures, "hmac": _hmacs, "cmac": _cmacs}[kind](key, p)
+        key = await self.require_key(req.storage, p.name, not_found_message)
+        check = {"signature": _signature_verifier, "hmac": _hmac_verifier, "cmac": _cmac_verifier}[kind](key, p)
         key.check_usable()
         if p.batch_input is not None:
 
             def verify_item(item: batch.Item) -> dict[str, Any]:
-                return {"valid": check(item, batch.input_of(item))}
+                return {"valid": check(item, batch.item_input(item))}
 
-            return await batch.answer(
+            return await batch.process_batch(
                 p.batch_input,
                 verify_item,
                 failure={"valid": False},
@@ -56,10 +56,12 @@ class VerifyRoutes(Keys):
             )
         item = {kind: getattr(p, kind), "context": p.context, "mac_length": p.mac_length}
         data = decode_input(p.input)
-        return {"valid": await run_in_thread(check, item, data) if len(data) > OFF_LOOP else check(item, data)}
+        return {
+            "valid": await run_in_thread(check, item, data) if len(data) > THREAD_THRESHOLD_BYTES else check(item, data)
+        }
 
 
-def _which(p: Verify) -> str:
+def _verification_kind(p: Verify) -> str:
     """Return what the request verifies: ``signature``, ``hmac`` or ``cmac``. Raises InvalidRequest if that is
     unclear.
     """
@@ -69,7 +71,7 @@ def _which(p: Verify) -> str:
             if kind in p.given:
                 return kind
         raise InvalidRequest("neither a 'signature' nor an 'hmac' were given to verify")
-    batch.check(p.batch_input)
+    batch.validate_batch(p.batch_input)
     kinds_per_item = [{kind for kind in kinds if kind in item} for item in p.batch_input]
     present_kinds = set().union(*kinds_per_item)
     if not present_kinds:
@@ -82,7 +84,7 @@ def _which(p: Verify) -> str:
     return kind
 
 
-def _signatures(key: Key, p: Verify) -> Check:
+def _signature_verifier(key: Key, p: Verify) -> Verifier:
     """Return a function that verifies the signature in a batch item or request. Raises InvalidRequest."""
     scheme = p.scheme
     if not key.type.signs:
@@ -90,11 +92,11 @@ def _signatures(key: Key, p: Verify) -> Check:
     scheme.check(key.type.family)
 
     def check(item: batch.Item, data: bytes) -> bool:
-        context = batch.text(item, "context")
+        context = batch.text_field(item, "context")
         raw_context = decode(context, BAD_CONTEXT) if context else b""
-        number, text = key.split(batch.text(item, "signature"), "signature")
-        version, signature = key.versions[number], scheme.read(text)
-        public = signer(key, version, raw_context).public_key() if key.derived else version.public
+        number, text = key.split_versioned(batch.text_field(item, "signature"), "signature")
+        version, signature = key.versions[number], scheme.decode_signature(text)
+        public = signing_key(key, version, raw_context).public_key() if key.derived else version.public
         try:
             scheme.verify(public, signature, data)
         except InvalidSignature:
@@ -104,24 +106,26 @@ def _signatures(key: Key, p: Verify) -> Check:
     return check
 
 
-def _hmacs(key: Key, p: Verify) -> Check:
+def _hmac_verifier(key: Key, p: Verify) -> Verifier:
     name = p.hash_name
-    hmac_of(b"", b"", name)  # reject an invalid algorithm once for the whole batch
+    compute_hmac(b"", b"", name)  # reject an invalid algorithm once for the whole batch
 
     def check(item: batch.Item, data: bytes) -> bool:
-        number, text = key.split(batch.text(item, "hmac"), "HMAC")
+        number, text = key.split_versioned(batch.text_field(item, "hmac"), "HMAC")
         provided = decode_input(text, "unable to decode verification HMAC as base64")
-        return same(hmac_of(key.versions[number].hmac_key, data, name), provided)
+        return macs_equal(compute_hmac(key.versions[number].hmac_key, data, name), provided)
 
     return check
 
 
-def _cmacs(key: Key, p: Verify) -> Check:
+def _cmac_verifier(key: Key, p: Verify) -> Verifier:
     check_cmac(key)
 
     def check(item: batch.Item, data: bytes) -> bool:
-        number, text = key.split(batch.text(item, "cmac"), "CMAC")
+        number, text = key.split_versioned(batch.text_field(item, "cmac"), "CMAC")
         provided = decode_input(text, "unable to decode verification CMAC as base64")
-        return same(cmac_of(key.versions[number].material, data, item_length(item) or p.mac_length), provided)
+        return macs_equal(
+            compute_cmac(key.versions[number].material, data, item_mac_length(item) or p.mac_length), provided
+        )
 
     return check

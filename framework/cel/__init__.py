@@ -31,7 +31,7 @@ from ..records import dataclass
 from ..storage import ReadView
 from ..wire import MAP
 
-_LONGEST = 64 << 10
+_MAX_TASK_BYTES = 64 << 10
 """Maximum size of a program and of its inputs, in bytes."""
 
 
@@ -65,7 +65,7 @@ class Evaluator:
         self._schema = {"schema": {name: getattr(schema, name) for name in ("package", "messages", "enums")},
                         "names": schema.names}  # fmt: skip
         self._queue = asyncio.Lock()  # so that only one thread waits for programs
-        self._turn = threading.Lock()  # also held by the thread of a request that was cancelled
+        self._process_lock = threading.Lock()  # also held by the thread of a request that was cancelled
         self._process: subprocess.Popen[bytes] | None = None
 
     async def check(self, program: Mapping[str, Any]) -> None:
@@ -84,7 +84,7 @@ class Evaluator:
 
     def close(self) -> None:
         """Stop the worker process, which restarts on demand. This may block for a second."""
-        with self._turn:
+        with self._process_lock:
             if self._process is not None:
                 self._process.communicate()
                 self._process = None
@@ -99,21 +99,21 @@ class Evaluator:
             raw = msgpack.packb(task)
         except (OverflowError, ValueError):
             raise InvalidRequest("a number is too large for CEL") from None
-        if len(raw) > _LONGEST:
-            raise InvalidRequest(f"a CEL program and its inputs have at most {_LONGEST >> 10} KiB together")
+        if len(raw) > _MAX_TASK_BYTES:
+            raise InvalidRequest(f"a CEL program and its inputs have at most {_MAX_TASK_BYTES >> 10} KiB together")
         async with self._queue:
-            result = await asyncio.to_thread(self._in_turn, raw)
+            result = await asyncio.to_thread(self._call_with_retry, raw)
         if result is None:
             raise InvalidRequest("the CEL program cannot be run: its process does not start")
         if "error" in result:
             raise InvalidRequest(f"CEL program: {result['error']}")
         return result
 
-    def _in_turn(self, raw: bytes) -> dict[str, Any] | None:
-        with self._turn:
-            return self._ask(raw) or self._ask(raw)  # an idle worker may have exited
+    def _call_with_retry(self, raw: bytes) -> dict[str, Any] | None:
+        with self._process_lock:
+            return self._call_worker(raw) or self._call_worker(raw)  # an idle worker may have exited
 
-    def _ask(self, raw: bytes) -> dict[str, Any] | None:
+    def _call_worker(self, raw: bytes) -> dict[str, Any] | None:
         """Send a task to the worker and return its result, or None if the worker had exited.
 
         Raises InvalidRequest if the task exceeded its CPU or memory limit.
@@ -191,7 +191,7 @@ class CelEngine(Engine):
         await asyncio.to_thread(self.programs.close)
         await super().cleanup()
 
-    async def checked(self, program: Mapping[str, Any]) -> dict[str, Any]:
+    async def validate_program(self, program: Mapping[str, Any]) -> dict[str, Any]:
         """Compile a ``cel_program`` parameter, and return its stored form. Raises InvalidRequest if it is invalid."""
         if not program:
             raise InvalidRequest("missing required field 'cel_program'")

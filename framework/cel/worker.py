@@ -26,9 +26,9 @@ from cel_expr_python.ext import ext_bindings, ext_encoders, ext_lists, ext_math,
 from google.protobuf import descriptor_pb2, descriptor_pool, json_format, timestamp_pb2
 from google.protobuf.message import Message
 
-_SECONDS = 1.0  # per task
-_MEMORY = 1 << 30  # the libraries use a quarter of this
-_LONGEST = 1 << 20
+_CPU_LIMIT_SECONDS = 1.0  # per task
+_ADDRESS_SPACE_BYTES = 1 << 30  # the libraries use a quarter of this
+_MAX_RESULT_BYTES = 1 << 20
 _IDLE_SECONDS = 60
 _EXTENSIONS = [
     ext_bindings.ExtBindings(), ext_encoders.ExtEncoders(), ext_lists.ExtLists(), ext_math.ExtMath(),
@@ -47,14 +47,14 @@ _ENUM, _MESSAGE = 14, 11
 def main() -> None:
     """Serve tasks from standard input until it closes or stays idle."""
     if sys.platform != "darwin":  # macOS rejects this limit, so only CPU time is limited there
-        resource.setrlimit(resource.RLIMIT_AS, (_MEMORY, _MEMORY))
+        resource.setrlimit(resource.RLIMIT_AS, (_ADDRESS_SPACE_BYTES, _ADDRESS_SPACE_BYTES))
     source, target = sys.stdin.buffer, sys.stdout.buffer
     while select.select([source], [], [], _IDLE_SECONDS)[0] and (size := source.read(4)):
         task = msgpack.unpackb(source.read(int.from_bytes(size)))
-        signal.setitimer(signal.ITIMER_PROF, _SECONDS)  # SIGPROF terminates the process
+        signal.setitimer(signal.ITIMER_PROF, _CPU_LIMIT_SECONDS)  # SIGPROF terminates the process
         result = msgpack.packb(_run(task))
-        if len(result) > _LONGEST:
-            result = msgpack.packb({"error": f"its result has more than {_LONGEST >> 20} MiB"})
+        if len(result) > _MAX_RESULT_BYTES:
+            result = msgpack.packb({"error": f"its result has more than {_MAX_RESULT_BYTES >> 20} MiB"})
         signal.setitimer(signal.ITIMER_PROF, 0)
         target.write(len(result).to_bytes(4) + result)
         target.flush()
@@ -70,11 +70,11 @@ def _run(task: Mapping[str, Any]) -> dict[str, Any]:
         if "inputs" not in task:
             declared = (*names, *(name for name, _ in task["variables"]))
             for text in [*(text for _, text in task["variables"]), task["expression"]]:
-                _compiled(schema, declared, text)  # first each part, for better messages
-            _compiled(schema, names, source)
+                _compile(schema, declared, text)  # first each part, for better messages
+            _compile(schema, names, source)
             return {"value": None}
-        inputs = {**_whole(task["inputs"]), "now": datetime.fromtimestamp(task["now"], UTC)}
-        result = _compiled(schema, names, source).eval(data=inputs)
+        inputs = {**_convert_input(task["inputs"]), "now": datetime.fromtimestamp(task["now"], UTC)}
+        result = _compile(schema, names, source).eval(data=inputs)
         if result.type() == cel.Type.ERROR:
             raise RuntimeError(result.value())
         value = result.plain_value()
@@ -88,22 +88,22 @@ def _run(task: Mapping[str, Any]) -> dict[str, Any]:
     return {"value": value if isinstance(value, str | bool) else None}
 
 
-def _whole(value: Any) -> Any:
+def _convert_input(value: Any) -> Any:
     """Convert an input for the library, which truncates strings and bytes at a NUL byte.
 
     Bytes become a bytearray, which is not truncated. Raises RuntimeError for a string with a NUL byte.
     """
     if isinstance(value, dict):
-        return {_whole(name): _whole(item) for name, item in value.items()}
+        return {_convert_input(name): _convert_input(item) for name, item in value.items()}
     if isinstance(value, list):
-        return [_whole(item) for item in value]
+        return [_convert_input(item) for item in value]
     if isinstance(value, str) and "\0" in value:
         raise RuntimeError("a text of the request contains a zero byte")
     return bytearray(value) if isinstance(value, bytes) else value
 
 
 @lru_cache(256)
-def _compiled(schema: str, names: tuple[str, ...], text: str) -> Any:
+def _compile(schema: str, names: tuple[str, ...], text: str) -> Any:
     """Compile an expression, with caching. Raises the library's exception if it has a syntax or type error."""
     environment = _environment(schema, names)
     try:
@@ -180,19 +180,19 @@ def _decode_json(value: Any) -> Any:
 
 def _encode_json(value: Any) -> Any:
     try:
-        return json.dumps(_plain(value), separators=(",", ":"), sort_keys=True, ensure_ascii=False)
+        return json.dumps(_to_json_value(value), separators=(",", ":"), sort_keys=True, ensure_ascii=False)
     except (TypeError, ValueError):
         return False
 
 
-def _plain(value: Any) -> Any:
+def _to_json_value(value: Any) -> Any:
     """Convert a CEL value to a JSON-serializable one."""
     if isinstance(value, cel.Value):
-        return _plain(value.plain_value())
+        return _to_json_value(value.plain_value())
     if isinstance(value, Mapping):
-        return {str(name): _plain(item) for name, item in value.items()}
+        return {str(name): _to_json_value(item) for name, item in value.items()}
     if isinstance(value, list):
-        return [_plain(item) for item in value]
+        return [_to_json_value(item) for item in value]
     return base64.b64encode(value).decode() if isinstance(value, bytes | bytearray) else value
 
 
@@ -241,12 +241,12 @@ def _regex_replace(text: str, pattern: str, replacement: str) -> str:
     return str(regex.replace_all(text, expand))
 
 
-def _function(name: str, result: Any, *overloads: tuple[Any, ...], work: Any) -> Any:
+def _function(name: str, result: Any, *overloads: tuple[Any, ...], impl: Any) -> Any:
     """Declare a CEL function that ``impl`` implements. Each of ``overloads`` is a tuple of parameter types."""
     return cel.FunctionDecl(
         name,
         [
-            cel.Overload(f"{name}_{number}", return_type=result, parameters=[*types], impl=work)
+            cel.Overload(f"{name}_{number}", return_type=result, parameters=[*types], impl=impl)
             for number, types in enumerate(overloads)
         ],
     )
@@ -254,13 +254,13 @@ def _function(name: str, result: Any, *overloads: tuple[Any, ...], work: Any) ->
 
 _T = cel.Type
 _FUNCTIONS = [
-    _function("check_valid_email", _T.BOOL, (_T.STRING,), work=_valid_email),
-    _function("decode_json", _T.DYN, (_T.STRING,), work=_decode_json),
+    _function("check_valid_email", _T.BOOL, (_T.STRING,), impl=_valid_email),
+    _function("decode_json", _T.DYN, (_T.STRING,), impl=_decode_json),
     _function("encode_json", _T.DYN, (_T.MAP,), (_T.LIST,), (_T.STRING,), (_T.INT,), (_T.DOUBLE,), (_T.BOOL,),
-              work=_encode_json),
-    _function("sets.contains", _T.BOOL, (_T.LIST, _T.LIST), work=lambda a, b: all(item in a for item in b)),
-    _function("sets.intersects", _T.BOOL, (_T.LIST, _T.LIST), work=lambda a, b: any(item in a for item in b)),
-    _function("regex.replace", _T.STRING, (_T.STRING, _T.STRING, _T.STRING), work=_regex_replace),
+              impl=_encode_json),
+    _function("sets.contains", _T.BOOL, (_T.LIST, _T.LIST), impl=lambda a, b: all(item in a for item in b)),
+    _function("sets.intersects", _T.BOOL, (_T.LIST, _T.LIST), impl=lambda a, b: any(item in a for item in b)),
+    _function("regex.replace", _T.STRING, (_T.STRING, _T.STRING, _T.STRING), impl=_regex_replace),
 ]  # fmt: skip
 
 if __name__ == "__main__":

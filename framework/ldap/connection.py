@@ -15,13 +15,13 @@ from pyasn1.error import PyAsn1Error
 
 from .settings import CONNECTION_SECONDS, REQUEST_SECONDS, DirectorySettings
 
-NO_VERDICT = (1, 2, 3, 7, 8, 10, 11, 13, 51, 52, 80)
+INCONCLUSIVE_BIND_CODES = (1, 2, 3, 7, 8, 10, 11, 13, 51, 52, 80)
 """Result codes of a bind (RFC 4511, appendix A) that do not mean a wrong password: errors, a busy directory, or one
 that does not allow this kind of bind, or only over TLS."""
-_BUSY = (51, 52)
+_BUSY_CODES = (51, 52)
 _TOO_MANY_ENTRIES = 4
-_PAGE = 500  # most directories allow this page size
-ANY = "(objectClass=*)"
+_PAGE_SIZE = 500  # most directories allow this page size
+MATCH_ALL_FILTER = "(objectClass=*)"
 
 
 class DirectoryError(Exception):
@@ -32,7 +32,7 @@ class Busy(DirectoryError):
     """The directory is reachable, but is busy or unavailable."""
 
 
-class NoAnswer(DirectoryError):
+class NoResponse(DirectoryError):
     """The connection was lost or timed out. The directory may still apply the change."""
 
 
@@ -45,7 +45,7 @@ class DirectoryConnection:
     def __init__(self, settings: DirectorySettings) -> None:
         self.settings = settings
         self.connection: Any = None
-        self.others: list[str] = []  # URLs that were not tried yet
+        self.remaining_urls: list[str] = []  # URLs that were not tried yet
         self._aborted = False
 
     def abort(self) -> None:
@@ -59,7 +59,7 @@ class DirectoryConnection:
         """Connect to the first reachable URL for the duration of the block, and convert errors to DirectoryError."""
         tls, problems = _Tls(self.settings.tls()), []
         for number, url in enumerate(self.settings.urls, 1):
-            self.others = self.settings.urls[number:]
+            self.remaining_urls = self.settings.urls[number:]
             try:
                 self._connect(url, tls)
                 break
@@ -76,11 +76,11 @@ class DirectoryConnection:
                 raise DirectoryError("the request was cancelled")
             yield
         except (LDAPCommunicationError, LDAPResponseTimeoutError, OSError) as error:
-            raise NoAnswer(f"{type(error).__name__}: {error}") from None
+            raise NoResponse(f"{type(error).__name__}: {error}") from None
         except LDAPException as error:
             raise DirectoryError(f"{type(error).__name__}: {error}") from None
         except PyAsn1Error:
-            raise NoAnswer("the directory's answer cannot be read") from None
+            raise NoResponse("the directory's answer cannot be read") from None
         finally:
             with suppress(LDAPException, OSError):
                 self.connection.unbind()
@@ -106,8 +106,8 @@ class DirectoryConnection:
         secret = password.encode()  # ldap3 applies SASLprep to text, which can remove all of it
         if self.connection.rebind(name, secret, ldap3.SIMPLE, read_server_info=False):
             return True
-        if (code := self.connection.result["result"]) in NO_VERDICT:
-            kind = Busy if code in _BUSY else DirectoryError
+        if (code := self.connection.result["result"]) in INCONCLUSIVE_BIND_CODES:
+            kind = Busy if code in _BUSY_CODES else DirectoryError
             raise kind(f"the directory did not check a password: {self.result}")
         return False
 
@@ -134,7 +134,7 @@ class DirectoryConnection:
             self.connection.search(base, search, **options)
             entries = self.connection.response or []
             if self.connection.result["result"] == _TOO_MANY_ENTRIES:  # Active Directory gives at most 1000
-                size = _PAGE
+                size = _PAGE_SIZE
         if size:
             entries = self.connection.extend.standard.paged_search(
                 base, search, paged_size=size, generator=False, **options

@@ -17,14 +17,19 @@ from urllib.parse import urlsplit
 
 from ..errors import InvalidRequest
 from ..params import Field
-from ..trust import client_context, present
+from ..trust import client_context, load_certificate_chain
 from ..wire import LINE, SECONDS
 
-LOCAL = "ldap://127.0.0.1"
+DEFAULT_URL = "ldap://127.0.0.1"
 CONNECTION_SECONDS, REQUEST_SECONDS = 30, 90
-_PORTS = (None, 389, 636, 3268, 3269)
-_LOWEST = ssl.TLSVersion.TLSv1_2
-_VERSIONS = {"tls10": _LOWEST, "tls11": _LOWEST, "tls12": _LOWEST, "tls13": ssl.TLSVersion.TLSv1_3}
+_STANDARD_PORTS = (None, 389, 636, 3268, 3269)
+_MIN_TLS_VERSION = ssl.TLSVersion.TLSv1_2
+_VERSIONS = {
+    "tls10": _MIN_TLS_VERSION,
+    "tls11": _MIN_TLS_VERSION,
+    "tls12": _MIN_TLS_VERSION,
+    "tls13": ssl.TLSVersion.TLSv1_3,
+}
 """The accepted names. Versions before 1.2 are insecure, so TLS 1.2 is used instead."""
 
 Url = Annotated[str, Field("URLs of the directory, separated by commas. The first that can be reached is used.")]
@@ -72,7 +77,7 @@ class DirectorySettings:
         return self.starttls or all(url.lower().startswith("ldaps:") for url in self.urls)
 
     @property
-    def seconds(self) -> int:
+    def total_timeout(self) -> int:
         """The maximum duration of a request in seconds, including a connection attempt to each URL."""
         connecting = len(self.urls) * (self.connection_timeout or CONNECTION_SECONDS)
         return connecting + (self.request_timeout or REQUEST_SECONDS)
@@ -109,7 +114,7 @@ def split_urls(text: str) -> list[str]:
 def _recipients(urls: Iterable[str]) -> set[tuple[str, int, str]]:
     """Return the host, port and scheme of each URL. The standard LDAP ports are normalized to 0."""
     parsed_urls = map(urlsplit, urls)
-    return {(str(url.hostname), 0 if url.port in _PORTS else url.port or 0, url.scheme) for url in parsed_urls}
+    return {(str(url.hostname), 0 if url.port in _STANDARD_PORTS else url.port or 0, url.scheme) for url in parsed_urls}
 
 
 def _check_url(url: str) -> None:
@@ -134,7 +139,7 @@ def _context(
     context.minimum_version, context.maximum_version = lowest, highest
     if certificate:
         try:
-            present(context, f"{certificate}\n{key}\n".encode())
+            load_certificate_chain(context, f"{certificate}\n{key}\n".encode())
         except (ssl.SSLError, ValueError):
             raise InvalidRequest("client_tls_cert and client_tls_key are not a certificate and its key") from None
     return context

@@ -12,21 +12,21 @@ if TYPE_CHECKING:  # needs ldap3, which not every installation has
 
 C = TypeVar("C", bound="DirectoryConnection")
 T = TypeVar("T")
-_MOST = 32  # per mount; further requests wait
+_MAX_CONNECTIONS = 32  # per mount; further requests wait
 
 
 class DirectoryThreads:
     """The thread pool and the active LDAP connections of one mount."""
 
     def __init__(self) -> None:
-        self._threads = ThreadPoolExecutor(_MOST, "ldap")
+        self._threads = ThreadPoolExecutor(_MAX_CONNECTIONS, "ldap")
         self._active: set[DirectoryConnection] = set()
 
     async def run(self, connection: C, work: Callable[[C], T]) -> T:
         """Run ``work`` in a thread, within the time limits of the settings. Raises DirectoryError and TimeoutError."""
         self._active.add(connection)
         try:
-            async with asyncio.timeout(connection.settings.seconds):
+            async with asyncio.timeout(connection.settings.total_timeout):
                 return await asyncio.get_running_loop().run_in_executor(self._threads, work, connection)
         finally:
             connection.abort()

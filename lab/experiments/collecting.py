@@ -19,7 +19,7 @@ from collections.abc import Iterable, Sequence
 from itertools import takewhile
 from typing import Any
 
-from .run import STAGES, Message, Read, Run, Stages, Turn, Write, Wrong
+from .run import STAGES, LeaderChange, Message, Read, Run, Stages, Violation, Write
 
 
 def collect(run: Run, rows: Iterable[Sequence[Any]], began: float, values: Sequence[float]) -> None:
@@ -45,7 +45,7 @@ def collect(run: Run, rows: Iterable[Sequence[Any]], began: float, values: Seque
                 trace = dict(zip(STAGES, times, strict=True)) | {"followers": trips}
                 run.stages.append(Stages(at - began, node, trace))
             case "turn" if fields[0] - began < end:
-                run.turns.append(Turn(fields[0] - began, *fields[1:]))
+                run.leader_changes.append(LeaderChange(fields[0] - began, *fields[1:]))
             case "sent":
                 message = Message(*fields)
                 sent[message.source, message.target].append(message)
@@ -53,20 +53,20 @@ def collect(run: Run, rows: Iterable[Sequence[Any]], began: float, values: Seque
                 message = Message(*fields)
                 received[message.source, message.target].append(message)
             case "failed":
-                run.wrong.append(Wrong(f"{fields[1]} takes no part any more", 1, str(fields[2])))
+                run.violations.append(Violation(f"{fields[1]} takes no part any more", 1, str(fields[2])))
     run.messages = sorted(
         (
             message._replace(sent=message.sent - began, received=message.received and message.received - began)
             for pair, queue in sent.items()
-            for message in _paired(queue, received[pair])
+            for message in _match_received(queue, received[pair])
             if message.sent - began < end
         ),
         key=lambda message: message.sent,
     )
     run.writes.sort(key=lambda write: write.ended)
-    run.turns.sort()
-    run.wrong += _lost(run, [value - began for value in values])
-    run.wrong += _stale(run)
+    run.leader_changes.sort()
+    run.violations += _check_lost_writes(run, [value - began for value in values])
+    run.violations += _check_stale_reads(run)
     # Requests that finished after the end did so without faults, so they are dropped.
     run.writes = [write for write in run.writes if write.ended < end]
     run.reads = [read for read in run.reads if read.ended < end]
@@ -74,7 +74,7 @@ def collect(run: Run, rows: Iterable[Sequence[Any]], began: float, values: Seque
     run.stages = [stages for stages in run.stages if (stages.node, stages.trace["index"]) in entries]
 
 
-def _paired(sent: deque[Message], received: Iterable[Message]) -> Iterable[Message]:
+def _match_received(sent: deque[Message], received: Iterable[Message]) -> Iterable[Message]:
     """Yield each sent message with its receive time filled in.
 
     Messages arrive in order, so skipped ones were lost. The first ones received may have been sent before the
@@ -83,7 +83,7 @@ def _paired(sent: deque[Message], received: Iterable[Message]) -> Iterable[Messa
     for arrived in received:
         # consumed immediately
         candidates = takewhile(lambda message: message.sent <= arrived.received, sent)  # noqa: B023  # used eagerly
-        position = next((index for index, message in enumerate(candidates) if _same(message, arrived)), None)
+        position = next((index for index, message in enumerate(candidates) if _is_same_message(message, arrived)), None)
         if position is not None:
             for _ in range(position):
                 yield sent.popleft()
@@ -91,22 +91,22 @@ def _paired(sent: deque[Message], received: Iterable[Message]) -> Iterable[Messa
     yield from sent
 
 
-def _same(message: Message, arrived: Message) -> bool:
+def _is_same_message(message: Message, arrived: Message) -> bool:
     """Return whether two messages are equal apart from their send and receive times."""
     return message[:3] == arrived[:3] and message[5:] == arrived[5:]
 
 
-def _lost(run: Run, values: Sequence[float]) -> list[Wrong]:
+def _check_lost_writes(run: Run, values: Sequence[float]) -> list[Violation]:
     """Return a violation if an acknowledged write is missing from the final values."""
     last: dict[int, float] = {}
     for write in run.writes:
         if write.entry:
             last[write.client] = max(last.get(write.client, 0.0), write.began)
     lost = sorted(began for writer, began in last.items() if values[writer] < began - 1e-6)
-    return [Wrong("a write was acknowledged, and is lost", len(lost), f"at {lost[0]:.3f} s")] if lost else []
+    return [Violation("a write was acknowledged, and is lost", len(lost), f"at {lost[0]:.3f} s")] if lost else []
 
 
-def _stale(run: Run) -> list[Wrong]:
+def _check_stale_reads(run: Run) -> list[Violation]:
     """Return a violation if a read returned an older value than one that was acknowledged before the read started."""
     ends: defaultdict[int, list[float]] = defaultdict(list)
     begins: defaultdict[int, list[float]] = defaultdict(list)
@@ -123,4 +123,4 @@ def _stale(run: Run) -> list[Wrong]:
         return []
     first = min(stale_reads, key=lambda read: read.began)
     location = f"at {first.began:.3f} s on {first.node}"
-    return [Wrong("a read found an older value than was acknowledged", len(stale_reads), location)]
+    return [Violation("a read found an older value than was acknowledged", len(stale_reads), location)]

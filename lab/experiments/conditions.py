@@ -9,12 +9,12 @@ from itertools import permutations
 from ..shape import Link
 from .experiment import Clients, Experiment, Group, Statement
 
-_ENDS = {"heal": "partition", "resume": "pause", "restart": "kill"}
+_ENDED_BY_KEYWORD = {"heal": "partition", "resume": "pause", "restart": "kill"}
 """Maps a keyword to the kind of statement that it ends."""
 
 
 @dataclass(frozen=True, slots=True)
-class Holding:
+class ActiveStatement:
     """An active statement, with its roles (such as ``leader``) resolved to node names at the time it became active."""
 
     statement: Statement
@@ -37,7 +37,7 @@ class Conditions:
 
     def __init__(self, experiment: Experiment) -> None:
         self._nodes = experiment.nodes
-        self.holding: list[Holding] = []
+        self.active: list[ActiveStatement] = []
         self.links: dict[tuple[str, str], Link] = {}
         self.disks: dict[str, float] = {}
         self.paused: set[str] = set()
@@ -50,23 +50,23 @@ class Conditions:
     def begin(self, statement: Statement, leader: str) -> None:
         """Activate a statement. ``leader`` is the current leader, or the last known one."""
         groups = self.resolve(statement.groups, leader)
-        if ended := _ENDS.get(statement.about):
-            self.holding = [
+        if ended := _ENDED_BY_KEYWORD.get(statement.about):
+            self.active = [
                 active
-                for active in self.holding
+                for active in self.active
                 if active.statement.about != ended or (groups and active.groups[0][0] not in groups[0])
             ]
-        elif statement.about in _ENDS.values() and statement.about != "partition":
+        elif statement.about in _ENDED_BY_KEYWORD.values() and statement.about != "partition":
             # one per node, so that each can be ended separately
-            self.holding += [Holding(statement, ((node,),)) for node in groups[0]]
+            self.active += [ActiveStatement(statement, ((node,),)) for node in groups[0]]
         else:
-            self.holding.append(Holding(statement, groups))
-        self._find()
+            self.active.append(ActiveStatement(statement, groups))
+        self._recompute()
 
     def end(self, statement: Statement) -> None:
         """Deactivate a statement."""
-        self.holding = [active for active in self.holding if active.statement is not statement]
-        self._find()
+        self.active = [active for active in self.active if active.statement is not statement]
+        self._recompute()
 
     def resolve(self, groups: tuple[Group, ...], leader: str) -> tuple[Group, ...]:
         """Replace roles such as ``leader`` and ``others`` in the groups with node names."""
@@ -82,7 +82,7 @@ class Conditions:
         resolved = [names - {"others"} | (others if "others" in names else set()) for names in resolved]
         return tuple(tuple(node for node in self._nodes if node in names) for names in resolved)
 
-    def _find(self) -> None:
+    def _recompute(self) -> None:
         """Recompute the links, disks, nodes and clients from the active statements. Later statements override earlier
         ones.
         """
@@ -90,7 +90,7 @@ class Conditions:
         cut: set[tuple[str, str]] = set()
         self.disks = dict.fromkeys(self._nodes, 0.0)
         self.paused, self.killed = set(), set()
-        for active in self.holding:
+        for active in self.active:
             value = active.statement.value
             nodes = active.groups[0] if active.groups else self._nodes
             match active.statement.about:
@@ -117,7 +117,7 @@ class Conditions:
             for pair, trip in trips.items()
         }
 
-    def _pairs(self, active: Holding) -> Iterator[tuple[str, str]]:
+    def _pairs(self, active: ActiveStatement) -> Iterator[tuple[str, str]]:
         """Yield the (sender, receiver) pairs that a statement affects, in both directions unless it is one-way."""
         if not active.groups:
             yield from permutations(self._nodes, 2)

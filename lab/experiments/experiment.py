@@ -61,7 +61,7 @@ class Expectation:
     sign: str
     value: float
 
-    def holds(self, actual: float) -> bool:
+    def is_met(self, actual: float) -> bool:
         return bool(SIGNS[self.sign](actual, self.value))
 
 

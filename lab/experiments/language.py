@@ -17,33 +17,33 @@ from math import inf
 
 from .experiment import Event, Expectation, Experiment, Group, Statement
 from .measures import MEASURES, SECONDS
-from .statements import EXAMPLES, Mistake, duration, name_nodes, near, statement
+from .statements import EXAMPLES, StatementError, parse_node_names, parse_seconds, parse_statement, suggestion
 
 _AT = re.compile(r"at\s+(?P<at>\S+)(?:\s+for\s+(?P<long>\S+))?(?:\s+every\s+(?P<every>\S+))?", re.I)
 _EXPECT = re.compile(r"expect\s+(?P<measure>[\w-]+)\s*(?P<sign><=|>=|<|>|==?)\s*(?P<value>\S+)", re.I)
 _SPACED = re.compile(r"(?<=\d)\s+(?=(?:ns|us|µs|ms|s|m|h|B|KB|KiB|MB|MiB|%)(?!\w))")  # 5 s
-_MOST = 1000
+_MAX_LINES = 1000
 """The limit for lines, and for the repetitions of an event."""
-_LONGEST = 1 << 20
-_OFTEN = 0.01
-_LATER = 5.0  # how long an experiment without an explicit end runs after its last event
+_MAX_TEXT_LENGTH = 1 << 20
+_MIN_INTERVAL_SECONDS = 0.01
+_DEFAULT_TAIL_SECONDS = 5.0  # how long an experiment without an explicit end runs after its last event
 _DEFAULTS = {"nodes": "3", "rtt": "1ms", "size": "256", "writers": "1 every 50ms"}
-_ENDS = ("heal", "resume", "restart")  # these end a fault, so they cannot have a duration
+_ENDING_KEYWORDS = ("heal", "resume", "restart")  # these end a fault, so they cannot have a duration
 _DELAY_WITHOUT_UNIT = re.compile(
     r"\b(?:(?:rtt|jitter|disk-delay)\b[^=]*=|(?:writers|readers) *=.*\bevery) *(\d+)(?![\w.])", re.I
 )
 
 
-class Mistakes(ValueError):
+class ExperimentErrors(ValueError):
     """All errors in the text of an experiment, one per line."""
 
 
-def read(text: str, name: str = "", flags: Mapping[str, str] | None = None) -> Experiment:
+def parse_experiment(text: str, name: str = "", flags: Mapping[str, str] | None = None) -> Experiment:
     """Parse an experiment. ``name`` is the file name for messages, and ``flags`` override settings in the text. Raises
     ExperimentErrors.
     """
-    if len(text) > _LONGEST or text.count("\n") > _MOST:
-        raise Mistakes(f"{name or 'this'} is too long for an experiment: it can have {_MOST} lines")
+    if len(text) > _MAX_TEXT_LENGTH or text.count("\n") > _MAX_LINES:
+        raise ExperimentErrors(f"{name or 'this'} is too long for an experiment: it can have {_MAX_LINES} lines")
     lines = [(f"{name}:{number}: ", line) for number, line in enumerate(text.splitlines(), 1)]
     lines += [(f"-{setting}: ", f"{setting} = {value}") for setting, value in (flags or {}).items()]
     return _Reader(text.strip()).read(lines)
@@ -54,13 +54,13 @@ class _Reader:
 
     def __init__(self, text: str) -> None:
         self._text = text
-        self._mistakes: list[str] = []
+        self._errors: list[str] = []
         self._warnings: list[str] = []
-        self._nodes: Group = name_nodes(_DEFAULTS["nodes"])
+        self._nodes: Group = parse_node_names(_DEFAULTS["nodes"])
         self._title = ""
         self._timeouts = {"election": 0.0, "heartbeat": 0.0}
-        self._everywhere = {
-            keyword: statement(f"{keyword} = {value}", self._nodes)
+        self._global_settings = {
+            keyword: parse_statement(f"{keyword} = {value}", self._nodes)
             for keyword, value in _DEFAULTS.items()
             if keyword in EXAMPLES
         }
@@ -77,26 +77,26 @@ class _Reader:
                 if (keyword == "nodes") is nodes_pass:
                     try:
                         self._read_line(keyword, line.strip())
-                    except Mistake as error:
-                        self._mistakes.append(f"{prefix}{error}")
-        jitter, trip = self._everywhere.get("jitter"), self._everywhere["rtt"]
+                    except StatementError as error:
+                        self._errors.append(f"{prefix}{error}")
+        jitter, trip = self._global_settings.get("jitter"), self._global_settings["rtt"]
         if jitter and jitter.value > trip.value:
-            self._mistakes.append(f"-jitter: {jitter.text} is more than {trip.text}")
+            self._errors.append(f"-jitter: {jitter.text} is more than {trip.text}")
         last = max((event.at if event.until == inf else event.until for event in self._events), default=0.0)
-        end = self._end or last + _LATER
+        end = self._end or last + _DEFAULT_TAIL_SECONDS
         self._warnings += [
             f"at {event.at:g}s: {event.statement.text}: the experiment has ended at {end:g}s"
             for event in self._events
             if event.at >= end
         ]
         if self._measured >= end:
-            self._mistakes.append(f"at {self._measured:g}s: measure: the experiment has ended at {end:g}s")
+            self._errors.append(f"at {self._measured:g}s: measure: the experiment has ended at {end:g}s")
         for at, length, every, repeated in self._repeated:
-            count = min(int((end - at) / every) + 1, _MOST)
+            count = min(int((end - at) / every) + 1, _MAX_LINES)
             self._events += [Event(at + n * every, repeated, at + n * every + length) for n in range(1, count)]
         experiment = Experiment(
             self._nodes,
-            (*self._everywhere.values(), *self._settings),
+            (*self._global_settings.values(), *self._settings),
             tuple(sorted((event for event in self._events if event.at < end), key=lambda event: event.at)),
             end,
             tuple(self._expectations),
@@ -108,9 +108,9 @@ class _Reader:
         )
         for expectation in experiment.expectations:
             if (keyword := MEASURES[expectation.measure].about) and keyword not in experiment.clients:
-                self._mistakes.append(f"{expectation.text}: there are no {keyword}")
-        if self._mistakes:
-            raise Mistakes("\n".join(self._mistakes))
+                self._errors.append(f"{expectation.text}: there are no {keyword}")
+        if self._errors:
+            raise ExperimentErrors("\n".join(self._errors))
         return experiment
 
     def _read_line(self, keyword: str, line: str) -> None:
@@ -125,11 +125,11 @@ class _Reader:
                 self._warnings.append(f"{line}: {number} has no unit, and means seconds. Write {number}ms or {number}s")
         value = line.partition("=")[2].strip()
         if keyword == "nodes":
-            self._nodes = name_nodes(value)
+            self._nodes = parse_node_names(value)
         elif keyword in self._timeouts:
-            self._timeouts[keyword] = _timeout(keyword, value)
+            self._timeouts[keyword] = _parse_timeout(keyword, value)
         elif line.lower().startswith("expect"):
-            self._expectations.append(_expectation(line))
+            self._expectations.append(_parse_expectation(line))
         elif re.match(r"at\b", line, re.I):
             self._read_event(line)
         else:
@@ -137,60 +137,60 @@ class _Reader:
 
     def _read_setting(self, line: str) -> None:
         """Parse a statement that is active from the start."""
-        setting = statement(line, self._nodes)
-        if setting.groups or setting.about in _ENDS:
+        setting = parse_statement(line, self._nodes)
+        if setting.groups or setting.about in _ENDING_KEYWORDS:
             self._settings.append(setting)
         else:
-            self._everywhere[setting.about] = setting
+            self._global_settings[setting.about] = setting
 
     def _read_event(self, line: str) -> None:
         """Parse a line that starts with ``at``."""
         when, colon, action = line.partition(":")
         time = _AT.fullmatch(when.strip())
         if not colon or not time:
-            raise Mistake("write the time, a colon, and what happens: at 5s for 3s every 10s: pause leader")
-        at = duration(time["at"])
+            raise StatementError("write the time, a colon, and what happens: at 5s for 3s every 10s: pause leader")
+        at = parse_seconds(time["at"])
         if (word := action.strip().lower()) in ("end", "measure"):
             if not at or time["long"] or time["every"]:
-                raise Mistake(f"write this as in: at 30s: {word}")
+                raise StatementError(f"write this as in: at 30s: {word}")
             if word == "end":
                 self._end = at
             else:
                 self._measured = at
             return
-        parsed = statement(action.strip(), self._nodes)
-        length = duration(time["long"]) if time["long"] else inf
-        if length < inf and parsed.about in _ENDS:
-            raise Mistake(f"{parsed.about} ends something, and cannot last {time['long']}")
+        parsed = parse_statement(action.strip(), self._nodes)
+        length = parse_seconds(time["long"]) if time["long"] else inf
+        if length < inf and parsed.about in _ENDING_KEYWORDS:
+            raise StatementError(f"{parsed.about} ends something, and cannot last {time['long']}")
         if time["every"]:
-            every = duration(time["every"])
-            if every < _OFTEN or not (length < every or parsed.about in _ENDS):
-                raise Mistake(
+            every = parse_seconds(time["every"])
+            if every < _MIN_INTERVAL_SECONDS or not (length < every or parsed.about in _ENDING_KEYWORDS):
+                raise StatementError(
                     f"what happens every {time['every']} must end before that: at 5s for 1s every 4s: pause n1"
                 )
             self._repeated.append((at, length, every, parsed))
         self._events.append(Event(at, parsed, at + length))
 
 
-def _timeout(keyword: str, text: str) -> float:
+def _parse_timeout(keyword: str, text: str) -> float:
     """Parse an election or heartbeat timeout, in seconds."""
-    seconds = duration(text, 60.0)
-    if seconds < _OFTEN:
-        raise Mistake(f"{keyword} is a time of at least {_OFTEN * 1000:g}ms")
+    seconds = parse_seconds(text, 60.0)
+    if seconds < _MIN_INTERVAL_SECONDS:
+        raise StatementError(f"{keyword} is a time of at least {_MIN_INTERVAL_SECONDS * 1000:g}ms")
     return seconds
 
 
-def _expectation(line: str) -> Expectation:
+def _parse_expectation(line: str) -> Expectation:
     match = _EXPECT.fullmatch(line)
     if not match:
-        raise Mistake("write what is expected as in: expect wait < 2s")
+        raise StatementError("write what is expected as in: expect wait < 2s")
     measure = MEASURES.get(match["measure"].lower())
     if measure is None:
-        raise Mistake(f"nobody measures {match['measure']!r}{near(match['measure'], MEASURES)}")
+        raise StatementError(f"nobody measures {match['measure']!r}{suggestion(match['measure'], MEASURES)}")
     if measure.unit is SECONDS:
-        value = duration(match["value"])
+        value = parse_seconds(match["value"])
     elif match["value"].isdecimal():
         value = int(match["value"][:12])
     else:
-        raise Mistake(f"{match['measure']} is a number, not {match['value']}")
+        raise StatementError(f"{match['measure']} is a number, not {match['value']}")
     return Expectation(line, match["measure"].lower(), match["sign"].replace("==", "="), value)

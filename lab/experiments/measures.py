@@ -23,12 +23,12 @@ class Measure(NamedTuple):
     find: Callable[[Run], float]
     about: str = "writers"
 
-    def of(self, run: Run) -> float:
+    def evaluate(self, run: Run) -> float:
         """Compute the metric over the measured part of the run."""
-        return self.find(_counted(run))
+        return self.find(_measured_part(run))
 
 
-def _counted(run: Run) -> Run:
+def _measured_part(run: Run) -> Run:
     """Return the run without the requests and leader changes that precede the start of measurement."""
     since = run.experiment.measured
     if not since:
@@ -43,11 +43,11 @@ def _counted(run: Run) -> Run:
         reading=reading,
         writes=[write for write in run.writes if write.ended >= since],
         reads=[read for read in run.reads if read.ended >= since],
-        turns=[turn for turn in run.turns if turn.at >= since],
+        leader_changes=[turn for turn in run.leader_changes if turn.at >= since],
     )
 
 
-def _wait(periods: Sequence[Period], requests: Sequence[Write] | Sequence[Read]) -> float:
+def _longest_wait(periods: Sequence[Period], requests: Sequence[Write] | Sequence[Read]) -> float:
     """Return the longest time that a client waited for a successful response, counting up to the end if none came."""
     completions: defaultdict[int, list[float]] = defaultdict(list)
     for request in requests:
@@ -68,7 +68,7 @@ def latencies(run: Run) -> list[float]:
     return [write.ended - write.began for write in run.writes if write.entry]
 
 
-def _latency(q: float) -> Callable[[Run], float]:
+def _latency_quantile(q: float) -> Callable[[Run], float]:
     """Return a function that computes the ``q`` quantile of a run's write latency."""
 
     def compute(run: Run) -> float:
@@ -78,12 +78,12 @@ def _latency(q: float) -> Callable[[Run], float]:
     return compute
 
 
-def _elections(run: Run) -> float:
+def _count_elections(run: Run) -> float:
     """Count how often a node became the leader after the start."""
-    return sum(turn.at > 0 and turn.leader == turn.node for turn in run.turns)
+    return sum(turn.at > 0 and turn.leader == turn.node for turn in run.leader_changes)
 
 
-def _reading(run: Run) -> float:
+def _median_read_latency(run: Run) -> float:
     """Return the median latency of the successful reads."""
     values = [read.ended - read.began for read in run.reads if read.entry]
     return quantile(values, 0.5) if values else run.experiment.end
@@ -91,14 +91,14 @@ def _reading(run: Run) -> float:
 
 MEASURES = {
     "wait": Measure("the longest time that a writer waited for an answer, with all its attempts", SECONDS,
-                    lambda run: _wait(run.writing, run.writes)),
-    "median": Measure("how long an acknowledged write took, at the median", SECONDS, _latency(0.5)),
-    "p99": Measure("the time that one acknowledged write in a hundred exceeded", SECONDS, _latency(0.99)),
-    "read": Measure("how long a read took, at the median", SECONDS, _reading, "readers"),
+                    lambda run: _longest_wait(run.writing, run.writes)),
+    "median": Measure("how long an acknowledged write took, at the median", SECONDS, _latency_quantile(0.5)),
+    "p99": Measure("the time that one acknowledged write in a hundred exceeded", SECONDS, _latency_quantile(0.99)),
+    "read": Measure("how long a read took, at the median", SECONDS, _median_read_latency, "readers"),
     "read-wait": Measure("the longest time that a reader waited for an answer, with all its attempts", SECONDS,
-                         lambda run: _wait(run.reading, run.reads), "readers"),
+                         lambda run: _longest_wait(run.reading, run.reads), "readers"),
     "writes": Measure("acknowledged writes", COUNT, lambda run: sum(write.entry > 0 for write in run.writes)),
     "failed": Measure("writes that failed, or whose outcome their writer never learned", COUNT,
                       lambda run: sum(not write.entry for write in run.writes)),
-    "elections": Measure("how often a node became the leader", COUNT, _elections, ""),
+    "elections": Measure("how often a node became the leader", COUNT, _count_elections, ""),
 }  # fmt: skip

@@ -9,9 +9,9 @@ from ..prediction import quantile
 from .experiment import Experiment
 from .measures import MEASURES
 from .run import Run
-from .story import disappointed, figure, measured
+from .run_summary import applicable_measures, format_measure, unmet_expectations
 
-_NAMED = 10
+_MAX_LISTED_RUNS = 10
 
 
 class Outcome(NamedTuple):
@@ -25,12 +25,14 @@ class Outcome(NamedTuple):
     failed: Sequence[str]
 
     @classmethod
-    def of(cls, run: Run, number: int) -> Outcome:
-        failed = [expectation.text for expectation in disappointed(run)] + [violation.what for violation in run.wrong]
-        return cls(number, {name: MEASURES[name].of(run) for name in measured(run)}, failed)
+    def from_run(cls, run: Run, number: int) -> Outcome:
+        failed = [expectation.text for expectation in unmet_expectations(run)] + [
+            violation.description for violation in run.violations
+        ]
+        return cls(number, {name: MEASURES[name].evaluate(run) for name in applicable_measures(run)}, failed)
 
 
-def summary(experiment: Experiment, outcomes: Sequence[Outcome], label: str) -> list[str]:
+def summarize_runs(experiment: Experiment, outcomes: Sequence[Outcome], label: str) -> list[str]:
     """Return paragraphs on the distribution of each measure, the most extreme runs and the failed runs. ``label`` is
     "seed" or "run".
     """
@@ -40,7 +42,9 @@ def summary(experiment: Experiment, outcomes: Sequence[Outcome], label: str) -> 
         worst = max(outcomes, key=lambda outcome: outcome.measures[name])
         columns = quantile(values, 0.5), quantile(values, 0.99), worst.measures[name]
         rows.append(
-            f"    {name:<10}" + "".join(f"{figure(name, value):>10}" for value in columns) + f"   {worst.number}"
+            f"    {name:<10}"
+            + "".join(f"{format_measure(name, value):>10}" for value in columns)
+            + f"   {worst.number}"
         )
     parts = [experiment.title, f"{len(outcomes)} runs:", "\n".join(rows)]
     failed: dict[str, list[int]] = {}
@@ -50,6 +54,6 @@ def summary(experiment: Experiment, outcomes: Sequence[Outcome], label: str) -> 
     expected = [expectation.text for expectation in experiment.expectations]
     for failure, numbers in failed.items():
         qualifier = "not in" if failure in expected else "in"
-        named = ", ".join(map(str, numbers[:_NAMED])) + ", ..." * (len(numbers) > _NAMED)
+        named = ", ".join(map(str, numbers[:_MAX_LISTED_RUNS])) + ", ..." * (len(numbers) > _MAX_LISTED_RUNS)
         parts.append(f"{failure}: {qualifier} {len(numbers)} of them: {label} {named}")
     return [part for part in parts if part]

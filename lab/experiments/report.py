@@ -8,16 +8,16 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from ...framework.files import decoded
+from ...framework.files import decode_file_text
 from ...storage.raft.consensus.timeouts import Timeouts
 from ...version import version
-from ..comparison import ENOUGH, METHOD, compare
+from ..comparison import METHOD, MIN_RUNS, compare
 from ..prediction import quantile
 from .experiment import Experiment
 from .measures import MEASURES
 from .outcomes import Outcome
 from .run import Run
-from .story import figure
+from .run_summary import format_measure
 
 Report = dict[str, Any]
 
@@ -41,7 +41,9 @@ def settings(experiment: Experiment, setup: Mapping[str, str]) -> dict[str, str]
     }
 
 
-def report(experiment: Experiment, setup: Mapping[str, str], outcomes: Sequence[Outcome], run: Run | None) -> Report:
+def build_report(
+    experiment: Experiment, setup: Mapping[str, str], outcomes: Sequence[Outcome], run: Run | None
+) -> Report:
     """Build the report of a series of runs. If there was only one, pass it as ``run`` to include its events."""
     return {
         "title": experiment.title,
@@ -57,7 +59,7 @@ def details(run: Run) -> Report:
         "faults": run.faults,
         "writes": run.writes,
         "reads": run.reads,
-        "turns": run.turns,
+        "turns": run.leader_changes,
         "messages": run.messages,
     }
     return {
@@ -70,7 +72,7 @@ def details(run: Run) -> Report:
 def load(path: Path) -> Report:
     """Read the settings and the measures of each run from a report file. Raises ValueError if it is not a report."""
     try:
-        document = json.loads(decoded(path.read_bytes()))
+        document = json.loads(decode_file_text(path.read_bytes()))
         settings = dict(document["settings"])
         runs = [
             {"measures": {name: float(value) for name, value in run["measures"].items()}} for run in document["runs"]
@@ -82,7 +84,7 @@ def load(path: Path) -> Report:
     return {"settings": settings, "runs": runs}
 
 
-def compared(first: Report, second: Report) -> list[str]:
+def compare_reports(first: Report, second: Report) -> list[str]:
     """Return paragraphs on the settings that differ between two reports, and the measures that differ significantly."""
     settings = [
         f"    {name:<14} {first['settings'].get(name, 'none')}  ->  {second['settings'].get(name, 'none')}"
@@ -91,24 +93,26 @@ def compared(first: Report, second: Report) -> list[str]:
     ]
     different = "What is different:\n" + "\n".join(settings) if settings else ""
     return [
-        part for part in (different, _differences({"first": first, "second": second}), *_method(first, second)) if part
+        part
+        for part in (different, _format_differences({"first": first, "second": second}), *_method_notes(first, second))
+        if part
     ]
 
 
-def side_by_side(reports: Mapping[str, Report]) -> list[str]:
+def compare_programs(reports: Mapping[str, Report]) -> list[str]:
     """Return paragraphs on how each product differs from the first one, and on the failed runs."""
     (name, first), *others = reports.items()
-    parts = [first["title"], *(_differences({name: first, other: second}) for other, second in others)]
+    parts = [first["title"], *(_format_differences({name: first, other: second}) for other, second in others)]
     for program, program_report in reports.items():
         failed = Counter(failure for run in program_report["runs"] for failure in set(run["failed"]))
         parts += [
             f"{program} fails in {count} of {len(program_report['runs'])} runs: {failure}"
             for failure, count in failed.items()
         ]
-    return [part for part in (*parts, *_method(first, first)) if part]
+    return [part for part in (*parts, *_method_notes(first, first)) if part]
 
 
-def _differences(both: Mapping[str, Report]) -> str:
+def _format_differences(both: Mapping[str, Report]) -> str:
     """Format a table that compares the median measures of two reports, which are keyed by column heading."""
     runs = [[run["measures"] for run in entry["runs"]] for entry in both.values()]
     common = [name for name in MEASURES if all(name in run for entry in runs for run in entry)]
@@ -117,19 +121,19 @@ def _differences(both: Mapping[str, Report]) -> str:
     rows = [f"    {'median of':<14}" + "".join(f"{heading:>10}" for heading in both)]
     for name, difference in differences.items():
         medians = [quantile(group[name], 0.5) for group in groups]
-        if difference.real:
+        if difference.is_significant:
             fraction = max(difference.higher, 1 - difference.higher)
             verdict = f"{'higher' if difference.higher > 0.5 else 'lower'} in {fraction:.0%} of all pairs of runs"
         else:
             verdict = "may be chance" if medians[0] != medians[1] else ""
-        columns = "".join(f"{figure(name, median):>10}" for median in medians)
+        columns = "".join(f"{format_measure(name, median):>10}" for median in medians)
         rows.append(f"    {name:<14}{columns}   {verdict}".rstrip())
     return "\n".join(rows)
 
 
-def _method(first: Report, second: Report) -> list[str]:
+def _method_notes(first: Report, second: Report) -> list[str]:
     """Return the note on the statistical method, with a warning if there are too few runs."""
     counts = [len(entry["runs"]) for entry in (first, second)]
-    if min(counts) >= ENOUGH:
+    if min(counts) >= MIN_RUNS:
         return [METHOD]
     return [f"With {counts[0]} and {counts[1]} runs, chance can explain any difference. Add -runs=20.", METHOD]

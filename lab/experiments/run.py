@@ -74,7 +74,7 @@ class Message(NamedTuple):
     fsync: float = 0.0
 
 
-class Turn(NamedTuple):
+class LeaderChange(NamedTuple):
     """The moment at which ``node`` became the leader in ``term`` or started to follow ``leader``, which is empty if
     unknown.
     """
@@ -106,15 +106,15 @@ class Fault(NamedTuple):
     text: str
 
 
-class Wrong(NamedTuple):
+class Violation(NamedTuple):
     """A violated Raft guarantee, with the number of occurrences and a description of the first."""
 
-    what: str
+    description: str
     times: int
     first: str
 
     def __str__(self) -> str:
-        return f"{self.what}: {self.first}" + f", and {self.times - 1:,} more" * (self.times > 1)
+        return f"{self.description}: {self.first}" + f", and {self.times - 1:,} more" * (self.times > 1)
 
 
 @dataclass(slots=True)
@@ -129,5 +129,5 @@ class Run:
     reads: list[Read] = field(default_factory=list)
     stages: list[Stages] = field(default_factory=list)
     messages: list[Message] = field(default_factory=list)
-    turns: list[Turn] = field(default_factory=list)
-    wrong: list[Wrong] = field(default_factory=list)
+    leader_changes: list[LeaderChange] = field(default_factory=list)
+    violations: list[Violation] = field(default_factory=list)

@@ -9,12 +9,12 @@ from difflib import get_close_matches
 from ...cli import durations
 from .experiment import Clients, Group, Statement
 
-MOST_NODES = 9
-_MOST_CLIENTS = 1000
-_LARGEST = 512 << 10
-_FARTHEST = 1.0
-_SLOWEST = 60.0
-_LOSSY = 0.2
+MAX_NODES = 9
+_MAX_CLIENTS = 1000
+_MAX_WRITE_BYTES = 512 << 10
+_MAX_RTT_SECONDS = 1.0
+_MAX_DISK_DELAY_SECONDS = 60.0
+_MAX_GLOBAL_LOSS = 0.2
 
 EXAMPLES = {
     "rtt": "rtt = 2ms, or rtt n3 | others = 40ms",
@@ -33,8 +33,8 @@ EXAMPLES = {
 }
 """An example for each keyword, for error messages."""
 _FAULTS = ("partition", "pause", "kill", "resume", "restart", "heal")
-_OF_LINKS = ("rtt", "jitter", "loss", "partition")
-_OF_NODES = ("disk-delay", "pause", "kill", "resume", "restart")
+_LINK_KEYWORDS = ("rtt", "jitter", "loss", "partition")
+_NODE_KEYWORDS = ("disk-delay", "pause", "kill", "resume", "restart")
 _ROLES = ("leader", "follower", "followers", "all")
 _NAME = re.compile(r"[A-Za-z][\w.-]{0,31}", re.ASCII)
 _SIZE = re.compile(r"(\d{1,9})\s*([KM]?)i?B?", re.I)
@@ -43,103 +43,109 @@ _CLIENTS = re.compile(
 )
 
 
-class Mistake(ValueError):
+class StatementError(ValueError):
     """An error in one statement."""
 
 
-def statement(text: str, nodes: Group) -> Statement:
+def parse_statement(text: str, nodes: Group) -> Statement:
     """Parse one statement. ``nodes`` are the names of all nodes. Raises StatementError."""
     left, equals, value = (part.strip() for part in text.partition("="))
     first, _, target = left.partition(" ")
     keyword = first.lower()
     if keyword not in EXAMPLES:
-        raise Mistake(f"there is no statement {first!r}{near(keyword, (*EXAMPLES, 'nodes', 'title', 'expect', 'at'))}")
+        raise StatementError(
+            f"there is no statement {first!r}{suggestion(keyword, (*EXAMPLES, 'nodes', 'title', 'expect', 'at'))}"
+        )
     if (keyword in _FAULTS) == bool(equals and value):
-        raise Mistake(f"{keyword} {'has no' if equals and value else 'needs a'} value. Write {EXAMPLES[keyword]}")
+        raise StatementError(
+            f"{keyword} {'has no' if equals and value else 'needs a'} value. Write {EXAMPLES[keyword]}"
+        )
     groups: tuple[Group, ...] = ()
     one_way = False
-    if keyword in _OF_LINKS:
-        groups, one_way = _links(target, nodes)
+    if keyword in _LINK_KEYWORDS:
+        groups, one_way = _parse_links(target, nodes)
         if one_way and keyword == "rtt":
-            raise Mistake("a round trip goes both ways: write | instead of ->")
-    elif keyword in _OF_NODES:
-        groups = (_nodes(target, nodes),) if target else ()
+            raise StatementError("a round trip goes both ways: write | instead of ->")
+    elif keyword in _NODE_KEYWORDS:
+        groups = (_parse_group(target, nodes),) if target else ()
     elif target:
-        raise Mistake(f"{keyword} is for the whole cluster, not for {target}")
+        raise StatementError(f"{keyword} is for the whole cluster, not for {target}")
     if keyword in _FAULTS and keyword != "heal" and not groups:
-        raise Mistake(f"{keyword} what? Write {EXAMPLES[keyword]}")
+        raise StatementError(f"{keyword} what? Write {EXAMPLES[keyword]}")
     if keyword in ("writers", "readers"):
-        return Statement(keyword, text, clients=_clients(keyword, value, nodes))
-    return Statement(keyword, text, groups, one_way, _value(keyword, value, everywhere=not groups))
+        return Statement(keyword, text, clients=_parse_clients(keyword, value, nodes))
+    return Statement(keyword, text, groups, one_way, _parse_value(keyword, value, all_links=not groups))
 
 
-def _value(keyword: str, text: str, *, everywhere: bool) -> float:
+def _parse_value(keyword: str, text: str, *, all_links: bool) -> float:
     """Parse the value after the ``=`` of a statement. ``all_links`` means that the statement names no nodes."""
     match keyword:
         case "rtt" | "jitter":
-            return duration(text, _FARTHEST)
+            return parse_seconds(text, _MAX_RTT_SECONDS)
         case "disk-delay":
-            return duration(text, _SLOWEST)
+            return parse_seconds(text, _MAX_DISK_DELAY_SECONDS)
         case "loss":
-            return _loss(text, everywhere=everywhere)
+            return _parse_loss(text, all_links=all_links)
         case "size":
-            return size(text)
+            return parse_size(text)
     return 0.0
 
 
-def duration(text: str, longest: float = 3600.0) -> float:
+def parse_seconds(text: str, longest: float = 3600.0) -> float:
     """Parse a duration of at most ``longest`` seconds, and return it in seconds. Raises StatementError."""
     try:
         seconds = durations.parse(text) / durations.SECOND
     except ValueError:
-        raise Mistake(f"{text!r} is not a time. Write 20ms, 1.5s or 2m") from None
+        raise StatementError(f"{text!r} is not a time. Write 20ms, 1.5s or 2m") from None
     if not 0 <= seconds <= longest:
-        raise Mistake(f"{text} is not between 0s and {longest:g}s")
+        raise StatementError(f"{text} is not between 0s and {longest:g}s")
     return seconds
 
 
-def size(text: str) -> int:
+def parse_size(text: str) -> int:
     """Parse a size and return it in bytes. Raises StatementError."""
     match = _SIZE.fullmatch(text)
     if not match:
-        raise Mistake(f"{text!r} is not a size. Write 256, 4KB or 512KB")
+        raise StatementError(f"{text!r} is not a size. Write 256, 4KB or 512KB")
     number = int(match[1]) << {"": 0, "K": 10, "M": 20}[match[2].upper()]
-    if not 1 <= number <= _LARGEST:
-        raise Mistake(f"{text} is not between 1 byte and {_LARGEST >> 10}KB")
+    if not 1 <= number <= _MAX_WRITE_BYTES:
+        raise StatementError(f"{text} is not between 1 byte and {_MAX_WRITE_BYTES >> 10}KB")
     return number
 
 
-def _loss(text: str, *, everywhere: bool) -> float:
+def _parse_loss(text: str, *, all_links: bool) -> float:
     """Parse a packet loss percentage and return it as a fraction."""
     try:
         fraction = float(text.removesuffix("%")) / 100
     except ValueError:
         fraction = -1.0
     if not 0 <= fraction < 1:  # also if it is nan
-        raise Mistake(f"{text!r} is not a percentage below 100%. Write 1%; if nothing is to arrive, use partition")
-    if everywhere and fraction > _LOSSY:
-        raise Mistake(f"{text} is more than {_LOSSY:.0%} on all links: with that, no cluster works")
+        raise StatementError(
+            f"{text!r} is not a percentage below 100%. Write 1%; if nothing is to arrive, use partition"
+        )
+    if all_links and fraction > _MAX_GLOBAL_LOSS:
+        raise StatementError(f"{text} is more than {_MAX_GLOBAL_LOSS:.0%} on all links: with that, no cluster works")
     return fraction
 
 
-def name_nodes(text: str) -> Group:
+def parse_node_names(text: str) -> Group:
     """Parse a node count or a list of node names, and return the names. Raises StatementError."""
     names = tuple(text.split())
     if len(names) == 1 and names[0].isdecimal():
-        names = tuple(f"n{n}" for n in range(1, min(int(names[0][:9]), MOST_NODES + 1) + 1))
-    if not 1 <= len(names) <= MOST_NODES:
-        raise Mistake(f"there can be 1 to {MOST_NODES} nodes")
+        names = tuple(f"n{n}" for n in range(1, min(int(names[0][:9]), MAX_NODES + 1) + 1))
+    if not 1 <= len(names) <= MAX_NODES:
+        raise StatementError(f"there can be 1 to {MAX_NODES} nodes")
     for name in names:
         if not _NAME.fullmatch(name) or name.lower() in (*_ROLES, "others"):
-            raise Mistake(
+            raise StatementError(
                 f"{name!r} cannot be the name of a node: it needs a letter and then letters, digits, - . or _"
             )
     if len(set(names)) < len(names):
-        raise Mistake("two nodes have the same name")
+        raise StatementError("two nodes have the same name")
     return names
 
 
-def _nodes(text: str, nodes: Group, *, others: bool = False) -> Group:
+def _parse_group(text: str, nodes: Group, *, others: bool = False) -> Group:
     """Parse a group of node names and roles. ``others`` permits the role of that name."""
     names = []
     for word in text.replace(",", " ").split():
@@ -148,59 +154,63 @@ def _nodes(text: str, nodes: Group, *, others: bool = False) -> Group:
         elif word in nodes:
             names.append(word)
         elif word.lower() == "others":
-            raise Mistake("others are the other nodes of a link. Write followers, or their names")
+            raise StatementError("others are the other nodes of a link. Write followers, or their names")
         else:
-            raise Mistake(f"there is no node {word!r}. There are {', '.join(nodes)}, and the words {', '.join(_ROLES)}")
+            raise StatementError(
+                f"there is no node {word!r}. There are {', '.join(nodes)}, and the words {', '.join(_ROLES)}"
+            )
     return tuple(names)
 
 
-def _links(text: str, nodes: Group) -> tuple[tuple[Group, ...], bool]:
+def _parse_links(text: str, nodes: Group) -> tuple[tuple[Group, ...], bool]:
     """Parse the groups on either side of ``|`` or ``->``, and return them with whether the links are one-way."""
     if not text:
         return (), False
     text = text.replace("→", "->")
     one_way = "->" in text
     if one_way and ("|" in text or text.count("->") > 1):
-        raise Mistake("-> leads from one group of nodes to one other, and cannot be mixed with |")
-    groups = [_nodes(part, nodes, others=True) for part in text.split("->" if one_way else "|")]
+        raise StatementError("-> leads from one group of nodes to one other, and cannot be mixed with |")
+    groups = [_parse_group(part, nodes, others=True) for part in text.split("->" if one_way else "|")]
     if not all(groups):
-        raise Mistake(f"there are no nodes on one side of {'->' if one_way else '|'}")
+        raise StatementError(f"there are no nodes on one side of {'->' if one_way else '|'}")
     if len(groups) == 1:
         if len(groups[0]) > 1:
             names = " ".join(groups[0])
-            raise Mistake(f"which links? Write {' | '.join(groups[0])} for those between them, or {names} | others")
+            raise StatementError(
+                f"which links? Write {' | '.join(groups[0])} for those between them, or {names} | others"
+            )
         groups.append(("others",))
     named = [name for group in groups for name in group]
     if twice := {name for name in named if named.count(name) > 1}:
-        raise Mistake(f"{', '.join(sorted(twice))} cannot be on both sides")
+        raise StatementError(f"{', '.join(sorted(twice))} cannot be on both sides")
     return tuple(groups), one_way
 
 
-def _clients(keyword: str, text: str, nodes: Group) -> tuple[Clients, ...]:
+def _parse_clients(keyword: str, text: str, nodes: Group) -> tuple[Clients, ...]:
     """Parse the comma-separated client groups of a ``writers`` or ``readers`` statement."""
     groups = []
     for part in text.split(","):
         match = _CLIENTS.fullmatch(part.strip())
         if not match:
-            raise Mistake(f"{part.strip()!r} does not say what {keyword} do. Write {EXAMPLES[keyword]}")
+            raise StatementError(f"{part.strip()!r} does not say what {keyword} do. Write {EXAMPLES[keyword]}")
         if keyword == "writers" and match["on"]:
-            raise Mistake("all writes go to the leader: leave out 'on'")
+            raise StatementError("all writes go to the leader: leave out 'on'")
         if keyword == "readers" and match["size"]:
-            raise Mistake("readers read what the writers write: leave out 'of'")
+            raise StatementError("readers read what the writers write: leave out 'of'")
         groups.append(
             Clients(
                 int(match["count"]),
-                size(match["size"]) if match["size"] else 0,
-                duration(match["pause"]) if match["pause"] else 0.0,
-                _nodes(match["on"], nodes) if match["on"] else ("leader",),
+                parse_size(match["size"]) if match["size"] else 0,
+                parse_seconds(match["pause"]) if match["pause"] else 0.0,
+                _parse_group(match["on"], nodes) if match["on"] else ("leader",),
             )
         )
-    if sum(group.count for group in groups) > _MOST_CLIENTS:
-        raise Mistake(f"there can be {_MOST_CLIENTS} {keyword} at most")
+    if sum(group.count for group in groups) > _MAX_CLIENTS:
+        raise StatementError(f"there can be {_MAX_CLIENTS} {keyword} at most")
     return tuple(groups)
 
 
-def near(word: str, words: Iterable[str]) -> str:
+def suggestion(word: str, words: Iterable[str]) -> str:
     """Return an error message suffix that suggests the closest of ``words``, or else lists them all."""
     choices = sorted(words)
     matches = get_close_matches(word, choices, 1)

@@ -4,49 +4,49 @@ from __future__ import annotations
 
 from base64 import b64decode, b64encode
 
-from .program import CLIENTS, RAFT, Place, installed
+from .program import CLIENTS, RAFT, Environment, find_binary
 
 
 class Etcd:
     """The ``Program`` for etcd."""
 
-    def __init__(self, place: Place) -> None:
-        self._place = place
-        self._program = installed("etcd")
+    def __init__(self, environment: Environment) -> None:
+        self._environment = environment
+        self._binary = find_binary("etcd")
 
     def command(self, node: int) -> list[str]:
-        environment, experiment = self._place, self._place.experiment
-        clients = f"http://{environment.listen(node, CLIENTS)}"
-        members = {name: f"http://{environment.reach(number)}" for number, name in enumerate(experiment.nodes)}
+        environment, experiment = self._environment, self._environment.experiment
+        clients = f"http://{environment.listen_address(node, CLIENTS)}"
+        members = {name: f"http://{environment.peer_address(number)}" for number, name in enumerate(experiment.nodes)}
         name = experiment.nodes[node]
         flags = {
             "name": name,
-            "data-dir": environment.folder / name,
+            "data-dir": environment.directory / name,
             "listen-client-urls": clients,
             "advertise-client-urls": clients,
-            "listen-peer-urls": f"http://{environment.listen(node, RAFT)}",
+            "listen-peer-urls": f"http://{environment.listen_address(node, RAFT)}",
             "initial-advertise-peer-urls": members[name],
             "initial-cluster": ",".join(f"{name}={address}" for name, address in members.items()),
         }
         for flag, seconds in (("election-timeout", experiment.election), ("heartbeat-interval", experiment.heartbeat)):
             if seconds:
                 flags[flag] = f"{seconds * 1000:.0f}"
-        return [self._program, *(f"--{flag}={value}" for flag, value in flags.items())]
+        return [self._binary, *(f"--{flag}={value}" for flag, value in flags.items())]
 
-    async def form(self) -> None:
+    async def form_cluster(self) -> None:
         """Do nothing, because the members know each other from their flags."""
 
-    async def returned(self, node: int) -> None: ...
+    async def on_restart(self, node: int) -> None: ...
 
-    async def leads(self, node: int) -> float:
-        status = await self._place.ask(node, "POST", "/v3/maintenance/status", {})
+    async def leader_rank(self, node: int) -> float:
+        status = await self._environment.request(node, "POST", "/v3/maintenance/status", {})
         return float(status["raftTerm"]) if status["leader"] == status["header"]["member_id"] else 0.0
 
     async def write(self, node: int, key: str, value: str) -> None:
-        await self._place.ask(node, "POST", "/v3/kv/put", {"key": _encoded(key), "value": _encoded(value)})
+        await self._environment.request(node, "POST", "/v3/kv/put", {"key": _encoded(key), "value": _encoded(value)})
 
     async def read(self, node: int, key: str) -> str:
-        response = await self._place.ask(node, "POST", "/v3/kv/range", {"key": _encoded(key)})
+        response = await self._environment.request(node, "POST", "/v3/kv/range", {"key": _encoded(key)})
         return b64decode(response["kvs"][0]["value"]).decode() if response.get("kvs") else ""
 
 

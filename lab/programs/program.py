@@ -15,15 +15,15 @@ from ..links import Network
 
 SERVICES = RAFT, CLIENTS = "raft", "clients"
 """The ports of each node: one for its peers and one for clients."""
-PATIENCE = 1.0
+REQUEST_TIMEOUT_SECONDS = 1.0
 """How long a client waits for a response."""
 
 
-class Refused(Exception):
+class RequestFailed(Exception):
     """A node returned an error for a request."""
 
 
-FAILURES = (Refused, aiohttp.ClientError, TimeoutError)
+FAILURES = (RequestFailed, aiohttp.ClientError, TimeoutError)
 
 
 class Program(Protocol):
@@ -35,15 +35,15 @@ class Program(Protocol):
         """Return the command line that starts a node with its existing data."""
         ...
 
-    async def form(self) -> None:
+    async def form_cluster(self) -> None:
         """Form a cluster from the nodes after their first start."""
         ...
 
-    async def returned(self, node: int) -> None:
+    async def on_restart(self, node: int) -> None:
         """Make a restarted node usable again, for example by unsealing it."""
         ...
 
-    async def leads(self, node: int) -> float:
+    async def leader_rank(self, node: int) -> float:
         """Return 0 if the node is not the leader, and otherwise a number such as its term. If several nodes claim
         leadership, the highest is right.
         """
@@ -57,34 +57,34 @@ class Program(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class Environment:
     """The environment of a product's nodes: the experiment, their data directory, their network and an HTTP client."""
 
     experiment: Experiment
-    folder: Path
+    directory: Path
     network: Network
     client: aiohttp.ClientSession
 
-    def listen(self, node: int, service: str) -> str:
-        return "{}:{}".format(*self.network.listen(node, service))
+    def listen_address(self, node: int, service: str) -> str:
+        return "{}:{}".format(*self.network.listen_address(node, service))
 
-    def reach(self, node: int) -> str:
+    def peer_address(self, node: int) -> str:
         """Return the ``host:port`` at which the other nodes reach this one."""
-        return "{}:{}".format(*self.network.reach(node, RAFT))
+        return "{}:{}".format(*self.network.peer_address(node, RAFT))
 
-    async def ask(
+    async def request(
         self,
         node: int,
         method: str,
         path: str,
         body: object = None,
         headers: Mapping[str, str] | None = None,
-        timeout_seconds: float = PATIENCE,
+        timeout_seconds: float = REQUEST_TIMEOUT_SECONDS,
     ) -> Any:
         """Send a JSON request to a node's client port, and return the response body, or None for 404 and 204. Raises
         RequestFailed for other errors.
         """
-        url = "http://{}:{}{}".format(*self.network.direct(node, CLIENTS), path)
+        url = "http://{}:{}{}".format(*self.network.direct_address(node, CLIENTS), path)
         limit = aiohttp.ClientTimeout(total=timeout_seconds)
         async with self.client.request(
             method, url, json=body, headers=headers, allow_redirects=False, timeout=limit
@@ -92,11 +92,11 @@ class Place:
             if response.status == 404:
                 return None
             if response.status >= 300:
-                raise Refused(f"{path}: {response.status} {(await response.text())[:200]}")
+                raise RequestFailed(f"{path}: {response.status} {(await response.text())[:200]}")
             return await response.json() if response.status != 204 else None
 
 
-def installed(name: str) -> str:
+def find_binary(name: str) -> str:
     """Return the path of a binary in PATH. Raises RuntimeError if it is not installed."""
     if path := shutil.which(name):
         return path

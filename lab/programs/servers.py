@@ -10,35 +10,35 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
+from ..child_process import ChildProcess as Process
+from ..child_process import python_command
 from ..clients import Readers, Writers
 from ..experiments.experiment import Experiment
 from ..links import Network
-from ..program import Program as Process
-from ..program import python
 from ..shape import Link
 from .program import FAILURES, Program
 
-_LIMIT = 120.0
-_STUCK = 30.0  # after that, an operator would restart a server
-_PAUSE = 0.05
-_AGAIN = 0.01
+_TIMEOUT_SECONDS = 120.0
+_STUCK_SECONDS = 30.0  # after that, an operator would restart a server
+_POLL_INTERVAL_SECONDS = 0.05
+_RETRY_INTERVAL_SECONDS = 0.01
 
 
 class Servers:
-    """A ``System`` of full servers. Processes are numbered, and ``_order`` maps the position of each node name to its
-    process.
+    """A ``System`` of full servers. Processes are numbered, and ``_convert_order`` maps the position of each node name
+    to its process.
     """
 
-    def __init__(self, experiment: Experiment, program: Program, network: Network, folder: Path) -> None:
+    def __init__(self, experiment: Experiment, program: Program, network: Network, directory: Path) -> None:
         self.nodes = names = experiment.nodes
         self._program, self._network = program, network
-        self._processes = [Process(folder / f"{name}.log") for name in names]
+        self._processes = [Process(directory / f"{name}.log") for name in names]
         self._order = list(range(len(names)))
         self._slow = experiment.slows_disks
         self._delays = [0.0] * len(names)  # disk delays, by process
-        self._away: set[int] = set()  # killed or paused
-        self._leader, self._leads, self._term = 0, 0.0, 0
-        self._turn = object()  # identifies the current set of clients; older ones stop
+        self._unavailable: set[int] = set()  # killed or paused
+        self._leader, self._leader_rank, self._term = 0, 0.0, 0
+        self._generation = object()  # identifies the current set of clients; older ones stop
         self._tasks: set[asyncio.Task[None]] = set()
         # only during an experiment, so as not to disturb those on other clusters
         self._watching: asyncio.Task[None] | None = None
@@ -50,8 +50,8 @@ class Servers:
     async def start(self) -> None:
         for number in range(len(self.nodes)):
             await self._launch(number)
-        async with _limited("do not form a cluster"):
-            await _first(self._form(), *(self._ended(number) for number in range(len(self.nodes))))
+        async with _time_limit("do not form a cluster"):
+            await _race(self._form(), *(self._fail_on_exit(number) for number in range(len(self.nodes))))
 
     async def stop(self) -> None:
         for task in (*self._tasks, *self._starting.values()):
@@ -62,20 +62,20 @@ class Servers:
 
     async def _launch(self, number: int) -> None:
         process = self._processes[number]
-        disk = python("programs.slow_disk", str(self._delays[number])) if self._slow else []
-        await process.start([*self._network.inside(number), *disk, *self._program.command(number)])
-        await self._network.started(number, process.pid)
+        disk = python_command("programs.slow_disk", str(self._delays[number])) if self._slow else []
+        await process.start([*self._network.command_prefix(number), *disk, *self._program.command(number)])
+        await self._network.register_process(number, process.pid)
 
     async def _form(self) -> None:
-        await self._program.form()
+        await self._program.form_cluster()
         await self.recover()
 
-    async def _ended(self, number: int) -> None:
+    async def _fail_on_exit(self, number: int) -> None:
         """Wait until a process exits unexpectedly, then raise RuntimeError with the end of its log."""
         process = self._processes[number]
-        while process.running or number in self._away:
-            await asyncio.sleep(_PAUSE)
-        raise RuntimeError(f"{self._name(number)} has ended: {process.last_words()}")
+        while process.running or number in self._unavailable:
+            await asyncio.sleep(_POLL_INTERVAL_SECONDS)
+        raise RuntimeError(f"{self._name(number)} has ended: {process.log_tail()}")
 
     async def leader(self) -> str:
         await self._find_leader()
@@ -89,31 +89,33 @@ class Servers:
 
     async def _find_leader(self) -> None:
         """Query the available nodes for the leader, and record a change."""
-        available = [number for number in range(len(self.nodes)) if number not in self._away]
-        ranks = await asyncio.gather(*(self._program.leads(number) for number in available), return_exceptions=True)
+        available = [number for number in range(len(self.nodes)) if number not in self._unavailable]
+        ranks = await asyncio.gather(
+            *(self._program.leader_rank(number) for number in available), return_exceptions=True
+        )
         since, leader = max(
             (rank, number) for rank, number in zip((*ranks, 0.0), (*available, -1), strict=True)
             if not isinstance(rank, BaseException)
         )  # fmt: skip
-        if since > self._leads:
-            self._leads = since
+        if since > self._leader_rank:
+            self._leader_rank = since
             self._leader, before = leader, self._leader
             if leader != before or not self._term:
                 self._term += 1
                 self._rows.append(("turn", self._clock(), self._name(leader), self._term, self._name(leader)))
 
-    async def _watch(self) -> None:
+    async def _watch_leader(self) -> None:
         """Poll for the leader until cancelled."""
         while True:
             await self._find_leader()
-            await asyncio.sleep(_PAUSE)
+            await asyncio.sleep(_POLL_INTERVAL_SECONDS)
 
     async def recover(self) -> None:
         await asyncio.gather(*self._starting.values())
         self._starting.clear()
-        async with _limited("do not serve again"):
+        async with _time_limit("do not serve again"):
             for number in range(len(self.nodes)):
-                await self._served(number)
+                await self._wait_until_serving(number)
             await self._find_leader()
         if self._watching is not None:
             self._watching.cancel()
@@ -122,20 +124,20 @@ class Servers:
         at = self._order.index(self._leader)
         self._order[0], self._order[at] = self._order[at], self._order[0]
 
-    async def _served(self, number: int) -> None:
+    async def _wait_until_serving(self, number: int) -> None:
         """Wait until a node accepts writes, and restart it if it is stuck."""
         since = self._clock()
-        while not await self._serves(number):
-            if self._clock() - since > _STUCK:
+        while not await self._is_serving(number):
+            if self._clock() - since > _STUCK_SECONDS:
                 node = self._name(number)
                 print(f"{node} does not serve again by itself, and is restarted", file=sys.stderr, flush=True)
                 await self.kill(node)
                 await self.restart(node)
                 await self._starting.pop(number)
                 since = self._clock()
-            await asyncio.sleep(_PAUSE)
+            await asyncio.sleep(_POLL_INTERVAL_SECONDS)
 
-    async def _serves(self, number: int) -> bool:
+    async def _is_serving(self, number: int) -> bool:
         """Return whether a node accepts a write."""
         try:
             await self._program.write(number, "served", "")
@@ -145,15 +147,15 @@ class Servers:
 
     # Fault injection
 
-    async def link(self, links: Mapping[tuple[str, str], Link]) -> None:
-        self._watching = self._watching or self._begin(self._watch())
-        await self._network.change({(self._number(a), self._number(b)): link for (a, b), link in links.items()})
+    async def set_links(self, links: Mapping[tuple[str, str], Link]) -> None:
+        self._watching = self._watching or self._spawn(self._watch_leader())
+        await self._network.set_links({(self._number(a), self._number(b)): link for (a, b), link in links.items()})
 
-    async def slow(self, delays: Mapping[str, float]) -> None:
+    async def set_disk_delays(self, delays: Mapping[str, float]) -> None:
         for node, delay in delays.items():
             number = self._number(node)
             self._delays[number] = delay
-            self._processes[number].tell(str(delay))
+            self._processes[number].send_line(str(delay))
 
     async def pause(self, node: str) -> None:
         self._signal(node, signal.SIGSTOP)
@@ -163,7 +165,7 @@ class Servers:
 
     async def kill(self, node: str) -> None:
         number = self._number(node)
-        self._away.add(number)
+        self._unavailable.add(number)
         if starting := self._starting.pop(number, None):
             starting.cancel()
         await self._processes[number].stop()
@@ -171,27 +173,27 @@ class Servers:
     async def restart(self, node: str) -> None:
         number = self._number(node)
         await self._launch(number)
-        self._away.discard(number)
-        self._starting[number] = asyncio.create_task(self._program.returned(number))
+        self._unavailable.discard(number)
+        self._starting[number] = asyncio.create_task(self._program.on_restart(number))
 
     def _signal(self, node: str, sent: signal.Signals) -> None:
         number = self._number(node)
-        (self._away.add if sent is signal.SIGSTOP else self._away.discard)(number)
+        (self._unavailable.add if sent is signal.SIGSTOP else self._unavailable.discard)(number)
         self._processes[number].signal(sent)
 
     # Clients
 
-    async def serve(self, writers: Sequence[Writers], readers: Mapping[str, Sequence[Readers]]) -> None:
-        self._turn = object()
+    async def set_clients(self, writers: Sequence[Writers], readers: Mapping[str, Sequence[Readers]]) -> None:
+        self._generation = object()
         for write in writers:
             for number in range(write.first, write.last + 1):
-                self._begin(self._write(number, write, self._turn))
+                self._spawn(self._write(number, write, self._generation))
         for node, groups in readers.items():
             for read in groups:
                 for number in range(read.first, read.last + 1):
-                    self._begin(self._read(number, self._number(node), read, self._turn))
+                    self._spawn(self._read(number, self._number(node), read, self._generation))
 
-    def _begin(self, client: Coroutine[None, None, None]) -> asyncio.Task[None]:
+    def _spawn(self, client: Coroutine[None, None, None]) -> asyncio.Task[None]:
         task = asyncio.create_task(client)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
@@ -204,7 +206,7 @@ class Servers:
         later.
         """
         node, failures = self._leader, 0
-        while generation is self._turn:
+        while generation is self._generation:
             began, key = self._clock(), f"{number}-{failures}"
             try:
                 await self._program.write(node, key, repr(began).ljust(writers.size))
@@ -212,7 +214,7 @@ class Servers:
                 failures += 1
                 self._rows.append(("write", number, self._name(node), began, self._clock(), 0))
                 node = (node + 1) % len(self.nodes)
-                await asyncio.sleep(_AGAIN)
+                await asyncio.sleep(_RETRY_INTERVAL_SECONDS)
             else:
                 self._keys[number] = key
                 self._rows.append(("write", number, self._name(node), began, self._clock(), 1))
@@ -220,49 +222,49 @@ class Servers:
 
     async def _read(self, number: int, node: int, readers: Readers, generation: object) -> None:
         count = 0
-        while generation is self._turn:
+        while generation is self._generation:
             writer = readers.writers[(number + count) % len(readers.writers)]
             count += 1
             began = self._clock()
             try:
-                value, entry = await self._value(node, writer), 1
+                value, entry = await self._read_value(node, writer), 1
             except FAILURES:
                 value, entry = -1.0, 0
             self._rows.append(("read", number, self._name(node), began, self._clock(), entry, writer, value))
-            await asyncio.sleep(readers.pause if entry else _AGAIN)
+            await asyncio.sleep(readers.pause if entry else _RETRY_INTERVAL_SECONDS)
 
-    async def _value(self, node: int, writer: int) -> float:
+    async def _read_value(self, node: int, writer: int) -> float:
         """Read the start time of a writer's last acknowledged write from a node, or -1 if there is none."""
         text = await self._program.read(node, self._keys[writer]) if writer in self._keys else ""
         return float(text) if text else -1.0
 
-    async def values(self, writers: Sequence[int]) -> list[float]:
+    async def read_values(self, writers: Sequence[int]) -> list[float]:
         start_times: list[float] = []
-        async with _limited("do not answer"):
+        async with _time_limit("do not answer"):
             while len(start_times) < len(writers):
                 await self._find_leader()
                 try:
-                    start_times.append(await self._value(self._leader, writers[len(start_times)]))
+                    start_times.append(await self._read_value(self._leader, writers[len(start_times)]))
                 except FAILURES:
-                    await asyncio.sleep(_PAUSE)
+                    await asyncio.sleep(_POLL_INTERVAL_SECONDS)
         return start_times
 
-    def rows(self) -> Iterable[Sequence[Any]]:
+    def drain_rows(self) -> Iterable[Sequence[Any]]:
         rows, self._rows = self._rows, []
         return rows
 
 
 @asynccontextmanager
-async def _limited(failure: str) -> AsyncIterator[None]:
+async def _time_limit(failure: str) -> AsyncIterator[None]:
     """Limit the duration of the block. Raises RuntimeError with ``failure`` on timeout."""
     try:
-        async with asyncio.timeout(_LIMIT):
+        async with asyncio.timeout(_TIMEOUT_SECONDS):
             yield
     except TimeoutError:
         raise RuntimeError(f"the nodes {failure}") from None
 
 
-async def _first(*work: Coroutine[None, None, None]) -> None:
+async def _race(*work: Coroutine[None, None, None]) -> None:
     """Run coroutines until the first finishes, cancel the others, and raise its error if it failed."""
     tasks = [asyncio.ensure_future(coroutine) for coroutine in work]
     try:

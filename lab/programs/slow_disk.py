@@ -25,7 +25,7 @@ from heapq import heappop, heappush
 from select import select
 from typing import NamedTuple
 
-from ..parent import end_with_parent
+from ..parent import exit_with_parent
 
 
 class Machine(NamedTuple):
@@ -43,19 +43,19 @@ _MACHINES = {
 
 # <linux/seccomp.h>
 _SET_FILTER, _NEW_LISTENER, _WAIT_KILLABLE = 1, 1 << 3, 1 << 5
-_ALLOW, _ASK = 0x7FFF0000, 0x7FC00000
-_RECEIVE, _ANSWER = 0xC0502100, 0xC0182101
-_GO_ON = 1
-_QUESTION = 80  # the first eight bytes are the notification ID
+_ALLOW, _USER_NOTIFY = 0x7FFF0000, 0x7FC00000
+_RECEIVE, _SEND = 0xC0502100, 0xC0182101
+_CONTINUE = 1
+_NOTIFICATION_BYTES = 80  # the first eight bytes are the notification ID
 
 # <linux/filter.h>
 _LOAD, _IF_EQUAL, _RETURN = 0x20, 0x15, 0x06
 _CALL, _ARCHITECTURE = 0, 4  # offsets in struct seccomp_data
 
-_NO_NEW_RIGHTS = 38  # PR_SET_NO_NEW_PRIVS
+_NO_NEW_PRIVS = 38  # PR_SET_NO_NEW_PRIVS
 
 
-def ask_before_syncs() -> int:
+def intercept_syncs() -> int:
     """Install a seccomp filter that suspends each sync of this process and its children, and return the notification
     descriptor. Raises OSError.
     """
@@ -70,12 +70,12 @@ def ask_before_syncs() -> int:
         (_IF_EQUAL, 2, 0, fsync),
         (_IF_EQUAL, 1, 0, fdatasync),
         (_RETURN, 0, 0, _ALLOW),
-        (_RETURN, 0, 0, _ASK),
+        (_RETURN, 0, 0, _USER_NOTIFY),
     ]
     code = ctypes.create_string_buffer(b"".join(struct.pack("=HBBI", *step) for step in steps))
     program = ctypes.create_string_buffer(struct.pack("@HP", len(steps), ctypes.addressof(code)))
     kernel = ctypes.CDLL(None, use_errno=True)
-    kernel.prctl(_NO_NEW_RIGHTS, 1, 0, 0, 0)  # without this, installing a filter needs privileges
+    kernel.prctl(_NO_NEW_PRIVS, 1, 0, 0, 0)  # without this, installing a filter needs privileges
     for flags in (_NEW_LISTENER | _WAIT_KILLABLE, _NEW_LISTENER):  # before Linux 5.19, a signal restarts the sync
         notify_fd = kernel.syscall(machine.seccomp, _SET_FILTER, flags, program)
         if notify_fd >= 0:
@@ -83,7 +83,7 @@ def ask_before_syncs() -> int:
     raise OSError(ctypes.get_errno(), f"seccomp: {os.strerror(ctypes.get_errno())}")
 
 
-def answer(notify_fd: int, delay_fd: int, delay: float) -> None:
+def delay_syncs(notify_fd: int, delay_fd: int, delay: float) -> None:
     """Let each suspended sync continue after ``delay`` seconds. New delays are read from ``delay_fd``, until its
     end.
     """
@@ -97,24 +97,24 @@ def answer(notify_fd: int, delay_fd: int, delay: float) -> None:
                 return
             delay = float(lines[-1])
         if notify_fd in ready:
-            notification = bytearray(_QUESTION)
+            notification = bytearray(_NOTIFICATION_BYTES)
             with suppress(FileNotFoundError):  # the caller has exited
                 ioctl(notify_fd, _RECEIVE, notification)
                 heappush(waiting, (time.monotonic() + delay, int.from_bytes(notification[:8], sys.byteorder)))
         while waiting and waiting[0][0] <= time.monotonic():
             with suppress(FileNotFoundError):
-                ioctl(notify_fd, _ANSWER, struct.pack("=QqiI", heappop(waiting)[1], 0, 0, _GO_ON))
+                ioctl(notify_fd, _SEND, struct.pack("=QqiI", heappop(waiting)[1], 0, 0, _CONTINUE))
 
 
 def main(delay: str, *command: str) -> None:
-    end_with_parent()
+    exit_with_parent()
     try:
-        notify_fd = ask_before_syncs()
+        notify_fd = intercept_syncs()
     except OSError as error:
         sys.exit(f"disk-delay cannot be used here: {error.strerror or error}")
     if os.fork() == 0:
-        end_with_parent()
-        answer(notify_fd, sys.stdin.fileno(), float(delay))
+        exit_with_parent()
+        delay_syncs(notify_fd, sys.stdin.fileno(), float(delay))
     else:
         os.dup2(os.open(os.devnull, os.O_RDONLY), sys.stdin.fileno())
         os.execvp(command[0], command)  # noqa: S606  # the user names the program

@@ -8,90 +8,96 @@ import sys
 from datetime import datetime
 from typing import Any
 
-from .program import CLIENTS, FAILURES, PATIENCE, RAFT, Place, Refused, installed
+from .program import CLIENTS, FAILURES, RAFT, REQUEST_TIMEOUT_SECONDS, Environment, RequestFailed, find_binary
 
-_PAUSE = 0.1
-_LONG = 30.0  # for one-time setup requests
+_RETRY_INTERVAL_SECONDS = 0.1
+_SETUP_TIMEOUT_SECONDS = 30.0  # for one-time setup requests
 
 
 class Vault:
     """The ``Program`` for Vault-compatible servers. ``name`` is caveau, openbao or vault."""
 
-    def __init__(self, place: Place, name: str) -> None:
-        if place.experiment.election or place.experiment.heartbeat:
+    def __init__(self, environment: Environment, name: str) -> None:
+        if environment.experiment.election or environment.experiment.heartbeat:
             raise RuntimeError(f"election and heartbeat cannot be set for {name}")
-        self._place = place
+        self._environment = environment
         caveau = [sys.executable, "-m", __package__.partition(".")[0]]
-        self._program = caveau if name == "caveau" else [installed({"openbao": "bao"}.get(name, name))]
+        self._command = caveau if name == "caveau" else [find_binary({"openbao": "bao"}.get(name, name))]
         self._key = ""
         self._headers: dict[str, str] = {}
 
     def command(self, node: int) -> list[str]:
-        environment, name = self._place, self._place.experiment.nodes[node]
-        data = environment.folder / name
+        environment, name = self._environment, self._environment.experiment.nodes[node]
+        data = environment.directory / name
         data.mkdir(exist_ok=True)
-        clients = environment.listen(node, CLIENTS)
+        clients = environment.listen_address(node, CLIENTS)
         # The default of Vault and OpenBao is for slow machines. Their documentation recommends 1 for production.
         storage: dict[str, Any] = {"path": str(data), "node_id": name, "performance_multiplier": 1}
         if node:
-            storage["retry_join"] = [{"leader_api_addr": f"http://{environment.listen(0, CLIENTS)}"}]
-        listener = {"address": clients, "cluster_address": environment.listen(node, RAFT), "tls_disable": True}
+            storage["retry_join"] = [{"leader_api_addr": f"http://{environment.listen_address(0, CLIENTS)}"}]
+        listener = {"address": clients, "cluster_address": environment.listen_address(node, RAFT), "tls_disable": True}
         config = {
             "storage": {"raft": storage},
             "listener": [{"tcp": listener}],
             "api_addr": f"http://{clients}",
-            "cluster_addr": f"https://{environment.reach(node)}",
+            "cluster_addr": f"https://{environment.peer_address(node)}",
             "disable_mlock": True,
         }  # fmt: skip
-        file = environment.folder / f"{name}.json"
+        file = environment.directory / f"{name}.json"
         file.write_text(json.dumps(config))
-        return [*self._program, "server", f"-config={file}"]
+        return [*self._command, "server", f"-config={file}"]
 
-    async def form(self) -> None:
-        init_response = await self._insist(0, "PUT", "sys/init", {"secret_shares": 1, "secret_threshold": 1})
+    async def form_cluster(self) -> None:
+        init_response = await self._request_with_retries(
+            0, "PUT", "sys/init", {"secret_shares": 1, "secret_threshold": 1}
+        )
         self._key, self._headers = init_response["keys"][0], {"X-Vault-Token": init_response["root_token"]}
-        await self.returned(0)
+        await self.on_restart(0)
         # Shorten the time before a new node is promoted to voter, which is not part of the experiment.
-        await self._insist(0, "PUT", "sys/storage/raft/autopilot/configuration", {"server_stabilization_time": "1s"})
-        await self._insist(0, "PUT", "sys/mounts/lab", {"type": "kv"})
-        for node in range(1, len(self._place.experiment.nodes)):
-            await self.returned(node)
-        while not await self._complete():
-            await asyncio.sleep(_PAUSE)
+        await self._request_with_retries(
+            0, "PUT", "sys/storage/raft/autopilot/configuration", {"server_stabilization_time": "1s"}
+        )
+        await self._request_with_retries(0, "PUT", "sys/mounts/lab", {"type": "kv"})
+        for node in range(1, len(self._environment.experiment.nodes)):
+            await self.on_restart(node)
+        while not await self._is_complete():
+            await asyncio.sleep(_RETRY_INTERVAL_SECONDS)
 
-    async def returned(self, node: int) -> None:
+    async def on_restart(self, node: int) -> None:
         """Unseal a node, with retries, because a node that is still joining rejects the key."""
-        while (await self._insist(node, "PUT", "sys/unseal", {"key": self._key}))["sealed"]:
-            await asyncio.sleep(_PAUSE)
+        while (await self._request_with_retries(node, "PUT", "sys/unseal", {"key": self._key}))["sealed"]:
+            await asyncio.sleep(_RETRY_INTERVAL_SECONDS)
 
-    async def leads(self, node: int) -> float:
-        status = await self._ask(node, "GET", "sys/leader")
+    async def leader_rank(self, node: int) -> float:
+        status = await self._request(node, "GET", "sys/leader")
         return datetime.fromisoformat(status["active_time"]).timestamp() if status["is_self"] else 0.0
 
     async def write(self, node: int, key: str, value: str) -> None:
-        await self._ask(node, "PUT", f"lab/{key}", {"value": value})
+        await self._request(node, "PUT", f"lab/{key}", {"value": value})
 
     async def read(self, node: int, key: str) -> str:
-        response = await self._ask(node, "GET", f"lab/{key}")
+        response = await self._request(node, "GET", f"lab/{key}")
         return str(response["data"]["value"]) if response else ""
 
-    async def _complete(self) -> bool:
+    async def _is_complete(self) -> bool:
         """Return whether all nodes are members and voters."""
-        response = await self._insist(0, "GET", "sys/storage/raft/configuration")
+        response = await self._request_with_retries(0, "GET", "sys/storage/raft/configuration")
         members = response["data"]["config"]["servers"]
-        return len(members) == len(self._place.experiment.nodes) and all(member["voter"] for member in members)
+        return len(members) == len(self._environment.experiment.nodes) and all(member["voter"] for member in members)
 
-    async def _ask(
-        self, node: int, method: str, path: str, body: object = None, timeout_seconds: float = PATIENCE
+    async def _request(
+        self, node: int, method: str, path: str, body: object = None, timeout_seconds: float = REQUEST_TIMEOUT_SECONDS
     ) -> Any:
-        return await self._place.ask(node, method, f"/v1/{path}", body, self._headers, timeout_seconds)
+        return await self._environment.request(node, method, f"/v1/{path}", body, self._headers, timeout_seconds)
 
-    async def _insist(self, node: int, method: str, path: str, body: object = None) -> Any:
+    async def _request_with_retries(self, node: int, method: str, path: str, body: object = None) -> Any:
         """Retry a request until it succeeds, and return the response body."""
         while True:
             try:
-                if (response := await self._ask(node, method, path, body, _LONG)) is not None or method != "GET":
+                if (
+                    response := await self._request(node, method, path, body, _SETUP_TIMEOUT_SECONDS)
+                ) is not None or method != "GET":
                     return response
-                raise Refused(path)
+                raise RequestFailed(path)
             except FAILURES:
-                await asyncio.sleep(_PAUSE)
+                await asyncio.sleep(_RETRY_INTERVAL_SECONDS)

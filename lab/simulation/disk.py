@@ -13,7 +13,7 @@ class Data:
         self.durable = bytearray(size)
         self.unsynced: list[tuple[int, bytes]] = []
 
-    def seen(self) -> bytearray:
+    def contents(self) -> bytearray:
         """Return the contents as a reader sees them, including unsynced writes."""
         data = bytearray(self.durable)
         for offset, piece in self.unsynced:
@@ -32,13 +32,13 @@ class SimulatedFile:
 
     def write(self, data: bytes, offset: int) -> None:
         assert not self._closed
-        self._disk.act("write", len(data))
+        self._disk.begin_operation("write", len(data))
         assert offset + len(data) <= self.size, "written beyond the file"
         self._data.unsynced.append((offset, bytes(data)))
 
     def sync(self) -> None:
         assert not self._closed
-        self._disk.act("sync")
+        self._disk.begin_operation("sync")
         for offset, piece in self._data.unsynced:
             self._data.durable[offset : offset + len(piece)] = piece
         self._data.unsynced.clear()
@@ -58,7 +58,7 @@ class SimulatedDisk:
         self.error = errno.EIO
         self.syncs = 0
 
-    def act(self, operation: str, size: int = 0) -> None:
+    def begin_operation(self, operation: str, size: int = 0) -> None:
         """Account for a disk operation that writes ``size`` bytes, and raise the injected error if it is due."""
         self.syncs += operation == "sync"
         if self.fail_after is not None:
@@ -70,26 +70,26 @@ class SimulatedDisk:
         return list(self.files)
 
     def read(self, name: str) -> bytes:
-        return bytes(self.files[name].seen())
+        return bytes(self.files[name].contents())
 
     def open(self, name: str) -> SimulatedFile:
         return SimulatedFile(self, self.files[name])
 
     def create(self, name: str, size: int) -> SimulatedFile:
-        self.act("create")
+        self.begin_operation("create")
         self.files[name] = Data(size)
         return SimulatedFile(self, self.files[name])
 
     def rename(self, old: str, new: str) -> None:
-        self.act("rename")
+        self.begin_operation("rename")
         self.files[new] = self.files.pop(old)
 
     def remove(self, name: str) -> None:
-        self.act("remove")
+        self.begin_operation("remove")
         del self.files[name]
 
     def sync(self) -> None:
-        self.act("sync names")
+        self.begin_operation("sync names")
         self._durable = dict(self.files)
 
     def close(self) -> None: ...

@@ -19,7 +19,7 @@ from ...storage.raft.log.wal import Wal
 from ...storage.raft.node_storage import NodeStorage, recover_log
 from ...storage.raft.worker import Worker
 from ..node import Node
-from ..trace import Watched
+from ..trace import TracingTransport
 from .disk import SimulatedDisk
 from .loop import Process
 from .machine import State
@@ -29,11 +29,11 @@ if TYPE_CHECKING:
     from ...storage.raft.state_machine.sqlite import SqliteStateMachine
 
 _SEGMENT = 1 << 20
-_STARTS = 0.3
-_SYNC = (0.0005, 0.001)  # minimum and maximum
-_SPEED = 200e6
-_THREAD = 5e-5  # for handing a task to a thread and getting its result
-_LOOK = 0.001
+_STARTUP_SECONDS = 0.3
+_SYNC_SECONDS = (0.0005, 0.001)  # minimum and maximum
+_WRITE_BYTES_PER_SECOND = 200e6
+_THREAD_HANDOFF_SECONDS = 5e-5  # for handing a task to a thread and getting its result
+_POLL_INTERVAL_SECONDS = 0.001
 
 
 class TimedDisk(SimulatedDisk):
@@ -43,7 +43,7 @@ class TimedDisk(SimulatedDisk):
 
     def __init__(self, rng: random.Random) -> None:
         super().__init__()
-        self._chance = rng
+        self._rng = rng
         self._loop = asyncio.get_running_loop()
         self.took = self.delay = 0.0
 
@@ -51,16 +51,16 @@ class TimedDisk(SimulatedDisk):
         """Return the current time, including the time that the caller has spent waiting for this disk."""
         return self._loop.time() + self.took
 
-    def spent(self) -> float:
+    def take_elapsed(self) -> float:
         """Return ``took`` and reset it to 0."""
         took, self.took = self.took, 0.0
         return took
 
-    def act(self, operation: str, size: int = 0) -> None:
-        super().act(operation, size)
-        self.took += size / _SPEED
+    def begin_operation(self, operation: str, size: int = 0) -> None:
+        super().begin_operation(operation, size)
+        self.took += size / _WRITE_BYTES_PER_SECOND
         if operation == "sync":
-            self.took += self._chance.uniform(*_SYNC) + self.delay
+            self.took += self._rng.uniform(*_SYNC_SECONDS) + self.delay
 
 
 class SimulatedWorker(Worker):
@@ -80,25 +80,27 @@ class SimulatedWorker(Worker):
         future: asyncio.Future[object] = self._loop.create_future()
         self._waiting.append((task, future))
         if len(self._waiting) == 1:
-            self._next()
+            self._run_next()
         return future
 
-    def _next(self) -> None:
+    def _run_next(self) -> None:
         if not self._ready():
-            self._loop.call_later(_LOOK, self._next)
+            self._loop.call_later(_POLL_INTERVAL_SECONDS, self._run_next)
             return
         task, _ = self._waiting[0]
-        before = self._disk.spent()
+        before = self._disk.take_elapsed()
         result = task()
-        self._loop.call_at(self._loop.time() + before + self._disk.spent() + _THREAD, self._end, result)
+        self._loop.call_at(
+            self._loop.time() + before + self._disk.take_elapsed() + _THREAD_HANDOFF_SECONDS, self._finish_task, result
+        )
         self._disk.took = before
 
-    def _end(self, result: object) -> None:
+    def _finish_task(self, result: object) -> None:
         _, future = self._waiting.popleft()
         if not future.cancelled():
             future.set_result(result)
         if self._waiting:
-            self._next()
+            self._run_next()
 
 
 class SimulatedStorage(NodeStorage):
@@ -134,48 +136,48 @@ class SimulatedHost:
     def __init__(
         self, name: str, names: Sequence[str], wires: Wires, rng: random.Random, timeouts: Callable[[], Timeouts]
     ) -> None:
-        self._name, self._names, self._wires, self._chance, self._timeouts = name, names, wires, rng, timeouts
+        self._name, self._names, self._wires, self._rng, self._timeouts = name, names, wires, rng, timeouts
         self._disk = TimedDisk(rng)
         self._state = State(Configuration())
         self._processes: list[Process] = []  # the last one is running, unless it was killed
         self._node: Node
-        self._asked: set[asyncio.Future[Any]] = set()
+        self._pending_calls: set[asyncio.Future[Any]] = set()
         self._rows: list[tuple[Any, ...]] = []
 
     async def launch(self) -> None:
-        await asyncio.sleep(_STARTS)
+        await asyncio.sleep(_STARTUP_SECONDS)
         self._disk.took = 0.0
-        self._processes.append(Process(self._disk.spent))
-        self._node = self._processes[-1].context.run(self._make)
+        self._processes.append(Process(self._disk.take_elapsed))
+        self._node = self._processes[-1].context.run(self._create_node)
 
-    def _make(self) -> Node:
+    def _create_node(self) -> Node:
         clock, record = self._disk.clock, self._rows.append
         transport = SimulatedTransport(self._wires, self._names, self._name, clock)
-        watched = Watched(self._name, transport, record, clock)
+        watched = TracingTransport(self._name, transport, record, clock)
         engine = Driver(
             self._name,
             Path(self._name),
             watched,
             clock=clock,
-            random=self._chance.random,
+            random=self._rng.random,
             timeouts=self._timeouts(),
             storage=SimulatedStorage(self._disk, self._state),
         )
         engine.subscribe(watched)
         return Node(self._name, engine, record, clock)
 
-    async def ask(self, method: str, **arguments: Any) -> Any:
+    async def call(self, method: str, **arguments: Any) -> Any:
         loop = asyncio.get_running_loop()
         result = loop.create_future()
         task = loop.create_task(getattr(self._node, method)(**arguments), context=self._processes[-1].context)
-        task.add_done_callback(partial(_answer, result))
-        self._asked.add(result)
+        task.add_done_callback(partial(_copy_result, result))
+        self._pending_calls.add(result)
         try:
             return await result
         finally:
-            self._asked.discard(result)
+            self._pending_calls.discard(result)
 
-    async def slow(self, delay: float) -> None:
+    async def set_disk_delay(self, delay: float) -> None:
         self._disk.delay = delay
 
     def pause(self) -> None:
@@ -185,19 +187,19 @@ class SimulatedHost:
         self._processes[-1].resume()
 
     async def kill(self) -> None:
-        self._processes[-1].end()
-        self._wires.leave(self._names.index(self._name))
-        self._state.end(power=False)
-        for result in self._asked:
+        self._processes[-1].kill()
+        self._wires.retire(self._names.index(self._name))
+        self._state.crash(power=False)
+        for result in self._pending_calls:
             result.set_exception(RuntimeError("the node has ended"))
 
-    def rows(self) -> Iterable[Sequence[Any]]:
+    def drain_rows(self) -> Iterable[Sequence[Any]]:
         rows = list(self._rows)
         self._rows.clear()
         return rows
 
 
-def _answer(result: asyncio.Future[Any], task: asyncio.Task[Any]) -> None:
+def _copy_result(result: asyncio.Future[Any], task: asyncio.Task[Any]) -> None:
     """Copy a task's result to ``result``. Storage and membership errors become RuntimeError, as with a real process."""
     if result.done():
         return

@@ -26,14 +26,14 @@ class State:
         self.rows: dict[str, bytes] = {}
         self.padding = padding
         self._room = room
-        self._durable: tuple[Any, ...] = self._all()
+        self._durable: tuple[Any, ...] = self._copy_state()
         self._stored = self._durable
 
-    def _all(self) -> tuple[Any, ...]:
+    def _copy_state(self) -> tuple[Any, ...]:
         """Return a copy of the whole state."""
         return self.index, self.term, self.snapshot_index, self.configuration, dict(self.rows)
 
-    def end(self, power: bool) -> None:
+    def crash(self, power: bool) -> None:
         """Simulate a crash by rolling back to the last flush, or to the last checkpoint if ``power`` was lost too."""
         if power:
             self._stored = self._durable
@@ -65,7 +65,7 @@ class State:
         return float(self.index - self._stored[0]) / self._room
 
     def flush(self) -> int:
-        self._stored = self._all()
+        self._stored = self._copy_state()
         return self.index
 
     def checkpoint(self) -> int:

@@ -14,15 +14,15 @@ from ...storage.raft.interface import Server
 from ...storage.raft.transport.base import Receiver
 from ...storage.raft.transport.codec import decode, encode
 from ...storage.raft.transport.messages import Message
-from ..line import UNANSWERED, Line
 from ..shape import Link, Pair
-from .loop import NOBODY
+from ..tcp_model import ACK_TIMEOUT_SECONDS, TcpModel
+from .loop import NO_PROCESS
 
-_AGAIN = 2.0
+_MAX_RECONNECT_SECONDS = 2.0
 """The maximum delay before a node retries connecting to an unreachable peer."""
-_HANDSHAKE = 4  # one-way trips before a TLS connection is usable
-_WAITING = 8 << 20  # queued for a peer before sending to it pauses
-_PROGRAM = 5e-5  # per message
+_HANDSHAKE_TRIPS = 4  # one-way trips before a TLS connection is usable
+_MAX_BUFFERED_BYTES = 8 << 20  # queued for a peer before sending to it pauses
+_PROCESSING_SECONDS = 5e-5  # per message
 
 
 class Wire:
@@ -30,17 +30,17 @@ class Wire:
     two processes has exited.
     """
 
-    def __init__(self, line: Line) -> None:
+    def __init__(self, line: TcpModel) -> None:
         self.line = line
         self.ended = False
-        self.held: deque[bytes] = deque()
+        self.buffered: deque[bytes] = deque()
 
 
 class Wires:
     """The simulated ``Network``, which manages the connections between the nodes."""
 
     def __init__(self, nodes: int, rng: random.Random) -> None:
-        self._chance = rng
+        self._rng = rng
         self._loop = asyncio.get_running_loop()
         self._links = dict.fromkeys(permutations(range(nodes), 2), Link())
         self._nodes: dict[int, SimulatedTransport] = {}  # the running nodes
@@ -49,29 +49,29 @@ class Wires:
 
     # Network
 
-    def inside(self, node: int) -> list[str]:
+    def command_prefix(self, node: int) -> list[str]:
         return []
 
-    def listen(self, node: int, service: str) -> tuple[str, int]:
+    def listen_address(self, node: int, service: str) -> tuple[str, int]:
         return service, node
 
-    direct = listen
+    direct_address = listen_address
 
-    def reach(self, node: int, service: str, source: int = -1) -> tuple[str, int]:
+    def peer_address(self, node: int, service: str, source: int = -1) -> tuple[str, int]:
         return service, node
 
     async def start(self) -> None: ...
 
     async def stop(self) -> None: ...
 
-    async def started(self, node: int, process: int) -> None: ...
+    async def register_process(self, node: int, process: int) -> None: ...
 
-    async def change(self, links: Mapping[Pair, Link]) -> None:
+    async def set_links(self, links: Mapping[Pair, Link]) -> None:
         self._links |= links
         for pair, link in links.items():
             wire, acks_blocked = self._wires.get(pair), self._links[pair[::-1]].cut
             if wire is not None and wire.line.change(link, acks_blocked, self._loop.time()):
-                buffered, wire.held = wire.held, deque()
+                buffered, wire.buffered = wire.buffered, deque()
                 for data in buffered:
                     self.send(*pair, data)
 
@@ -80,9 +80,9 @@ class Wires:
     def join(self, number: int, node: SimulatedTransport) -> None:
         """Register a node that has started, and connect it to the others."""
         self._nodes[number] = node
-        self.reach_out(number)
+        self.dial_peers(number)
 
-    def leave(self, number: int) -> None:
+    def retire(self, number: int) -> None:
         """Unregister a node whose process has exited. What it has sent still arrives, and then the connection
         closes.
         """
@@ -90,21 +90,21 @@ class Wires:
             now = self._loop.time()
             for (source, target), wire in list(self._wires.items()):
                 if source == number:
-                    at = min(wire.line.leaves(now, 0), now + UNANSWERED)
-                    self._loop.call_at(at, self._give_up, (source, target), wire, context=NOBODY)
+                    at = min(wire.line.delivery_time(now, 0), now + ACK_TIMEOUT_SECONDS)
+                    self._loop.call_at(at, self._time_out, (source, target), wire, context=NO_PROCESS)
                 if number in (source, target):
                     wire.ended = True
 
-    def reach_out(self, number: int) -> None:
+    def dial_peers(self, number: int) -> None:
         """Connect a node to the running nodes after its peers have changed."""
         for other in sorted(self._nodes):
             if other != number:
                 self._dial(number, other)
 
-    def room(self, pair: Pair) -> bool:
+    def has_room(self, pair: Pair) -> bool:
         """Return whether the connection is open and has buffer space."""
         wire = self._wires.get(pair)
-        return wire is not None and sum(map(len, wire.held)) < _WAITING
+        return wire is not None and sum(map(len, wire.buffered)) < _MAX_BUFFERED_BYTES
 
     def send(self, source: int, target: int, data: bytes) -> None:
         pair = source, target
@@ -112,14 +112,14 @@ class Wires:
         if wire is None:
             return
         now = self._loop.time()
-        at = wire.line.leaves(now, len(data))
+        at = wire.line.delivery_time(now, len(data))
         if at < inf:
-            self._loop.call_at(at + _PROGRAM, self._arrive, pair, wire, data, context=NOBODY)
+            self._loop.call_at(at + _PROCESSING_SECONDS, self._arrive, pair, wire, data, context=NO_PROCESS)
             return
-        if not wire.held:
-            since = wire.line.stuck
-            self._loop.call_at(since + UNANSWERED, self._give_up, pair, wire, since, context=NOBODY)
-        wire.held.append(data)
+        if not wire.buffered:
+            since = wire.line.blocked_since
+            self._loop.call_at(since + ACK_TIMEOUT_SECONDS, self._time_out, pair, wire, since, context=NO_PROCESS)
+        wire.buffered.append(data)
 
     def _arrive(self, pair: Pair, wire: Wire, data: bytes) -> None:
         source, target = pair
@@ -127,12 +127,12 @@ class Wires:
         if self._wires.get(pair) is wire and target in self._nodes and not ended:
             self._nodes[target].arrive(source, data)
 
-    def _give_up(self, pair: Pair, wire: Wire, since: float | None = None) -> None:
+    def _time_out(self, pair: Pair, wire: Wire, since: float | None = None) -> None:
         """Close the connection if it is still this wire and, with ``since``, has been blocked continuously since
         then.
         """
-        if self._wires.get(pair) is wire and since in (None, wire.line.stuck):
-            self._break(pair)
+        if self._wires.get(pair) is wire and since in (None, wire.line.blocked_since):
+            self._disconnect(pair)
 
     def _dial(self, a: int, b: int, pause: float = 0.0) -> None:
         """Schedule a connection attempt between two nodes after ``pause`` and the handshake time, unless one is
@@ -143,33 +143,33 @@ class Wires:
             self._dialing.add(pair)
             round_trip = self._links[pair].delay + self._links[pair[::-1]].delay
             self._loop.call_at(
-                self._loop.time() + pause + _HANDSHAKE / 2 * round_trip, self._connect, pair, context=NOBODY
+                self._loop.time() + pause + _HANDSHAKE_TRIPS / 2 * round_trip, self._connect, pair, context=NO_PROCESS
             )
 
     def _connect(self, pair: Pair) -> None:
         """Complete a connection attempt if both nodes are running and one wants it. Retry later if the link is cut."""
         self._dialing.discard(pair)
         a, b = pair
-        if not (a in self._nodes and b in self._nodes and (self._nodes[a].wants(b) or self._nodes[b].wants(a))):
+        if not (a in self._nodes and b in self._nodes and (self._nodes[a].has_peer(b) or self._nodes[b].has_peer(a))):
             return
         if before := self._wires.get(pair):
             if not before.ended:
                 return
-            self._break(pair)
+            self._disconnect(pair)
         if self._links[pair].cut or self._links[pair[::-1]].cut:
-            self._dial(a, b, self._chance.random() * _AGAIN)
+            self._dial(a, b, self._rng.random() * _MAX_RECONNECT_SECONDS)
             return
         for direction in (pair, pair[::-1]):
-            self._wires[direction] = Wire(Line(self._links[direction], self._chance))
+            self._wires[direction] = Wire(TcpModel(self._links[direction], self._rng))
         for node, other in (pair, pair[::-1]):
             self._nodes[node].connected(other, True)
 
-    def _break(self, pair: Pair) -> None:
+    def _disconnect(self, pair: Pair) -> None:
         """Close a connection, notify the nodes that are still running, and schedule a reconnect."""
         for node, other in (pair, pair[::-1]):
             if self._wires.pop((node, other), None) is not None and node in self._nodes:
                 self._nodes[node].connected(other, False)
-        self._dial(*pair, self._chance.random() * _AGAIN)
+        self._dial(*pair, self._rng.random() * _MAX_RECONNECT_SECONDS)
 
 
 class SimulatedTransport:
@@ -190,34 +190,34 @@ class SimulatedTransport:
 
     def set_peers(self, others: Sequence[Server]) -> None:
         self._others = {self._names.index(other.id) for other in others}
-        self._wires.reach_out(self._number)
+        self._wires.dial_peers(self._number)
 
     def send(self, node: str, message: Message) -> None:
         loop = asyncio.get_running_loop()
         arguments = self._number, self._names.index(node), encode(message)
         if (now := self._clock()) > loop.time():
-            loop.call_at(now, self._wires.send, *arguments, context=NOBODY)
+            loop.call_at(now, self._wires.send, *arguments, context=NO_PROCESS)
         else:
             self._wires.send(*arguments)
 
     def can_send(self, node: str) -> bool:
-        return self._wires.room((self._number, self._names.index(node)))
+        return self._wires.has_room((self._number, self._names.index(node)))
 
     async def close(self) -> None:
-        self._wires.leave(self._number)
+        self._wires.retire(self._number)
 
     # For the wires
 
-    def wants(self, other: int) -> bool:
+    def has_peer(self, other: int) -> bool:
         return other in self._others
 
     def arrive(self, source: int, data: bytes) -> None:
         if message := decode(data):
-            self._soon(self._receiver.on_message, self._names[source], message)
+            self._call_soon(self._receiver.on_message, self._names[source], message)
 
     def connected(self, other: int, is_connected: bool) -> None:
-        self._soon(self._receiver.on_connection_change, self._names[other], is_connected)
+        self._call_soon(self._receiver.on_connection_change, self._names[other], is_connected)
 
-    def _soon(self, callback: Callable[..., None], *args: object) -> None:
+    def _call_soon(self, callback: Callable[..., None], *args: object) -> None:
         """Schedule a callback in this node's simulated process."""
         asyncio.get_running_loop().call_soon(callback, *args, context=self._context)

@@ -21,7 +21,7 @@ from .loop import simulate
 from .wires import Wires
 
 
-def simulated(experiment: Experiment, seed: int) -> Run:
+def simulate_run(experiment: Experiment, seed: int) -> Run:
     """Simulate one run of an experiment. The same seed gives the same run."""
     return simulate(_perform(experiment, seed))
 
@@ -36,9 +36,9 @@ async def _perform(experiment: Experiment, seed: int) -> Run:
     return await perform(experiment, cluster)
 
 
-def outcomes(experiment: Experiment, seeds: Iterable[int]) -> Iterator[Outcome]:
+def simulate_outcomes(experiment: Experiment, seeds: Iterable[int]) -> Iterator[Outcome]:
     """Simulate a run for each seed in a process pool, and yield the outcomes in the order of the seeds."""
-    with ProcessPoolExecutor(os.cpu_count(), initializer=_begin) as pool:
+    with ProcessPoolExecutor(os.cpu_count(), initializer=_init_worker) as pool:
         try:
             yield from pool.map(partial(_outcome, experiment), seeds)
         except BaseException:
@@ -46,10 +46,10 @@ def outcomes(experiment: Experiment, seeds: Iterable[int]) -> Iterator[Outcome]:
             raise
 
 
-def _begin() -> None:
+def _init_worker() -> None:
     logging.disable()
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent process handles Ctrl-C
 
 
 def _outcome(experiment: Experiment, seed: int) -> Outcome:
-    return Outcome.of(simulated(experiment, seed), seed)
+    return Outcome.from_run(simulate_run(experiment, seed), seed)

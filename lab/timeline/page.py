@@ -11,12 +11,12 @@ from typing import Any
 
 from ..experiments.measures import MEASURES
 from ..experiments.run import Message, Run, Write
-from ..experiments.story import figure, measured
+from ..experiments.run_summary import applicable_measures, format_measure
 from .paper import RULES
 
-_MOST = 40_000
+_MAX_EVENTS = 40_000
 """The limit for messages and writes on a page. Larger runs are downsampled."""
-_OF_ENTRIES = ("append", "answer", "read", "index")
+_ENTRY_MESSAGE_KINDS = ("append", "answer", "read", "index")
 
 
 def write(path: Path, run: Run, settings: Mapping[str, str]) -> None:
@@ -41,20 +41,23 @@ def _json(data: object) -> str:
 
 def _data(run: Run, settings: Mapping[str, str]) -> dict[str, Any]:
     """Return the data that ``page.js`` displays. Times are in seconds."""
-    messages, writes, every = _some(run)
+    messages, writes, every = _downsample(run)
     return {
         "nodes": run.experiment.nodes,
         "end": run.experiment.end,
         "experiment": run.experiment.text,
         "settings": list(settings.items()),
-        "measures": [[name, figure(name, MEASURES[name].of(run)), MEASURES[name].text] for name in measured(run)],
+        "measures": [
+            [name, format_measure(name, MEASURES[name].evaluate(run)), MEASURES[name].text]
+            for name in applicable_measures(run)
+        ],
         "leader": next(
             (message.source for message in run.messages if message.kind == "append"), run.experiment.nodes[0]
         ),
-        "wrong": list(map(str, run.wrong)),
+        "wrong": list(map(str, run.violations)),
         "every": every,
         "faults": _rows(run.faults),
-        "turns": _rows(run.turns),
+        "turns": _rows(run.leader_changes),
         "messages": _rows(messages),
         "writes": _rows(writes),
         "reads": _rows(run.reads),
@@ -67,17 +70,17 @@ def _rows(rows: Iterable[Sequence[Any]]) -> list[list[Any]]:
     return [[round(value, 6) if isinstance(value, float) else value for value in row] for row in rows]
 
 
-def _some(run: Run) -> tuple[Sequence[Message], Sequence[Write], int]:
+def _downsample(run: Run) -> tuple[Sequence[Message], Sequence[Write], int]:
     """Downsample a large run. Returns the messages and writes of every n-th entry, and n. Those without an entry are
     all kept.
     """
     every, messages, writes = 1, run.messages, run.writes
-    while len(messages) + len(writes) > _MOST and every < 1 << 20:
+    while len(messages) + len(writes) > _MAX_EVENTS and every < 1 << 20:
         every *= 2
         messages = [
             record
             for record in messages
-            if record.kind not in _OF_ENTRIES or (record.last and record.last % every == 0)
+            if record.kind not in _ENTRY_MESSAGE_KINDS or (record.last and record.last % every == 0)
         ]
         writes = [record for record in writes if record.entry % every == 0]
     return messages, writes, every

@@ -9,14 +9,14 @@ from pathlib import Path
 
 import orjson
 
-from ...framework.files import obstacle
-from ..audit.devices import HEADERS, Entry
+from ...framework.files import unwritable_reason
+from ..audit.devices import HEADERS_KEY, Entry
 from ..config import AuditConfig, ConfigError, ServerConfig
 from ..process.parts import check_audits
 from .old_namespace import OldNamespace
 
 
-async def take_audit_devices(root: OldNamespace) -> None:
+async def migrate_audit_devices(root: OldNamespace) -> None:
     """Migrate the audit devices and the audited request headers, and report devices that will not work."""
     for table in ("core/audit", "core/local-audit"):
         for device in (root.json(table) or {}).get("entries") or ():
@@ -25,13 +25,13 @@ async def take_audit_devices(root: OldNamespace) -> None:
             audit_config = AuditConfig(type=device["type"], path=device["path"], options=options)
             try:
                 is_writable = await asyncio.to_thread(
-                    _works, replace(root.tenant.current.config, audits=(audit_config,))
+                    _is_device_writable, replace(root.tenant.current.config, audits=(audit_config,))
                 )
             except ConfigError as error:
-                root.leave(api_path, str(error))
+                root.retire(api_path, str(error))
                 continue
             if not is_writable:
-                root.leave(api_path, "its file cannot be written: requests are refused until one of the devices works")
+                root.retire(api_path, "its file cannot be written: requests are refused until one of the devices works")
             salt = root.server.barrier.get(f"audit/{device['uuid']}/salt") or secrets.token_bytes(32)
             entry = Entry(
                 device["path"],
@@ -42,14 +42,14 @@ async def take_audit_devices(root: OldNamespace) -> None:
                 salt=salt.hex(),
             )
             await root.tenant.store.change({entry.key: entry.dump()})
-            root.took("sys/audit", 1)
+            root.record_migrated("sys/audit", 1)
     headers = root.json("sys/audited-headers-config/audited-headers") or {}
     hmac_by_header = {name.lower(): bool(header_config.get("hmac")) for name, header_config in headers.items()}
-    await root.tenant.store.change({HEADERS: orjson.dumps(hmac_by_header)})
-    root.took("sys/config/auditing/request-headers", len(headers))
+    await root.tenant.store.change({HEADERS_KEY: orjson.dumps(hmac_by_header)})
+    root.record_migrated("sys/config/auditing/request-headers", len(headers))
 
 
-def _works(config: ServerConfig) -> bool:
+def _is_device_writable(config: ServerConfig) -> bool:
     """Return whether this user can write the audit device's file, or True if it has none.
 
     Raises ConfigError if the device's configuration is invalid.
@@ -58,4 +58,4 @@ def _works(config: ServerConfig) -> bool:
     options = config.audits[0].options
     file = Path(options.get("file_path") or options.get("path") or "")
     # A relative path is either ``stdout`` or depends on the server's working directory, so it cannot be checked.
-    return not (file.is_absolute() and obstacle(file, creates_folders=True))
+    return not (file.is_absolute() and unwritable_reason(file, creates_directories=True))

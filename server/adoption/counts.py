@@ -10,28 +10,32 @@ from collections.abc import AsyncIterator
 
 from ...framework.protobuf import Empty
 from ..mounts.mounts import SINGLETONS
-from ..policy.policies import RESERVED
+from ..policy.policies import RESERVED_POLICIES
 from .old_namespace import OldNamespace
 
-Object = tuple[str, str, bool]
+CheckedObject = tuple[str, str, bool]
 """An object's kind, its API path as used in the report, and whether the new server has it."""
 
 
-async def count(old: OldNamespace) -> None:
+async def count_objects(old: OldNamespace) -> None:
     """Count the old namespace's objects by kind in the report, recording whether each is in the new store."""
-    for objects in (_namespaces, _mounts, _policies, _identity, _tokens, _leases):
+    for objects in (_check_namespaces, _check_mounts, _check_policies, _check_identity, _check_tokens, _check_leases):
         async for kind, path, present in objects(old):
             old.report.count(kind, f"{old.tenant.namespace.path}{path}", present=present)
 
 
-async def _namespaces(old: OldNamespace) -> AsyncIterator[Object]:
+async def _check_namespaces(old: OldNamespace) -> AsyncIterator[CheckedObject]:
     """Yield each child namespace of the old namespace, and whether it was migrated."""
     for uuid in old.keys("core/namespaces/"):
         path = old.json(f"core/namespaces/{uuid}")["path"]
-        yield "namespaces", path.removeprefix(old.tenant.namespace.path), old.tenant.namespaces.at(path) is not None
+        yield (
+            "namespaces",
+            path.removeprefix(old.tenant.namespace.path),
+            old.tenant.namespaces.by_path(path) is not None,
+        )
 
 
-async def _mounts(old: OldNamespace) -> AsyncIterator[Object]:
+async def _check_mounts(old: OldNamespace) -> AsyncIterator[CheckedObject]:
     """Yield each secrets engine and auth method that is not built in, and whether it was migrated."""
     for mount in old.mounts():
         if mount.point not in (*SINGLETONS, "auth/token/"):
@@ -39,30 +43,30 @@ async def _mounts(old: OldNamespace) -> AsyncIterator[Object]:
             yield kind, mount.point, old.tenant.router.get(mount.point) is not None
 
 
-async def _policies(old: OldNamespace) -> AsyncIterator[Object]:
+async def _check_policies(old: OldNamespace) -> AsyncIterator[CheckedObject]:
     """Yield each ACL policy and password policy, and whether it was migrated."""
     names = set(await old.tenant.policies.names(old.tenant.store))
     for name in old.keys("sys/policy/"):
-        if name not in RESERVED:
+        if name not in RESERVED_POLICIES:
             yield "policies", f"sys/policies/acl/{name}", name in names
     names = set(await old.tenant.passwords.names(old.tenant.store))
     for name in old.keys("sys/password_policy/"):
         yield "password policies", f"sys/policies/password/{name}", name in names
 
 
-async def _identity(old: OldNamespace) -> AsyncIterator[Object]:
+async def _check_identity(old: OldNamespace) -> AsyncIterator[CheckedObject]:
     """Yield each entity and group, and whether it was migrated."""
     identity, store = old.tenant.identity, old.tenant.store
     folder = next((f"logical/{mount.uuid}/packer/" for mount in old.mounts() if mount.point == "identity/"), "")
     for bucket in old.keys(f"{folder}buckets/"):
-        for id_, _ in old.packed(Empty, f"{folder}buckets/{bucket}"):
+        for id_, _ in old.read_bucket(Empty, f"{folder}buckets/{bucket}"):
             yield "entities", f"identity/entity/id/{id_}", await identity.entities.get(store, id_) is not None
     for bucket in old.keys(f"{folder}group/buckets/"):
-        for id_, _ in old.packed(Empty, f"{folder}group/buckets/{bucket}"):
+        for id_, _ in old.read_bucket(Empty, f"{folder}group/buckets/{bucket}"):
             yield "groups", f"identity/group/id/{id_}", await identity.groups.get(store, id_) is not None
 
 
-async def _tokens(old: OldNamespace) -> AsyncIterator[Object]:
+async def _check_tokens(old: OldNamespace) -> AsyncIterator[CheckedObject]:
     """Yield each token, and whether it was migrated."""
     tokens, store = old.tenant.tokens, old.tenant.store
     for name in old.keys("sys/token/id/"):
@@ -71,7 +75,7 @@ async def _tokens(old: OldNamespace) -> AsyncIterator[Object]:
             yield "tokens", f"auth/token/accessors/{token.get('accessor')}", migrated is not None
 
 
-async def _leases(old: OldNamespace) -> AsyncIterator[Object]:
+async def _check_leases(old: OldNamespace) -> AsyncIterator[CheckedObject]:
     """Yield each secret lease, and whether it was migrated. Token leases are migrated with their tokens."""
     for name in old.keys("sys/expire/id/"):
         if (lease := old.json(f"sys/expire/id/{name}")) and lease.get("secret"):
@@ -79,7 +83,7 @@ async def _leases(old: OldNamespace) -> AsyncIterator[Object]:
             yield "leases", id_, await old.tenant.leases.get(old.tenant.store, id_) is not None
 
 
-_KNOWN = {
+_KNOWN_PREFIXES = {
     "": {
         "audit", "auth", "core", "logical", "namespaces", "raftchunking", "sys",
         "pki-certificate-counts",  # used only for billing
@@ -106,7 +110,7 @@ def report_unknown(old: OldNamespace) -> None:
     """Report storage prefixes of the old server that this version does not recognize, so that nothing is lost
     silently.
     """
-    for folder, known_names in _KNOWN.items():
+    for folder, known_names in _KNOWN_PREFIXES.items():
         for name in old.server.barrier.names(old.prefix + folder):
             if name.rstrip("/") not in known_names:
-                old.leave(f"{folder}{name}", "this version does not know this data")
+                old.retire(f"{folder}{name}", "this version does not know this data")

@@ -10,7 +10,7 @@ from typing import Any
 from ...framework.errors import InvalidRequest
 from ...framework.totp import ALGORITHMS, Totp
 from ...storage.store import Transaction
-from ..identity.base import given_policies
+from ..identity.base import policy_fields
 from ..identity.mfa.records import (
     DuoSettings,
     Enforcement,
@@ -23,99 +23,99 @@ from ..identity.mfa.records import (
 )
 from ..identity.records import Alias, Entity, Group
 from . import proto
-from .old_namespace import OldNamespace, groups
+from .old_namespace import OldNamespace, in_batches
 
 
-async def take_entities(old: OldNamespace, mount: str) -> None:
+async def migrate_entities(old: OldNamespace, mount: str) -> None:
     """Migrate all entities with their aliases and TOTP secrets. ``mount`` is the old identity mount's storage
     prefix.
     """
     migrated, api_path, folder = 0, "identity/entity", f"{mount}packer/"
     for bucket in old.keys(f"{folder}buckets/"):
-        local_aliases = old.packed(proto.LocalAliases, f"{folder}local-aliases/buckets/{bucket}")
+        local_aliases = old.read_bucket(proto.LocalAliases, f"{folder}local-aliases/buckets/{bucket}")
         local = {id_: stored.aliases for id_, stored in local_aliases}
-        for entities in groups(old.packed(proto.Entity, f"{folder}buckets/{bucket}")):
-            async with old.changing() as txn:
+        for entities in in_batches(old.read_bucket(proto.Entity, f"{folder}buckets/{bucket}")):
+            async with old.transaction() as txn:
                 for id_, old_entity in entities:
-                    aliases = [_alias(alias) for alias in (*old_entity.aliases, *local.get(id_, ()))]
-                    entity = await _distinct(old, txn, _entity(old_entity), aliases)
+                    aliases = [_convert_alias(alias) for alias in (*old_entity.aliases, *local.get(id_, ()))]
+                    entity = await _deduplicate_entity(old, txn, _convert_entity(old_entity), aliases)
                     old.tenant.identity.entities.save(txn, entity)
-                    _take_factors(old, txn, old_entity)
+                    _migrate_totp_secrets(old, txn, old_entity)
             migrated += len(entities)
-            old.report.told(old.tenant.namespace.path + api_path, migrated)
-    old.took(api_path, migrated)
+            old.report.progress(old.tenant.namespace.path + api_path, migrated)
+    old.record_migrated(api_path, migrated)
 
 
-async def _distinct(old: OldNamespace, txn: Transaction, entity: Entity, aliases: list[Alias]) -> Entity:
+async def _deduplicate_entity(old: OldNamespace, txn: Transaction, entity: Entity, aliases: list[Alias]) -> Entity:
     """Return the entity with a unique name and its aliases. Aliases that another entity has are skipped and
     reported.
     """
     other = await old.tenant.identity.entities.by_name(txn, entity.name)
-    entity = replace(entity, name=_distinct_name(old, "entity", entity, other))
+    entity = replace(entity, name=_unique_name(old, "entity", entity, other))
     for alias in aliases:
         other = await old.tenant.identity.entities.by_alias(txn, alias.mount_accessor, alias.name)
         if other is None:
-            entity = entity.holding(alias)
+            entity = entity.with_alias(alias)
         else:
             reason = f"entity {other.id} has the same alias, and gets the logins"
-            old.leave(f"identity/entity-alias/id/{alias.id}", reason)
+            old.retire(f"identity/entity-alias/id/{alias.id}", reason)
     return entity
 
 
-def _take_factors(old: OldNamespace, txn: Transaction, old_entity: proto.Entity) -> None:
+def _migrate_totp_secrets(old: OldNamespace, txn: Transaction, old_entity: proto.Entity) -> None:
     """Migrate an entity's TOTP secrets, whose keys the old server stores separately from their parameters."""
     id_ = old_entity.id
     for method, secret in old_entity.mfa_secrets.items():
         storage_key = f"sys/mfa/totpkeys/{method}/{id_}"
         stored = old.json(storage_key) or old.server.barrier.json(storage_key)
         if stored is None:
-            old.leave(f"identity/entity/id/{id_}", f"it has no key for the MFA method {method}")
+            old.retire(f"identity/entity/id/{id_}", f"it has no key for the MFA method {method}")
         else:
-            totp = Totp(stored["key"], **_codes(secret.totp_secret))
+            totp = Totp(stored["key"], **_totp_parameters(secret.totp_secret))
             old.tenant.identity.mfa.secrets(method).put(txn, id_, Secret(totp))
 
 
-async def take_groups(old: OldNamespace, mount: str) -> None:
+async def migrate_groups(old: OldNamespace, mount: str) -> None:
     """Migrate all groups with their members. ``mount`` is the old identity mount's storage prefix."""
     folder, group_ids, members = f"{mount}packer/group/buckets/", set[str](), defaultdict[str, list[str]](list)
     buckets = list(old.keys(folder))
     for bucket in buckets:
-        for id_, old_group in old.packed(proto.Group, folder + bucket):
+        for id_, old_group in old.read_bucket(proto.Group, folder + bucket):
             group_ids.add(id_)
             for parent in old_group.parent_group_ids:
                 members[parent].append(id_)
     for bucket in buckets:
-        for id_, old_group in old.packed(proto.Group, folder + bucket):
-            group = _group(old_group)
+        for id_, old_group in old.read_bucket(proto.Group, folder + bucket):
+            group = _convert_group(old_group)
             group = replace(
                 group,
                 member_groups=tuple(sorted(members[id_])),
                 parents=tuple(sorted(group_ids.intersection(group.parents))),
             )
-            async with old.changing() as txn:
+            async with old.transaction() as txn:
                 other = await old.tenant.identity.groups.by_name(txn, group.name)
-                group = replace(group, name=_distinct_name(old, "group", group, other))
+                group = replace(group, name=_unique_name(old, "group", group, other))
                 old.tenant.identity.groups.save(txn, group)
-            await _take_members(old, group, list(old_group.member_entity_ids))
-    old.took("identity/group", len(group_ids))
+            await _migrate_members(old, group, list(old_group.member_entity_ids))
+    old.record_migrated("identity/group", len(group_ids))
 
 
-async def _take_members(old: OldNamespace, group: Group, ids: list[str]) -> None:
+async def _migrate_members(old: OldNamespace, group: Group, ids: list[str]) -> None:
     """Add the entities ``ids`` to a group, and report how many of them are not in this namespace."""
     missing = 0
-    for batch in groups(ids):
-        async with old.changing() as txn:
+    for batch in in_batches(ids):
+        async with old.transaction() as txn:
             for id_ in batch:
                 profile = await old.tenant.identity.profile(txn, id_)  # has a different ID if the entity was merged
                 if profile is None:
                     missing += 1
                 else:
-                    await old.tenant.identity.groups.join(txn, group.id, profile.id)
+                    await old.tenant.identity.groups.add_member(txn, group.id, profile.id)
     if missing:
-        old.leave(f"identity/group/id/{group.id}", f"{missing} of its members are not in the same namespace")
+        old.retire(f"identity/group/id/{group.id}", f"{missing} of its members are not in the same namespace")
 
 
-def _distinct_name(old: OldNamespace, kind: str, new: Entity | Group, other: Entity | Group | None) -> str:
+def _unique_name(old: OldNamespace, kind: str, new: Entity | Group, other: Entity | Group | None) -> str:
     """Return the name for ``new``, with its ID appended if ``other`` already has that name.
 
     Old servers can have names that differ only in case. The first object with a name keeps it.
@@ -123,7 +123,7 @@ def _distinct_name(old: OldNamespace, kind: str, new: Entity | Group, other: Ent
     if other is None:
         return new.name
     reason = f"its id is added to its name, since {other.id} has the same name"
-    old.leave(f"identity/{kind}/id/{new.id}", reason)
+    old.retire(f"identity/{kind}/id/{new.id}", reason)
     return f"{new.name}-{new.id}"
 
 
@@ -138,15 +138,15 @@ def _common_fields(stored: proto.Entity | proto.Alias | proto.Group) -> dict[str
     }
 
 
-def _entity(stored: proto.Entity) -> Entity:
+def _convert_entity(stored: proto.Entity) -> Entity:
     return Entity(
-        **_common_fields(stored) | given_policies(list(stored.policies)),
+        **_common_fields(stored) | policy_fields(list(stored.policies)),
         disabled=stored.disabled,
         merged=tuple(stored.merged_entity_ids),
     )
 
 
-def _alias(stored: proto.Alias) -> Alias:
+def _convert_alias(stored: proto.Alias) -> Alias:
     return Alias(
         **_common_fields(stored),
         mount_accessor=stored.mount_accessor,
@@ -155,22 +155,22 @@ def _alias(stored: proto.Alias) -> Alias:
     )
 
 
-def _group(stored: proto.Group) -> Group:
+def _convert_group(stored: proto.Group) -> Group:
     return Group(
-        **_common_fields(stored) | given_policies(list(stored.policies)),
+        **_common_fields(stored) | policy_fields(list(stored.policies)),
         type=stored.type,
         parents=tuple(stored.parent_group_ids),
         modify_index=stored.modify_index,
-        alias=_alias(stored.alias) if stored.alias else None,
+        alias=_convert_alias(stored.alias) if stored.alias else None,
     )
 
 
-async def take_mfa(old: OldNamespace) -> None:
+async def migrate_mfa(old: OldNamespace) -> None:
     """Migrate the MFA methods and login enforcements of a namespace."""
     mfa = old.tenant.identity.mfa
 
     async def migrate_method(txn: Transaction, id_: str, stored: proto.MfaConfig) -> None:
-        mfa.methods.put(txn, stored.id, Method(stored.id, stored.name, _settings(stored)))
+        mfa.methods.put(txn, stored.id, Method(stored.id, stored.name, _convert_mfa_settings(stored)))
 
     async def migrate_enforcement(txn: Transaction, id_: str, stored: proto.MfaEnforcementConfig) -> None:
         enforcement = Enforcement(
@@ -185,12 +185,14 @@ async def take_mfa(old: OldNamespace) -> None:
         mfa.enforcements.put(txn, stored.name, enforcement)
 
     folder, path = "sys/login-mfa/method/", "identity/mfa/method"
-    await old.take_each(folder, path, migrate_method, read=partial(old.message, proto.MfaConfig))
+    await old.migrate_each(folder, path, migrate_method, read=partial(old.read_message, proto.MfaConfig))
     folder, path = "sys/login-mfa/enforcement/", "identity/mfa/login-enforcement"
-    await old.take_each(folder, path, migrate_enforcement, read=partial(old.message, proto.MfaEnforcementConfig))
+    await old.migrate_each(
+        folder, path, migrate_enforcement, read=partial(old.read_message, proto.MfaEnforcementConfig)
+    )
 
 
-def _codes(stored: proto.TotpConfig | proto.TotpSecret) -> dict[str, Any]:
+def _totp_parameters(stored: proto.TotpConfig | proto.TotpSecret) -> dict[str, Any]:
     """Convert the TOTP parameters of an MFA method, or of an entity's secret."""
     return {
         "period": stored.period,
@@ -200,7 +202,7 @@ def _codes(stored: proto.TotpConfig | proto.TotpSecret) -> dict[str, Any]:
     }
 
 
-def _settings(method: proto.MfaConfig) -> Settings:
+def _convert_mfa_settings(method: proto.MfaConfig) -> Settings:
     """Convert the settings of an MFA method. Raises InvalidRequest if its type is not supported."""
     match method.type:
         case "totp":
@@ -210,7 +212,7 @@ def _settings(method: proto.MfaConfig) -> Settings:
                 key_size=totp.key_size,
                 qr_size=totp.qr_size,
                 max_validation_attempts=totp.max_validation_attempts or 5,
-                **_codes(totp),
+                **_totp_parameters(totp),
             )
         case "okta":
             okta = method.okta_config

@@ -8,12 +8,12 @@ from typing import Any
 
 from ..mounts.layout import hash_unlock_key
 from ..namespaces.tenant import Tenant
-from .old_keys import AskShares, open_namespace
+from .old_keys import ShareProvider, open_namespace
 from .old_namespace import OldNamespace
 from .old_server import OldServer
 
 
-async def take_namespaces(parent: OldNamespace, get_shares: AskShares) -> AsyncIterator[OldNamespace]:
+async def migrate_child_namespaces(parent: OldNamespace, get_shares: ShareProvider) -> AsyncIterator[OldNamespace]:
     """Create and yield the direct children of a namespace.
 
     Raises WrongKeys if the unseal keys for a namespace with its own seal are wrong.
@@ -23,34 +23,34 @@ async def take_namespaces(parent: OldNamespace, get_shares: AskShares) -> AsyncI
         stored = parent.json(f"core/namespaces/{uuid}")
         path, prefix = stored["path"], f"namespaces/{uuid}/"
         if stored.get("tainted"):
-            report.leave(path, "its removal was not finished on the old server")
+            report.retire(path, "its removal was not finished on the old server")
             continue
         child_server = server
         if server.copy.get(f"{prefix}core/keyring") is not None:
             barrier = open_namespace(server.copy, server.barrier, get_shares, path, prefix)
             if barrier is None:
-                report.leave(
+                report.retire(
                     path, "it has its own seal: give its unseal keys with -namespace-keys-file to take it over"
                 )
                 continue
-            report.leave(path, "it has no seal of its own here: the seal of the server protects it")
+            report.retire(path, "it has no seal of its own here: the seal of the server protects it")
             if stored.get("manually_sealed") and not stored.get("unlock_key"):
-                report.leave(
+                report.retire(
                     path, f"somebody had sealed it, so it is locked here: open it with `caveau namespace unlock {path}`"
                 )
                 stored = {**stored, "unlock_key": secrets.token_urlsafe()}
             child_server = OldServer(server.copy, barrier, server)
-        yield OldNamespace(child_server, prefix, await _create(parent, uuid, stored), report)
+        yield OldNamespace(child_server, prefix, await _create_namespace(parent, uuid, stored), report)
 
 
-async def _create(old: OldNamespace, uuid: str, stored: Mapping[str, Any]) -> Tenant:
+async def _create_namespace(old: OldNamespace, uuid: str, stored: Mapping[str, Any]) -> Tenant:
     """Create a child of ``old`` from its stored entry, keeping its IDs and its API lock, and return its tenant."""
     parent = old.tenant
     namespaces, name = parent.namespaces, stored["path"].removeprefix(parent.namespace.path).strip("/")
-    async with old.changing() as txn:
+    async with old.transaction() as txn:
         metadata = dict(stored.get("custom_metadata") or {})
         namespace = await namespaces.create(txn, parent, name, metadata, uuid, stored["id"])
     if key := stored.get("unlock_key"):
-        async with old.changing() as txn:
-            namespace = await namespaces.change(txn, namespace, unlock_key=hash_unlock_key(key))
+        async with old.transaction() as txn:
+            namespace = await namespaces.update(txn, namespace, unlock_key=hash_unlock_key(key))
     return await namespaces.tenant(namespace)

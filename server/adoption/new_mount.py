@@ -11,14 +11,14 @@ from ...framework.storage import View
 from ...storage.prefix import PrefixView
 from ..expiry.lease_index import escape
 from .old_namespace import OldNamespace
-from .old_server import OldData
+from .old_server import OldMountData
 
 T = TypeVar("T")
 
-_GROUP, _GROUP_BYTES = 500, 4 << 20
+_BATCH_SIZE, _BATCH_BYTES = 500, 4 << 20
 
 
-class NewData:
+class NewMountWriter:
     """A buffered writer that implements ``NewMount`` of ``framework/adoption.py``. ``prefix`` is the new storage
     prefix.
     """
@@ -26,54 +26,54 @@ class NewData:
     def __init__(self, old: OldNamespace, prefix: str, point: str) -> None:
         self._old, self._store, self._report = old, old.tenant.store, old.report
         self._prefix = prefix
-        self._place = old.tenant.namespace.path + point
-        self._waiting: dict[str, bytes] = {}
+        self._api_path = old.tenant.namespace.path + point
+        self._pending: dict[str, bytes] = {}
         self._size = self._written = 0
 
     async def put(self, key: str, value: bytes) -> None:
         """Buffer an entry, and flush if the batch is full. A key that is not valid UTF-8 is skipped and reported."""
         if not key.isascii() and any("\ud800" <= character <= "\udfff" for character in key):
-            self.leave("", f"an entry whose name is not UTF-8 is left out: {key!a}")
+            self.retire("", f"an entry whose name is not UTF-8 is left out: {key!a}")
             return
-        self._waiting[self._prefix + key] = value
+        self._pending[self._prefix + key] = value
         self._size += len(value)
-        if len(self._waiting) >= _GROUP or self._size >= _GROUP_BYTES:
+        if len(self._pending) >= _BATCH_SIZE or self._size >= _BATCH_BYTES:
             await self.flush()
 
     async def flush(self) -> None:
         """Write the buffered entries in one transaction, and report the progress."""
-        entries, self._waiting, self._size = self._waiting, {}, 0
+        entries, self._pending, self._size = self._pending, {}, 0
         if entries:
-            async with self._old.changing() as txn:
+            async with self._old.transaction() as txn:
                 for key, value in entries.items():
                     txn.put(key, value, new=True)
             self._written += len(entries)
-            self._report.told(self._place, self._written)
+            self._report.progress(self._api_path, self._written)
 
     async def run(self, work: Callable[[View], Awaitable[T]]) -> T:
         """Flush, then run ``work`` in a transaction on the mount's new storage and return its result."""
         await self.flush()
         return await self._store.run(lambda txn: work(PrefixView(txn, self._prefix)))
 
-    def leave(self, what: str, why: str) -> None:
+    def retire(self, what: str, why: str) -> None:
         """Report that a path within the mount was not migrated, or only partly, and why."""
-        self._report.leave(self._place + what, why)
+        self._report.retire(self._api_path + what, why)
 
     async def count(self, kind: str, read: int, *folders: str) -> None:
         """Report how many objects of a kind were read, and how many entries the new store has in ``folders``."""
         written = [await self.count_below(folder) for folder in folders]
-        self._report.count_all(kind, self._place, read, sum(written))
+        self._report.count_all(kind, self._api_path, read, sum(written))
 
     async def count_below(self, folder: str = "") -> int:
         """Return the number of entries in a folder of the new mount, at any depth."""
         await self.flush()
         total, after = 0, ""
-        while keys := await self._store.keys(self._prefix + folder, after, _GROUP):
+        while keys := await self._store.keys(self._prefix + folder, after, _BATCH_SIZE):
             total, after = total + len(keys), keys[-1]
         return total
 
 
-async def keep(old: OldNamespace, mount: OldData, reason: str) -> None:
+async def preserve_unsupported_mount(old: OldNamespace, mount: OldMountData, reason: str) -> None:
     """Preserve the data of a mount that this version cannot use, so that a later version can enable it.
 
     See ``namespaces/kept_mounts.py``. The storage layout is:
@@ -82,10 +82,10 @@ async def keep(old: OldNamespace, mount: OldData, reason: str) -> None:
         namespaces/<id>/adopted/<uuid>/data/<key>     a data entry, with the slashes in its key escaped
     """
     api_path = old.tenant.namespace.path + mount.point
-    writer = NewData(old, f"{old.tenant.namespace.prefix}adopted/{mount.uuid}/", mount.point)
+    writer = NewMountWriter(old, f"{old.tenant.namespace.prefix}adopted/{mount.uuid}/", mount.point)
     await writer.put("mount", orjson.dumps({"entry": dict(mount.entry), "is_vault": mount.is_vault}))
     for key in mount.keys(""):
         if (value := mount.get(key)) is not None:
             await writer.put(f"data/{escape(key)}", value)
     await writer.flush()
-    old.report.kept[api_path] = reason
+    old.report.preserved[api_path] = reason

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, cast
 
-from ...framework.adoption import moment, seconds
+from ...framework.adoption import epoch_seconds, seconds
 from ...framework.errors import InvalidRequest
 from ...framework.folder import Folder
 from ...framework.settings import Settings
@@ -15,12 +15,12 @@ from ...storage.prefix import PrefixView
 from ...storage.store import Transaction
 from ..identity.oidc import OidcRoutes, signing
 from ..identity.oidc.clients import CONFIDENTIAL, PUBLIC
-from ..identity.oidc.keys import ROTATION
+from ..identity.oidc.keys import ROTATION_KIND
 from ..identity.oidc.records import Assignment, Client, Config, Key, Provider, Role, Scope
 from .old_namespace import OldNamespace
 
 
-class TakeOidc:
+class OidcMigrator:
     """Migrates the OIDC objects of a namespace. ``folder`` is the old identity mount's storage prefix."""
 
     def __init__(self, old: OldNamespace, folder: str) -> None:
@@ -35,32 +35,35 @@ class TakeOidc:
         # The key ends in a slash, unless the data was once migrated to another storage backend.
         issuer = (self._old.json(f"{config}/") or self._old.json(config) or {}).get("issuer")
         if issuer:
-            async with self._old.changing() as txn:
+            async with self._old.transaction() as txn:
                 self._engine.oidc.settings.put(PrefixView(txn, self._prefix), "issuer", Config(issuer))
         for kind, folder, migrate in (
-            ("key", "oidc_tokens/named_keys/", self._take_key),
-            ("role", "oidc_tokens/roles/", self._take_role),
-            ("assignment", "oidc_provider/assignment/", self._same(self._engine.oidc.assignments, Assignment)),
-            ("scope", "oidc_provider/scope/", self._same(self._engine.oidc.scopes, Scope)),
-            ("client", "oidc_provider/client/", self._take_client),
-            ("provider", "oidc_provider/provider/", self._same(self._engine.oidc.providers, Provider)),
+            ("key", "oidc_tokens/named_keys/", self._migrate_key),
+            ("role", "oidc_tokens/roles/", self._migrate_role),
+            ("assignment", "oidc_provider/assignment/", self._field_copier(self._engine.oidc.assignments, Assignment)),
+            ("scope", "oidc_provider/scope/", self._field_copier(self._engine.oidc.scopes, Scope)),
+            ("client", "oidc_provider/client/", self._migrate_client),
+            ("provider", "oidc_provider/provider/", self._field_copier(self._engine.oidc.providers, Provider)),
         ):
-            await self._old.take_each(self._folder + folder, f"identity/oidc/{kind}", migrate)
+            await self._old.migrate_each(self._folder + folder, f"identity/oidc/{kind}", migrate)
 
-    async def _take_key(self, txn: Transaction, name: str, stored: Mapping[str, Any]) -> None:
+    async def _migrate_key(self, txn: Transaction, name: str, stored: Mapping[str, Any]) -> None:
         """Migrate a named key with its current, next and unexpired retired key pairs, and schedule its rotation."""
         algorithm = stored["signing_algorithm"]
         if algorithm not in signing.ALGORITHMS:
             raise InvalidRequest(f"unknown signing algorithm {algorithm}")
         verification_ttl = seconds(stored["verification_ttl"])
         pairs = [
-            await asyncio.to_thread(signing.of_jwk, jwk) if (jwk := stored.get(field_name)) else None
+            await asyncio.to_thread(signing.from_jwk, jwk) if (jwk := stored.get(field_name)) else None
             for field_name in ("signing_key", "next_signing_key")
         ]
         current, now = {pair.kid for pair in pairs if pair}, self._old.tenant.clock.time()
         retired = list[tuple[float, Mapping[str, str]]]()
         for ring_entry in stored.get("key_ring") or ():
-            kid, expire_time = ring_entry["key_id"], moment(ring_entry.get("expire_at")) or now + verification_ttl
+            kid, expire_time = (
+                ring_entry["key_id"],
+                epoch_seconds(ring_entry.get("expire_at")) or now + verification_ttl,
+            )
             jwk = self._old.json(f"{self._folder}oidc_tokens/public_keys/{kid}")
             if kid not in current and jwk is not None and expire_time > now:
                 retired.append((expire_time, jwk))
@@ -69,22 +72,22 @@ class TakeOidc:
             rotation_period=seconds(stored["rotation_period"]),
             verification_ttl=verification_ttl,
             allowed_client_ids=tuple(stored.get("allowed_client_ids") or ()),
-            next_rotation=moment(stored["next_rotation"]) if pairs[0] else 0.0,
+            next_rotation=epoch_seconds(stored["next_rotation"]) if pairs[0] else 0.0,
             signing=pairs[0],
             following=pairs[1],
             retired=tuple(retired),
         )
         self._engine.oidc.keys.put(PrefixView(txn, self._prefix), name, key)
         if key.next_rotation:
-            self._old.tenant.expiry.add(txn, key.next_rotation, ROTATION, name)
+            self._old.tenant.expiry.add(txn, key.next_rotation, ROTATION_KIND, name)
 
-    async def _take_role(self, txn: Transaction, name: str, stored: Mapping[str, Any]) -> None:
+    async def _migrate_role(self, txn: Transaction, name: str, stored: Mapping[str, Any]) -> None:
         view = PrefixView(txn, self._prefix)
         role = Role(stored["key"], stored["client_id"], stored.get("template") or "", seconds(stored["token_ttl"]))
         self._engine.oidc.roles.put(view, name, role)
-        self._engine.use(view, role.key, "roles", name)
+        self._engine.add_key_reference(view, role.key, "roles", name)
 
-    async def _take_client(self, txn: Transaction, name: str, stored: Mapping[str, Any]) -> None:
+    async def _migrate_client(self, txn: Transaction, name: str, stored: Mapping[str, Any]) -> None:
         client = Client(
             client_id=stored["client_id"],
             client_secret=stored.get("client_secret") or "",
@@ -99,7 +102,9 @@ class TakeOidc:
         )
         self._engine.add_client(PrefixView(txn, self._prefix), name, client)
 
-    def _same(self, folder: Folder[Any], record: type[Settings]) -> Callable[[Transaction, str, Any], Awaitable[None]]:
+    def _field_copier(
+        self, folder: Folder[Any], record: type[Settings]
+    ) -> Callable[[Transaction, str, Any], Awaitable[None]]:
         """Return a migration function for a record type whose fields have the same names on the old server."""
 
         async def migrate(txn: Transaction, name: str, stored: Mapping[str, Any]) -> None:

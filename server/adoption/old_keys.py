@@ -11,39 +11,47 @@ from typing import Any
 
 from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
-from ...storage.vault_data import Copy, OldBarrier, OpensOldData, WrongKeys, root_key, unseal_key, unsealed
+from ...storage.vault_data import (
+    EntryCopy,
+    OldBarrier,
+    OpensOldData,
+    WrongKeys,
+    combine_unseal_key,
+    decrypt_with_seals,
+    unwrap_root_key,
+)
 from ..seal.init import ExistingKey
 from ..seal.shares import ShareConfig, decode_share
 
-AskShares = Callable[[str, ShareConfig, str], Sequence[bytes]]
+ShareProvider = Callable[[str, ShareConfig, str], Sequence[bytes]]
 """Returns the key shares for a namespace, given its path (empty for the root), its share configuration, and the error
 that the previous shares caused (empty on the first call). An empty result means that no shares, or no other shares, are
 available.
 """
 
-_SHAMIR = ("", "shamir")
-_LISTS = ("unseal_keys_b64", "keys_base64", "unseal_keys_hex", "keys", "key_shares")
-_LINE = re.compile(r"(?:(?:unseal )?key(?: share)? \d+: *)?([\w+/=-]+)", re.IGNORECASE | re.ASCII)
+_SHAMIR_SEAL_TYPES = ("", "shamir")
+_SHARE_LIST_FIELDS = ("unseal_keys_b64", "keys_base64", "unseal_keys_hex", "keys", "key_shares")
+_SHARE_LINE = re.compile(r"(?:(?:unseal )?key(?: share)? \d+: *)?([\w+/=-]+)", re.IGNORECASE | re.ASCII)
 
 
 @dataclass(frozen=True, slots=True)
-class Opened:
+class DecryptedServer:
     """The old server's decrypted barrier, and the key that operators hold shares of (None if there are no shares)."""
 
     barrier: OldBarrier
     existing: ExistingKey | None
-    shares: str = "unseal keys"  # the old server's name for the shares
+    shares_label: str = "unseal keys"  # the old server's name for the shares
 
 
-def open_server(copy: Copy, get_shares: AskShares, seals: Sequence[OpensOldData] = ()) -> Opened:
+def open_server(copy: EntryCopy, get_shares: ShareProvider, seals: Sequence[OpensOldData] = ()) -> DecryptedServer:
     """Decrypt the data of an old server, with unseal key shares or, if it used auto-unseal, with ``seals``.
 
     Raises WrongKeys if the keys are missing or wrong, and StoreError if the data cannot be read.
     """
     config = json.loads(copy.get("core/seal-config") or b"{}")
-    if config.get("type", "") in _SHAMIR:
-        share_config = _numbers(config)
-        if (opened := _by_shares(copy, get_shares, "", "", share_config)) is None:
+    if config.get("type", "") in _SHAMIR_SEAL_TYPES:
+        share_config = _share_config(config)
+        if (opened := _decrypt_with_shares(copy, get_shares, "", "", share_config)) is None:
             raise WrongKeys(f"{share_config.threshold} unseal keys are required, and none were given")
         return opened
     if not seals:
@@ -51,46 +59,50 @@ def open_server(copy: Copy, get_shares: AskShares, seals: Sequence[OpensOldData]
             f'the old server was unsealed by seal "{config["type"]}": name its configuration, with that seal, in '
             "-old-config"
         )
-    return asyncio.run(_by_seals(copy, seals))
+    return asyncio.run(_decrypt_with_seals(copy, seals))
 
 
-async def _by_seals(copy: Copy, seals: Sequence[OpensOldData]) -> Opened:
+async def _decrypt_with_seals(copy: EntryCopy, seals: Sequence[OpensOldData]) -> DecryptedServer:
     """Decrypt the root key, and the recovery key if there is one, with the old server's auto-unseal seals."""
     wrapped = copy.get("core/hsm/barrier-unseal-keys")
     if wrapped is None:
         raise WrongKeys("there is no root key: is this the data of an initialized server?")
-    (root,) = json.loads(await unsealed(wrapped, seals))
+    (root,) = json.loads(await decrypt_with_seals(wrapped, seals))
     barrier = OldBarrier(copy, b64decode(root))
     recovery = copy.get("core/recovery-key")
     recovery_config = json.loads(copy.get("core/recovery-config") or b"{}")
     if recovery is None or not recovery_config.get("secret_shares"):
-        return Opened(barrier, None)
-    return Opened(barrier, ExistingKey(await unsealed(recovery, seals), _numbers(recovery_config)), "recovery keys")
+        return DecryptedServer(barrier, None)
+    return DecryptedServer(
+        barrier, ExistingKey(await decrypt_with_seals(recovery, seals), _share_config(recovery_config)), "recovery keys"
+    )
 
 
 def open_namespace(
-    copy: Copy, parent_barrier: OldBarrier, get_shares: AskShares, path: str, prefix: str
+    copy: EntryCopy, parent_barrier: OldBarrier, get_shares: ShareProvider, path: str, prefix: str
 ) -> OldBarrier | None:
     """Decrypt the data of a namespace that has its own seal. ``prefix`` is the namespace's storage prefix.
 
     Return None if no unseal keys are available for it. Raises WrongKeys if they are wrong.
     """
     config = parent_barrier.json(f"{prefix}core/seal-config") or {}
-    if config.get("type", "") not in _SHAMIR:
+    if config.get("type", "") not in _SHAMIR_SEAL_TYPES:
         return None
     try:
-        opened = _by_shares(copy, get_shares, path, prefix, _numbers(config))
+        opened = _decrypt_with_shares(copy, get_shares, path, prefix, _share_config(config))
     except WrongKeys as error:
         raise WrongKeys(f"namespace {path}: {error}") from None
     return opened.barrier if opened else None
 
 
-def _numbers(config: Mapping[str, Any]) -> ShareConfig:
+def _share_config(config: Mapping[str, Any]) -> ShareConfig:
     """Return the number of shares and the threshold from a stored seal configuration."""
     return ShareConfig(int(config.get("secret_shares") or 1), int(config.get("secret_threshold") or 1))
 
 
-def _by_shares(copy: Copy, get_shares: AskShares, path: str, prefix: str, share_config: ShareConfig) -> Opened | None:
+def _decrypt_with_shares(
+    copy: EntryCopy, get_shares: ShareProvider, path: str, prefix: str, share_config: ShareConfig
+) -> DecryptedServer | None:
     """Decrypt the data with key shares from ``get_shares``, requesting others for as long as they are wrong.
 
     Return None if no shares are available. Raises WrongKeys if they are wrong and there are no others.
@@ -98,7 +110,7 @@ def _by_shares(copy: Copy, get_shares: AskShares, path: str, prefix: str, share_
     shares = get_shares(path, share_config, "")
     while shares:
         try:
-            return _opened(copy, shares, prefix, share_config)
+            return _try_shares(copy, shares, prefix, share_config)
         except WrongKeys as error:
             others = get_shares(path, share_config, str(error))
             if not others or [*others] == [*shares]:
@@ -107,17 +119,17 @@ def _by_shares(copy: Copy, get_shares: AskShares, path: str, prefix: str, share_
     return None
 
 
-def _opened(copy: Copy, provided: Sequence[bytes], prefix: str, share_config: ShareConfig) -> Opened:
+def _try_shares(copy: EntryCopy, provided: Sequence[bytes], prefix: str, share_config: ShareConfig) -> DecryptedServer:
     """Combine the shares and decrypt the barrier. Raises WrongKeys if there are too few or they are wrong."""
     shares = list(dict.fromkeys(provided))[: share_config.threshold]
     if len(shares) < share_config.threshold:
         raise WrongKeys(f"{share_config.threshold} different unseal keys are required, and {len(shares)} were given")
     try:
-        key = unseal_key(shares)
-        barrier = OldBarrier(copy, root_key(copy, key, prefix), prefix)
+        key = combine_unseal_key(shares)
+        barrier = OldBarrier(copy, unwrap_root_key(copy, key, prefix), prefix)
     except (ValueError, InvalidRequest):  # for example shares of different lengths
         raise WrongKeys("the unseal keys do not belong together") from None
-    return Opened(barrier, ExistingKey(key, share_config))
+    return DecryptedServer(barrier, ExistingKey(key, share_config))
 
 
 def parse_shares(text: str) -> list[bytes]:
@@ -130,13 +142,13 @@ def parse_shares(text: str) -> list[bytes]:
     except ValueError:
         parsed = None
     if isinstance(parsed, dict):
-        parsed = next((parsed[name] for name in _LISTS if parsed.get(name)), None)
+        parsed = next((parsed[name] for name in _SHARE_LIST_FIELDS if parsed.get(name)), None)
     if not isinstance(parsed, list):
-        parsed = [match[1] for line in text.splitlines() if (match := _LINE.fullmatch(line.strip()))]
-    return [_share(str(encoded)) for encoded in parsed]
+        parsed = [match[1] for line in text.splitlines() if (match := _SHARE_LINE.fullmatch(line.strip()))]
+    return [_parse_share(str(encoded)) for encoded in parsed]
 
 
-def _share(text: str) -> bytes:
+def _parse_share(text: str) -> bytes:
     """Decode one unseal key share. Raises InvalidRequest if it is truncated or PGP-encrypted."""
     try:
         share = decode_share(text)

@@ -7,19 +7,19 @@ from contextlib import asynccontextmanager
 from itertools import islice
 from typing import Any, TypeVar
 
-from ...framework.adoption import reported
+from ...framework.adoption import skip_on_error
 from ...framework.protobuf import Message
 from ...framework.records import dataclass
 from ...storage.store import Transaction
 from ..namespaces.tenant import Tenant
-from .old_server import OldData, OldServer
+from .old_server import OldMountData, OldServer
 from .proto import Bucket
 from .report import Report
 
 T = TypeVar("T")
 M = TypeVar("M", bound=Message)
 
-_GROUP = 500
+_BATCH_SIZE = 500
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,15 +35,15 @@ class OldNamespace:
     tenant: Tenant
     report: Report
 
-    def mounts(self) -> Iterator[OldData]:
+    def mounts(self) -> Iterator[OldMountData]:
         """Yield the secrets engines and auth methods of the old namespace, including local ones."""
         for table, folder in (("mounts", "logical"), ("auth", "auth")):
             for table_key in (f"core/{table}", f"core/local-{table}"):
-                for entry in self._entries(table_key):
+                for entry in self._mount_entries(table_key):
                     prefix = f"{self.prefix}{folder}/{entry['uuid']}/"
-                    yield OldData(table, entry, self.server.is_vault, self.server, prefix)
+                    yield OldMountData(table, entry, self.server.is_vault, self.server, prefix)
 
-    def _entries(self, table_key: str) -> Iterator[Mapping[str, Any]]:
+    def _mount_entries(self, table_key: str) -> Iterator[Mapping[str, Any]]:
         """Yield the entries of a mount table, which is stored as one value or as a folder with a value per mount."""
         if (table := self.json(table_key)) is not None:
             yield from table.get("entries") or ()
@@ -59,16 +59,16 @@ class OldNamespace:
         """Return an entry decoded as JSON, or None if it does not exist."""
         return self.server.barrier.json(self.prefix + key)
 
-    def message(self, message_class: type[M], key: str) -> M:
+    def read_message(self, message_class: type[M], key: str) -> M:
         """Decode an entry that is a Protocol Buffers message. A missing entry gives an empty message."""
-        return message_class.decode(self.server.barrier.packed(self.prefix + key) or b"")
+        return message_class.decode(self.server.barrier.get_decompressed(self.prefix + key) or b"")
 
-    def packed(self, message_class: type[M], key: str) -> Iterator[tuple[str, M]]:
+    def read_bucket(self, message_class: type[M], key: str) -> Iterator[tuple[str, M]]:
         """Yield the IDs and the objects that are packed into one entry of the old identity mount."""
-        return ((item.id, message_class.decode(item.message.value)) for item in self.message(Bucket, key).items)
+        return ((item.id, message_class.decode(item.message.value)) for item in self.read_message(Bucket, key).items)
 
     @asynccontextmanager
-    async def changing(self) -> AsyncIterator[Transaction]:
+    async def transaction(self) -> AsyncIterator[Transaction]:
         """Open a transaction that is committed on exit. It cannot conflict, because nothing else writes to the
         store.
         """
@@ -80,7 +80,7 @@ class OldNamespace:
         finally:
             store.end(txn)
 
-    async def take_each(
+    async def migrate_each(
         self, folder: str, path: str, migrate: Callable[[Transaction, str, Any], Awaitable[None]], *,
         read: Callable[[str], Any] | None = None,
     ) -> None:  # fmt: skip
@@ -90,27 +90,27 @@ class OldNamespace:
         unless ``read`` is given. An entry that cannot be migrated is reported and skipped.
         """
         for name in self.keys(folder):
-            with reported(self, f"{path}/{name}"):
+            with skip_on_error(self, f"{path}/{name}"):
                 value = (read or self.json)(folder + name)
-                async with self.changing() as txn:
+                async with self.transaction() as txn:
                     await migrate(txn, name, value)
-                self.took(path, 1)
+                self.record_migrated(path, 1)
 
-    def took(self, path: str, entries: int) -> None:
+    def record_migrated(self, path: str, entries: int) -> None:
         """Record that ``entries`` entries were migrated for an API path."""
-        self.report.take(self.tenant.namespace.path + path, entries)
+        self.report.record_migrated(self.tenant.namespace.path + path, entries)
 
-    def leave(self, path: str, reason: str) -> None:
+    def retire(self, path: str, reason: str) -> None:
         """Report that the object at an API path was not migrated, or only partly."""
-        self.report.leave(self.tenant.namespace.path + path, reason)
+        self.report.retire(self.tenant.namespace.path + path, reason)
 
-    def end(self, path: str) -> None:
+    def record_expired(self, path: str) -> None:
         """Record that the object at an API path had already expired, so it does not count as missing."""
-        self.report.end(self.tenant.namespace.path + path)
+        self.report.record_expired(self.tenant.namespace.path + path)
 
 
-def groups(objects: Iterable[T]) -> Iterator[list[T]]:
+def in_batches(objects: Iterable[T]) -> Iterator[list[T]]:
     """Split objects into batches that are small enough to write in one transaction."""
     iterator = iter(objects)
-    while batch := list(islice(iterator, _GROUP)):
+    while batch := list(islice(iterator, _BATCH_SIZE)):
         yield batch

@@ -7,11 +7,11 @@ from dataclasses import field
 from typing import Any
 
 from ...framework.records import dataclass
-from ...storage.vault_data import Copy, OldBarrier
+from ...storage.vault_data import EntryCopy, OldBarrier
 from ..mounts.old_entry import OldEntry
 
-_CONFIG = "config/"
-_SPARE = {
+_CONFIG_PREFIX = "config/"
+_IGNORED_AREAS = {
     "accessor", "accessor_local", "role_id", "salt",  # indexes, which are rebuilt
     "crl", "delta-wal", "unified-crls", "unified-delta-wal",  # CRLs, which are rebuilt
     "config/auto-tidy-last-run", "config/ca_bundle", "config/ca_bundle.bak", "config/legacyMigrationBundleLog",
@@ -21,44 +21,46 @@ _SPARE = {
 
 
 @dataclass(slots=True)
-class OldData(OldEntry):
+class OldMountData(OldEntry):
     """The data of an old mount, as it is passed to ``Engine.adopt``. See ``framework/adoption.py``."""
 
     server: OldServer
     prefix: str  # the mount's storage prefix
-    _read: set[str] = field(default_factory=set)  # the storage areas that the engine has read
+    _read_areas: set[str] = field(default_factory=set)  # the storage areas that the engine has read
 
     def get(self, key: str) -> bytes | None:
-        self._read.add(_area(key))
+        self._read_areas.add(_storage_area(key))
         return self.server.barrier.get(self.prefix + key)
 
     def json(self, key: str) -> Any:
-        self._read.add(_area(key))
+        self._read_areas.add(_storage_area(key))
         return self.server.barrier.json(self.prefix + key)
 
     def names(self, folder: str = "") -> list[str]:
-        self._read.add(_area(folder))
+        self._read_areas.add(_storage_area(folder))
         return self.server.barrier.names(self.prefix + folder)
 
     def keys(self, folder: str = "") -> Iterator[str]:
-        self._read.add(_area(folder))
+        self._read_areas.add(_storage_area(folder))
         return (key.removeprefix(self.prefix) for key in self.server.copy.keys(self.prefix + folder))
 
-    def unread(self) -> list[str]:
+    def unread_areas(self) -> list[str]:
         """Return the storage areas of the mount that its engine never read, and so does not recognize."""
-        if "" in self._read:
+        if "" in self._read_areas:
             return []
         names = self.server.barrier.names(self.prefix)
-        areas = [name.rstrip("/") for name in names if name != _CONFIG]
-        if _CONFIG not in self._read:
-            areas += [_CONFIG + name.rstrip("/") for name in self.server.barrier.names(self.prefix + _CONFIG)]
-        return sorted({*areas} - self._read - _SPARE)
+        areas = [name.rstrip("/") for name in names if name != _CONFIG_PREFIX]
+        if _CONFIG_PREFIX not in self._read_areas:
+            areas += [
+                _CONFIG_PREFIX + name.rstrip("/") for name in self.server.barrier.names(self.prefix + _CONFIG_PREFIX)
+            ]
+        return sorted({*areas} - self._read_areas - _IGNORED_AREAS)
 
 
-def _area(key: str) -> str:
+def _storage_area(key: str) -> str:
     """Return the storage area of a key: its first segment, or its first two segments below ``config/``."""
     first, _, rest = key.partition("/")
-    return f"{_CONFIG}{rest.partition('/')[0]}" if f"{first}/" == _CONFIG and "/" in key else first
+    return f"{_CONFIG_PREFIX}{rest.partition('/')[0]}" if f"{first}/" == _CONFIG_PREFIX and "/" in key else first
 
 
 class OldServer:
@@ -67,10 +69,10 @@ class OldServer:
     For such a namespace, ``parent`` holds the data of its ancestor namespaces.
     """
 
-    def __init__(self, copy: Copy, barrier: OldBarrier, above: OldServer | None = None) -> None:
+    def __init__(self, copy: EntryCopy, barrier: OldBarrier, parent: OldServer | None = None) -> None:
         self.copy = copy
         self.barrier = barrier
-        self.above = above
+        self.parent = parent
         self.is_vault = not any(self._is_openbao(version) for version in barrier.names("core/versions/"))
         """Whether Vault wrote the data, rather than OpenBao. A server upgraded from Vault counts as OpenBao."""
 

@@ -6,60 +6,60 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from ...framework.adoption import moment, reported
+from ...framework.adoption import epoch_seconds, skip_on_error
 from ...framework.errors import InvalidRequest
 from ...storage.store import Transaction
 from ..policy import parse_policy
-from ..policy.policies import RESERVED, StoredPolicy
+from ..policy.policies import RESERVED_POLICIES, StoredPolicy
 from .old_namespace import OldNamespace
 
-_FREE_TEXT = re.compile(r"\{\{\s*identity\.(?!entity\.id\s*\}\}|groups\.ids\s*\}\})")
+_USER_CONTROLLED_TEMPLATE = re.compile(r"\{\{\s*identity\.(?!entity\.id\s*\}\}|groups\.ids\s*\}\})")
 """Matches identity templates whose values users can choose."""
 
 
-async def take_policies(old: OldNamespace) -> None:
+async def migrate_policies(old: OldNamespace) -> None:
     """Migrate the ACL and password policies, and report features that behave differently or are unsupported."""
     tenant = old.tenant
     for name in old.keys("sys/policy/"):
         path = f"sys/policies/acl/{name}"
-        if name in RESERVED:
+        if name in RESERVED_POLICIES:
             continue
-        with reported(old, path):
+        with skip_on_error(old, path):
             try:
-                stored = _policy(name, old.json(f"sys/policy/{name}"))
+                stored = _convert_policy(name, old.json(f"sys/policy/{name}"))
             except InvalidRequest as problem:
                 raise InvalidRequest(f"{problem}. Whoever has this policy may do what only it denies") from None
             if stored.policy.expiration is None or stored.policy.expiration > tenant.clock.time():
-                async with old.changing() as txn:
+                async with old.transaction() as txn:
                     tenant.policies.save(txn, stored)
-                old.took("sys/policies/acl", 1)
+                old.record_migrated("sys/policies/acl", 1)
             else:
-                old.end(path)
+                old.record_expired(path)
             if any(rule.mfa_methods for rule in stored.policy.rules):
-                old.leave(
+                old.retire(
                     path,
                     "its mfa_methods have no effect, as in the free editions of Vault and OpenBao: require a second "
                     "factor for logins instead (identity/mfa/login-enforcement)",
                 )
-            if old.server.is_vault and name != "default" and _FREE_TEXT.search(stored.text):
-                old.leave(
+            if old.server.is_vault and name != "default" and _USER_CONTROLLED_TEMPLATE.search(stored.text):
+                old.retire(
                     path,
                     "a rule does not apply to users for whom the value of its template would add a wildcard (* or +), "
                     "unless you write the policy with allow_wildcards_in_identity_templates",
                 )
     for kind in ("rgp", "egp"):
         for name in old.keys(f"sys/policy-{kind}/"):
-            old.leave(f"sys/policies/{kind}/{name}", "there are no Sentinel policies here")
+            old.retire(f"sys/policies/{kind}/{name}", "there are no Sentinel policies here")
 
     async def migrate_password_policy(txn: Transaction, name: str, old_policy: Mapping[str, Any]) -> None:
         tenant.passwords.put(txn, name, old_policy["policy"], old_policy.get("entropy_source") or "")
 
-    await old.take_each("sys/password_policy/", "sys/policies/password", migrate_password_policy)
+    await old.migrate_each("sys/password_policy/", "sys/policies/password", migrate_password_policy)
 
 
-def _policy(name: str, old_policy: Mapping[str, Any]) -> StoredPolicy:
+def _convert_policy(name: str, old_policy: Mapping[str, Any]) -> StoredPolicy:
     """Convert a stored ACL policy. Raises InvalidRequest if it cannot be parsed."""
-    expiration = moment(old_policy.get("Expiration"))
+    expiration = epoch_seconds(old_policy.get("Expiration"))
     policy = parse_policy(
         name,
         old_policy["Raw"],
@@ -71,6 +71,6 @@ def _policy(name: str, old_policy: Mapping[str, Any]) -> StoredPolicy:
         old_policy["Raw"],
         policy,
         version=int(old_policy.get("DataVersion") or 1),
-        modified=moment(old_policy.get("Modified")),
+        modified=epoch_seconds(old_policy.get("Modified")),
         cas_required=bool(old_policy.get("CASRequired")),
     )

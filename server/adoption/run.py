@@ -22,24 +22,29 @@ from ..core import Core
 from ..process import migration
 from ..process.parts import make_seal, make_store
 from ..seal.init import ExistingKey, initialize
-from .old_keys import AskShares, Opened, open_server
+from .migration import migrate_server
+from .old_keys import DecryptedServer, ShareProvider, open_server
 from .old_server import OldServer
-from .report import Report, Told
-from .settings import take_rotation
-from .takeover import take_over
+from .report import ProgressCallback, Report
+from .settings import migrate_key_rotation
 
-_LARGE = "/var/tmp"  # noqa: S108  # only the parent of a new private directory with a random name
-_EARLY, _LATE = "core/cluster/local/info", "sys/token/salt"
+_LARGE_TEMP_DIR = "/var/tmp"  # noqa: S108  # only the parent of a new private directory with a random name
+_EARLY_KEY, _LATE_KEY = "core/cluster/local/info", "sys/token/salt"
 """Every server that has been unsealed has both entries. ``operator migrate`` copies in key order, so a store with only
 the first one is an interrupted copy.
 """
-_ADDRESS = "127.0.0.1:8201"  # a placeholder until the Raft node starts and stores its real address
+_PLACEHOLDER_ADDRESS = "127.0.0.1:8201"  # a placeholder until the Raft node starts and stores its real address
 
 
 def adopt(
-    store: OldStore, config: ServerConfig, get_shares: AskShares, seals: Sequence[OpensOldData] = (), *, told: Told,
+    store: OldStore,
+    config: ServerConfig,
+    get_shares: ShareProvider,
+    seals: Sequence[OpensOldData] = (),
+    *,
+    told: ProgressCallback,
     dry_run: bool = False,
-) -> Report:  # fmt: skip
+) -> Report:
     """Migrate the data in an old server's ``store`` to the store of ``config``, which must be empty.
 
     ``seals`` are the old server's auto-unseal seals, if it had any. Raises Unreadable, WrongKeys or CaveauError. After
@@ -51,45 +56,45 @@ def adopt(
     destination_dir = Path(destination.options.get("path") or "/dev/null")
     existing_files = set(destination_dir.rglob("*"))
     if not dry_run:
-        asyncio.run(migration.prepare(destination, _ADDRESS))
-    with TemporaryDirectory(dir=_temporary(), prefix="caveau-") as temp_dir:
+        asyncio.run(migration.prepare(destination, _PLACEHOLDER_ADDRESS))
+    with TemporaryDirectory(dir=_temp_parent_dir(), prefix="caveau-") as temp_dir:
         staging = StorageConfig(type="sqlite", options={"path": temp_dir})
         with open_copy((), Path(temp_dir)) as copy:
             store.fill(copy, lambda count: told("reading the old data", count))
             opened = open_server(copy, get_shares, seals)
-            if copy.get(_EARLY) is not None and copy.get(_LATE) is None:
+            if copy.get(_EARLY_KEY) is not None and copy.get(_LATE_KEY) is None:
                 raise Unreadable(
                     'the old data has no tokens, so it is not complete: "operator migrate" was interrupted while it '
                     "wrote this copy. Use the storage from which it copied"
                 )
             old = OldServer(copy, opened.barrier)
-            report = asyncio.run(_build(old, opened.existing, replace(config, storage=staging), get_shares, told))
+            report = asyncio.run(_build_store(old, opened.existing, replace(config, storage=staging), get_shares, told))
             report.last_write = store.last_write()
-            if (nodes := store.nodes()) > 1:
-                report.leave(
+            if (nodes := store.node_count()) > 1:
+                report.retire(
                     "sys/storage/raft",
                     f"this is the directory of one of {nodes} nodes. Unless that was the last leader, the latest "
                     "changes can be missing: compare the date of the last write with that of the other directories",
                 )
-            report.opened_by = _opened_by(opened, config)
+            report.unseal_summary = _describe_unsealing(opened, config)
         if not dry_run:
-            _copy(migration.Plan(staging, destination, _ADDRESS, adoption=True), told)
-            _give_to_owner(destination_dir, existing_files)
+            _copy_to_destination(migration.Plan(staging, destination, _PLACEHOLDER_ADDRESS, adoption=True), told)
+            _chown_new_files(destination_dir, existing_files)
     return report
 
 
-def _opened_by(opened: Opened, config: ServerConfig) -> str:
+def _describe_unsealing(opened: DecryptedServer, config: ServerConfig) -> str:
     """Return a sentence that tells the operator how the new server is unsealed."""
-    seal_types = [seal.type for seal in config.seals if seal.opens and not seal.disabled]
+    seal_types = [seal.type for seal in config.seals if seal.is_auto_unseal and not seal.disabled]
     if not seal_types:
-        return f"The {opened.shares} of the old server open the new one."
+        return f"The {opened.shares_label} of the old server open the new one."
     auto_unseal = f"The new server opens by itself, with seal {' or '.join(seal_types)}."
     if opened.existing is None:
         return f"{auto_unseal} There are no recovery keys."
-    return f"{auto_unseal} The {opened.shares} of the old one are its recovery keys."
+    return f"{auto_unseal} The {opened.shares_label} of the old one are its recovery keys."
 
 
-def _give_to_owner(directory: Path, existing_files: Collection[Path]) -> None:
+def _chown_new_files(directory: Path, existing_files: Collection[Path]) -> None:
     """When running as root, change the owner of the new files to the owner of the store's directory.
 
     Often only root can read the old server's data, but the new server runs as another user.
@@ -101,17 +106,21 @@ def _give_to_owner(directory: Path, existing_files: Collection[Path]) -> None:
                 os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
 
 
-def _temporary() -> str | None:
+def _temp_parent_dir() -> str | None:
     """Return the directory for temporary copies, or None for the default.
 
     The copies can be large, so ``/tmp``, which is often in memory, is avoided unless the user chose it.
     """
     is_configured = any(os.environ.get(name) for name in ("TMPDIR", "TEMP", "TMP"))
-    return _LARGE if not is_configured and os.access(_LARGE, os.W_OK) else None
+    return _LARGE_TEMP_DIR if not is_configured and os.access(_LARGE_TEMP_DIR, os.W_OK) else None
 
 
-async def _build(
-    old: OldServer, existing: ExistingKey | None, config: ServerConfig, get_shares: AskShares, progress: Told
+async def _build_store(
+    old: OldServer,
+    existing: ExistingKey | None,
+    config: ServerConfig,
+    get_shares: ShareProvider,
+    progress: ProgressCallback,
 ) -> Report:
     """Create a new store with the data of the old server, using the seal that ``config`` specifies."""
     physical, seal = await asyncio.to_thread(make_store, config.storage), make_seal(config)
@@ -120,7 +129,7 @@ async def _build(
         stack.push_async_callback(physical.close)
         await physical.open()
         core = Core(replace(config, audits=()), physical, seal)
-        if existing is None and core.seal.by_shares:
+        if existing is None and core.seal.uses_shamir:
             raise InvalidRequest(
                 "nobody has keys of the old server, so the new one also needs a seal that opens by itself: add a seal "
                 "block to its configuration"
@@ -128,16 +137,16 @@ async def _build(
         stack.push_async_callback(core.stop)
         await initialize(core.seal, existing=existing, with_token=False, stay_open=True)
         assert core.namespaces is not None
-        await tasks.end(core.namespaces.reaper.task)  # nothing may expire before the new server starts
-        report = await take_over(old, core.unsealed(), progress, get_shares)
-        await take_rotation(old, core.seal, report)
+        await tasks.cancel_and_wait(core.namespaces.reaper.task)  # nothing may expire before the new server starts
+        report = await migrate_server(old, core.unsealed(), progress, get_shares)
+        await migrate_key_rotation(old, core.seal, report)
         return report
 
 
-def _copy(plan: migration.Plan, progress: Told) -> None:
+def _copy_to_destination(plan: migration.Plan, progress: ProgressCallback) -> None:
     """Copy the staged store to its destination. On failure, try to empty the destination again."""
     try:
-        asyncio.run(migration.run(plan, told=lambda count, _: progress("writing the new store", count)))
+        asyncio.run(migration.run(plan, on_progress=lambda count, _: progress("writing the new store", count)))
     except BaseException:
         with suppress(CaveauError):  # for example, a full disk; the marker then remains
             asyncio.run(migration.reset(plan))

@@ -10,12 +10,12 @@ from typing import Any
 
 import orjson
 
-from ...framework.adoption import reported, seconds
+from ...framework.adoption import seconds, skip_on_error
 from ...framework.errors import InvalidRequest
 from ...framework.wire import parse_duration
 from ...plugins import Kind
 from ...storage.store import Transaction
-from ..cluster.autopilot import SETTINGS, AutopilotSettings
+from ..cluster.autopilot import SETTINGS_KEY, AutopilotSettings
 from ..core import CLUSTER_KEY
 from ..external_keys.external_keys import StoredKey
 from ..http.cors import HEADERS, Cors
@@ -29,10 +29,10 @@ from .old_namespace import OldNamespace
 from .old_server import OldServer
 from .report import Report
 
-_PLUGINS = "core/plugin-catalog/"
+_PLUGIN_CATALOG_PREFIX = "core/plugin-catalog/"
 
 
-async def take_settings(root: OldNamespace) -> None:
+async def migrate_settings(root: OldNamespace) -> None:
     """Migrate the cluster name and ID, and the CORS, UI header and autopilot settings."""
     entries: dict[str, bytes] = {}
     if (cluster := root.json("core/cluster/local/info")) and cluster.get("id"):
@@ -42,20 +42,20 @@ async def take_settings(root: OldNamespace) -> None:
         custom_headers = tuple(name for name in cors.get("allowed_headers") or () if name not in HEADERS)
         origins, credentials = tuple(cors.get("allowed_origins") or ()), bool(cors.get("allow_credentials"))
         entries[CORS_KEY] = Cors(True, origins, custom_headers, credentials).dump()
-        root.took("sys/config/cors", 1)
+        root.record_migrated("sys/config/cors", 1)
     if headers := (root.json("sys/uiconfig") or {}).get("headers"):
         entries[UI_HEADERS_KEY] = orjson.dumps(headers)
-        root.took("sys/config/ui/headers", len(headers))
+        root.record_migrated("sys/config/ui/headers", len(headers))
     if (autopilot := root.json("core/raft/autopilot/configuration")) is not None:
-        with reported(root, "sys/storage/raft/autopilot/configuration"):
-            entries[SETTINGS] = _autopilot(autopilot).dump()
+        with skip_on_error(root, "sys/storage/raft/autopilot/configuration"):
+            entries[SETTINGS_KEY] = _convert_autopilot(autopilot).dump()
     await root.tenant.store.change(entries)
 
 
-async def take_rotation(old: OldServer, seal: SealCore, report: Report) -> None:
+async def migrate_key_rotation(old: OldServer, seal: SealCore, report: Report) -> None:
     """Migrate the automatic rotation settings of the barrier encryption key."""
     rotation = old.barrier.rotation
-    with reported(report, "sys/rotate/config"):
+    with skip_on_error(report, "sys/rotate/config"):
         await configure_rotation(
             seal,
             enabled=not rotation.get("Disabled"),
@@ -64,7 +64,7 @@ async def take_rotation(old: OldServer, seal: SealCore, report: Report) -> None:
         )
 
 
-def _autopilot(stored: Mapping[str, Any]) -> AutopilotSettings:
+def _convert_autopilot(stored: Mapping[str, Any]) -> AutopilotSettings:
     """Convert stored autopilot settings, in which zero means unset. Raises InvalidRequest if they are invalid."""
     values: dict[str, Any] = {}
     for name, default in asdict(AutopilotSettings()).items():
@@ -76,7 +76,7 @@ def _autopilot(stored: Mapping[str, Any]) -> AutopilotSettings:
     return settings
 
 
-async def take_quotas(root: OldNamespace) -> None:
+async def migrate_quotas(root: OldNamespace) -> None:
     """Migrate the quotas. The namespaces and mounts that they apply to must be migrated first."""
     if (config := root.json("sys/quotas/config")) is not None:
         stored = QuotaConfig(
@@ -87,10 +87,10 @@ async def take_quotas(root: OldNamespace) -> None:
         )
         await root.tenant.store.change({CONFIG_KEY: stored.dump()})
     for kind in (RateLimit.kind, LeaseCount.kind):
-        await root.take_each(f"sys/quotas/{kind}/", f"sys/quotas/{kind}", partial(_take_quota, root))
+        await root.migrate_each(f"sys/quotas/{kind}/", f"sys/quotas/{kind}", partial(_migrate_quota, root))
 
 
-async def _take_quota(root: OldNamespace, txn: Transaction, name: str, stored: Mapping[str, Any]) -> None:
+async def _migrate_quota(root: OldNamespace, txn: Transaction, name: str, stored: Mapping[str, Any]) -> None:
     scope: dict[str, Any] = {
         "name": stored["name"],
         "namespace": stored.get("namespace_path") or "",
@@ -104,7 +104,7 @@ async def _take_quota(root: OldNamespace, txn: Transaction, name: str, stored: M
     else:
         group = stored.get("group_by") or "ip"
         if group not in GROUPS:
-            root.leave(f"sys/quotas/rate-limit/{name}", f"it counts by address, since {group} is unknown here")
+            root.retire(f"sys/quotas/rate-limit/{name}", f"it counts by address, since {group} is unknown here")
         quota = RateLimit(
             **scope,
             rate=float(stored["rate"]),
@@ -116,26 +116,32 @@ async def _take_quota(root: OldNamespace, txn: Transaction, name: str, stored: M
     txn.put(quota.key, quota.dump())
 
 
-async def take_plugins(root: OldNamespace) -> None:
+async def migrate_plugins(root: OldNamespace) -> None:
     """Migrate the plugin catalog and pinned versions. The binaries stay in each node's plugin directory."""
     for kind in catalog.KINDS:
-        await root.take_each(f"{_PLUGINS}{kind}/", f"sys/plugins/catalog/{kind}", partial(_register, kind))
-        await root.take_each(f"{_PLUGINS}pinned/{kind}/", f"sys/plugins/pins/{kind}", partial(_pin, kind))
+        await root.migrate_each(
+            f"{_PLUGIN_CATALOG_PREFIX}{kind}/", f"sys/plugins/catalog/{kind}", partial(_migrate_plugin, kind)
+        )
+        await root.migrate_each(
+            f"{_PLUGIN_CATALOG_PREFIX}pinned/{kind}/",
+            f"sys/plugins/pins/{kind}",
+            partial(_migrate_pinned_version, kind),
+        )
 
 
-async def _register(kind: Kind, txn: Transaction, path: str, stored: Mapping[str, Any]) -> None:
+async def _migrate_plugin(kind: Kind, txn: Transaction, path: str, stored: Mapping[str, Any]) -> None:
     if stored.get("oci_image"):
         raise InvalidRequest("plugins do not run in containers here: register its program")
     args, environment = (tuple(stored.get(name) or ()) for name in ("args", "env"))
-    registration = catalog.Registered(stored["command"], b64decode(stored["sha256"]).hex(), args, environment)
+    registration = catalog.PluginRegistration(stored["command"], b64decode(stored["sha256"]).hex(), args, environment)
     await catalog.register(txn, kind, stored["name"], stored.get("version") or "", registration)
 
 
-async def _pin(kind: Kind, txn: Transaction, path: str, stored: Mapping[str, Any]) -> None:
+async def _migrate_pinned_version(kind: Kind, txn: Transaction, path: str, stored: Mapping[str, Any]) -> None:
     await catalog.pin(txn, kind, stored["name"], stored["version"])
 
 
-async def take_external_keys(old: OldNamespace) -> None:
+async def migrate_external_keys(old: OldNamespace) -> None:
     """Migrate the external key configurations and keys of a namespace, without contacting the key services."""
     keys = old.tenant.external_keys
 
@@ -147,17 +153,17 @@ async def take_external_keys(old: OldNamespace) -> None:
         key = StoredKey(stored.get("values") or {}, tuple(stored.get("grants") or ()))
         await keys.put_key(txn, config, name, key, verify=False)
 
-    await old.take_each("sys/external-keys/configs/", "sys/external-keys/configs", migrate_config)
-    await old.take_each("sys/external-keys/keys/", "sys/external-keys/keys", migrate_key)
+    await old.migrate_each("sys/external-keys/configs/", "sys/external-keys/configs", migrate_config)
+    await old.migrate_each("sys/external-keys/keys/", "sys/external-keys/keys", migrate_key)
 
 
-async def take_lockouts(old: OldNamespace) -> None:
+async def migrate_lockouts(old: OldNamespace) -> None:
     """Migrate the locked-out users of a namespace's auth methods."""
     mounts, migrated = {mount.entry.accessor: mount for mount in old.tenant.router}, 0
     for key in old.keys("core/login/lockedUsers/"):
         accessor, _, name = key.removeprefix("root/").partition("/")  # Vault prefixes the key with the namespace ID
         last_failure = old.json(f"core/login/lockedUsers/{key}")
         if name and accessor in mounts and last_failure is not None:
-            await old.tenant.current.lockout.lock(old.tenant, mounts[accessor], name, float(last_failure))
+            await old.tenant.current.lockout.import_lockout(old.tenant, mounts[accessor], name, float(last_failure))
             migrated += 1
-    old.took("sys/locked-users", migrated)
+    old.record_migrated("sys/locked-users", migrated)

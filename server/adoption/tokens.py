@@ -12,55 +12,71 @@ from typing import Any
 
 import orjson
 
-from ...framework.adoption import moment, report_unknown, reported, seconds
+from ...framework.adoption import epoch_seconds, report_unknown, seconds, skip_on_error
 from ..logins.token_roles import TOKEN_TYPES, Role
 from ..namespaces.tenant import Tenant
 from ..requests.wrapping import CONTROL_POLICY
 from ..tokens.adopted import batch_keys, dump_keys
 from ..tokens.tokens import ROOT_POLICY, TokenEntry
-from .cubbyholes import Cubbyholes
-from .leases import take_leases
-from .old_namespace import OldNamespace, groups
+from .cubbyholes import CubbyholeMigrator
+from .leases import migrate_leases
+from .old_namespace import OldNamespace, in_batches
 
-_OLDER = {"num_uses": "NumUses", "display_name": "DisplayName", "creation_time": "CreationTime",
+_LEGACY_FIELD_NAMES = {"num_uses": "NumUses", "display_name": "DisplayName", "creation_time": "CreationTime",
           "explicit_max_ttl": "ExplicitMaxTTL"}  # fmt: skip
-_OF_TOKENS = {
-    *_OLDER, *_OLDER.values(), "accessor", "bound_cidrs", "cubbyhole_id", "entity_id", "id", "inline_policy",
-    "internal_meta", "meta", "namespace_id", "no_identity_policies", "parent", "path", "period", "policies", "role",
-    "ttl", "type",
-}  # fmt: skip
-_OF_ROLES = {*(field.name for field in fields(Role)), "bound_cidrs", "explicit_max_ttl", "period"}
+_KNOWN_TOKEN_FIELDS = {
+    *_LEGACY_FIELD_NAMES,
+    *_LEGACY_FIELD_NAMES.values(),
+    "accessor",
+    "bound_cidrs",
+    "cubbyhole_id",
+    "entity_id",
+    "id",
+    "inline_policy",
+    "internal_meta",
+    "meta",
+    "namespace_id",
+    "no_identity_policies",
+    "parent",
+    "path",
+    "period",
+    "policies",
+    "role",
+    "ttl",
+    "type",
+}
+_KNOWN_ROLE_FIELDS = {*(field.name for field in fields(Role)), "bound_cidrs", "explicit_max_ttl", "period"}
 """The stored fields of tokens and of token roles that this server recognizes."""
 
 
-async def take_tokens(old: OldNamespace) -> None:
+async def migrate_tokens(old: OldNamespace) -> None:
     """Migrate the tokens and leases of a namespace. Its mounts and its ancestors' tokens must be migrated first."""
-    await _take_roles(old)
-    cubbyholes = Cubbyholes(old)
-    for names in groups(old.keys("sys/token/id/")):
-        async with old.changing() as txn:
+    await _migrate_roles(old)
+    cubbyholes = CubbyholeMigrator(old)
+    for names in in_batches(old.keys("sys/token/id/")):
+        async with old.transaction() as txn:
             for salted in names:
                 if (token := old.json(f"sys/token/id/{salted}")) is None:
                     continue
                 api_path = f"auth/token/accessors/{token.get('accessor')}"
-                with reported(old, api_path):
-                    report_unknown(old, api_path, token, _OF_TOKENS)
-                    if entry := _entry(old, salted, token):
+                with skip_on_error(old, api_path):
+                    report_unknown(old, api_path, token, _KNOWN_TOKEN_FIELDS)
+                    if entry := _convert_token(old, salted, token):
                         old.tenant.tokens.adopt(txn, entry)
-                        cubbyholes.take(txn, entry.key, token, salted)
-                        old.took("auth/token/", 1)
+                        cubbyholes.migrate(txn, entry.key, token, salted)
+                        old.record_migrated("auth/token/", 1)
                     else:
-                        old.end(api_path)
-    await cubbyholes.take_visits()
-    await take_leases(old)
+                        old.record_expired(api_path)
+    await cubbyholes.migrate_for_ancestor_tokens()
+    await migrate_leases(old)
 
 
-def _entry(old: OldNamespace, salted: str, token: Mapping[str, Any]) -> TokenEntry | None:
+def _convert_token(old: OldNamespace, salted: str, token: Mapping[str, Any]) -> TokenEntry | None:
     """Convert an old token, or return None if it is no longer usable. ``salted`` is its salted ID in the old store."""
     tenant = old.tenant
 
     def stored_field(name: str) -> Any:
-        return token.get(name) or token.get(_OLDER.get(name, "")) or 0
+        return token.get(name) or token.get(_LEGACY_FIELD_NAMES.get(name, "")) or 0
 
     namespace, path = tenant.namespace.token_id, str(token["path"])
     lease_id = f"{path}/{salted}" + (f".{namespace}" if namespace else "")
@@ -71,18 +87,18 @@ def _entry(old: OldNamespace, salted: str, token: Mapping[str, Any]) -> TokenEnt
         return None  # its uses are exhausted, or it is being revoked
     api_path = f"auth/token/accessors/{token['accessor']}"
     if policies == (CONTROL_POLICY,):
-        old.leave(api_path, "it stands for a request that waits for approvals, which must be made again")
+        old.retire(api_path, "it stands for a request that waits for approvals, which must be made again")
         return None
     if token.get("inline_policy"):
-        old.leave(api_path, "the token is taken over without its inline policy")
+        old.retire(api_path, "the token is taken over without its inline policy")
     entity_id = str(token.get("entity_id") or "")
     if token.get("no_identity_policies") and entity_id:
-        old.leave(api_path, "the token is taken over without its entity, whose policies it did not have")
+        old.retire(api_path, "the token is taken over without its entity, whose policies it did not have")
         entity_id = ""
     lease = lease or {}
     auth: Mapping[str, Any] = lease.get("auth") or {}
     meta = dict(token.get("meta") or {})
-    issued, created = moment(lease.get("issue_time")), float(stored_field("creation_time"))
+    issued, created = epoch_seconds(lease.get("issue_time")), float(stored_field("creation_time"))
     return TokenEntry(
         accessor=str(token["accessor"]),
         policies=policies,
@@ -99,17 +115,17 @@ def _entry(old: OldNamespace, salted: str, token: Mapping[str, Any]) -> TokenEnt
         bound_cidrs=tuple(token.get("bound_cidrs") or ()),
         role=str(token.get("role") or ""),
         entity_id=entity_id,
-        expire_time=moment(lease.get("expire_time")),
-        last_renewal=moment(lease.get("last_renewal_time")),
+        expire_time=epoch_seconds(lease.get("expire_time")),
+        last_renewal=epoch_seconds(lease.get("last_renewal_time")),
         namespace=namespace,
-        internal=_internal(tenant, path, auth.get("internal_data") or {}, meta),
+        internal=_renewal_data(tenant, path, auth.get("internal_data") or {}, meta),
         login_role=str(lease.get("login_role") or ""),
         lease=lease_id if lease else "",
         key=tenant.tokens.hash(token["id"]),
     )
 
 
-def _internal(tenant: Tenant, path: str, internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:
+def _renewal_data(tenant: Tenant, path: str, internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:
     """Return the internal data that the auth method which issued a token needs in order to renew it."""
     route = tenant.router.match(path)
     if route is None or route[0].entry.table != "auth" or path.startswith("auth/token/"):
@@ -117,21 +133,21 @@ def _internal(tenant: Tenant, path: str, internal: Mapping[str, Any], meta: Mapp
     return route[0].engine.adopted_login(internal, meta)
 
 
-async def _take_roles(old: OldNamespace) -> None:
+async def _migrate_roles(old: OldNamespace) -> None:
     """Migrate the token roles, and the keys that decrypt batch tokens."""
-    async with old.changing() as txn:
+    async with old.transaction() as txn:
         txn.put(batch_keys(old.tenant.namespace.prefix), dump_keys(old.server.barrier.keys))
         storage = old.tenant.storage(txn, "auth/token/")
         for name in old.keys("sys/token/roles/"):
             path = f"auth/token/roles/{name}"
-            with reported(old, path):
+            with skip_on_error(old, path):
                 if stored := old.json(f"sys/token/roles/{name}"):
-                    report_unknown(old, path, stored, _OF_ROLES)
-                    storage.put(f"roles/{name}", orjson.dumps(_role(name, stored)))
-                    old.took("auth/token/", 1)
+                    report_unknown(old, path, stored, _KNOWN_ROLE_FIELDS)
+                    storage.put(f"roles/{name}", orjson.dumps(_convert_role(name, stored)))
+                    old.record_migrated("auth/token/", 1)
 
 
-def _role(name: str, stored: Mapping[str, Any]) -> Role:
+def _convert_role(name: str, stored: Mapping[str, Any]) -> Role:
     """Convert a stored token role, falling back to the deprecated field names without ``token_``."""
 
     def token_setting(setting: str) -> Any:

@@ -11,8 +11,8 @@ from ...framework.clock import parse_rfc3339
 from ...framework.records import dataclass
 from ..policy.paths import PathRules, has_wild_segment
 
-_DENIED = "permission denied"
-MOST_READERS: Final = 10_000
+_PERMISSION_DENIED = "permission denied"
+MAX_READERS: Final = 10_000
 
 
 class Access(NamedTuple):
@@ -46,25 +46,25 @@ class Access(NamedTuple):
     def full_path(self) -> str:
         return self.namespace + self.path
 
-    def is_at(self, secret: str) -> bool:
+    def matches_path(self, secret: str) -> bool:
         """Return whether the request was for the path ``secret``, or for a path below it if it ends in a slash.
 
         ``secret`` may contain ``*`` and ``+``, as in a policy. For KV version 2, ``secret/x`` also matches
         ``secret/data/x``.
         """
-        if self._matches(secret):
+        if self._matches_pattern(secret):
             return True
         mount = self.namespace + self.mount
-        return secret.startswith(mount) and self._matches(f"{mount}data/{secret.removeprefix(mount)}")
+        return secret.startswith(mount) and self._matches_pattern(f"{mount}data/{secret.removeprefix(mount)}")
 
-    def _matches(self, secret: str) -> bool:
+    def _matches_pattern(self, secret: str) -> bool:
         if secret.endswith(("/", "*")) or has_wild_segment(secret):
-            return _rules(secret).find(self.full_path) is not None
+            return _compile_pattern(secret).find(self.full_path) is not None
         return self.full_path == secret
 
 
 @functools.lru_cache(maxsize=64)
-def _rules(secret: str) -> PathRules[bool]:
+def _compile_pattern(secret: str) -> PathRules[bool]:
     """Compile a path pattern into a matcher. A trailing slash matches everything below the path."""
     return PathRules({secret + "*" * secret.endswith("/"): True})
 
@@ -91,14 +91,14 @@ def parse(entry: Any) -> Access | None:
     access = Access(
         parse_rfc3339(entry["time"]),
         token.get("entity_id") or "",
-        _name(token) if has_token else "",
+        _client_name(token) if has_token else "",
         operation,
         namespace.get("path") or "",
         path,
         request.get("mount_point") or "",
         request.get("remote_address") or "",
         login=is_login,
-        refused=bool(error) and (_DENIED in error or (not has_token and path.startswith("auth/"))),
+        refused=bool(error) and (_PERMISSION_DENIED in error or (not has_token and path.startswith("auth/"))),
         read=operation == "read" and not error and _has_data(request, response),
         namespace_id=namespace.get("id") or "",
     )
@@ -107,7 +107,7 @@ def parse(entry: Any) -> Access | None:
     return access
 
 
-def shown_name(display_name: str, policies: Sequence[str], entity_id: str, metadata: Mapping[str, str]) -> str:
+def format_client_name(display_name: str, policies: Sequence[str], entity_id: str, metadata: Mapping[str, str]) -> str:
     """Return a human-readable name for a token's owner: ``userpass-alice``, ``approle (ci)``, ``token (backup)``."""
     if role := metadata.get("role_name"):
         return f"{display_name} ({role})"
@@ -115,10 +115,10 @@ def shown_name(display_name: str, policies: Sequence[str], entity_id: str, metad
     return display_name if entity_id or not other_policies else f"{display_name} ({', '.join(other_policies)})"
 
 
-def _name(token: Mapping[str, Any]) -> str:
+def _client_name(token: Mapping[str, Any]) -> str:
     """Return the human-readable name for the ``auth`` object of an audit entry."""
     policies, metadata = token.get("policies") or (), token.get("metadata") or {}
-    return shown_name(token.get("display_name") or "token", policies, token.get("entity_id") or "", metadata)
+    return format_client_name(token.get("display_name") or "token", policies, token.get("entity_id") or "", metadata)
 
 
 def _has_data(request: Mapping[str, Any], response: Mapping[str, Any]) -> bool:
@@ -152,16 +152,16 @@ class Readers:
         self._secret = secret
         self._readers: OrderedDict[tuple[str, str], Reader] = OrderedDict()  # most recent first
 
-    def see(self, access: Access) -> None:
+    def observe(self, access: Access) -> None:
         """Count ``access`` if it is a read of the secret."""
-        if not access.read or not access.is_at(self._secret):
+        if not access.read or not access.matches_path(self._secret):
             return
         key = access.client, access.address
         reader = self._readers.setdefault(key, Reader(access, access.time))
         reader.reads += 1
         reader.last = access
         self._readers.move_to_end(key, last=False)
-        if len(self._readers) > MOST_READERS:
+        if len(self._readers) > MAX_READERS:
             self._readers.popitem()
 
     def newest_first(self) -> list[Reader]:

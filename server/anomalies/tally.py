@@ -10,14 +10,14 @@ from ..audit.record import Record
 from ..mounts.layout import Namespace
 from ..mounts.mounts import Mount
 from ..tokens.tokens import TokenEntry
-from .access import Access, shown_name
+from .access import Access, format_client_name
 
-_MOST: Final = 20_000
-_LONGEST_PATH: Final = 500
-_OTHER, _READ, _LOGIN, _REFUSED = range(4)
+_MAX_ENTRIES: Final = 20_000
+_MAX_PATH_LENGTH: Final = 500
+_OTHER, _READ, _LOGIN, _DENIED = range(4)
 
 
-class Tally:
+class RequestTally:
     """Counts completed requests. Identical requests share a counter, because ``record`` runs for every request.
 
     ``missed`` is the number of requests that were dropped because the buffer was full.
@@ -28,34 +28,38 @@ class Tally:
         self._counts: dict[tuple[int, str, str, str, int], int] = {}
         self._details: dict[tuple[int, str, str, str, int], tuple[TokenEntry | None, Namespace, Mount | None]] = {}
 
-    def note(self, record: Record) -> None:
+    def record(self, record: Record) -> None:
         """Count a completed request, classified as a read, a login, a denial or other."""
         incoming, token, response = record.incoming, record.token, record.response
         result = _OTHER
         if response is None:
             if isinstance(record.error, PermissionDenied) or (token is None and incoming.path.startswith("auth/")):
-                result = _REFUSED
-        elif record.given is not None and record.is_login:
-            token, result = record.given, _LOGIN
+                result = _DENIED
+        elif record.issued_token is not None and record.is_login:
+            token, result = record.issued_token, _LOGIN
         elif record.op == "read" and (response.data or response.wrap_info) and (response.status or 200) < 400:
             result = _READ
-        key = id(token), record.op, incoming.path[:_LONGEST_PATH], incoming.remote_address, result
+        key = id(token), record.op, incoming.path[:_MAX_PATH_LENGTH], incoming.remote_address, result
         if (count := self._counts.get(key)) is not None:
             self._counts[key] = count + 1
-        elif len(self._counts) < _MOST:
+        elif len(self._counts) < _MAX_ENTRIES:
             self._counts[key] = 1
             self._details[key] = token, record.namespace, record.mount
         else:
             self.missed += 1
 
-    def take(self, now: float) -> Iterator[tuple[Access, int]]:
+    def drain(self, now: float) -> Iterator[tuple[Access, int]]:
         """Yield and reset the count of each distinct request since the last call. ``now`` is used as their time."""
         counts, self._counts = self._counts, {}
         details, self._details = self._details, {}
         for key, count in counts.items():
             _, operation, path, address, result = key
             token, namespace, mount = details[key]
-            name = "" if token is None else shown_name(token.display_name, token.policies, token.entity_id, token.meta)
+            name = (
+                ""
+                if token is None
+                else format_client_name(token.display_name, token.policies, token.entity_id, token.meta)
+            )
             access = Access(
                 now,
                 "" if token is None else token.entity_id,
@@ -66,7 +70,7 @@ class Tally:
                 "" if mount is None else mount.point,
                 address,
                 login=result == _LOGIN,
-                refused=result == _REFUSED,
+                refused=result == _DENIED,
                 read=result == _READ,
             )
             yield access, count

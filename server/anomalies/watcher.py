@@ -16,26 +16,26 @@ import orjson
 
 from ...framework import tasks
 from ...framework.clock import Clock
+from ...framework.cooperative_yield import CooperativeYield
 from ...framework.errors import CaveauError
 from ...framework.metrics import Metrics, value
-from ...framework.slices import Slices
 from ...storage.store import Store, Transaction
 from ..config.model import AnomalyDetectionConfig
 from ..logs.logs import values
 from .access import Access
 from .detector import Detector, Finding
-from .tally import Tally
+from .tally import RequestTally
 
 _log = logging.getLogger("caveau.server.anomalies")
 
-_KEYS: Final = "core/anomalies/"
-PAUSE: Final = 5.0  # a longer interval batches more identical requests
-_STORE_SECONDS: Final = 3600.0
-_SAVE_SECONDS: Final = 1.0  # sealing waits for this
-_MOST_RECENT: Final = 1000
+_STORAGE_PREFIX: Final = "core/anomalies/"
+PROCESS_INTERVAL_SECONDS: Final = 5.0  # a longer interval batches more identical requests
+_SAVE_INTERVAL_SECONDS: Final = 3600.0
+_SAVE_TIMEOUT_SECONDS: Final = 1.0  # sealing waits for this
+_MAX_RECENT_FINDINGS: Final = 1000
 
 
-class Watcher:
+class AnomalyWatcher:
     """Runs the anomaly detector in the background.
 
     Requests are counted in ``tally``. ``recent`` holds the latest findings, and ``on_finding`` is called for each one.
@@ -45,27 +45,27 @@ class Watcher:
         self, limits: AnomalyDetectionConfig, clock: Clock, metrics: Metrics, on_finding: Callable[[Finding], None]
     ) -> None:
         self._on_finding = on_finding
-        self.tally = Tally()
-        self.recent: deque[Finding] = deque(maxlen=_MOST_RECENT)
+        self.tally = RequestTally()
+        self.recent: deque[Finding] = deque(maxlen=_MAX_RECENT_FINDINGS)
         self._limits, self._clock, self._metrics = limits, clock, metrics
         self._detector = Detector(limits)
-        self._elsewhere: list[tuple[Access, int]] = []  # requests that worker processes handled
+        self._worker_counts: list[tuple[Access, int]] = []  # requests that worker processes handled
         self._unsaved = False  # whether there were requests since the last ``_save``
         self._store: Store | None = None  # where baselines are saved; None if this node does not write
         self._task: asyncio.Task[None] | None = None
         self.loaded = asyncio.Event()  # set when the stored baselines have been loaded
         metrics.counts("anomalies", lambda: (value("audit.anomaly_missed_requests", self.tally.missed),))
 
-    def begin(self, store: Store, *, active: bool) -> None:
+    def start(self, store: Store, *, active: bool) -> None:
         """Start the background task. Stored baselines are loaded on the first start, and whenever the node becomes
         active.
         """
         self._task = asyncio.create_task(self._run(store, active), name="anomalies")
 
-    async def end(self) -> None:
+    async def stop(self) -> None:
         """Stop the background task, and save the baselines if this is the active node."""
         task, self._task = self._task, None
-        await tasks.end(task)
+        await tasks.cancel_and_wait(task)
         if self._store is not None:
             await self._save(self._store)
             self._store = None
@@ -81,10 +81,10 @@ class Watcher:
         self.loaded.set()
         saved = self._clock.time()
         while True:
-            await asyncio.sleep(PAUSE)
+            await asyncio.sleep(PROCESS_INTERVAL_SECONDS)
             try:
                 await self.process()
-                if active and self._clock.time() - saved >= _STORE_SECONDS:
+                if active and self._clock.time() - saved >= _SAVE_INTERVAL_SECONDS:
                     saved = self._clock.time()
                     await self._save(store)
             except Exception:
@@ -92,28 +92,28 @@ class Watcher:
 
     def add(self, counted: Iterable[tuple[Access, int]]) -> None:
         """Queue the request counts that a worker process reported."""
-        self._elsewhere += counted
+        self._worker_counts += counted
 
     async def process(self) -> None:
         """End the detector's period if it is over and report its findings, then feed it the queued requests."""
-        now, yielder = self._clock.time(), Slices()
-        if self._detector.is_over(now):
+        now, yielder = self._clock.time(), CooperativeYield()
+        if self._detector.is_period_over(now):
             for findings in self._detector.end_period():
                 for finding in findings:
-                    self._tell(finding)
-                await yielder.next()
-        worker_counts, self._elsewhere = self._elsewhere, []
-        for counted in (self.tally.take(now), worker_counts):
+                    self._report_finding(finding)
+                await yielder.maybe_yield()
+        worker_counts, self._worker_counts = self._worker_counts, []
+        for counted in (self.tally.drain(now), worker_counts):
             for access, count in counted:
-                self._detector.see(access, count)
+                self._detector.observe(access, count)
                 self._unsaved = True
-                await yielder.next()
+                await yielder.maybe_yield()
 
-    def _tell(self, finding: Finding) -> None:
+    def _report_finding(self, finding: Finding) -> None:
         """Report a finding in ``recent``, the metrics and the log, and pass it to ``on_finding``."""
         self.recent.append(finding)
         self._metrics.count("audit.anomaly", kind=finding.kind)
-        fields = {name: text for name, text in finding.shown().items() if text and name not in ("time", "reason")}
+        fields = {name: text for name, text in finding.to_dict().items() if text and name not in ("time", "reason")}
         _log.warning("unusual: %s", finding.reason, extra=values(**fields))
         self._on_finding(finding)
 
@@ -122,7 +122,7 @@ class Watcher:
     async def _load(self, store: Store) -> None:
         """Load the baselines that this node or another one stored. If that fails, they are learned again."""
         try:
-            chunks = [await store.get(_KEYS + name) for name in await store.list(_KEYS)]
+            chunks = [await store.get(_STORAGE_PREFIX + name) for name in await store.list(_STORAGE_PREFIX)]
             detector = Detector(self._limits)
             for chunk in chunks:
                 detector.restore(orjson.loads(chunk or b"{}"))
@@ -137,20 +137,20 @@ class Watcher:
         """Replace the stored baselines if they changed. A timeout or storage error is only logged."""
 
         async def write_chunks(txn: Transaction) -> None:
-            stale_names = set(await txn.list(_KEYS))
+            stale_names = set(await txn.list(_STORAGE_PREFIX))
             for number, chunk in enumerate(self._detector.state()):
                 name = f"{number:04}"
-                txn.put(_KEYS + name, orjson.dumps(chunk))
+                txn.put(_STORAGE_PREFIX + name, orjson.dumps(chunk))
                 stale_names.discard(name)
                 await asyncio.sleep(0)
             for name in stale_names:
-                txn.delete(_KEYS + name)
+                txn.delete(_STORAGE_PREFIX + name)
 
         if not self._unsaved:
             return
         self._unsaved = False
         try:
-            async with asyncio.timeout(_SAVE_SECONDS):
+            async with asyncio.timeout(_SAVE_TIMEOUT_SECONDS):
                 await store.run(write_chunks)
         except (CaveauError, TimeoutError) as error:  # for example, this node is no longer the active one
             _log.info("what is known about clients was not stored: %s", str(error) or "it took too long")

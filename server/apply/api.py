@@ -8,11 +8,11 @@ from typing import Any, Final
 
 from .entry import Data
 
-AT_ONCE: Final = 16
+MAX_CONCURRENT_REQUESTS: Final = 16
 """The maximum number of requests in flight."""
 
 
-class Refused(Exception):
+class ApiError(Exception):
     """The server returned an error. The message is the server's error text, without the request."""
 
     def __init__(self, message: str, status: int) -> None:
@@ -20,7 +20,7 @@ class Refused(Exception):
         self.status = status
 
     @property
-    def unsupported(self) -> bool:
+    def is_unsupported(self) -> bool:
         """Whether the error means that the path does not exist or does not support the operation."""
         return self.status == 405 or (self.status == 404 and re.search("unsupported|no handler", str(self)) is not None)
 

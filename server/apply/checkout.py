@@ -8,11 +8,11 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-_GIT_STEPS: Final = (
+_GIT_OPERATION_FILES: Final = (
     "index.lock", "MERGE_HEAD", "CHERRY_PICK_HEAD", "REVERT_HEAD", "BISECT_LOG", "rebase-merge", "rebase-apply",
 )  # fmt: skip
 """Files that exist only while a Git command is changing the checkout, or is waiting for the user to continue."""
-_PARTIAL: Final = re.compile(
+_PARTIAL_FILE_NAME: Final = re.compile(
     r"\.[^.].*\.(?![a-z]+$)[A-Za-z0-9]{6}|\.~tmp~|\.rsync-partial"  # rsync
     r"|[.~]syncthing[.~].+\.tmp"
     r"|.+\.(part|partial|filepart)"  # rclone, browsers, WinSCP
@@ -20,28 +20,28 @@ _PARTIAL: Final = re.compile(
 """Names of files that are still being copied."""
 
 
-def unfinished(directory: Path) -> str:
+def incomplete_reason(directory: Path) -> str:
     """Return a reason why files may be temporarily missing from ``directory``, or an empty string."""
-    return replacing(directory) or next(_empty(directory.resolve()), "")
+    return update_in_progress(directory) or next(_find_empty_dirs(directory.resolve()), "")
 
 
-def replacing(directory: Path) -> str:
+def update_in_progress(directory: Path) -> str:
     """Describe a Git command or file copy that is in progress in ``directory``, or return an empty string."""
     directory = directory.resolve()
-    git = _git(directory)
-    for step in [git / name for name in _GIT_STEPS] if git else ():
+    git = _find_git_dir(directory)
+    for step in [git / name for name in _GIT_OPERATION_FILES] if git else ():
         if os.path.exists(step):
             return f"a Git command is not finished: there is {step}"
-    return next(_copying(directory), "")
+    return next(_find_partial_files(directory), "")
 
 
-def head(directory: Path) -> tuple[int, ...]:
+def git_head_stamp(directory: Path) -> tuple[int, ...]:
     """Return a value that changes when Git moves to another commit, which it records after writing the files."""
-    git = _git(directory.resolve())
-    return tuple(_changed(git / name) for name in ("HEAD", "logs/HEAD")) if git else ()
+    git = _find_git_dir(directory.resolve())
+    return tuple(_mtime_ns(git / name) for name in ("HEAD", "logs/HEAD")) if git else ()
 
 
-def _git(directory: Path) -> Path | None:
+def _find_git_dir(directory: Path) -> Path | None:
     """Return the Git directory of the checkout that contains ``directory``, or None."""
     for ancestor in (directory, *directory.parents):
         git_path = ancestor / ".git"
@@ -55,16 +55,16 @@ def _git(directory: Path) -> Path | None:
     return None
 
 
-def _copying(directory: Path) -> Iterator[str]:
+def _find_partial_files(directory: Path) -> Iterator[str]:
     """Yield a message for each temporary file of a copy that is in progress."""
     for parent, subdirs, names in os.walk(directory):
         for name in (*subdirs, *names):
-            if _PARTIAL.fullmatch(name):
+            if _PARTIAL_FILE_NAME.fullmatch(name):
                 yield f"a file is being copied: there is {os.path.join(parent, name)}"
         subdirs[:] = [name for name in subdirs if not name.startswith(".")]
 
 
-def _empty(directory: Path) -> Iterator[str]:
+def _find_empty_dirs(directory: Path) -> Iterator[str]:
     """Yield a message for each empty directory, which may be a mount point with nothing mounted."""
     for parent, subdirs, names in os.walk(directory):
         if not subdirs and not names:
@@ -72,7 +72,7 @@ def _empty(directory: Path) -> Iterator[str]:
         subdirs[:] = [name for name in subdirs if not name.startswith(".")]
 
 
-def _changed(file: Path) -> int:
+def _mtime_ns(file: Path) -> int:
     """Return the modification time of a file in nanoseconds, or 0 if it cannot be read."""
     try:
         return file.stat().st_mtime_ns

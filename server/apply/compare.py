@@ -8,10 +8,10 @@ from typing import Any
 
 from ...framework.wire import parse_bool, parse_duration
 
-_EMPTY: tuple[Any, ...] = (None, "", [], {}, 0, False)
+_EMPTY_VALUES: tuple[Any, ...] = (None, "", [], {}, 0, False)
 
 
-def same(desired: Any, actual: Any) -> bool:
+def is_equivalent(desired: Any, actual: Any) -> bool:
     """Return whether ``actual``, as the server returns it, is equivalent to the ``desired`` value.
 
     When in doubt, return False. That costs one unnecessary write, after which the stored fingerprint shows that the
@@ -29,18 +29,21 @@ def same(desired: Any, actual: Any) -> bool:
     except (ValueError, TypeError):
         return False
     if isinstance(actual, list):
-        return _same_list(desired, actual)
+        return _is_equivalent_list(desired, actual)
     if isinstance(actual, Mapping):
-        return _same_map(desired, actual)
-    return isinstance(actual, str) and _same_text(desired, actual)
+        return _is_equivalent_map(desired, actual)
+    return isinstance(actual, str) and _is_equivalent_text(desired, actual)
 
 
 def _is_empty(value: Any) -> bool:
     """Return whether a value is null, false, zero, a zero duration or empty."""
-    return any(value is empty or (value == empty and type(value) is type(empty)) for empty in _EMPTY) or value == "0s"
+    return (
+        any(value is empty or (value == empty and type(value) is type(empty)) for empty in _EMPTY_VALUES)
+        or value == "0s"
+    )
 
 
-def _same_text(desired: Any, actual: str) -> bool:
+def _is_equivalent_text(desired: Any, actual: str) -> bool:
     """Compare a value with a string, ignoring line endings, surrounding whitespace and the notation of durations."""
     if isinstance(desired, bool):
         return str(desired).lower() == actual.lower()
@@ -56,7 +59,7 @@ def _same_text(desired: Any, actual: str) -> bool:
         return False
 
 
-def _same_list(desired: Any, actual: list[Any]) -> bool:
+def _is_equivalent_list(desired: Any, actual: list[Any]) -> bool:
     """Compare a list, a JSON or comma-separated string, or a single value with the server's list."""
     if isinstance(desired, str):
         try:
@@ -65,7 +68,7 @@ def _same_list(desired: Any, actual: list[Any]) -> bool:
             return False
     if not isinstance(desired, list):
         desired = [desired]
-    if len(desired) == len(actual) and all(map(same, desired, actual)):
+    if len(desired) == len(actual) and all(map(is_equivalent, desired, actual)):
         return True
     if not all(isinstance(item, str) for item in (*desired, *actual)):
         return False
@@ -73,7 +76,7 @@ def _same_list(desired: Any, actual: list[Any]) -> bool:
     return actual == sorted(actual) and sorted(set(desired)) == actual and " " not in "".join(actual)
 
 
-def _same_map(desired: Any, actual: Mapping[str, Any]) -> bool:
+def _is_equivalent_map(desired: Any, actual: Mapping[str, Any]) -> bool:
     """Compare a mapping, a JSON string or a list of ``key=value`` strings with the server's mapping."""
     if isinstance(desired, str):
         try:
@@ -85,5 +88,5 @@ def _same_map(desired: Any, actual: Mapping[str, Any]) -> bool:
     return (
         isinstance(desired, Mapping)
         and desired.keys() == actual.keys()
-        and all(same(value, actual[name]) for name, value in desired.items())
+        and all(is_equivalent(value, actual[name]) for name, value in desired.items())
     )

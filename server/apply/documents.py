@@ -10,13 +10,13 @@ from typing import Any, NamedTuple
 import yaml
 
 from ...framework import hcl, yamltext
-from ..config.values import plain
-from .entry import FolderError
+from ..config.values import to_plain
+from .entry import ConfigFilesError
 
-_WIDTH = 110
+_YAML_LINE_WIDTH = 110
 
 
-class Part(NamedTuple):
+class DocumentItem(NamedTuple):
     """A top-level item of a document. See ``hcl.Item`` for ``labels``."""
 
     key: str
@@ -69,30 +69,30 @@ class Dumper(getattr(yaml, "CSafeDumper", yaml.SafeDumper)):  # type: ignore[mis
         return True
 
 
-def _text_node(dumper: Dumper, text: str) -> yaml.Node:
+def _represent_string(dumper: Dumper, text: str) -> yaml.Node:
     """Represent a string, as a literal block if it has several lines."""
     node: yaml.Node = dumper.represent_scalar("tag:yaml.org,2002:str", text, "|" if "\n" in text else None)
     return node
 
 
-def _list_node(dumper: Dumper, values: list[Any]) -> yaml.Node:
+def _represent_list(dumper: Dumper, values: list[Any]) -> yaml.Node:
     """Represent a list, in flow style if all its items are single-line scalars."""
     is_simple = all(not isinstance(value, dict | list) and "\n" not in str(value) for value in values)
     node: yaml.Node = dumper.represent_sequence("tag:yaml.org,2002:seq", values, flow_style=is_simple)
     return node
 
 
-Dumper.add_representer(str, _text_node)
-Dumper.add_representer(list, _list_node)
+Dumper.add_representer(str, _represent_string)
+Dumper.add_representer(list, _represent_list)
 
 
 def as_yaml(objects: Mapping[str, Any]) -> str:
     """Serialize ``objects``, keyed by API path, as YAML."""
-    text: str = yaml.dump(objects, Dumper=Dumper, sort_keys=False, allow_unicode=True, width=_WIDTH)
+    text: str = yaml.dump(objects, Dumper=Dumper, sort_keys=False, allow_unicode=True, width=_YAML_LINE_WIDTH)
     return text
 
 
-def parse(name: str, text: str) -> Iterator[Part]:
+def parse(name: str, text: str) -> Iterator[DocumentItem]:
     """Yield the top-level items of a document, whose format is detected from its file ``name`` and its content.
 
     Raises ConfigFilesError if the document is invalid.
@@ -100,24 +100,24 @@ def parse(name: str, text: str) -> Iterator[Part]:
     try:
         if name.endswith(".hcl"):
             for item in hcl.parse(text).items:
-                yield Part(item.key, plain(item.value), item.line, item.labels)
+                yield DocumentItem(item.key, to_plain(item.value), item.line, item.labels)
         elif hcl.is_json(text):
             for key, value in json.loads(text).items():
-                yield Part(key, value, 1)
+                yield DocumentItem(key, value, 1)
         else:
-            yield from _yaml(text)
+            yield from _parse_yaml(text)
     except hcl.HclError as error:
-        raise FolderError(f"{name}:{error.line}: {error.message}") from None
+        raise ConfigFilesError(f"{name}:{error.line}: {error.message}") from None
     except yaml.MarkedYAMLError as error:
         line = f":{error.problem_mark.line + 1}" if error.problem_mark else ""
-        raise FolderError(f"{name}{line}: {error.problem or error}") from None
+        raise ConfigFilesError(f"{name}{line}: {error.problem or error}") from None
     except RecursionError:
-        raise FolderError(f"{name}: it has too many levels") from None
+        raise ConfigFilesError(f"{name}: it has too many levels") from None
     except (ValueError, yaml.YAMLError, TypeError) as error:
-        raise FolderError(f"{name}: {error}") from None
+        raise ConfigFilesError(f"{name}: {error}") from None
 
 
-def _yaml(text: str) -> Iterator[Part]:
+def _parse_yaml(text: str) -> Iterator[DocumentItem]:
     """Yield the top-level items of every document in a YAML stream."""
     yamltext.check(text)
     loader = Loader(text)
@@ -132,6 +132,6 @@ def _yaml(text: str) -> Iterator[Part]:
             for key, node in document.value:
                 value = loader.construct_object(node, deep=True)
                 json.dumps(value)  # raises TypeError for what no request can contain, such as !!binary
-                yield Part(str(key.value), value, key.start_mark.line + 1)
+                yield DocumentItem(str(key.value), value, key.start_mark.line + 1)
     finally:
         loader.dispose()

@@ -11,7 +11,7 @@ from ...framework.records import dataclass
 Data: TypeAlias = dict[str, Any]
 
 
-class FolderError(ValueError):
+class ConfigFilesError(ValueError):
     """The configuration files are invalid. The message names the file and the line, and explains what to change."""
 
 
@@ -25,11 +25,11 @@ class Entry:
 
 
 @dataclass(frozen=True, slots=True)
-class Folder:
+class DeclaredConfig:
     """The combined content of all configuration files."""
 
     entries: tuple[Entry, ...]
     variables: Mapping[str, Any] = field(default_factory=dict, repr=False)
     owned: tuple[str, ...] = ()  # path prefixes below which undeclared objects are deleted
     tests: tuple[Entry, ...] = ()  # permission tests: see `permissions`
-    outside: tuple[str, ...] = ()  # symlinks out of the directory; not followed, so objects may be missing
+    external_links: tuple[str, ...] = ()  # symlinks out of the directory; not followed, so objects may be missing

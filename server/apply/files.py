@@ -12,19 +12,19 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from ...framework.files import decoded
-from .documents import Part, parse
-from .entry import Entry, Folder, FolderError
-from .references import Literal, fill, is_object, literal, names, texts
-from .sops import decrypted, is_encrypted
-from .tree import LEFT_OUT, Outside, Tree
+from ...framework.files import decode_file_text
+from .documents import DocumentItem, parse
+from .entry import ConfigFilesError, DeclaredConfig, Entry
+from .references import Literal, expand_references, is_object, iter_strings, literal, referenced_names
+from .sops import decrypt_file, is_encrypted
+from .tree import EXTERNAL_LINK_MESSAGE, OutsideTree, Tree
 
 _SUFFIXES = (".hcl", ".json", ".yaml", ".yml")
 _SECTIONS = ("owns", "tests", "variables")
-_LARGEST = 64 << 20
+_MAX_FILE_BYTES = 64 << 20
 
 
-def load(path: Path, overrides: Mapping[str, Any] | None = None, *, anywhere: bool = False) -> Folder:
+def load(path: Path, overrides: Mapping[str, Any] | None = None, *, anywhere: bool = False) -> DeclaredConfig:
     """Load a directory or a single file. ``overrides`` sets variables. Raises ConfigFilesError if the files are
     invalid.
 
@@ -34,15 +34,17 @@ def load(path: Path, overrides: Mapping[str, Any] | None = None, *, anywhere: bo
     reader = _Reader(Tree(path), anywhere=anywhere)
     reader.read_all()
     try:
-        return reader.folder(overrides or {})
-    except FolderError as error:
-        raise FolderError("\n".join([str(error), *(f"{name}: {LEFT_OUT}" for name in reader.outside)])) from None
+        return reader.build_config(overrides or {})
+    except ConfigFilesError as error:
+        raise ConfigFilesError(
+            "\n".join([str(error), *(f"{name}: {EXTERNAL_LINK_MESSAGE}" for name in reader.external_links)])
+        ) from None
 
 
-def values(file: Path) -> dict[str, Any]:
+def load_variables(file: Path) -> dict[str, Any]:
     """Read variable values from a file, which may be encrypted. Raises ConfigFilesError if it is invalid."""
     reader = _Reader(Tree(file), anywhere=True)
-    return {part.key: part.value for part in reader.parts(file.resolve())}
+    return {part.key: part.value for part in reader.parse_file(file.resolve())}
 
 
 class _Reader:
@@ -51,44 +53,47 @@ class _Reader:
     def __init__(self, tree: Tree, *, anywhere: bool) -> None:
         self._tree = tree
         self._anywhere = anywhere
-        self._parts: dict[Path, Sequence[Part]] = {}
-        self._failed: dict[Path, FolderError] = {}
-        self.outside: list[str] = []
+        self._parts: dict[Path, Sequence[DocumentItem]] = {}
+        self._failed: dict[Path, ConfigFilesError] = {}
+        self.external_links: list[str] = []
 
     def read_all(self) -> None:
         """Parse all files. Raises ConfigFilesError if a directory cannot be read."""
-        single = not self._tree.is_folder
+        single = not self._tree.is_directory
         try:
             for path in self._tree.files():
                 if single or path.name.endswith(_SUFFIXES):
                     self._read(path)
         except OSError as error:
-            raise FolderError(f"{error.filename} cannot be read: {error.strerror}") from None
+            raise ConfigFilesError(f"{error.filename} cannot be read: {error.strerror}") from None
         if not self._anywhere:
-            self.outside += map(self._name, self._tree.outside)
+            self.external_links += map(self._display_name, self._tree.external_links)
 
     def _read(self, path: Path) -> None:
         """Parse a file, deferring any error. The error is ignored if the file is included as the value of a field."""
         try:
-            self._parts[path] = self.parts(path)
-        except Outside:
-            self.outside.append(self._name(path))
-        except FolderError as error:
+            self._parts[path] = self.parse_file(path)
+        except OutsideTree:
+            self.external_links.append(self._display_name(path))
+        except ConfigFilesError as error:
             self._failed[path] = error
 
-    def parts(self, path: Path) -> Sequence[Part]:
+    def parse_file(self, path: Path) -> Sequence[DocumentItem]:
         """Return the top-level items of a file, decrypted if necessary. Raises ConfigFilesError or OutsideTree."""
-        name = self._name(path)
-        text = self._text(path, name, anywhere=self._anywhere)
+        name = self._display_name(path)
+        text = self._read_text(path, name, anywhere=self._anywhere)
         items = list(parse(name, text))
-        return list(decrypted(name, text)) if is_encrypted(items) else items
+        return list(decrypt_file(name, text)) if is_encrypted(items) else items
 
-    def folder(self, overrides: Mapping[str, Any]) -> Folder:
+    def build_config(self, overrides: Mapping[str, Any]) -> DeclaredConfig:
         """Combine the parsed files, except those included as field values. Raises ConfigFilesError if they are
         invalid.
         """
         included = {
-            file for path, parts in self._parts.items() for part in parts for file in self._named(path, part.value)
+            file
+            for path, parts in self._parts.items()
+            for part in parts
+            for file in self._included_files(path, part.value)
         }
         for path, error in self._failed.items():
             if path not in included:
@@ -96,87 +101,91 @@ class _Reader:
         parts = [
             (path, part) for path, file_parts in self._parts.items() if path not in included for part in file_parts
         ]
-        variables = self._variables(parts, overrides)
+        variables = self._resolve_variables(parts, overrides)
         entries: list[Entry] = []
         seen: dict[str, str] = {}
         owned: list[str] = []
         tests: list[Entry] = []
         for path, part in parts:
-            origin = f"{self._name(path)}:{part.line}"
+            origin = f"{self._display_name(path)}:{part.line}"
             if part.key == "owns":
-                owned += _paths(part.value, origin)
+                owned += _parse_owned_paths(part.value, origin)
             elif part.key == "tests":
-                tests += _tests(part.value, variables, origin)
+                tests += _parse_tests(part.value, variables, origin)
             elif part.key != "variables":
                 new_entries = list(self._entries(path, part, origin, variables))
                 for entry in new_entries[:1]:
                     if seen.setdefault(entry.path, origin) != origin:
-                        raise FolderError(f"{origin}: {entry.path} is also in {seen[entry.path]}")
+                        raise ConfigFilesError(f"{origin}: {entry.path} is also in {seen[entry.path]}")
                 entries += new_entries
-        return Folder(tuple(entries), variables, tuple(owned), tuple(tests), tuple(self.outside))
+        return DeclaredConfig(tuple(entries), variables, tuple(owned), tuple(tests), tuple(self.external_links))
 
-    def _entries(self, path: Path, part: Part, origin: str, variables: Mapping[str, Any]) -> Iterator[Entry]:
+    def _entries(self, path: Path, part: DocumentItem, origin: str, variables: Mapping[str, Any]) -> Iterator[Entry]:
         """Yield the objects of a top-level item. A list declares several objects that are created at the same path."""
         if part.key == "path" and part.labels:
-            raise FolderError(f'{origin}: this is a policy. Name the file where the policy is: policy = "@{path.name}"')
+            raise ConfigFilesError(
+                f'{origin}: this is a policy. Name the file where the policy is: policy = "@{path.name}"'
+            )
         if "/" not in part.key.strip("/") or part.labels:
-            raise FolderError(
+            raise ConfigFilesError(
                 f"{origin}: {part.key} is neither the path of an object nor one of {', '.join(_SECTIONS)}"
             )
-        api_path = str(fill(part.key, lambda name: _variable(variables, name, origin))).strip("/")
+        api_path = str(expand_references(part.key, lambda name: _lookup_variable(variables, name, origin))).strip("/")
         for fields in part.value if isinstance(part.value, list) else [part.value or {}]:
             if not isinstance(fields, dict):
-                raise FolderError(f"{origin}: {api_path} needs fields, such as type: kv")
-            yield Entry(api_path, self._with_files(path, fields, origin), origin)
+                raise ConfigFilesError(f"{origin}: {api_path} needs fields, such as type: kv")
+            yield Entry(api_path, self._expand_includes(path, fields, origin), origin)
 
     # -- variables ---------------------------------------------------------------------------------
 
-    def _variables(self, parts: Sequence[tuple[Path, Part]], overrides: Mapping[str, Any]) -> dict[str, Any]:
+    def _resolve_variables(
+        self, parts: Sequence[tuple[Path, DocumentItem]], overrides: Mapping[str, Any]
+    ) -> dict[str, Any]:
         """Merge the declared variables with ``overrides``. Raises ConfigFilesError for an unknown or unset variable."""
         declared: dict[str, Any] = {}
         for path, part in parts:
             if part.key == "variables":
                 if not isinstance(part.value, dict):
-                    raise FolderError(f"{self._name(path)}:{part.line}: variables need names and values")
+                    raise ConfigFilesError(f"{self._display_name(path)}:{part.line}: variables need names and values")
                 declared |= part.value
-        used = {name for _, part in parts for name in names([part.key, part.value]) if not is_object(name)}
+        used = {name for _, part in parts for name in referenced_names([part.key, part.value]) if not is_object(name)}
         if unknown := sorted(overrides.keys() - declared.keys() - used):
-            raise FolderError(f"no file uses the variable {unknown[0]}")
+            raise ConfigFilesError(f"no file uses the variable {unknown[0]}")
         variables = {**declared, **overrides}
         if missing := sorted(name for name in used if variables.get(name) is None):
-            raise FolderError(f"the variable {missing[0]} has no value")
+            raise ConfigFilesError(f"the variable {missing[0]} has no value")
         return {name: literal(value) for name, value in variables.items()}
 
     # -- files as values ---------------------------------------------------------------------------
 
-    def _named(self, path: Path, value: Any) -> Iterator[Path]:
+    def _included_files(self, path: Path, value: Any) -> Iterator[Path]:
         """Return the files that ``value``, which is in the file ``path``, includes with ``@``."""
-        return (Path(os.path.normpath(path.parent / text[1:])) for text in texts(value) if text.startswith("@"))
+        return (Path(os.path.normpath(path.parent / text[1:])) for text in iter_strings(value) if text.startswith("@"))
 
-    def _with_files(self, path: Path, value: Any, origin: str, field: str = "") -> Any:
+    def _expand_includes(self, path: Path, value: Any, origin: str, field: str = "") -> Any:
         """Return ``value`` with each ``@file`` replaced by the file's content. ``\\@`` is a literal ``@``, as in the
         CLI.
         """
         if isinstance(value, dict):
-            return {key: self._with_files(path, item, origin, key) for key, item in value.items()}
+            return {key: self._expand_includes(path, item, origin, key) for key, item in value.items()}
         if isinstance(value, list):
-            return [self._with_files(path, item, origin, field) for item in value]
+            return [self._expand_includes(path, item, origin, field) for item in value]
         if not isinstance(value, str) or isinstance(value, Literal):
             return value
         if re.match(r"\\+@", value):
             return value[1:]
-        for file in self._named(path, value):
+        for file in self._included_files(path, value):
             # The value may be a password, so it must not appear in error messages.
             error_prefix = f"{origin}: {field} begins with @, so it names a file, which"
             try:
-                return Literal(self._text(file, error_prefix))
-            except Outside:
-                raise FolderError(f"{error_prefix} is outside of the folder") from None
-            except FolderError as error:
-                raise FolderError(f"{error}. If no file is meant, begin with \\@") from None
+                return Literal(self._read_text(file, error_prefix))
+            except OutsideTree:
+                raise ConfigFilesError(f"{error_prefix} is outside of the folder") from None
+            except ConfigFilesError as error:
+                raise ConfigFilesError(f"{error}. If no file is meant, begin with \\@") from None
         return value
 
-    def _text(self, path: Path, name: str, *, anywhere: bool = False) -> str:
+    def _read_text(self, path: Path, name: str, *, anywhere: bool = False) -> str:
         """Read a text file, which error messages call ``name``.
 
         Raises ConfigFilesError if it is unreadable, too large or not text, and OutsideTree if it is outside the
@@ -185,41 +194,41 @@ class _Reader:
         try:
             if anywhere:
                 with path.open("rb") as file:
-                    raw = file.read(_LARGEST + 1)
+                    raw = file.read(_MAX_FILE_BYTES + 1)
             else:
-                raw = self._tree.read(path, _LARGEST)
-            if len(raw) > _LARGEST:
-                raise FolderError(f"{name} has more than {_LARGEST >> 20} MiB")
-            return decoded(raw)
+                raw = self._tree.read(path, _MAX_FILE_BYTES)
+            if len(raw) > _MAX_FILE_BYTES:
+                raise ConfigFilesError(f"{name} has more than {_MAX_FILE_BYTES >> 20} MiB")
+            return decode_file_text(raw)
         except OSError as error:
-            raise FolderError(f"{name} cannot be read: {error.strerror}") from None
+            raise ConfigFilesError(f"{name} cannot be read: {error.strerror}") from None
         except UnicodeDecodeError:
-            raise FolderError(f"{name} is not text") from None
+            raise ConfigFilesError(f"{name} is not text") from None
 
-    def _name(self, path: Path) -> str:
+    def _display_name(self, path: Path) -> str:
         """Return the path to show in messages: relative to the root directory, or only the file name if outside it."""
         return str(path.relative_to(self._tree.root)) if path.is_relative_to(self._tree.root) else path.name
 
 
-def _variable(variables: Mapping[str, Any], name: str, origin: str) -> Any:
+def _lookup_variable(variables: Mapping[str, Any], name: str, origin: str) -> Any:
     """Return the value of a variable. Raises ConfigFilesError if ``name`` refers to an object instead."""
     if is_object(name):
-        raise FolderError(f"{origin}: only variables can be used here, not ${{{name}}}")
+        raise ConfigFilesError(f"{origin}: only variables can be used here, not ${{{name}}}")
     return variables[name]
 
 
-def _paths(value: Any, origin: str) -> list[str]:
+def _parse_owned_paths(value: Any, origin: str) -> list[str]:
     """Parse the ``owns`` section into a list of path prefixes."""
     paths = value if isinstance(value, list) else [value]
     if not all(isinstance(path, str) for path in paths):
-        raise FolderError(f"{origin}: owns is a list of paths, such as sys/policies/acl")
+        raise ConfigFilesError(f"{origin}: owns is a list of paths, such as sys/policies/acl")
     return [path.strip("/") for path in paths]
 
 
-def _tests(value: Any, variables: Mapping[str, Any], origin: str) -> Iterator[Entry]:
+def _parse_tests(value: Any, variables: Mapping[str, Any], origin: str) -> Iterator[Entry]:
     """Parse the ``tests`` section into one entry per test subject."""
-    value = fill(value, lambda name: _variable(variables, name, origin))
+    value = expand_references(value, lambda name: _lookup_variable(variables, name, origin))
     if not isinstance(value, dict) or not all(isinstance(subject_rules, dict) for subject_rules in value.values()):
-        raise FolderError(f"{origin}: tests name who is meant, and what they may do")
+        raise ConfigFilesError(f"{origin}: tests name who is meant, and what they may do")
     for subject, rules in value.items():
         yield Entry(subject, rules, origin)

@@ -10,34 +10,34 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any, ClassVar, Final, TypeVar
 
 from ...framework.routes import Loss
-from .api import Api, Refused
-from .compare import same
-from .description import Description
+from .api import Api, ApiError
+from .api_schema import ApiSchema
+from .compare import is_equivalent
 from .entry import Data
-from .references import each_text
+from .references import map_strings
 
-_ABSENT: Final = (400, 404)
+_NOT_FOUND_STATUSES: Final = (400, 404)
 """The status codes with which servers report that an object does not exist."""
 
-_COMMAND: Final = "this is a command and not an object, since it cannot be read. Run it with: caveau write"
+_NOT_READABLE_MESSAGE: Final = "this is a command and not an object, since it cannot be read. Run it with: caveau write"
 
 
-_OF_DEVICES: Final = ("type", "description", "options", "local")
+_AUDIT_DEVICE_FIELDS: Final = ("type", "description", "options", "local")
 
 
-class Plain:
+class Resource:
     """An object at an API ``path``. Fields that are not written keep their values.
 
     ``generic_path`` selects the special cases for its type of mount (see ``request_for``).
     """
 
-    exact: ClassVar[bool] = False
+    is_fully_readable: ClassVar[bool] = False
     """Whether a read returns everything that was written."""
 
-    def __init__(self, api: Api, path: str, place: str = "") -> None:
+    def __init__(self, api: Api, path: str, generic_path: str = "") -> None:
         self.api = api
         self.path = path
-        self._in_mount = place
+        self._generic_path = generic_path
 
     @property
     def name(self) -> str:
@@ -45,49 +45,55 @@ class Plain:
         return self.path
 
     @property
-    def place(self) -> str:
+    def api_path(self) -> str:
         """The API path at which the object is deleted."""
         return self.path
 
-    async def loses(self, description: Description) -> Loss:
+    async def deletion_loss(self, description: ApiSchema) -> Loss:
         """Return what is lost if the object is deleted."""
-        return description.loses(self.place)
+        return description.deletion_loss(self.api_path)
 
     async def read(self) -> Data | None:
         """Return the object's data on the server, or None if it does not exist."""
         try:
             data = await self.api.read(self.path)
-        except Refused as error:
-            if error.status in _ABSENT:
+        except ApiError as error:
+            if error.status in _NOT_FOUND_STATUSES:
                 return None
-            raise Refused(_COMMAND, error.status) if error.status == 405 else error from None
+            raise ApiError(_NOT_READABLE_MESSAGE, error.status) if error.status == 405 else error from None
         if data is not None:  # Database engines return top-level request fields inside connection_details.
-            data = as_written(self._in_mount, {**(data.get("connection_details") or {}), **data})
+            data = as_written(self._generic_path, {**(data.get("connection_details") or {}), **data})
         return data
 
-    def differing(self, fields: Mapping[str, Any], actual: Data) -> list[str]:
+    def changed_fields(self, fields: Mapping[str, Any], actual: Data) -> list[str]:
         """Return the names of the fields whose values differ from the server's."""
-        return [name for name, value in fields.items() if name not in actual or not _has(name, value, actual[name])]
+        return [
+            name
+            for name, value in fields.items()
+            if name not in actual or not _field_matches(name, value, actual[name])
+        ]
 
     async def write(self, fields: Mapping[str, Any], actual: Data | None) -> None:
         """Create the object, or update it if ``actual``, its current data, is not None."""
-        await self.api.write(self.path, request_for(self._in_mount, {**self._kept(fields, actual), **fields}))
+        await self.api.write(
+            self.path, request_for(self._generic_path, {**self._preserved_fields(fields, actual), **fields})
+        )
 
-    def _kept(self, fields: Mapping[str, Any], actual: Data | None) -> Data:
+    def _preserved_fields(self, fields: Mapping[str, Any], actual: Data | None) -> Data:
         """Return the current values that must be sent with ``fields`` because a write replaces the whole object.
 
         Raises ApiError if the write would remove a secret that the server does not return and no file declares.
         """
-        read_only = _of_place(_REPLACED, self._in_mount)
+        read_only = _lookup_path(_REPLACED_ON_WRITE, self._generic_path)
         if actual is None or read_only is None:
             return {}
         for name in read_only:
             secret_field = name.removesuffix("_set")  # the server returns only whether the secret is set
             if secret_field != name and actual.get(name) and secret_field not in fields:
-                raise Refused(f"this would remove its {secret_field}, which is in no file: add it there", 400)
+                raise ApiError(f"this would remove its {secret_field}, which is in no file: add it there", 400)
         invalidated = {
-            other for name, others in _DECIDES.items() for other in others
-            if fields.get(name) and not same(fields[name], actual.get(name))
+            other for name, others in _DEPENDENT_FIELDS.items() for other in others
+            if fields.get(name) and not is_equivalent(fields[name], actual.get(name))
         }  # fmt: skip
         return {
             name: value
@@ -95,76 +101,76 @@ class Plain:
             if value is not None and name not in {*read_only, *invalidated}
         }
 
-    def settled(self, unchanged: Iterable[str], fields: Mapping[str, Any], actual: Data) -> frozenset[str]:
+    def passwords_to_skip(self, unchanged: Iterable[str], fields: Mapping[str, Any], actual: Data) -> frozenset[str]:
         """Return the password fields that must not be rewritten, because they may have been changed or rotated since.
 
         ``unchanged`` are the fields whose value in the files is the same as at the last write. The result is empty if
         the account that the password belongs to has changed.
         """
-        account = _of_place(_PASSWORDS, self._in_mount)
-        if account is None or (account in fields and not same(fields[account], actual.get(account))):
+        account = _lookup_path(_PASSWORD_ACCOUNT_FIELDS, self._generic_path)
+        if account is None or (account in fields and not is_equivalent(fields[account], actual.get(account))):
             return frozenset()
         return frozenset(name for name in unchanged if name not in actual)
 
     async def delete(self) -> None:
-        await self.api.delete(self.place)
+        await self.api.delete(self.api_path)
 
 
-class Entity(Plain):
+class EntityResource(Resource):
     """An entity. Deleting it only makes its tokens invalid, so they are revoked first, together with their leases."""
 
     async def delete(self) -> None:
         if (actual := await self.read()) is not None:
             try:
                 await self.api.write(f"identity/entity/id/{actual['id']}/sessions/revoke", {"all": True})
-            except Refused as error:
+            except ApiError as error:
                 # Vault and earlier releases lack this route, and a token that could delete entities there must still be
                 # able to.
-                if not error.unsupported and error.status != 403:
+                if not error.is_unsupported and error.status != 403:
                     raise
         await super().delete()
 
 
-class Beside(Plain):
+class NestedConfigResource(Resource):
     """Settings that are read through their parent object, such as ``transit/keys/NAME/config``."""
 
     async def read(self) -> Data | None:
         return await self.api.read(self.path.rpartition("/")[0])
 
 
-class Grants(Plain):
+class GrantsResource(Resource):
     """The KV grants of an entity or group. A write replaces all of them."""
 
-    exact = True
+    is_fully_readable = True
 
-    def differing(self, fields: Mapping[str, Any], actual: Data) -> list[str]:
+    def changed_fields(self, fields: Mapping[str, Any], actual: Data) -> list[str]:
         return [] if fields.get("grants") == actual["grants"] else ["grants"]
 
 
-class Secret(Plain):
+class SecretResource(Resource):
     """A KV secret, addressed as in ``caveau kv put``. A write replaces all of its fields."""
 
-    exact = True
+    is_fully_readable = True
 
     def __init__(self, api: Api, path: str, mount: str, version: int) -> None:
         super().__init__(api, path)
-        self._versions = version == 2
+        self._is_versioned = version == 2
         self._mount = mount
         self._version = 0  # the version last read, for check-and-set
 
     @property
-    def place(self) -> str:
-        return f"{self._mount}/data{self.path.removeprefix(self._mount)}" if self._versions else self.path
+    def api_path(self) -> str:
+        return f"{self._mount}/data{self.path.removeprefix(self._mount)}" if self._is_versioned else self.path
 
     async def read(self) -> Data | None:
-        response = await self.api.read(self.place)
-        if response is None or not self._versions:
+        response = await self.api.read(self.api_path)
+        if response is None or not self._is_versioned:
             return response
         self._version = (response.get("metadata") or {}).get("version") or 0
         data: Data | None = response.get("data")  # None if this version is deleted
         return data
 
-    def differing(self, fields: Mapping[str, Any], actual: Data) -> list[str]:
+    def changed_fields(self, fields: Mapping[str, Any], actual: Data) -> list[str]:
         return [
             name for name in sorted({*fields, *actual}) if name not in actual or fields.get(name, ...) != actual[name]
         ]
@@ -172,22 +178,22 @@ class Secret(Plain):
     async def write(self, fields: Mapping[str, Any], actual: Data | None) -> None:
         """Write the secret. In KV v2, raises ApiError if the secret has changed since it was read."""
         versioned = {"data": fields, "options": {"cas": self._version}}
-        await self.api.write(self.place, versioned if self._versions else fields)
+        await self.api.write(self.api_path, versioned if self._is_versioned else fields)
 
 
-class Mount(Plain):
+class MountResource(Resource):
     """A secrets engine, an auth method or an audit device."""
 
     _ALIASES: Final = {"kv-v2": ("kv", "2"), "kv-v1": ("kv", "1"), "generic": ("kv", "1")}
 
-    async def loses(self, description: Description) -> Loss:
+    async def deletion_loss(self, description: ApiSchema) -> Loss:
         """Return what is lost if the mount is disabled. A server with ``keep_deleted_for`` can restore its data."""
         if self.path.startswith("sys/audit/"):
-            return await super().loses(description)
+            return await super().deletion_loss(description)
         point = self.path.removeprefix("sys/").removeprefix("mounts/")
         try:
             actual = await self.api.read(f"sys/internal/ui/mounts/{point}") or {}
-        except Refused:  # denied if the token has no access to the mount
+        except ApiError:  # denied if the token has no access to the mount
             return "data"
         return "details" if actual.get("keep_deleted_for") else "data"
 
@@ -199,7 +205,7 @@ class Mount(Plain):
             return {**mount, "type": "kv", "options": {"version": "1", **(mount.get("options") or {})}}
         return mount
 
-    def _wanted(self, fields: Mapping[str, Any]) -> Data:
+    def _normalize(self, fields: Mapping[str, Any]) -> Data:
         """Return ``fields`` in the form in which the server returns them, with type aliases such as ``kv-v2``
         resolved.
         """
@@ -208,13 +214,15 @@ class Mount(Plain):
             desired |= {"type": kind[0], "options": {"version": kind[1], **desired["options"]}}
         return desired
 
-    def differing(self, fields: Mapping[str, Any], actual: Data) -> list[str]:
+    def changed_fields(self, fields: Mapping[str, Any], actual: Data) -> list[str]:
         changed = []
-        for name, value in self._wanted(fields).items():
+        for name, value in self._normalize(fields).items():
             before = actual.get(name)
             if isinstance(value, Mapping):  # undeclared settings keep their values
-                changed += [name] * any(not same(setting, (before or {}).get(key)) for key, setting in value.items())
-            elif not same(value, before):
+                changed += [name] * any(
+                    not is_equivalent(setting, (before or {}).get(key)) for key, setting in value.items()
+                )
+            elif not is_equivalent(value, before):
                 changed.append(name)
         return changed
 
@@ -224,24 +232,24 @@ class Mount(Plain):
             await self.api.write(self.path, fields)
             if lockout := (fields.get("config") or {}).get("user_lockout_config"):  # Vault accepts it only in a tune
                 await self._tune({"user_lockout_config": lockout})
-        elif "type" in (changed := self.differing(fields, actual)):
-            raise Refused(f"it has the type {actual.get('type')}. Remove it first, with its data", 400)
+        elif "type" in (changed := self.changed_fields(fields, actual)):
+            raise ApiError(f"it has the type {actual.get('type')}. Remove it first, with its data", 400)
         elif self.path.startswith("sys/audit/"):  # audit devices cannot be updated
-            await self._replace(
+            await self._replace_audit_device(
                 {**fields, "options": {**(actual.get("options") or {}), **(fields.get("options") or {})}}, actual
             )
         else:
-            desired = self._wanted(fields)
+            desired = self._normalize(fields)
             settings: Data = {name: desired[name] for name in ("description", "options") if name in changed}
             await self._tune({**desired["config"], **settings})
 
-    async def _replace(self, fields: Data, actual: Data) -> None:
+    async def _replace_audit_device(self, fields: Data, actual: Data) -> None:
         """Recreate an audit device. If the server rejects ``fields``, restore the old device and raise ApiError."""
         await self.api.delete(self.path)
         try:
             await self.api.write(self.path, fields)
-        except Refused:
-            await self.api.write(self.path, {name: actual[name] for name in _OF_DEVICES if name in actual})
+        except ApiError:
+            await self.api.write(self.path, {name: actual[name] for name in _AUDIT_DEVICE_FIELDS if name in actual})
             raise
 
     async def _tune(self, settings: Data) -> None:
@@ -250,7 +258,7 @@ class Mount(Plain):
         await self.api.write(f"{self.path}/tune", settings)
 
 
-class Numbered(Plain):
+class GeneratedIdResource(Resource):
     """An object whose ID is generated by the server, and which files identify by some of its fields."""
 
     FOLDERS: Final = {
@@ -266,43 +274,45 @@ class Numbered(Plain):
     def __init__(self, api: Api, path: str, fields: Mapping[str, Any], ids: Mapping[str, Data]) -> None:
         super().__init__(api, path, path)
         self._folder, self._keys = self.FOLDERS[path]
-        self.known = {name: fields[name] for name in self._keys if name in fields}
+        self.identifying_fields = {name: fields[name] for name in self._keys if name in fields}
         """The fields that identify the object."""
-        self._id = next((id for id, info in ids.items() if self._is(info)), "")
+        self._id = next((id for id, info in ids.items() if self._matches(info)), "")
 
-    def _is(self, info: Mapping[str, Any]) -> bool:
+    def _matches(self, info: Mapping[str, Any]) -> bool:
         """Return whether the key info of a listed object matches the identifying fields."""
-        identifying = self.known.items()
+        identifying = self.identifying_fields.items()
         return bool(identifying) and all(
             str(info.get(name, info.get("name"))) == str(value) for name, value in identifying
         )
 
     @property
     def name(self) -> str:
-        return self.named(self.path, self.known)
+        return self.display_name(self.path, self.identifying_fields)
 
     @property
-    def place(self) -> str:
+    def api_path(self) -> str:
         return f"{self._folder}/{self._id}"
 
     @classmethod
-    def named(cls, path: str, fields: Mapping[str, Any]) -> str:
+    def display_name(cls, path: str, fields: Mapping[str, Any]) -> str:
         """Return the display name of the object that is created at ``path`` with ``fields``."""
         return f"{path} {fields.get(cls.FOLDERS[path][1][0])}" if path in cls.FOLDERS else path
 
     async def read(self) -> Data | None:
-        data = await self.api.read(self.place) if self._id else None
+        data = await self.api.read(self.api_path) if self._id else None
         return data and {**data, **{name: data.get(name, data.get("name")) for name in self._keys}}
 
     async def write(self, fields: Mapping[str, Any], actual: Data | None) -> None:
-        response = await self.api.write(self.place if self._id else self.path, {**self._kept(fields, actual), **fields})
+        response = await self.api.write(
+            self.api_path if self._id else self.path, {**self._preserved_fields(fields, actual), **fields}
+        )
         self._id = self._id or str(response.get("id") or response.get("method_id") or "")
 
 
-class Once(Plain):
+class CreateOnceResource(Resource):
     """An object that is created once and never updated, such as a CA's key. It is then readable at ``read_path``."""
 
-    MADE: Final = {
+    READ_PATHS: Final = {
         "pki": {
             "root/generate/internal": "issuer/{issuer_name}",
             "root/generate/exported": "issuer/{issuer_name}",
@@ -312,27 +322,28 @@ class Once(Plain):
         "ssh": {"config/ca": "config/ca"},
     }
 
-    def __init__(self, api: Api, path: str, makes: str) -> None:
+    def __init__(self, api: Api, path: str, read_path: str) -> None:
         super().__init__(api, path)
-        self._makes = makes
+        self._read_path = read_path
 
     async def read(self) -> Data | None:
         try:
-            return await self.api.read(self._makes)
-        except Refused as error:
-            if error.status in (*_ABSENT, 500):  # Vault returns 500 for a missing issuer
+            return await self.api.read(self._read_path)
+        except ApiError as error:
+            if error.status in (*_NOT_FOUND_STATUSES, 500):  # Vault returns 500 for a missing issuer
                 return None
             raise
 
-    def differing(self, fields: Mapping[str, Any], actual: Data) -> list[str]:
+    def changed_fields(self, fields: Mapping[str, Any], actual: Data) -> list[str]:
         return []
 
 
-def _has(name: str, desired: Any, actual: Any) -> bool:
+def _field_matches(name: str, desired: Any, actual: Any) -> bool:
     """Return whether a field already has the desired value. Policy names are compared in lower case."""
-    if same(desired, actual):
+    if is_equivalent(desired, actual):
         return True
-    return name.endswith("policies") and same(each_text(desired, str.lower), actual)  # servers lowercase them
+    # servers lowercase them
+    return name.endswith("policies") and is_equivalent(map_strings(desired, str.lower), actual)
 
 
 Fields = Mapping[str, Any]
@@ -345,61 +356,61 @@ def request_for(generic_path: str, fields: Fields) -> Data:
     ``generic_path`` is the object's path with the mount's type as the mount point, such as ``rabbitmq/roles/shop`` or
     ``auth/radius/config``.
     """
-    return (_of_place(_CONVERTED, generic_path) or dict)(fields)
+    return (_lookup_path(_REQUEST_CONVERTERS, generic_path) or dict)(fields)
 
 
 def as_written(generic_path: str, actual: Data) -> Data:
     """Convert a read response to the field names and units of a write. See ``request_for`` for ``generic_path``."""
-    return (_of_place(_SHOWN, generic_path) or dict)(actual)
+    return (_lookup_path(_RESPONSE_CONVERTERS, generic_path) or dict)(actual)
 
 
-def _of_place(table: Mapping[str, T], generic_path: str) -> T | None:
+def _lookup_path(table: Mapping[str, T], generic_path: str) -> T | None:
     """Return the table's value for ``generic_path``, whose last segment may be an object name, or None."""
     return table.get(generic_path, table.get(f"{generic_path.rpartition('/')[0]}/{{}}"))
 
 
-def _unless_empty(*names: str) -> Callable[[Fields], Data]:
+def _drop_if_empty(*names: str) -> Callable[[Fields], Data]:
     """Return a converter that drops the fields ``names`` if they are empty."""
     return lambda fields: {name: value for name, value in fields.items() if value or name not in names}
 
 
-def _with(convert: Callable[[Any], Any], *names: str) -> Callable[[Fields], Data]:
+def _convert_fields(convert: Callable[[Any], Any], *names: str) -> Callable[[Fields], Data]:
     """Return a converter that applies ``convert`` to the fields ``names``."""
     return lambda fields: {name: convert(value) if name in names else value for name, value in fields.items()}
 
 
-def _labels(value: Any) -> Any:
+def _format_labels(value: Any) -> Any:
     """Convert a mapping of labels to a list of ``name:value`` strings."""
     return [f"{name}:{label}" for name, label in value.items()] if isinstance(value, Mapping) else value
 
 
-def _joined(value: Any) -> Any:
+def _join_with_commas(value: Any) -> Any:
     return value if isinstance(value, str) else ",".join(value or ())
 
 
-def _statements(actual: Fields) -> Data:
+def _alias_rotation_statements(actual: Fields) -> Data:
     """Add a database's root rotation statements under the name with which they are written."""
     return {**actual, "root_rotation_statements": actual.get("root_credentials_rotate_statements")}
 
 
-def _json(value: Any) -> Any:
+def _to_json_string(value: Any) -> Any:
     """Encode a value as JSON unless it is already a string. An empty value becomes an empty string."""
     return value if isinstance(value, str) else json.dumps(value) if value else ""
 
 
-_CONVERTED: Final[dict[str, Callable[[Fields], Data]]] = {
-    "azure/config": _unless_empty("environment"),
-    "pki/config/cluster": _unless_empty("aia_path", "path"),
-    "rabbitmq/roles/{}": _with(_json, "vhosts", "vhost_topics"),
-    "auth/gcp/role/{}": _with(_labels, "bound_labels"),
-    "auth/radius/config": _with(_joined, "unregistered_user_policies"),
+_REQUEST_CONVERTERS: Final[dict[str, Callable[[Fields], Data]]] = {
+    "azure/config": _drop_if_empty("environment"),
+    "pki/config/cluster": _drop_if_empty("aia_path", "path"),
+    "rabbitmq/roles/{}": _convert_fields(_to_json_string, "vhosts", "vhost_topics"),
+    "auth/gcp/role/{}": _convert_fields(_format_labels, "bound_labels"),
+    "auth/radius/config": _convert_fields(_join_with_commas, "unregistered_user_policies"),
 }
 """Converters for request bodies, by generic path. ``{}`` stands for an object name."""
-_SHOWN: Final[dict[str, Callable[[Fields], Data]]] = {
-    "auth/azure/config": _with(lambda nanoseconds: nanoseconds // 10**9, "max_retry_delay", "retry_delay"),
-    "database/config/{}": _statements,
+_RESPONSE_CONVERTERS: Final[dict[str, Callable[[Fields], Data]]] = {
+    "auth/azure/config": _convert_fields(lambda nanoseconds: nanoseconds // 10**9, "max_retry_delay", "retry_delay"),
+    "database/config/{}": _alias_rotation_statements,
 }
-_PASSWORDS: Final = {
+_PASSWORD_ACCOUNT_FIELDS: Final = {
     "auth/aws/config/client": "access_key",
     "auth/ldap/config": "binddn",
     "auth/userpass/users/{}": "",
@@ -412,7 +423,7 @@ _PASSWORDS: Final = {
 """Objects whose password can change outside the files, with the field that names the account. They keep their password
 if a write omits it.
 """
-_REPLACED: Final[dict[str, tuple[str, ...]]] = {
+_REPLACED_ON_WRITE: Final[dict[str, tuple[str, ...]]] = {
     "auth/jwt/config": ("status",),
     "auth/kubernetes/config": ("token_reviewer_jwt_set",),
     "consul/config/access": (),
@@ -430,12 +441,12 @@ _REPLACED: Final[dict[str, tuple[str, ...]]] = {
 """Objects that a write replaces entirely, so that omitted fields, such as a role's limits, would be reset. The values
 are the fields that the server returns but does not accept.
 """
-_KEYS_OF_ISSUER: Final = ("jwks_pairs", "jwks_url", "jwt_validation_pubkeys", "oidc_discovery_url")
-_DECIDES: Final = {
+_JWT_KEY_SOURCES: Final = ("jwks_pairs", "jwks_url", "jwt_validation_pubkeys", "oidc_discovery_url")
+_DEPENDENT_FIELDS: Final = {
     "key_type": ("key_bits", "signature_bits"),
     "lease": ("ttl",),
     "policies": ("consul_policies",),
     "ttl": ("expiration",),
-    **{name: tuple(other for other in _KEYS_OF_ISSUER if other != name) for name in _KEYS_OF_ISSUER},
+    **{name: tuple(other for other in _JWT_KEY_SOURCES if other != name) for name in _JWT_KEY_SOURCES},
 }
 """For each field, the other fields whose old values must not be sent again if it changes."""

@@ -6,20 +6,20 @@ from collections.abc import AsyncIterator, Collection, Iterable, Mapping
 from typing import Any, Final
 
 from .api import Api
-from .compare import same
-from .objects import Numbered, Plain, Secret
-from .present import Present
+from .compare import is_equivalent
+from .objects import GeneratedIdResource, Resource, SecretResource
+from .server_view import ServerView
 
 _NAMESPACES: Final = "sys/namespaces"
-_TABLES: Final = ("sys/mounts", "sys/auth", "sys/audit")
-OWN_TYPES: Final = ("system", "identity", "cubbyhole", "token", "agent_registry")
+_MOUNT_TABLES: Final = ("sys/mounts", "sys/auth", "sys/audit")
+BUILTIN_MOUNT_TYPES: Final = ("system", "identity", "cubbyhole", "token", "agent_registry")
 """The types of built-in mounts. The last one is Vault's, and only its Enterprise edition uses it."""
-ALWAYS_THERE: Final = frozenset({
+BUILTIN_OBJECTS: Final = frozenset({
     "sys/policies/acl/default", "sys/policies/acl/root", "identity/oidc/key/default", "identity/oidc/provider/default",
     "identity/oidc/assignment/allow_all",
 })  # fmt: skip
 """Objects that every server has, and that cannot be deleted."""
-_NEW: Final[Mapping[str, Mapping[str, Any]]] = {
+_BUILTIN_DEFAULTS: Final[Mapping[str, Mapping[str, Any]]] = {
     "identity/oidc/key/default": {
         "algorithm": "RS256", "allowed_client_ids": ["*"], "rotation_period": 86400, "verification_ttl": 86400,
     },
@@ -28,57 +28,59 @@ _NEW: Final[Mapping[str, Mapping[str, Any]]] = {
 """The default state of those built-in objects that can be changed."""
 
 
-def as_new(path: str, actual: Mapping[str, Any]) -> bool:
+def is_unmodified_builtin(path: str, actual: Mapping[str, Any]) -> bool:
     """Return whether the object at ``path`` is built in and ``actual`` is its state on a new server."""
-    return path in ALWAYS_THERE and all(same(value, actual.get(name)) for name, value in _NEW.get(path, {}).items())
+    return path in BUILTIN_OBJECTS and all(
+        is_equivalent(value, actual.get(name)) for name, value in _BUILTIN_DEFAULTS.get(path, {}).items()
+    )
 
 
-async def surplus(server: Present, owned: Iterable[str], declared: Collection[str]) -> list[Plain]:
+async def find_undeclared(server: ServerView, owned: Iterable[str], declared: Collection[str]) -> list[Resource]:
     """Return the objects below the ``owned`` paths whose names are not in ``declared``."""
-    existing = {resource.name: resource for path in owned async for resource in objects(server, path)}
+    existing = {resource.name: resource for path in owned async for resource in list_objects(server, path)}
     lowercased = {name.lower() for name in declared if name not in existing}  # some servers lowercase names
     return [
         resource
         for name, resource in existing.items()
-        if name not in declared and name.lower() not in lowercased and name not in ALWAYS_THERE
-        if not resource.exact or await resource.read() is not None
+        if name not in declared and name.lower() not in lowercased and name not in BUILTIN_OBJECTS
+        if not resource.is_fully_readable or await resource.read() is not None
     ]
 
 
-async def objects(server: Present, path: str) -> AsyncIterator[Plain]:
+async def list_objects(server: ServerView, path: str) -> AsyncIterator[Resource]:
     """Yield all objects below ``path``, which is a mount or a folder in one."""
-    if path in _TABLES:
+    if path in _MOUNT_TABLES:
         for name, mount in (await server.api.read(path) or {}).items():
-            if mount["type"].removeprefix("ns_") not in OWN_TYPES:
-                yield await server.object(f"{path}/{name.strip('/')}", {})
+            if mount["type"].removeprefix("ns_") not in BUILTIN_MOUNT_TYPES:
+                yield await server.resource(f"{path}/{name.strip('/')}", {})
         return
-    if path in Numbered.FOLDERS:
-        for info in (await server.api.list(Numbered.FOLDERS[path][0])).values():
-            yield await server.object(path, {"method_name": info.get("name"), **info})
+    if path in GeneratedIdResource.FOLDERS:
+        for info in (await server.api.list(GeneratedIdResource.FOLDERS[path][0])).values():
+            yield await server.resource(path, {"method_name": info.get("name"), **info})
         return
     point, kind = server.mount(path)
     if kind in ("kv-v1", "kv-v2"):
         folder = f"{point}/metadata{path[len(point) :]}" if kind == "kv-v2" else path
-        async for name in names(server.api, folder):
-            resource = await server.object(f"{path}/{name}", {})
-            if not isinstance(resource, Secret):  # its name collides with an API path, such as config
-                resource = await server.object(f"{point}/data{resource.path[len(point) :]}", {})
+        async for name in list_names(server.api, folder):
+            resource = await server.resource(f"{path}/{name}", {})
+            if not isinstance(resource, SecretResource):  # its name collides with an API path, such as config
+                resource = await server.resource(f"{point}/data{resource.path[len(point) :]}", {})
             yield resource
         return
-    mount_folders = (await server.description()).folders(point)
+    mount_folders = (await server.schema()).folders(point)
     folders = [folder for folder in mount_folders if f"{folder}/".startswith(f"{path}/")]
     for folder in folders if folders or path == point else [path]:
-        async for name in names(server.api, folder):
-            yield await server.object(f"{folder}/{name}", {})
+        async for name in list_names(server.api, folder):
+            yield await server.resource(f"{folder}/{name}", {})
 
 
-async def names(api: Api, folder: str, subfolder: str = "") -> AsyncIterator[str]:
+async def list_names(api: Api, folder: str, subfolder: str = "") -> AsyncIterator[str]:
     """Yield the names in a folder and, recursively, in its subfolders."""
     for name in await api.list(f"{folder}/{subfolder}".rstrip("/")):
         if folder == _NAMESPACES:  # namespace names end in a slash, but are not subfolders
             yield name.rstrip("/")
         elif name.endswith("/"):
-            async for nested in names(api, folder, subfolder + name):
+            async for nested in list_names(api, folder, subfolder + name):
                 yield nested
         else:
             yield subfolder + name

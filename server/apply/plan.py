@@ -11,15 +11,15 @@ from typing import Any, Final, Literal
 
 from ...framework.records import dataclass
 from ...framework.routes import Loss
-from .api import AT_ONCE, Api, Refused
-from .entry import Data, Entry, Folder, FolderError
-from .marks import Marks
-from .objects import Numbered, Plain
-from .owned import surplus
-from .permissions import Permissions
-from .present import Present, Unknown
-from .references import objects
-from .tree import LEFT_OUT
+from .api import MAX_CONCURRENT_REQUESTS, Api, ApiError
+from .entry import ConfigFilesError, Data, DeclaredConfig, Entry
+from .fingerprints import Fingerprints
+from .objects import GeneratedIdResource, Resource
+from .owned import find_undeclared
+from .permissions import PermissionTests
+from .references import referenced_objects
+from .server_view import ServerView, UnresolvedReference
+from .tree import EXTERNAL_LINK_MESSAGE
 
 Action = Literal["create", "update", "delete"]
 
@@ -32,14 +32,14 @@ class Change:
     name: str
     fields: tuple[str, ...] = ()  # the names of the fields that change
     entry: Entry | None = None
-    found: tuple[Plain, Data, Data | None] | None = field(default=None, repr=False)
+    resolved: tuple[Resource, Data, Data | None] | None = field(default=None, repr=False)
     """The object, its desired field values, and its data on the server. None if they cannot be determined until other
     objects exist.
     """
     loses: Loss = "nothing"  # what a deletion destroys
-    settled: frozenset[str] = frozenset()  # see Resource.passwords_to_skip
+    skipped_fields: frozenset[str] = frozenset()  # see Resource.passwords_to_skip
 
-    def shown(self) -> dict[str, Any]:
+    def to_dict(self) -> dict[str, Any]:
         """Return the change as a JSON-serializable dictionary, without field values."""
         summary: dict[str, Any] = {"action": self.action, "name": self.name, "fields": list(self.fields)}
         return summary | {"loses": self.loses} if self.action == "delete" else summary
@@ -69,12 +69,12 @@ class Plan:
 class Planner:
     """Compares a configuration with a server. Raises ConfigFilesError if objects have circular references."""
 
-    def __init__(self, api: Api, folder: Folder) -> None:
-        self.stages = stages(folder.entries)
-        self.present = Present(api, folder.variables)
-        self.marks = Marks(api)
-        self._folder = folder
-        self._slots = asyncio.Semaphore(AT_ONCE)
+    def __init__(self, api: Api, config: DeclaredConfig) -> None:
+        self.stages = sort_into_stages(config.entries)
+        self.server = ServerView(api, config.variables)
+        self.fingerprints = Fingerprints(api)
+        self._config = config
+        self._semaphore = asyncio.Semaphore(MAX_CONCURRENT_REQUESTS)
         self._problems: list[Problem] = []
         self._names: set[str] = set()
 
@@ -83,76 +83,78 @@ class Planner:
 
         Raises ApiError if the server cannot be read at all, and ConfigFilesError if a permission test fails.
         """
-        await self.present.refresh()
-        for entry in self._folder.entries:
-            self.present.expect(entry)
-        if self._folder.tests:
-            await Permissions(self.present, self._folder).check()
+        await self.server.refresh()
+        for entry in self._config.entries:
+            self.server.add_declared_mount(entry)
+        if self._config.tests:
+            await PermissionTests(self.server, self._config).check()
         self._problems = []
-        results = await asyncio.gather(*map(self._compared, self._folder.entries))
-        changes = await self._differing([change for change in results if change is not None])
-        unchanged = len(self._folder.entries) - len(changes) - len(self._problems)
-        self._problems += [Problem(name, "", LEFT_OUT) for name in self._folder.outside]
-        if self._folder.owned and not self._problems:
-            for resource in await surplus(self.present, self._folder.owned, self._names):
-                loses = await resource.loses(await self.present.description())
-                changes.append(Change("delete", resource.name, found=(resource, {}, {}), loses=loses))
+        results = await asyncio.gather(*map(self._try_compare, self._config.entries))
+        changes = await self._drop_unchanged([change for change in results if change is not None])
+        unchanged = len(self._config.entries) - len(changes) - len(self._problems)
+        self._problems += [Problem(name, "", EXTERNAL_LINK_MESSAGE) for name in self._config.external_links]
+        if self._config.owned and not self._problems:
+            for resource in await find_undeclared(self.server, self._config.owned, self._names):
+                loses = await resource.deletion_loss(await self.server.schema())
+                changes.append(Change("delete", resource.name, resolved=(resource, {}, {}), loses=loses))
         return Plan(changes, self._problems, unchanged)
 
-    async def _compared(self, entry: Entry) -> Change | None:
+    async def _try_compare(self, entry: Entry) -> Change | None:
         """Return the change for an entry. Return None if it is unchanged, or unreadable, which is recorded as a
         problem.
         """
-        async with self._slots:
+        async with self._semaphore:
             try:
-                return await self._change(entry)
-            except (FolderError, Refused) as error:
+                return await self._compare(entry)
+            except (ConfigFilesError, ApiError) as error:
                 self._problems.append(Problem(entry.path, entry.origin, str(error)))
                 return None
 
-    async def _change(self, entry: Entry) -> Change | None:
+    async def _compare(self, entry: Entry) -> Change | None:
         """Read an entry's object, and return the change that it needs, or None."""
         try:
-            fields = await self.present.filled(entry.fields)
-        except Unknown:
-            name = Numbered.named(entry.path, entry.fields)
+            fields = await self.server.resolve_references(entry.fields)
+        except UnresolvedReference:
+            name = GeneratedIdResource.display_name(entry.path, entry.fields)
             self._names.add(name)
             return Change("create", name, tuple(entry.fields), entry)
-        resource = await self.present.object(entry.path, fields)
+        resource = await self.server.resource(entry.path, fields)
         self._names.add(resource.name)
         actual = await resource.read()
         if actual is None:
             return Change("create", resource.name, tuple(fields), entry, (resource, fields, None))
-        if changed := resource.differing(fields, actual):
+        if changed := resource.changed_fields(fields, actual):
             return Change("update", resource.name, tuple(changed), entry, (resource, fields, actual))
         return None
 
-    async def _differing(self, changes: list[Change]) -> list[Change]:
+    async def _drop_unchanged(self, changes: list[Change]) -> list[Change]:
         """Drop fields that the server returns differently but that match their fingerprint, and then empty updates."""
         candidates = {
-            change.name: hidden_values(change.found[1], change.found[2], change.fields)
+            change.name: fingerprint_values(change.resolved[1], change.resolved[2], change.fields)
             for change in changes
-            if change.found and change.found[2] is not None and not change.found[0].exact
+            if change.resolved and change.resolved[2] is not None and not change.resolved[0].is_fully_readable
         }
-        unchanged = await self.marks.unchanged(candidates)
+        unchanged = await self.fingerprints.unchanged(candidates)
         for change in changes:
             if change.name not in candidates:
                 continue
             matching = unchanged.get(change.name, set())
-            if change.found:
-                change.settled = change.found[0].settled(matching, change.found[1], change.found[2] or {})
-            if not self.marks.kept:
+            if change.resolved:
+                change.skipped_fields = change.resolved[0].passwords_to_skip(
+                    matching, change.resolved[1], change.resolved[2] or {}
+                )
+            if not self.fingerprints.is_supported:
                 matching = {name for name, (_, actual) in candidates[change.name].items() if actual is None}
             change.fields = tuple(name for name in change.fields if name not in matching)
         return [change for change in changes if change.fields or change.action == "create"]
 
 
-def hidden_values(fields: Mapping[str, Any], actual: Data | None, names: Iterable[str]) -> Data:
+def fingerprint_values(fields: Mapping[str, Any], actual: Data | None, names: Iterable[str]) -> Data:
     """Return the values to fingerprint for the fields ``names``: the desired value and the one the server returns."""
     return {name: [fields.get(name), (actual or {}).get(name)] for name in names}
 
 
-_STAGES: Final = (
+_STAGE_PATTERNS: Final = (
     re.compile(r"sys/(namespaces|audit|policies/password|plugins)/.*"),
     re.compile(r"sys/(mounts|auth)/.*"),
     re.compile(r"sys/(?!quotas/|grants/).*"),
@@ -166,7 +168,7 @@ _STAGES: Final = (
 """Path patterns in the order in which objects are written. Quotas come last, because they would slow down the rest."""
 
 
-def stages(entries: Iterable[Entry]) -> list[list[Entry]]:
+def sort_into_stages(entries: Iterable[Entry]) -> list[list[Entry]]:
     """Sort ``entries`` into stages, so that each object refers only to objects in earlier stages.
 
     Raises ConfigFilesError if objects have circular references.
@@ -178,7 +180,7 @@ def stages(entries: Iterable[Entry]) -> list[list[Entry]]:
         path: {
             candidate
             for entry in path_entries
-            for dependency in objects(entry.fields)
+            for dependency in referenced_objects(entry.fields)
             for candidate in (dependency, dependency.rpartition("/")[0])
             if candidate in by_path and candidate != path
         }
@@ -187,11 +189,13 @@ def stages(entries: Iterable[Entry]) -> list[list[Entry]]:
     try:
         paths = list(TopologicalSorter(dependencies).static_order())
     except CycleError as error:
-        raise FolderError(f"these objects refer to each other in a circle: {', '.join(error.args[1])}") from None
+        raise ConfigFilesError(f"these objects refer to each other in a circle: {', '.join(error.args[1])}") from None
     order: dict[str, tuple[int, int]] = {}
     for path in paths:
         latest = max((order[dependency] for dependency in dependencies[path]), default=(0, -1))
-        stage_index = next((number for number, stage in enumerate(_STAGES) if stage.fullmatch(path)), len(_STAGES))
+        stage_index = next(
+            (number for number, stage in enumerate(_STAGE_PATTERNS) if stage.fullmatch(path)), len(_STAGE_PATTERNS)
+        )
         order[path] = (stage_index, 0) if stage_index > latest[0] else (latest[0], latest[1] + 1)
     ranks = sorted(set(order.values()))
     return [

@@ -9,7 +9,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
-from .entry import FolderError
+from .entry import ConfigFilesError
 
 _REFERENCE = re.compile(r"\$\$\{|\$\{([^{}]*)\}")
 
@@ -18,43 +18,43 @@ class Literal(str):
     """A string in which references are not expanded, such as the content of a file or a decrypted secret."""
 
 
-def texts(value: Any) -> Iterator[str]:
+def iter_strings(value: Any) -> Iterator[str]:
     """Yield all strings in ``value`` that may contain references."""
     if isinstance(value, Mapping | list):
         for item in value.values() if isinstance(value, Mapping) else value:
-            yield from texts(item)
+            yield from iter_strings(item)
     elif isinstance(value, str) and not isinstance(value, Literal):
         yield value
 
 
-def each_text(value: Any, change: Callable[[str], Any]) -> Any:
+def map_strings(value: Any, change: Callable[[str], Any]) -> Any:
     """Return ``value`` with ``change`` applied to every string in it, recursively."""
     if isinstance(value, Mapping):
-        return {key: each_text(item, change) for key, item in value.items()}
+        return {key: map_strings(item, change) for key, item in value.items()}
     if isinstance(value, list):
-        return [each_text(item, change) for item in value]
+        return [map_strings(item, change) for item in value]
     return change(value) if isinstance(value, str) else value
 
 
 def literal(value: Any) -> Any:
     """Return ``value`` with all its strings marked as ``Literal``, so that references are not expanded."""
-    return each_text(value, Literal)
+    return map_strings(value, Literal)
 
 
-def escaped(value: Any) -> Any:
+def escape_references(value: Any) -> Any:
     """Escape ``value`` for a configuration file, so that nothing in it is read as a reference or an ``@file``."""
-    return each_text(value, lambda text: re.sub(r"^(?=\\*@)", r"\\", text.replace("${", "$${")))
+    return map_strings(value, lambda text: re.sub(r"^(?=\\*@)", r"\\", text.replace("${", "$${")))
 
 
-def names(value: Any) -> Iterator[str]:
+def referenced_names(value: Any) -> Iterator[str]:
     """Return the names of the variables and object fields that ``value`` refers to."""
-    matches = (match for text in texts(value) for match in _REFERENCE.finditer(text))
+    matches = (match for text in iter_strings(value) for match in _REFERENCE.finditer(text))
     return (match[1].strip() for match in matches if match[1] is not None)
 
 
-def objects(value: Any) -> set[str]:
+def referenced_objects(value: Any) -> set[str]:
     """Return the paths of the objects that ``value`` refers to."""
-    return {split(name)[0] for name in names(value) if is_object(name)}
+    return {split(name)[0] for name in referenced_names(value) if is_object(name)}
 
 
 def is_object(name: str) -> bool:
@@ -66,11 +66,11 @@ def split(name: str) -> tuple[str, str]:
     """Split a reference to an object into its path and field. Raises ConfigFilesError if it has no field."""
     path, dot, field = name.rpartition(".")
     if not dot or "/" in field or not field:
-        raise FolderError(f"${{{name}}} lacks the name of a field, such as ${{{name}.id}}")
+        raise ConfigFilesError(f"${{{name}}} lacks the name of a field, such as ${{{name}.id}}")
     return path.strip("/"), field
 
 
-def fill(value: Any, lookup: Callable[[str], Any]) -> Any:
+def expand_references(value: Any, lookup: Callable[[str], Any]) -> Any:
     """Return ``value`` with each reference replaced by the result of ``lookup``."""
 
     def expand(text: str) -> Any:
@@ -79,13 +79,15 @@ def fill(value: Any, lookup: Callable[[str], Any]) -> Any:
         whole = _REFERENCE.fullmatch(text)
         if whole and whole[1] is not None:
             return lookup(whole[1].strip())
-        return _REFERENCE.sub(lambda part: "${" if part[1] is None else _text(part[1], lookup(part[1].strip())), text)
+        return _REFERENCE.sub(
+            lambda part: "${" if part[1] is None else _format_scalar(part[1], lookup(part[1].strip())), text
+        )
 
-    return each_text(value, expand)
+    return map_strings(value, expand)
 
 
-def _text(name: str, value: Any) -> str:
+def _format_scalar(name: str, value: Any) -> str:
     """Format a value for interpolation into a string. Raises ConfigFilesError if it is null, a list or a mapping."""
     if isinstance(value, dict | list) or value is None:
-        raise FolderError(f"${{{name}}} is not a text, so nothing else can stand beside it")
+        raise ConfigFilesError(f"${{{name}}} is not a text, so nothing else can stand beside it")
     return str(value).lower() if isinstance(value, bool) else str(value)

@@ -6,47 +6,47 @@ import subprocess
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from .documents import Part, parse
-from .entry import FolderError
+from .documents import DocumentItem, parse
+from .entry import ConfigFilesError
 from .references import literal
 
-_PATIENCE = 60
+_TIMEOUT_SECONDS = 60
 _FORMATS = {".json": "json", ".yaml": "yaml", ".yml": "yaml"}
 
 
-def is_encrypted(parts: Iterable[Part]) -> bool:
+def is_encrypted(parts: Iterable[DocumentItem]) -> bool:
     """Return whether a document's top-level items contain SOPS metadata."""
     return any(part.key == "sops" and isinstance(part.value, dict) and "mac" in part.value for part in parts)
 
 
-def decrypted(name: str, text: str) -> Iterator[Part]:
+def decrypt_file(name: str, text: str) -> Iterator[DocumentItem]:
     """Decrypt a file's ``text`` and yield its top-level items. Raises ConfigFilesError if decryption fails.
 
     References in the values are not expanded, because a secret may contain any text.
     """
     format_ = _FORMATS.get(Path(name).suffix, "binary")
-    plain = _sops(name, "decrypt", "--input-type", format_, "--output-type", "json", "/dev/stdin", content=text)
+    plain = _run_sops(name, "decrypt", "--input-type", format_, "--output-type", "json", "/dev/stdin", content=text)
     for part in parse(f"{name}.json", plain):
         yield part._replace(value=literal(part.value))
 
 
-def encrypted(path: Path, text: str) -> str:
+def encrypt_file(path: Path, text: str) -> str:
     """Encrypt ``text`` for the recipients in ``.sops.yaml`` or the environment. Raises ConfigFilesError on failure."""
-    return _sops(path.name, "encrypt", "--filename-override", str(path), content=text)
+    return _run_sops(path.name, "encrypt", "--filename-override", str(path), content=text)
 
 
-def _sops(name: str, *args: str, content: str = "") -> str:
+def _run_sops(name: str, *args: str, content: str = "") -> str:
     """Run ``sops`` with ``content`` as its input, and return its output. ``name`` is the file name for errors."""
     try:
         result = subprocess.run(  # noqa: S603
             ["sops", *args],  # noqa: S607
-            input=content.encode(), capture_output=True, timeout=_PATIENCE, check=False,
+            input=content.encode(), capture_output=True, timeout=_TIMEOUT_SECONDS, check=False,
         )  # fmt: skip
     except FileNotFoundError:
-        raise FolderError(f"{name} needs the program sops, which is not installed") from None
+        raise ConfigFilesError(f"{name} needs the program sops, which is not installed") from None
     except subprocess.TimeoutExpired:
-        raise FolderError(f"{name}: sops has not answered within {_PATIENCE} seconds") from None
+        raise ConfigFilesError(f"{name}: sops has not answered within {_TIMEOUT_SECONDS} seconds") from None
     if result.returncode:
         reason = result.stderr.decode(errors="replace").strip()
-        raise FolderError(f"{name}: sops cannot {args[0]} it:\n{reason}")
+        raise ConfigFilesError(f"{name}: sops cannot {args[0]} it:\n{reason}")
     return result.stdout.decode()

@@ -4,29 +4,29 @@ from __future__ import annotations
 
 from typing import Any, Literal
 
-from ...framework.clock import moment, rfc3339
+from ...framework.clock import optional_rfc3339, rfc3339
 from ...framework.records import dataclass
 
 State = Literal["waiting", "same", "different", "failing"]
 
 
 @dataclass(frozen=True, slots=True)
-class Kept:
+class DeferredDeletion:
     """An undeclared object whose deletion is deferred, either for a ``reason`` or ``until`` a time."""
 
     name: str
     reason: str
     until: float = 0.0  # seconds since the epoch
 
-    def shown(self) -> dict[str, str]:
-        return {"name": self.name, "deleted_after": moment(int(self.until)), "reason": self.reason}
+    def to_dict(self) -> dict[str, str]:
+        return {"name": self.name, "deleted_after": optional_rfc3339(int(self.until)), "reason": self.reason}
 
     def __str__(self) -> str:
         return f"{self.name}: {self.reason or f'it will be deleted after {rfc3339(int(self.until))}'}"
 
 
 @dataclass(slots=True, kw_only=True)
-class FolderStatus:
+class WatchStatus:
     """The result of the latest comparison with a watched directory. Times are in seconds since the epoch, or 0."""
 
     path: str
@@ -35,27 +35,27 @@ class FolderStatus:
     state: State = "waiting"
     checked: float = 0.0
     changed: float = 0.0  # when the changes were found
-    by_hand: bool = False  # drift: the server changed, rather than the files
+    is_drift: bool = False  # drift: the server changed, rather than the files
     unchanged: int = 0
     changes: tuple[dict[str, Any], ...] = ()  # the latest changes; in ``report`` mode they are only planned
-    kept: tuple[Kept, ...] = ()
+    deferred: tuple[DeferredDeletion, ...] = ()
     problems: tuple[str, ...] = ()
 
     @property
     def differences(self) -> int:
         """The number of objects that differ and have not been reconciled."""
-        return len(self.kept) + (len(self.changes) if self.mode == "report" and self.state == "different" else 0)
+        return len(self.deferred) + (len(self.changes) if self.mode == "report" and self.state == "different" else 0)
 
-    def shown(self) -> dict[str, Any]:
+    def to_dict(self) -> dict[str, Any]:
         return {
             "path": self.path,
             "mode": self.mode,
             "state": self.state,
-            "last_checked": moment(self.checked),
-            "last_changed": moment(self.changed),
-            "changed_by_hand": self.by_hand,
+            "last_checked": optional_rfc3339(self.checked),
+            "last_changed": optional_rfc3339(self.changed),
+            "changed_by_hand": self.is_drift,
             "unchanged": self.unchanged,
             "changes": list(self.changes),
-            "deletions": [deletion.shown() for deletion in self.kept],
+            "deletions": [deletion.to_dict() for deletion in self.deferred],
             "problems": list(self.problems),
         }

@@ -13,14 +13,16 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
-_MOST_LINKS: Final = 40  # per path, as in Linux
-_FOLDER: Final = getattr(os, "O_PATH", os.O_RDONLY) | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
-_FILE: Final = os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW | os.O_CLOEXEC  # do not block on a FIFO
+_MAX_SYMLINKS: Final = 40  # per path, as in Linux
+_DIRECTORY_FLAGS: Final = getattr(os, "O_PATH", os.O_RDONLY) | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
+_FILE_FLAGS: Final = os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW | os.O_CLOEXEC  # do not block on a FIFO
 
-LEFT_OUT: Final = "it is a link out of the folder, which is not followed. Copy what it leads to into the folder"
+EXTERNAL_LINK_MESSAGE: Final = (
+    "it is a link out of the folder, which is not followed. Copy what it leads to into the folder"
+)
 
 
-class Outside(Exception):
+class OutsideTree(Exception):
     """The path resolves to a location outside the directory."""
 
 
@@ -31,12 +33,12 @@ class Tree:
     consistently.
     """
 
-    def __init__(self, place: Path) -> None:
-        self._place = place.resolve()
-        self.root = self._place if self._place.is_dir() else self._place.parent
-        self.is_folder = self._place == self.root
-        self._read: set[str] = set()  # the real paths of the directories already listed
-        self.outside: list[Path] = []
+    def __init__(self, path: Path) -> None:
+        self._path = path.resolve()
+        self.root = self._path if self._path.is_dir() else self._path.parent
+        self.is_directory = self._path == self.root
+        self._visited: set[str] = set()  # the real paths of the directories already listed
+        self.external_links: list[Path] = []
         """The symlinks to directories outside the tree, filled in by ``files``."""
 
     def files(self) -> Iterator[Path]:
@@ -44,24 +46,24 @@ class Tree:
 
         Raises OSError if a directory cannot be read, so that its files are not mistaken for deleted ones.
         """
-        if not self.is_folder:
-            yield self._place
+        if not self.is_directory:
+            yield self._path
             return
         links = [self.root]
         for link in links:  # the list grows during the iteration
             if Path(os.path.realpath(link)).is_relative_to(self.root):
-                yield from self._below(link, links)
+                yield from self._walk(link, links)
             else:
-                self.outside.append(link)
+                self.external_links.append(link)
 
-    def _below(self, top: Path, links: list[Path]) -> Iterator[Path]:
+    def _walk(self, top: Path, links: list[Path]) -> Iterator[Path]:
         """Yield the files below ``top``, and append the symlinks to directories to ``links``."""
-        for directory, subdirs, names in os.walk(top, onerror=_fail):
+        for directory, subdirs, names in os.walk(top, onerror=_reraise):
             real = os.path.realpath(directory)
-            if real in self._read:  # symlinks may form a cycle
+            if real in self._visited:  # symlinks may form a cycle
                 subdirs.clear()
                 continue
-            self._read.add(real)
+            self._visited.add(real)
             subdirs[:] = sorted(name for name in subdirs if not name.startswith("."))
             links += (Path(directory, name) for name in subdirs if os.path.islink(os.path.join(directory, name)))
             yield from (Path(directory, name) for name in sorted(names) if not name.startswith("."))
@@ -72,8 +74,8 @@ class Tree:
         Raises OSError if it is unreadable or not a regular file, and OutsideTree if it is outside the directory.
         """
         if not path.is_relative_to(self.root):
-            raise Outside
-        handle = self._opened(path)
+            raise OutsideTree
+        handle = self._open_beneath(path)
         try:
             if not stat.S_ISREG(os.fstat(handle).st_mode):
                 raise OSError(errno.EINVAL, "it is not a file")
@@ -82,13 +84,13 @@ class Tree:
         finally:
             os.close(handle)
 
-    def _opened(self, path: Path) -> int:
+    def _open_beneath(self, path: Path) -> int:
         """Open a file one path component at a time, and return its descriptor.
 
         This prevents a component from being replaced with a symlink after it was checked.
         """
         remaining = list(reversed(path.relative_to(self.root).parts))
-        handles = [os.open(self.root, _FOLDER)]
+        handles = [os.open(self.root, _DIRECTORY_FLAGS)]
         links = 0
         try:
             while remaining:
@@ -96,17 +98,17 @@ class Tree:
                 if name == "..":
                     os.close(handles.pop())
                     if not handles:
-                        raise Outside
-                elif (target := _link(name, handles[-1])) is None:
-                    handles.append(os.open(name, _FOLDER if remaining else _FILE, dir_fd=handles[-1]))
+                        raise OutsideTree
+                elif (target := _read_link(name, handles[-1])) is None:
+                    handles.append(os.open(name, _DIRECTORY_FLAGS if remaining else _FILE_FLAGS, dir_fd=handles[-1]))
                 else:
                     links += 1
-                    if links > _MOST_LINKS:
+                    if links > _MAX_SYMLINKS:
                         raise OSError(errno.ELOOP, os.strerror(errno.ELOOP))
                     if target.is_absolute():
                         target = Path(os.path.realpath(target))
                         if not target.is_relative_to(self.root):
-                            raise Outside
+                            raise OutsideTree
                         target = target.relative_to(self.root)
                         while len(handles) > 1:
                             os.close(handles.pop())
@@ -117,7 +119,7 @@ class Tree:
                 os.close(handle)
 
 
-def _link(name: str, dir_fd: int) -> Path | None:
+def _read_link(name: str, dir_fd: int) -> Path | None:
     """Return the target of the symlink ``name`` in a directory, or None if it is not a symlink."""
     try:
         return Path(os.readlink(name, dir_fd=dir_fd))
@@ -127,5 +129,5 @@ def _link(name: str, dir_fd: int) -> Path | None:
         raise
 
 
-def _fail(error: OSError) -> None:
+def _reraise(error: OSError) -> None:
     raise error

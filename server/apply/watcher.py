@@ -14,14 +14,14 @@ from ...framework.errors import CaveauError
 from ...framework.metrics import Metrics, value
 from ..config import ApplyConfig
 from . import checkout
-from .api import Refused
-from .applying import Applier
-from .entry import Folder, FolderError
-from .files import load, values
-from .missing import Missing
-from .own_api import OwnApi
+from .api import ApiError
+from .applier import Applier
+from .entry import ConfigFilesError, DeclaredConfig
+from .files import load, load_variables
+from .internal_api import InternalApi
+from .pending_deletions import PendingDeletions
 from .plan import Change, Plan
-from .status import FolderStatus, Kept
+from .status import DeferredDeletion, WatchStatus
 from .tree import Tree
 
 if TYPE_CHECKING:
@@ -29,16 +29,16 @@ if TYPE_CHECKING:
     from ...framework.clock import Clock
     from ..namespaces.namespaces import Namespaces
     from ..namespaces.tenant import Tenant
-    from ..requests.request import Incoming
+    from ..requests.request import LogicalRequest
 
 _log = logging.getLogger("caveau.server.apply")
 
-_PAUSE: Final = 2.0  # files are read once they have been unchanged for one interval
-_TOKEN_SECONDS: Final = 3600
-_MOST_SHOWN: Final = 1000  # in the status
-_MOST_NAMED: Final = 10  # in a log message or event
+_POLL_INTERVAL_SECONDS: Final = 2.0  # files are read once they have been unchanged for one interval
+_TOKEN_TTL_SECONDS: Final = 3600
+_MAX_STATUS_CHANGES: Final = 1000  # in the status
+_MAX_LISTED_NAMES: Final = 10  # in a log message or event
 
-Seen = tuple[tuple[str, int, int, int], ...]
+FileStats = tuple[tuple[str, int, int, int], ...]
 """The path, inode, size and modification time of each file in a directory."""
 
 
@@ -47,7 +47,7 @@ class _Server(Protocol):
 
     def unsealed(self) -> Tenant: ...
 
-    async def handle(self, request: Incoming) -> Response: ...
+    async def handle(self, request: LogicalRequest) -> Response: ...
 
 
 class Watcher:
@@ -57,13 +57,13 @@ class Watcher:
         self._server, self._clock = server, clock
         self._config = config
         self._path = Path(config.path)
-        self._mends = config.mode == "mend"
-        self._last: tuple[Seen, tuple[int, ...]] | None = None
-        self._applied: Seen | None = None
-        self._missing = Missing(clock, config)
-        self._due = 0.0
+        self._applies_changes = config.mode == "mend"
+        self._last: tuple[FileStats, tuple[int, ...]] | None = None
+        self._applied: FileStats | None = None
+        self._deletions = PendingDeletions(clock, config)
+        self._next_check = 0.0
         namespace = config.namespace.strip("/")
-        self.status = FolderStatus(path=config.path, mode=config.mode, namespace=f"{namespace}/" if namespace else "")
+        self.status = WatchStatus(path=config.path, mode=config.mode, namespace=f"{namespace}/" if namespace else "")
         labels = {"folder": config.path}
         metrics.gauges(f"apply {config.path}", lambda: (
             value("apply.changes", self.status.differences, **labels),
@@ -75,106 +75,112 @@ class Watcher:
         """Poll the files and the server until cancelled."""
         while True:
             try:
-                await self.look()
+                await self.poll()
             except Exception:  # keep watching, so that later changes are still applied
                 _log.exception("unexpected error while applying %s", self._config.path)
-                self._due = self._clock.time() + self._config.interval
-            await asyncio.sleep(_PAUSE)
+                self._next_check = self._clock.time() + self._config.interval
+            await asyncio.sleep(_POLL_INTERVAL_SECONDS)
 
-    async def look(self) -> None:
+    async def poll(self) -> None:
         """Reconcile if the files have changed and are now stable, or if the periodic comparison is due."""
         namespaces = self._server.namespaces
         if namespaces is None or not namespaces.active:
             self._last = self._applied = None
             self.status.state = "waiting"
             return
-        file_stats, head = await asyncio.to_thread(lambda: (_seen(self._path), checkout.head(self._path)))
+        file_stats, head = await asyncio.to_thread(
+            lambda: (_stat_files(self._path), checkout.git_head_stamp(self._path))
+        )
         settled, self._last = (file_stats, head) == self._last, (file_stats, head)  # a checkout may be in progress
-        if settled and (file_stats != self._applied or self._clock.time() >= self._due):
-            self._due = self._clock.time() + self._config.interval
-            await self._compare(file_stats)
+        if settled and (file_stats != self._applied or self._clock.time() >= self._next_check):
+            self._next_check = self._clock.time() + self._config.interval
+            await self._reconcile(file_stats)
 
-    async def _compare(self, file_stats: Seen) -> None:
+    async def _reconcile(self, file_stats: FileStats) -> None:
         """Plan the changes, apply them in ``mend`` mode, and update the status. Abort if the files change meanwhile."""
         is_drift = file_stats == self._applied and not self.status.problems
         self._applied = file_stats
         applied: list[Change] = []
         try:
-            token = await self._server.unsealed().own_token("apply", _TOKEN_SECONDS)
+            token = await self._server.unsealed().create_internal_token("apply", _TOKEN_TTL_SECONDS)
             declared = await asyncio.to_thread(read_files, self._config)
             if not declared.entries:
-                raise FolderError("no file describes anything. Is the folder mounted?")
-            api = OwnApi(self._server.handle, token, self.status.namespace)
+                raise ConfigFilesError("no file describes anything. Is the folder mounted?")
+            api = InternalApi(self._server.handle, token, self.status.namespace)
             applier = await asyncio.to_thread(Applier, api, declared, applied.append)  # sorts all objects
             plan = await applier.plan()
-            doubt = await asyncio.to_thread(checkout.unfinished, self._path)
-            if await asyncio.to_thread(_seen, self._path) != file_stats:
+            doubt = await asyncio.to_thread(checkout.incomplete_reason, self._path)
+            if await asyncio.to_thread(_stat_files, self._path) != file_stats:
                 self._applied = None
                 return
-            if self._mends:
+            if self._applies_changes:
                 deletions = [change for change in plan.changes if change.action == "delete"]
                 plan.changes = [change for change in plan.changes if change.action != "delete"]
-                plan.changes += await self._missing.due(self._server.unsealed().store, deletions, doubt)
+                plan.changes += await self._deletions.due(self._server.unsealed().store, deletions, doubt)
                 plan.problems += await applier.apply(plan)
                 plan.changes = applied
-            self._note(plan, tuple(map(str, plan.problems)), by_hand=is_drift)
-        except (FolderError, Refused, CaveauError) as error:
+            self._update_status(plan, tuple(map(str, plan.problems)), is_drift=is_drift)
+        except (ConfigFilesError, ApiError, CaveauError) as error:
             with suppress(CaveauError):  # the server may have been sealed
-                await self._missing.due(self._server.unsealed().store, ())
-            self._note(Plan(applied, [], self.status.unchanged), (str(error),), by_hand=is_drift)
-        self._due = min([self._due, *(change.until for change in self.status.kept if change.until)])
+                await self._deletions.due(self._server.unsealed().store, ())
+            self._update_status(Plan(applied, [], self.status.unchanged), (str(error),), is_drift=is_drift)
+        self._next_check = min([self._next_check, *(change.until for change in self.status.deferred if change.until)])
 
-    def _note(self, plan: Plan, problems: tuple[str, ...], *, by_hand: bool) -> None:
+    def _update_status(self, plan: Plan, problems: tuple[str, ...], *, is_drift: bool) -> None:
         """Update the status with the result of a comparison, and log and publish only what is new."""
-        status, deferred = self.status, self._missing.kept[:_MOST_SHOWN]
-        changes = tuple(item.shown() for item in plan.changes[:_MOST_SHOWN])
-        different = bool(changes) and not self._mends
-        previously_deferred = {(item.name, item.reason) for item in status.kept}
+        status, deferred = self.status, self._deletions.deferred[:_MAX_STATUS_CHANGES]
+        changes = tuple(item.to_dict() for item in plan.changes[:_MAX_STATUS_CHANGES])
+        different = bool(changes) and not self._applies_changes
+        previously_deferred = {(item.name, item.reason) for item in status.deferred}
         newly_deferred = [item for item in deferred if (item.name, item.reason) not in previously_deferred]
-        is_new = bool(changes) and (self._mends or changes != status.changes)
+        is_new = bool(changes) and (self._applies_changes or changes != status.changes)
         has_new_problems = bool(problems) and problems != status.problems
         status.state = "failing" if problems else "different" if different or deferred else "same"
-        status.kept = deferred
+        status.deferred = deferred
         status.checked, status.unchanged, status.problems = self._clock.time(), plan.unchanged, problems
         if is_new:
-            status.changed, status.by_hand = status.checked, by_hand
-            self._tell("drift" if by_hand or different else "change", plan.changes)
-        if changes or not self._mends:
+            status.changed, status.is_drift = status.checked, is_drift
+            self._report_changes("drift" if is_drift or different else "change", plan.changes)
+        if changes or not self._applies_changes:
             status.changes = changes
         if newly_deferred:
-            self._warn(newly_deferred)
+            self._report_deferred(newly_deferred)
         if has_new_problems:
             for problem in problems:
                 _log.error("%s: %s", status.path, problem)
-            self._send("failure", {"problems": "\n".join(problems), "modified": "false"})
+            self._publish_event("failure", {"problems": "\n".join(problems), "modified": "false"})
 
-    def _warn(self, deferred: list[Kept]) -> None:
+    def _report_deferred(self, deferred: list[DeferredDeletion]) -> None:
         """Log and publish the deletions that are scheduled or are waiting for an operator."""
-        for deletion in deferred[:_MOST_NAMED]:
+        for deletion in deferred[:_MAX_LISTED_NAMES]:
             _log.warning("%s: no file describes %s", self.status.path, deletion)
-        details = {"changes": str(len(deferred)), "names": _names(deferred), "modified": "false"}
+        details = {"changes": str(len(deferred)), "names": _format_names(deferred), "modified": "false"}
         if until := max(deletion.until for deletion in deferred):
             details["deleted_after"] = rfc3339(int(until))
-        self._send("deletion", details)
+        self._publish_event("deletion", details)
 
-    def _tell(self, kind: str, changes: list[Change]) -> None:
+    def _report_changes(self, kind: str, changes: list[Change]) -> None:
         """Log changes and publish them as an event of type ``kind``: ``change`` or ``drift``."""
-        names = _names(changes)
-        outcome = "applied" if kind == "change" else "mended" if self._mends else "the server differs"
+        names = _format_names(changes)
+        outcome = "applied" if kind == "change" else "mended" if self._applies_changes else "the server differs"
         _log.info("%s: %s: %s", self.status.path, outcome, names)
-        self._send(kind, {"changes": str(len(changes)), "names": names, "modified": str(self._mends).lower()})
+        self._publish_event(
+            kind, {"changes": str(len(changes)), "names": names, "modified": str(self._applies_changes).lower()}
+        )
 
-    def _send(self, kind: str, details: Mapping[str, str]) -> None:
+    def _publish_event(self, kind: str, details: Mapping[str, str]) -> None:
         if self._server.namespaces is not None:
-            self._server.namespaces.events.applied(self.status.namespace, kind, {"folder": self.status.path, **details})
+            self._server.namespaces.events.publish_apply_status(
+                self.status.namespace, kind, {"folder": self.status.path, **details}
+            )
 
 
-def _names(objects: Sequence[Change | Kept]) -> str:
+def _format_names(objects: Sequence[Change | DeferredDeletion]) -> str:
     """Join the first few object names with commas."""
-    return ", ".join(item.name for item in objects[:_MOST_NAMED]) + ", ..." * (len(objects) > _MOST_NAMED)
+    return ", ".join(item.name for item in objects[:_MAX_LISTED_NAMES]) + ", ..." * (len(objects) > _MAX_LISTED_NAMES)
 
 
-def _seen(path: Path) -> Seen:
+def _stat_files(path: Path) -> FileStats:
     """Return the metadata of the files in a directory, which may be a symlink that gets swapped."""
     stats = []
     with suppress(OSError):  # the error is reported when the files are read
@@ -185,9 +191,9 @@ def _seen(path: Path) -> Seen:
     return tuple(sorted(stats))
 
 
-def read_files(config: ApplyConfig) -> Folder:
+def read_files(config: ApplyConfig) -> DeclaredConfig:
     """Load the configured directory with its variables. Raises ConfigFilesError if the files are invalid."""
     variables: dict[str, Any] = {}
     for file in config.variable_files:
-        variables |= values(Path(file))
+        variables |= load_variables(Path(file))
     return load(Path(config.path), {**variables, **config.variables})

@@ -15,50 +15,52 @@ from ...framework.clock import rfc3339
 
 _log = logging.getLogger(__name__)
 
-AGAIN: Final = frozenset({408, 425, 429, 500, 502, 503, 504})
+RETRYABLE_STATUSES: Final = frozenset({408, 425, 429, 500, 502, 503, 504})
 """Status codes after which a request can be retried."""
-_ACTION: Final = b'{"create":{"_id":"%b"}}\n{"@timestamp":%b,"event":%b%b'
+_CREATE_ACTION: Final = b'{"create":{"_id":"%b"}}\n{"@timestamp":%b,"event":%b%b'
 """Data streams only support this action, and require this field."""
-_THERE: Final = 409  # the document already exists: it was sent again because a response was lost
-_NO_TEXT: Final = orjson.dumps({"original": "", "reason": ""})
+_STATUS_CONFLICT: Final = 409  # the document already exists: it was sent again because a response was lost
+_EMPTY_EVENT: Final = orjson.dumps({"original": "", "reason": ""})
 _TIME: Final = re.compile(rb'\{"time":("[^"]+")')
-_LONGEST_REASON: Final = 1000
+_MAX_REASON_LENGTH: Final = 1000
 
 
-class Refused(OSError):
+class EntryRejected(OSError):
     """The collector permanently rejected an entry, so retrying is pointless."""
 
 
-class Lines:
+class JsonLinesBatch:
     """A batch of JSON lines that the collector accepts or rejects as a whole. ``pending`` holds the unaccepted
     entries.
     """
 
     def __init__(self, entries: Sequence[bytes]) -> None:
-        self.left = entries
+        self.pending = entries
 
     def body(self) -> bytes:
         """Return the HTTP request body for the pending entries."""
-        return b"".join(self.left)
+        return b"".join(self.pending)
 
-    def accepted(self, response: bytes) -> str:
+    def handle_response(self, response: bytes) -> str:
         """Process the body of a 2xx response, and remove the accepted entries from ``pending``.
 
         Returns the reason if the remaining entries must be retried after a backoff, and otherwise an empty string.
         Raises EntryRejected if an entry can never be delivered.
         """
-        self.left = ()
+        self.pending = ()
         return ""
 
 
-class Events(Lines):
+class SplunkBatch(JsonLinesBatch):
     """A batch in the format of Splunk's HTTP Event Collector."""
 
     def body(self) -> bytes:
-        return b"".join([b'{"source":"caveau","sourcetype":"_json","event":%b}\n' % entry[:-1] for entry in self.left])
+        return b"".join(
+            [b'{"source":"caveau","sourcetype":"_json","event":%b}\n' % entry[:-1] for entry in self.pending]
+        )
 
 
-class Documents(Lines):
+class ElasticsearchBatch(JsonLinesBatch):
     """A batch for the bulk API of Elasticsearch and OpenSearch, which can reject individual documents.
 
     A document is rejected permanently if its fields do not match the index mapping, for example text in a numeric
@@ -68,25 +70,25 @@ class Documents(Lines):
 
     def __init__(self, entries: Sequence[bytes]) -> None:
         super().__init__(entries)
-        self._misfits: dict[bytes, str] = {}  # entries that are sent as text, with the reason
+        self._rejections: dict[bytes, str] = {}  # entries that are sent as text, with the reason
 
     def body(self) -> bytes:
-        return b"".join([_action(entry, self._misfits.get(entry)) for entry in self.left])
+        return b"".join([_format_create_action(entry, self._rejections.get(entry)) for entry in self.pending])
 
-    def accepted(self, response: bytes) -> str:
+    def handle_response(self, response: bytes) -> str:
         retry_reason, pending = "", []
-        for entry, result in zip(self.left, _results(response, len(self.left)), strict=True):
-            if result.status < 300 or result.status == _THERE:
+        for entry, result in zip(self.pending, _parse_results(response, len(self.pending)), strict=True):
+            if result.status < 300 or result.status == _STATUS_CONFLICT:
                 continue
             pending.append(entry)
-            if result.status in AGAIN:
+            if result.status in RETRYABLE_STATUSES:
                 retry_reason = f"the collector answers {result.status} for some entries"
-            elif entry not in self._misfits:
-                self._misfits[entry] = result.reason
+            elif entry not in self._rejections:
+                self._rejections[entry] = result.reason
             else:
                 _log.error("the collector rejects an audit entry even as text: %s: %s", result.kind, result.reason)
-                raise Refused(f"the collector rejects an entry: {result.kind or result.status}")
-        self.left = pending
+                raise EntryRejected(f"the collector rejects an entry: {result.kind or result.status}")
+        self.pending = pending
         return retry_reason
 
 
@@ -98,28 +100,30 @@ class _Result(NamedTuple):
     reason: str = ""
 
 
-def _results(response: bytes, count: int) -> list[_Result]:
+def _parse_results(response: bytes, count: int) -> list[_Result]:
     """Parse a bulk API response into ``count`` per-document results. Raises EntryRejected if they are missing."""
     try:
         parsed: Any = orjson.loads(response)
         if parsed.get("errors") is not True:
             return [_Result(200)] * count
-        results = [_result(outcome) for item in parsed["items"] for outcome in item.values()]
+        results = [_parse_result(outcome) for item in parsed["items"] for outcome in item.values()]
         if len(results) == count:
             return results
     except (AttributeError, KeyError, TypeError, ValueError):
         pass
-    raise Refused("the collector's answer does not show which entries it has accepted: is this the path of a bulk API?")
+    raise EntryRejected(
+        "the collector's answer does not show which entries it has accepted: is this the path of a bulk API?"
+    )
 
 
-def _result(item: dict[str, Any]) -> _Result:
+def _parse_result(item: dict[str, Any]) -> _Result:
     """Extract the status and the error from one item of a bulk API response."""
     error = item.get("error") or {}
     reasons = [str(cause["reason"]) for cause in (error, error.get("caused_by") or {}) if cause.get("reason")]
-    return _Result(item["status"], str(error.get("type", "")), ": ".join(reasons)[:_LONGEST_REASON])
+    return _Result(item["status"], str(error.get("type", "")), ": ".join(reasons)[:_MAX_REASON_LENGTH])
 
 
-def _action(entry: bytes, rejection: str | None) -> bytes:
+def _format_create_action(entry: bytes, rejection: str | None) -> bytes:
     """Return the bulk API lines that create a document. If ``rejection`` is set, the entry is sent as text with that
     reason.
     """
@@ -127,6 +131,6 @@ def _action(entry: bytes, rejection: str | None) -> bytes:
     match = _TIME.match(entry)
     timestamp = match[1] if match else orjson.dumps(rfc3339(time.time()))
     if rejection is None:
-        return _ACTION % (document_id, timestamp, _NO_TEXT, b"," + entry[1:])
+        return _CREATE_ACTION % (document_id, timestamp, _EMPTY_EVENT, b"," + entry[1:])
     text = {"original": entry.decode("utf-8", "replace").rstrip("\n"), "reason": rejection}
-    return _ACTION % (document_id, timestamp, orjson.dumps(text), b"}\n")
+    return _CREATE_ACTION % (document_id, timestamp, orjson.dumps(text), b"}\n")

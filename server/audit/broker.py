@@ -16,8 +16,8 @@ from ...framework import Response
 from ...framework.clock import Clock, rfc3339
 from ...framework.errors import CaveauError, Conflict, Sealed
 from ...framework.metrics import Metrics, Timing
-from .channel import Group
-from .device import Unusable
+from .channel import WriteGroup
+from .device import UnusableDevice
 from .devices import Devices
 from .record import Record
 
@@ -25,40 +25,40 @@ if TYPE_CHECKING:
     from ...storage.store import Store
     from ..config import ServerConfig
     from ..namespaces.tenant import Tenant
-    from ..requests.request import Incoming
+    from ..requests.request import LogicalRequest
     from .record import Entries
 
 
-FAILURES = "audit.log_request_failure", "audit.log_response_failure"
+FAILURE_METRICS = "audit.log_request_failure", "audit.log_response_failure"
 """The counters of requests that failed because no device recorded the request or its response."""
-_GATHERED = 32  # a batch of this many requests is written without waiting for more
+_MAX_BATCH_REQUESTS = 32  # a batch of this many requests is written without waiting for more
 
 
 class AuditFailed(CaveauError):
     """No device could record the request. The message has the devices and their errors."""
 
 
-class Turn:
+class RecordBatch:
     """Requests that finished at about the same time, and whose audit entries are written together."""
 
-    __slots__ = ("answered", "asked", "began", "records")
+    __slots__ = ("records", "request_count", "response_count", "started_at")
 
     def __init__(self) -> None:
         self.records: list[tuple[Record, asyncio.Future[None]]] = []
-        self.began = 0.0  # perf_counter at the start of the write; reset once the duration is observed
-        self.asked = self.answered = 0  # number of request entries and of response entries
+        self.started_at = 0.0  # perf_counter at the start of the write; reset once the duration is observed
+        self.request_count = self.response_count = 0  # number of request entries and of response entries
 
     def observe(self, requests: Timing, responses: Timing) -> None:
         """Record the time since the write began in the latency metrics, once for each entry."""
-        elapsed, self.began = perf_counter() - self.began, 0.0
-        requests.observe_equal(elapsed, self.asked)
-        responses.observe_equal(elapsed, self.answered)
+        elapsed, self.started_at = perf_counter() - self.started_at, 0.0
+        requests.observe_equal(elapsed, self.request_count)
+        responses.observe_equal(elapsed, self.response_count)
 
 
 class Broker(Devices):
     """Records the requests to an unsealed server. Without devices, requests skip the broker."""
 
-    elsewhere: tuple[type[Exception], ...] = ()
+    handoff_errors: tuple[type[Exception], ...] = ()
     """Exceptions after which another process handles the request, and audits it on the same devices."""
 
     def __init__(
@@ -67,15 +67,16 @@ class Broker(Devices):
         super().__init__(config, clock, metrics)
         self._requests = metrics.timing("audit.log_request")
         self._responses = metrics.timing("audit.log_response")
-        self._failures = [metrics.counter(name) for name in FAILURES]  # 0 at first, so that the first one is noticed
-        self._turn: Turn | None = None
+        # 0 at first, so that the first one is noticed
+        self._failures = [metrics.counter(name) for name in FAILURE_METRICS]
+        self._batch: RecordBatch | None = None
         self._loop: asyncio.AbstractEventLoop
-        self.on_answered = on_completed
+        self.on_completed = on_completed
         """Called for each recorded request, after its response entry was passed to the devices. Must not fail."""
         self.closed = True  # nothing is recorded any more, so requests that require it fail
 
     async def record(
-        self, handle: Callable[[Incoming], Awaitable[Response]], tenant: Tenant, incoming: Incoming
+        self, handle: Callable[[LogicalRequest], Awaitable[Response]], tenant: Tenant, incoming: LogicalRequest
     ) -> Response:
         """Call ``handle``, and return its response or raise its error only after that has been audited.
 
@@ -86,22 +87,22 @@ class Broker(Devices):
             record.response = response = await handle(incoming)
         except (AuditFailed, Conflict):  # after a conflict, the parent request is retried
             raise
-        except self.elsewhere:
+        except self.handoff_errors:
             raise
         except CaveauError as error:
             if incoming.outcome.audit is not None:  # set to None for errors that must not be recorded
                 record.error = error
-                await self.recorded(record)
+                await self.write_and_wait(record)
             raise
         except BaseException:
-            record.broken_off()
+            record.mark_aborted()
             raise
         finally:
             incoming.outcome.audit = None  # the record may be needed for longer, and refers to the request
-        await self.recorded(record)
+        await self.write_and_wait(record)
         return response
 
-    async def recorded(self, record: Record) -> None:
+    async def write_and_wait(self, record: Record) -> None:
         """Queue the record's outstanding entries, and wait until at least one device has written them.
 
         Raises AuditFailed if all devices fail. Raises Sealed if the devices were closed in the meantime, unless the
@@ -109,20 +110,22 @@ class Broker(Devices):
         """
         record.lines = None  # an earlier call may have been cancelled before they were used
         if record.is_large():  # hashing its values would block the event loop
-            record.place()
+            record.resolve_mount()
             record.lines = await asyncio.to_thread(self._format, record, self._now())
         if self.closed:
             if record.error is not None or record.incoming.path == "sys/seal":
                 return
             raise Sealed
-        batch = self.turn()
+        batch = self.current_batch()
         waiter: asyncio.Future[None] = self._loop.create_future()
         batch.records.append((record, waiter))
         await waiter
-        if batch.began:  # only the first request of the batch to resume observes the duration
+        if batch.started_at:  # only the first request of the batch to resume observes the duration
             batch.observe(self._requests, self._responses)
         try:
-            while waiting := _waiting(record.asked) or (record.answered != record.asked and _waiting(record.answered)):
+            while waiting := _pending_groups(record.request_groups) or (
+                record.response_groups != record.request_groups and _pending_groups(record.response_groups)
+            ):
                 waiter = self._loop.create_future()
                 for group in waiting:
                     group.waiters.append(waiter)
@@ -131,13 +134,13 @@ class Broker(Devices):
             self._failures[record.ended].add()
             raise
 
-    def passed_on(self, tenant: Tenant, incoming: Incoming) -> None:
+    def record_forwarded(self, tenant: Tenant, incoming: LogicalRequest) -> None:
         """Audit a request that is forwarded to another node. Nothing waits for the write, because that node audits it
         too.
         """
-        Record(self, incoming, tenant, incoming.op, tenant.namespace).broken_off()
+        Record(self, incoming, tenant, incoming.op, tenant.namespace).mark_aborted()
 
-    def relayed(self, path: str, salt: str, entries: bytes, on_written: Callable[[str], None]) -> None:
+    def write_relayed(self, path: str, salt: str, entries: bytes, on_written: Callable[[str], None]) -> None:
         """Write entries that a worker process formatted to the device at ``path``.
 
         ``on_written`` is then called with the error message, or with an empty string on success.
@@ -146,8 +149,8 @@ class Broker(Devices):
         if device is None or device.entry.salt != salt:  # another device may have this path now
             on_written("it was disabled")
             return
-        group = device.channel.post(entries, b"", counts=False)  # the other process counts them
-        device.channel.start(may_wait=self._has_one_device)
+        group = device.channel.enqueue(entries, b"", counts=False)  # the other process counts them
+        device.channel.flush(may_wait=self._has_one_device)
         if group.done:
             on_written(group.error)
         else:
@@ -155,56 +158,56 @@ class Broker(Devices):
             waiter.add_done_callback(lambda _: on_written(group.error))
             group.waiters.append(waiter)
 
-    def turn(self) -> Turn:
+    def current_batch(self) -> RecordBatch:
         """Return the batch that is written next, creating and scheduling it if there is none."""
-        if self._turn is None:
-            self._turn = Turn()
-            self._loop.call_soon(self._gather, 1)
-        return self._turn
+        if self._batch is None:
+            self._batch = RecordBatch()
+            self._loop.call_soon(self._flush_or_defer, 1)
+        return self._batch
 
-    def _gather(self, previous_size: int) -> None:
+    def _flush_or_defer(self, previous_size: int) -> None:
         """Flush the batch, unless it has grown beyond ``previous_size``: then check again in the next loop iteration.
 
         Without this delay, busy clients stay split into several small batches, and throughput drops by about 10%.
         """
-        if self._turn is not None and previous_size < len(self._turn.records) < _GATHERED:
-            self._loop.call_soon(self._gather, len(self._turn.records))
+        if self._batch is not None and previous_size < len(self._batch.records) < _MAX_BATCH_REQUESTS:
+            self._loop.call_soon(self._flush_or_defer, len(self._batch.records))
         else:
-            self._end_turn()
+            self._flush_batch()
 
-    def _end_turn(self) -> None:
+    def _flush_batch(self) -> None:
         """Format and write the entries of the current batch, and resume each request once its entries are written.
 
         This takes half as long as writing the entries of each request separately.
         """
-        if (batch := self._turn) is None:
+        if (batch := self._batch) is None:
             return
-        self._turn = None
-        batch.began = perf_counter()
+        self._batch = None
+        batch.started_at = perf_counter()
         now = self._now()
         for record, waiter in batch.records:
             try:
-                batch.asked += record.asked is None
-                self.post(record, now)
-                batch.answered += record.answered is not None
+                batch.request_count += record.request_groups is None
+                self.enqueue(record, now)
+                batch.response_count += record.response_groups is not None
             except Exception as error:
                 if not waiter.done():
                     waiter.set_exception(error)
                 record.response = None  # it is not sent, but the request must still be in the log
                 with suppress(Exception):
-                    self.post(record, now)
+                    self.enqueue(record, now)
         for device in self.devices.values():
-            device.channel.start(may_wait=self._has_one_device)
+            device.channel.flush(may_wait=self._has_one_device)
         for record, waiter in batch.records:
             must_wait = False
-            for group in record.answered or record.asked or ():
+            for group in record.response_groups or record.request_groups or ():
                 if not group.done:
                     group.waiters.append(waiter)
                     must_wait = True
             if not must_wait and not waiter.done():
                 waiter.set_result(None)
-            if record.answered is not None and self.on_answered is not None:
-                self.on_answered(record)
+            if record.response_groups is not None and self.on_completed is not None:
+                self.on_completed(record)
 
     @property
     def _has_one_device(self) -> bool:
@@ -217,28 +220,30 @@ class Broker(Devices):
 
     def _format(self, record: Record, now: bytes) -> dict[object, Entries]:
         """Format the record's entries for each device, keyed by the device's formatter."""
-        return {device.formatter: device.formatter.entries(record, now) for device in tuple(self.devices.values())}
+        return {
+            device.formatter: device.formatter.format_entries(record, now) for device in tuple(self.devices.values())
+        }
 
-    def post(self, record: Record, now: bytes = b"") -> None:
+    def enqueue(self, record: Record, now: bytes = b"") -> None:
         """Queue the record's outstanding entries on every device whose filter accepts them, without waiting for the
         write.
         """
-        record.place()
+        record.resolve_mount()
         request_groups, response_groups = [], []
         for device in self.devices.values():
             formatted = record.lines and record.lines.get(device.formatter)
-            request, response = formatted or device.formatter.entries(record, now or self._now())
+            request, response = formatted or device.formatter.format_entries(record, now or self._now())
             if request or response:
-                group = device.channel.post(request, response)
+                group = device.channel.enqueue(request, response)
                 if request:
                     request_groups.append(group)
                 if response:
                     response_groups.append(group)
         record.lines = None
-        if record.asked is None:
-            record.asked = request_groups
+        if record.request_groups is None:
+            record.request_groups = request_groups
         if record.ended:
-            record.answered = response_groups
+            record.response_groups = response_groups
 
     async def open(self, store: Store, *, active: bool) -> None:
         """Activate the stored devices and those in the configuration, even if they are currently failing.
@@ -247,24 +252,24 @@ class Broker(Devices):
         """
         self._loop = asyncio.get_running_loop()
         self.closed = False
-        await self.follow(store, active=active)
-        if self.devices and all(isinstance(device.channel.device, Unusable) for device in self.devices.values()):
+        await self.sync(store, active=active)
+        if self.devices and all(isinstance(device.channel.device, UnusableDevice) for device in self.devices.values()):
             raise AuditFailed("; ".join(f"audit device {path}: {reason}" for path, reason in self.failures().items()))
 
     async def close(self) -> None:
         """Flush the pending entries and close all devices."""
         self.closed = True
-        self._end_turn()
+        self._flush_batch()
         devices, self.devices = self.devices, {}
         await asyncio.gather(*(device.channel.close() for device in devices.values()))
 
 
-def _waiting(groups: Sequence[Group] | None) -> list[Group]:
+def _pending_groups(groups: Sequence[WriteGroup] | None) -> list[WriteGroup]:
     """Return the groups that are still being written, or an empty list if one of them has succeeded.
 
     Raises AuditFailed if all of them have failed.
     """
-    waiting: list[Group] = []
+    waiting: list[WriteGroup] = []
     if not groups:
         return waiting
     for group in groups:

@@ -21,7 +21,7 @@ class Device(Protocol):
     ``write``. It invokes the callback on the event loop, with the error message, or with "" on success.
     """
 
-    def open(self) -> None:
+    def start_networking(self) -> None:
         """Prepare the device, or raise an error. ``write`` can also be called without this. The server calls it again
         when it reloads its configuration (SIGHUP)."""
         return
@@ -38,13 +38,13 @@ DeviceFactory = Callable[[Options], Device]
 """Creates a device without side effects. Raises InvalidRequest for invalid options."""
 
 
-class Unusable(Device):
+class UnusableDevice(Device):
     """A placeholder for a device that cannot be created, for example because a file named in its options is missing."""
 
     def __init__(self, reason: str) -> None:
-        self._why = reason
+        self._reason = reason
 
-    def open(self, entries: Sequence[bytes] = ()) -> None:
-        raise OSError(self._why)
+    def start_networking(self, entries: Sequence[bytes] = ()) -> None:
+        raise OSError(self._reason)
 
-    write = open
+    write = start_networking

@@ -22,7 +22,7 @@ from ...framework.stored_record import StoredRecord
 from ...storage.transaction import on_commit
 from ..mounts import plugins
 from .channel import Channel
-from .device import Device, DeviceFactory, Unusable
+from .device import Device, DeviceFactory, UnusableDevice
 from .entry import Formatter
 from .options import Options
 
@@ -33,8 +33,8 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger(__name__)
 
-_TABLE: Final = "core/audit/device/"
-HEADERS: Final = "core/audit/headers"
+_DEVICE_PREFIX: Final = "core/audit/device/"
+HEADERS_KEY: Final = "core/audit/headers"
 _DEFAULT_HEADERS: Final = {"correlation-id": False, "user-agent": False, "x-correlation-id": False}
 _SALT_BYTES: Final = 32
 
@@ -53,7 +53,7 @@ class Entry(StoredRecord):
 
     @property
     def key(self) -> str:
-        return _TABLE + quote(self.path.rstrip("/"), safe="")
+        return _DEVICE_PREFIX + quote(self.path.rstrip("/"), safe="")
 
     @property
     def file(self) -> str:
@@ -61,17 +61,17 @@ class Entry(StoredRecord):
         path = self.options.get("file_path") or self.options.get("path", "")
         return path if self.type == "file" and path != "discard" else ""
 
-    def shown(self) -> dict[str, Any]:
+    def to_api(self) -> dict[str, Any]:
         """Return the fields that the API shows for this device."""
         return {name: getattr(self, name) for name in ("description", "local", "options", "path", "type")}
 
-    def same_device(self, other: Entry) -> bool:
+    def is_same_device(self, other: Entry) -> bool:
         """Return whether both entries have the same type, options and salt, so that a running device can be kept."""
         return (self.type, dict(self.options), self.salt) == (other.type, dict(other.options), other.salt)
 
 
 @dataclass(slots=True)
-class Enabled:
+class ActiveDevice:
     """An active device."""
 
     entry: Entry
@@ -86,26 +86,26 @@ class Devices:
         self._config = config
         self._clock = clock
         self._metrics = metrics
-        self.devices: dict[str, Enabled] = {}  # the active ones, by path
+        self.devices: dict[str, ActiveDevice] = {}  # the active ones, by path
         self.headers: Mapping[str, bool] = {}
 
     def failures(self) -> dict[str, str]:
         """Return the error of every device that is currently failing, by path."""
         return {path: device.channel.failure for path, device in self.devices.items() if device.channel.failure}
 
-    async def _table(self, store: Store, *, active: bool) -> list[Entry]:
+    async def _load_table(self, store: Store, *, active: bool) -> list[Entry]:
         """Return the stored devices merged with those in the configuration. Only the active node stores the result."""
         if active:
-            return await store.run(lambda txn: self._reconciled(txn, txn))
-        return await self._reconciled(store, None)
+            return await store.run(lambda txn: self._reconcile(txn, txn))
+        return await self._reconcile(store, None)
 
-    async def _reconciled(self, view: ReadView, txn: View | None) -> list[Entry]:
+    async def _reconcile(self, view: ReadView, txn: View | None) -> list[Entry]:
         """Merge the devices declared in the configuration into the stored table, and drop those no longer declared.
 
         Returns the resulting entries. The changes are written to ``txn`` unless it is None.
         """
-        stored = {entry.path: entry for entry in await self._stored(view)}
-        declared = {entry.path: entry for entry in map(_declared, self._config.audits)}
+        stored = {entry.path: entry for entry in await self._read_stored_entries(view)}
+        declared = {entry.path: entry for entry in map(_entry_from_config, self._config.audits)}
         for path, entry in list(stored.items()):
             if entry.declared and path not in declared:
                 del stored[path]
@@ -120,8 +120,8 @@ class Devices:
             stored[path] = entry
         return list(stored.values())
 
-    async def _stored(self, view: ReadView) -> list[Entry]:
-        raw_entries = [await view.get(_TABLE + name) for name in await view.list(_TABLE)]
+    async def _read_stored_entries(self, view: ReadView) -> list[Entry]:
+        raw_entries = [await view.get(_DEVICE_PREFIX + name) for name in await view.list(_DEVICE_PREFIX)]
         return [Entry.load(raw) for raw in raw_entries if raw is not None]
 
     async def reload(self, config: ServerConfig, tenant: Tenant | None) -> None:
@@ -129,39 +129,41 @@ class Devices:
         self._config = config
         if tenant is None:
             return
-        await self.follow(tenant.store, active=tenant.namespaces.active)
+        await self.sync(tenant.store, active=tenant.namespaces.active)
         for device in list(self.devices.values()):
-            if reason := await device.channel.perform(device.channel.device.open):
-                device.channel.fail(reason)
+            if reason := await device.channel.run_on_thread(device.channel.device.start_networking):
+                device.channel.mark_failed(reason)
 
-    async def follow(self, store: Store, *, active: bool) -> None:
+    async def sync(self, store: Store, *, active: bool) -> None:
         """Start, replace and stop devices to match storage and the configuration. ``active`` is whether this node can
         write.
         """
         previous = list(self.devices.items())
         self.headers = await self.stored_headers(store)
-        entries = await self._table(store, active=active)
+        entries = await self._load_table(store, active=active)
         for entry in entries:
             existing = self.devices.get(entry.path)
             if (
                 existing is not None
-                and existing.entry.same_device(entry)
-                and not isinstance(existing.channel.device, Unusable)
+                and existing.entry.is_same_device(entry)
+                and not isinstance(existing.channel.device, UnusableDevice)
             ):
                 existing.entry = entry
                 continue
             try:
-                opened = await self._opened(entry, *await self._made(entry, Options(entry.options), is_new=False))
+                opened = await self._open_device(
+                    entry, *await self._create_formatter_and_device(entry, Options(entry.options), is_new=False)
+                )
             except InvalidRequest as error:
                 if existing is not None:  # continue with its old settings
                     _log.error("audit device %s: %s", entry.path, error)
                     continue
                 formatter = Formatter(Options({}), bytes.fromhex(entry.salt), prefixes=False)
-                opened = await self._opened(entry, formatter, Unusable(str(error)))
+                opened = await self._open_device(entry, formatter, UnusableDevice(str(error)))
             if not entry.declared and await store.get(entry.key) is None:  # disabled in the meantime
                 await opened.channel.close()
                 continue
-            self._start(opened)
+            self._activate(opened)
             if existing is not None:
                 await existing.channel.close()
         current_paths = {entry.path for entry in entries}
@@ -170,14 +172,16 @@ class Devices:
                 del self.devices[path]
                 await old_device.channel.close()
 
-    async def _opened(self, entry: Entry, formatter: Formatter, device: Device) -> Enabled:
+    async def _open_device(self, entry: Entry, formatter: Formatter, device: Device) -> ActiveDevice:
         """Open a device on a new channel. If opening fails, the device is still returned, marked as failing."""
         channel = Channel(entry.path, device, self._metrics)
-        if reason := await channel.perform(device.open):
-            channel.fail(reason)
-        return Enabled(entry, formatter, channel)
+        if reason := await channel.run_on_thread(device.start_networking):
+            channel.mark_failed(reason)
+        return ActiveDevice(entry, formatter, channel)
 
-    async def _made(self, entry: Entry, options: Options, *, is_new: bool) -> tuple[Formatter, Device]:
+    async def _create_formatter_and_device(
+        self, entry: Entry, options: Options, *, is_new: bool
+    ) -> tuple[Formatter, Device]:
         """Create the formatter and the device for an entry. Raises InvalidRequest for invalid options.
 
         A regular expression that RE2 does not support is rejected only if the device ``is_new``.
@@ -186,9 +190,9 @@ class Devices:
         formatter = Formatter(options, bytes.fromhex(entry.salt), prefixes=prefixes, legacy_patterns=not is_new)
         for warning in formatter.warnings:
             _log.error("audit device %s: unsupported regular expression in %s", entry.path, warning)
-        return formatter, await self._device(entry, options)
+        return formatter, await self._create_device(entry, options)
 
-    async def _device(self, entry: Entry, options: Options) -> Device:
+    async def _create_device(self, entry: Entry, options: Options) -> Device:
         """Load the plugin for the entry's type and create its device. Raises InvalidRequest for an unknown type."""
         if plugins.find("audit", entry.type) is None:
             raise InvalidRequest(f'unknown backend type: "{entry.type[:64]}"')
@@ -202,22 +206,24 @@ class Devices:
 
         Raises InvalidRequest if the path is in use, the options are invalid or the test fails.
         """
-        self._check_free(entry.path)
+        self._check_path_unused(entry.path)
         options = Options(entry.options)
-        formatter, device = await self._made(entry, options, is_new=True)
+        formatter, device = await self._create_formatter_and_device(entry, options, is_new=True)
         channel = Channel(entry.path, device, self._metrics)
         try:
-            test = formatter.test(self._clock.time(), str(uuid.uuid4()))
-            reason = await channel.perform(device.open) or await channel.perform(lambda: device.write([test]))
+            test = formatter.format_test_entry(self._clock.time(), str(uuid.uuid4()))
+            reason = await channel.run_on_thread(device.start_networking) or await channel.run_on_thread(
+                lambda: device.write([test])
+            )
             if reason:
                 raise InvalidRequest(f"audit backend failed test message: {reason}")
 
             async def store_entry(txn: Transaction) -> None:
-                self._check_free(entry.path)
+                self._check_path_unused(entry.path)
                 if await txn.get(entry.key) is not None:
                     raise InvalidRequest("path already in use")
                 txn.put(entry.key, entry.dump())
-                txn.on_commit(lambda: self._start(Enabled(entry, formatter, channel)))
+                txn.on_commit(lambda: self._activate(ActiveDevice(entry, formatter, channel)))
 
             await store.run(store_entry)
         except BaseException:
@@ -225,12 +231,12 @@ class Devices:
             raise
         return options.ignored
 
-    def _check_free(self, path: str) -> None:
+    def _check_path_unused(self, path: str) -> None:
         """Raise InvalidRequest if ``path`` overlaps the path of an active device."""
         if any(other.startswith(path) or path.startswith(other) for other in self.devices):
             raise InvalidRequest("path already in use")
 
-    def _start(self, device: Enabled) -> None:
+    def _activate(self, device: ActiveDevice) -> None:
         self.devices[device.entry.path] = device
 
     def disable(self, view: View, path: str) -> Channel | None:
@@ -247,13 +253,13 @@ class Devices:
 
     async def stored_headers(self, view: ReadView) -> dict[str, bool]:
         """Return the lowercase names of the request headers to audit, each mapped to whether its values are hashed."""
-        raw = await view.get(HEADERS)
+        raw = await view.get(HEADERS_KEY)
         headers: dict[str, bool] = orjson.loads(raw) if raw else dict(_DEFAULT_HEADERS)
         return headers
 
     def set_headers(self, view: View, headers: Mapping[str, bool]) -> None:
         """Store the audited headers, and apply them when the transaction commits."""
-        view.put(HEADERS, orjson.dumps(headers))
+        view.put(HEADERS_KEY, orjson.dumps(headers))
 
         def apply() -> None:
             self.headers = headers
@@ -261,7 +267,7 @@ class Devices:
         on_commit(view, apply)
 
 
-def _declared(config: AuditConfig) -> Entry:
+def _entry_from_config(config: AuditConfig) -> Entry:
     """Build the entry for a device that is declared in the configuration file."""
     path = config.path.strip("/") + "/"
     return Entry(path, config.type, config.description, config.local, dict(config.options), declared=True)

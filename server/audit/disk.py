@@ -16,66 +16,66 @@ from pathlib import Path
 from time import perf_counter
 from typing import Final, Self
 
-_PAUSE_SECONDS: Final = 0.25  # between two reads
-_RECENT_SECONDS: Final = 0.5
-_LOCAL: Final = frozenset(b"bcachefs btrfs ext2 ext3 ext4 f2fs overlay tmpfs xfs zfs".split())
+_PROBE_INTERVAL_SECONDS: Final = 0.25  # between two reads
+_MAX_PROBE_AGE_SECONDS: Final = 0.5
+_LOCAL_FILE_SYSTEMS: Final = frozenset(b"bcachefs btrfs ext2 ext3 ext4 f2fs overlay tmpfs xfs zfs".split())
 """File systems that depend only on a local disk. Others may contact a server or another process before they write."""
 
 
-class Disk:
+class DiskMonitor:
     """Probes the disk that holds ``directory``. Probing pauses while ``is_responsive`` is not called, so the disk can
     sleep.
     """
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, directory: Path) -> None:
         """Start the probe thread. Raises OSError if the file system does not support the probe file."""
-        self._answered = float("-inf")
-        self._asked = threading.Event()
+        self._last_probe_at = float("-inf")
+        self._probe_requested = threading.Event()
         self._closed = False
         flags = os.O_RDWR | os.O_CLOEXEC
         if sys.platform == "linux":  # other systems do not have these flags
             flags |= os.O_TMPFILE | os.O_DIRECT
         # Probe with an unnamed file that bypasses the page cache. Reading the log itself would delay writes to it.
-        file = os.open(folder, flags, 0o600)
-        threading.Thread(target=self._watch, args=(file,), name="audit disk", daemon=True).start()
+        file = os.open(directory, flags, 0o600)
+        threading.Thread(target=self._probe_loop, args=(file,), name="audit disk", daemon=True).start()
 
     @classmethod
-    def of(cls, path: Path, fd: int) -> Self | None:
+    def for_file(cls, path: Path, fd: int) -> Self | None:
         """Return a monitor for the disk that holds ``path``, which is open as ``fd``.
 
         Returns None if the file system is not local, or if the disk cannot be monitored.
         """
         try:
-            return cls(path.resolve().parent) if _file_system(fd) in _LOCAL else None
+            return cls(path.resolve().parent) if _file_system_type(fd) in _LOCAL_FILE_SYSTEMS else None
         except OSError:
             return None
 
-    def answers(self) -> bool:
+    def is_responsive(self) -> bool:
         """Return whether a probe completed within the last half second, and request another probe."""
-        self._asked.set()
-        return perf_counter() - self._answered < _RECENT_SECONDS
+        self._probe_requested.set()
+        return perf_counter() - self._last_probe_at < _MAX_PROBE_AGE_SECONDS
 
     def close(self) -> None:
         self._closed = True
-        self._asked.set()
+        self._probe_requested.set()
 
-    def _watch(self, file: int) -> None:
+    def _probe_loop(self, file: int) -> None:
         """Read the probe file whenever a probe is requested, until the monitor is closed or the disk fails."""
         try:
             with mmap.mmap(-1, mmap.PAGESIZE) as block:  # page-aligned, as O_DIRECT requires
                 os.pwrite(file, block, 0)
-                while self._asked.wait() and not self._closed:
-                    self._asked.clear()
+                while self._probe_requested.wait() and not self._closed:
+                    self._probe_requested.clear()
                     os.preadv(file, [block], 0)
-                    self._answered = perf_counter()
-                    time.sleep(_PAUSE_SECONDS)
+                    self._last_probe_at = perf_counter()
+                    time.sleep(_PROBE_INTERVAL_SECONDS)
         except OSError:  # the disk is full or broken
             return
         finally:
             os.close(file)
 
 
-def _file_system(fd: int) -> bytes:
+def _file_system_type(fd: int) -> bytes:
     """Return the file system type of an open file, or empty bytes if it is unknown."""
     fdinfo = dict(line.split(b":\t", 1) for line in Path(f"/proc/self/fdinfo/{fd}").read_bytes().splitlines())
     for line in Path("/proc/self/mountinfo").read_bytes().splitlines():

@@ -27,9 +27,9 @@ from ...framework.errors import (
 )
 from ...framework.messages import WrapInfo
 from ...framework.regex import RegexError
-from ..filters import condition, exclusions, without
+from ..filters import apply_exclusions, compile_filter, parse_exclusions
 from . import jsonx
-from .hashing import Hash, Hasher, clear, hidden
+from .hashing import Hash, Hasher, hash_values, no_hash
 from .options import Options
 from .record import Entries, Frame
 
@@ -39,15 +39,15 @@ if TYPE_CHECKING:
     from ..tokens.tokens import TokenEntry
     from .record import Record
 
-_NOBODY: Final[Mapping[str, Any]] = {"token_type": "default"}
-_ANYBODY: Final[Mapping[str, Any]] = {"policy_results": {"allowed": True}, "token_type": "default"}
-_TIME: Final = b'{"time":"'
-_REQUEST: Final = b'","type":"request","auth":%b,"request":'
-_RESPONSE: Final = b'","type":"response","auth":%b,"request":'
-_MOST_FRAMES: Final = 4096
-_MOST_ANSWERS: Final = 2048
-_LONGEST_ANSWER: Final = 2048  # larger response data is not cached
-_ERRORS: Final = (
+_DENIED_ANONYMOUS_AUTH: Final[Mapping[str, Any]] = {"token_type": "default"}
+_ALLOWED_ANONYMOUS_AUTH: Final[Mapping[str, Any]] = {"policy_results": {"allowed": True}, "token_type": "default"}
+_TIME_PREFIX: Final = b'{"time":"'
+_REQUEST_TEMPLATE: Final = b'","type":"request","auth":%b,"request":'
+_RESPONSE_TEMPLATE: Final = b'","type":"response","auth":%b,"request":'
+_FRAME_CACHE_SIZE: Final = 4096
+_RESPONSE_CACHE_SIZE: Final = 2048
+_MAX_CACHED_RESPONSE_BYTES: Final = 2048  # larger response data is not cached
+_ERROR_LABELS: Final = (
     (NotFound, ""),
     (PermissionDenied, "permission denied"),
     (UnsupportedPath, "unsupported path"),
@@ -77,8 +77,10 @@ class Formatter:
         exclude_errors: list[RegexError] = []
         on_filter_error = filter_errors.append if legacy_patterns else None
         on_exclude_error = exclude_errors.append if legacy_patterns else None
-        self._filter = condition(text, on_legacy_pattern=on_filter_error) if (text := options.text("filter")) else None
-        self._exclusions = exclusions(text, on_exclude_error) if (text := options.text("exclude")) else ()
+        self._filter = (
+            compile_filter(text, on_legacy_pattern=on_filter_error) if (text := options.text("filter")) else None
+        )
+        self._exclusions = parse_exclusions(text, on_exclude_error) if (text := options.text("exclude")) else ()
         self.warnings = [
             *(f"filter: {error}; until it is rewritten, more entries are logged, and log_raw is off"
               for error in filter_errors),
@@ -88,8 +90,8 @@ class Formatter:
         """Regular expressions that the operator has to rewrite, and the consequences."""
         # The filter may have kept secrets away from a device that logs them in plaintext.
         raw = options.flag("log_raw") and not filter_errors
-        self._hash: Hash = clear if raw else self.hash
-        self._accessor: Hash = self._hash if options.flag("hmac_accessor", True) else clear
+        self._hash: Hash = no_hash if raw else self.hash
+        self._hash_accessor: Hash = self._hash if options.flag("hmac_accessor", True) else no_hash
         self._elide = options.flag("elide_list_responses")
         prefix = options.text("prefix")
         if prefix and not prefixes:
@@ -101,67 +103,69 @@ class Formatter:
         self.is_xml = style.lower() == "jsonx"
         self._is_plain = self._filter is None and not self._exclusions and not prefix and not self.is_xml
         self._frames: dict[tuple[int, int, tuple[int, str] | None, str], Frame] = {}
-        self._answers: dict[bytes, bytes] = {}
+        self._response_cache: dict[bytes, bytes] = {}
         self._digest = hashlib.blake2b(digest_size=16, salt=os.urandom(16))
 
-    def entries(self, record: Record, now: bytes) -> Entries:
+    def format_entries(self, record: Record, now: bytes) -> Entries:
         """Format the request entry and the response entry of a record.
 
         The first is empty if it was already written, and the second if the request has not finished. An entry that the
         device's filter excludes is empty too.
         """
         ended = record.ended
-        if record.asked is not None:
-            frame, request = (record.texts and record.texts.get(self)) or (None, b"")
-            return b"", self._response(record, now, frame, request) if ended else b""
-        rejected = not record.began and (record.error is not None or record.gone)
-        frame = self._frame(record, rejected)
+        if record.request_groups is not None:
+            frame, request = (record.request_fragments and record.request_fragments.get(self)) or (None, b"")
+            return b"", self._format_response_entry(record, now, frame, request) if ended else b""
+        rejected = not record.started_at and (record.error is not None or record.aborted)
+        frame = self._get_frame(record, rejected)
         request = self._request_json(record, frame)
-        time = rfc3339(record.began).encode() if record.began else now
-        error_json = _error_json(record.refusal) if rejected else b""
-        line = b"".join((_TIME, time, frame.request_start, request, error_json, b"}\n"))
+        time = rfc3339(record.started_at).encode() if record.started_at else now
+        error_json = _error_json(record.rejection) if rejected else b""
+        line = b"".join((_TIME_PREFIX, time, frame.request_start, request, error_json, b"}\n"))
         if not ended:
-            record.texts = {**(record.texts or {}), self: (frame, request)}
-        line = line if self._is_plain else self._wanted(line)
-        return line, self._response(record, now, frame, request) if ended else b""
+            record.request_fragments = {**(record.request_fragments or {}), self: (frame, request)}
+        line = line if self._is_plain else self._apply_options(line)
+        return line, self._format_response_entry(record, now, frame, request) if ended else b""
 
-    def _response(self, record: Record, time: bytes, frame: Frame | None, request: bytes) -> bytes:
+    def _format_response_entry(self, record: Record, time: bytes, frame: Frame | None, request: bytes) -> bytes:
         """Format the entry for a response or an error, reusing ``frame`` and ``request`` from the request entry if
         given.
         """
         response, error = record.response, record.error
         if frame is None or error is not None:
-            frame = self._frame(record, error is not None)
+            frame = self._get_frame(record, error is not None)
         start, error_json = frame.response_start, b""
         if response is not None:
             fields = self._response_json(record, frame, response)
-            if (auth := response.auth or (record.given and _wrapped_login(record.given))) and record.is_login:
-                start = _RESPONSE % orjson.dumps(self._response_auth(record, auth))
+            if (
+                auth := response.auth or (record.issued_token and _wrapped_login_auth(record.issued_token))
+            ) and record.is_login:
+                start = _RESPONSE_TEMPLATE % orjson.dumps(self._response_auth(record, auth))
         else:
             text, error_json = str(error), _error_json(error)
             fields = b'"data":' + orjson.dumps({"error": self._hash(text)}) if text else b""
         line = b"".join(
             (
-                _TIME, time, start, request or self._request_json(record, frame),
+                _TIME_PREFIX, time, start, request or self._request_json(record, frame),
                 b',"response":{', fields, frame.response_end if fields else frame.response_end[1:], b"}",
                 error_json, b"}\n",
             )
         )  # fmt: skip
-        return line if self._is_plain else self._wanted(line)
+        return line if self._is_plain else self._apply_options(line)
 
-    def test(self, now: float, request_id: str) -> bytes:
+    def format_test_entry(self, now: float, request_id: str) -> bytes:
         """Format the test entry that is written when a device is enabled."""
         entry = {
             "time": rfc3339(now),
             "type": "request",
-            "auth": _NOBODY,
+            "auth": _DENIED_ANONYMOUS_AUTH,
             "request": {
                 "id": request_id, "operation": "update", "namespace": {"id": "root"}, "path": "sys/audit/test",
             },
         }  # fmt: skip
-        return self._written(entry)
+        return self._serialize(entry)
 
-    def _wanted(self, line: bytes) -> bytes:
+    def _apply_options(self, line: bytes) -> bytes:
         """Apply the device's prefix, filter, exclusions and format to a JSON line. Returns empty bytes if it is
         filtered out.
         """
@@ -170,16 +174,16 @@ class Formatter:
         entry: dict[str, Any] = jsontext.loads(line)
         if self._filter is not None and not self._filter(entry):
             return b""
-        return self._written(without(entry, self._exclusions))
+        return self._serialize(apply_exclusions(entry, self._exclusions))
 
-    def _written(self, entry: Mapping[str, Any]) -> bytes:
+    def _serialize(self, entry: Mapping[str, Any]) -> bytes:
         """Serialize an entry as one line of JSON or JSONx, with the device's prefix."""
         text = jsonx.dumps(entry) if self.is_xml else jsontext.dumps(entry, sort_keys=False)
         return self._prefix + text + b"\n"
 
     # Token and mount
 
-    def _frame(self, record: Record, failed: bool) -> Frame:
+    def _get_frame(self, record: Record, failed: bool) -> Frame:
         """Return the JSON fragments for the record's token, policy decision and mount, cached unless they cannot
         recur.
         """
@@ -189,59 +193,61 @@ class Formatter:
         cacheable = not record.incoming.token if token is None else token.key and not token.num_uses
         frame = self._frames.get(key) if cacheable else None
         if frame is None:
-            frame = self._new_frame(record, failed)
+            frame = self._build_frame(record, failed)
             if mount is not None and cacheable:
-                if len(self._frames) >= _MOST_FRAMES:
+                if len(self._frames) >= _FRAME_CACHE_SIZE:
                     self._frames.clear()
                 self._frames[key] = frame
         return frame
 
-    def _new_frame(self, record: Record, failed: bool) -> Frame:
+    def _build_frame(self, record: Record, failed: bool) -> Frame:
         """Build the JSON fragments that depend only on the record's token, policy decision, mount and operation."""
         token, mount, namespace, client_token = record.token, record.mount, record.namespace, record.incoming.token
-        auth: Mapping[str, Any] = _NOBODY if failed else _ANYBODY
+        auth: Mapping[str, Any] = _DENIED_ANONYMOUS_AUTH if failed else _ALLOWED_ANONYMOUS_AUTH
         fields: dict[str, Any] = {}
         end, keys = b"", (frozenset[str](), frozenset[str]())
         if token is not None:
-            auth = self._token(token, client_token, record.decision, namespace.id)
+            auth = self._request_auth(token, client_token, record.decision, namespace.id)
             fields["client_id"] = token.client_id
         fields["operation"] = record.op
         if mount is not None:
-            fields |= _mount(mount, "mount_running_version")
-            end = b"," + orjson.dumps(_mount(mount, "mount_running_plugin_version"))[1:-1]
+            fields |= _mount_fields(mount, "mount_running_version")
+            end = b"," + orjson.dumps(_mount_fields(mount, "mount_running_plugin_version"))[1:-1]
             config = mount.entry.config
             unhashed_keys = config.audit_non_hmac_request_keys, config.audit_non_hmac_response_keys
             keys = frozenset(unhashed_keys[0] or ()), frozenset(unhashed_keys[1] or ())
         if client_token:
             fields["client_token"] = self._hash(client_token)
         if token is not None and token.accessor:
-            fields["client_token_accessor"] = self._accessor(token.accessor)
+            fields["client_token_accessor"] = self._hash_accessor(token.accessor)
         fields["namespace"] = {"id": namespace.id} | ({"path": namespace.path} if namespace.path else {})
         auth_json = orjson.dumps(auth)
         return Frame(
             (token, record.decision, None if mount is None else mount.entry),
-            _REQUEST % auth_json,
-            _RESPONSE % auth_json,
+            _REQUEST_TEMPLATE % auth_json,
+            _RESPONSE_TEMPLATE % auth_json,
             b',%b,"path":' % orjson.dumps(fields)[1:-1],
             end,
             *keys,
         )
 
-    def _token(self, token: TokenEntry, client_token: str, decision: Decision | None, namespace: str) -> dict[str, Any]:
+    def _request_auth(
+        self, token: TokenEntry, client_token: str, decision: Decision | None, namespace: str
+    ) -> dict[str, Any]:
         """Build the ``auth`` object of an entry for the request's token, omitting empty fields."""
         fields: dict[str, Any] = {"client_token": self._hash(client_token)}
         if token.accessor:
-            fields["accessor"] = self._accessor(token.accessor)
+            fields["accessor"] = self._hash_accessor(token.accessor)
         fields |= {
             "display_name": token.display_name,
             "policies": token.policies,
             "token_policies": token.policies,
             "metadata": token.meta or None,
             "entity_id": token.entity_id,
-            "policy_results": {"allowed": True} if decision is None else _results(decision, namespace),
+            "policy_results": {"allowed": True} if decision is None else _policy_results(decision, namespace),
             "remaining_uses": token.num_uses + 1 if token.num_uses > 0 else -token.num_uses,
             "token_type": token.type,
-            "token_ttl": token.granted or token.creation_ttl,
+            "token_ttl": token.granted_ttl or token.creation_ttl,
             "token_issue_time": rfc3339(int(token.creation_time)),
         }
         return {key: value for key, value in fields.items() if value or value is False}
@@ -252,12 +258,12 @@ class Formatter:
         """Serialize the ``request`` object of an entry, with its data hashed."""
         incoming = record.incoming
         tail = b"}"
-        if headers := self._headers(record):
+        if headers := self._audited_headers(record):
             tail = b',"headers":%b}' % jsontext.dumps(headers, sort_keys=False)
         if incoming.wrap_ttl:
             tail = b',"wrap_ttl":%d%b' % (incoming.wrap_ttl, tail)
         if incoming.data:
-            data = hidden(incoming.data, self._hash, frame.plain_request_keys, sent=True)
+            data = hash_values(incoming.data, self._hash, frame.plain_request_keys, from_client=True)
             tail = b',"data":%b%b' % (jsontext.dumps(data, sort_keys=False), tail)
         return b"".join(
             (
@@ -266,7 +272,7 @@ class Formatter:
             )
         )  # fmt: skip
 
-    def _headers(self, record: Record) -> dict[str, list[str]]:
+    def _audited_headers(self, record: Record) -> dict[str, list[str]]:
         """Return the values of the audited request headers, hashed where that is configured."""
         request_headers = record.incoming.headers
         audited = {}
@@ -282,7 +288,7 @@ class Formatter:
     def _response_json(self, record: Record, frame: Frame, response: Response) -> bytes:
         """Serialize the fields of the ``response`` object, without the mount fields and the enclosing braces."""
         if response.wrap_info is not None:
-            return b'"wrap_info":' + orjson.dumps(self._wrap(response.wrap_info))
+            return b'"wrap_info":' + orjson.dumps(self._wrap_info_fields(response.wrap_info))
         fields = []
         if response.auth:
             fields.append(b'"auth":' + orjson.dumps(self._response_auth(record, response.auth)))
@@ -296,25 +302,25 @@ class Formatter:
             }
             fields.append(b'"data":' + orjson.dumps(raw))
         elif response.data is not None:
-            fields.append(b'"data":' + self._data(record, frame.plain_response_keys, response))
+            fields.append(b'"data":' + self._response_data_json(record, frame.plain_response_keys, response))
         if response.warnings:
             fields.append(b'"warnings":' + orjson.dumps(list(response.warnings)))
         return b",".join(fields)
 
-    def _wrap(self, wrap: WrapInfo) -> dict[str, Any]:
+    def _wrap_info_fields(self, wrap: WrapInfo) -> dict[str, Any]:
         """Build the ``wrap_info`` object of an entry, with the token and accessors hashed."""
         info: dict[str, Any] = {
             "ttl": wrap.ttl,
             "token": self._hash(wrap.token),
-            "accessor": self._accessor(wrap.accessor),
+            "accessor": self._hash_accessor(wrap.accessor),
             "creation_time": rfc3339(wrap.creation_time),
             "creation_path": wrap.creation_path,
         }
         if wrap.wrapped_accessor:
-            info["wrapped_accessor"] = self._accessor(wrap.wrapped_accessor)
+            info["wrapped_accessor"] = self._hash_accessor(wrap.wrapped_accessor)
         return info
 
-    def _data(self, record: Record, keys: frozenset[str], response: Response) -> bytes:
+    def _response_data_json(self, record: Record, keys: frozenset[str], response: Response) -> bytes:
         """Serialize the response data with its values hashed, except for those under ``keys``.
 
         If ``elide_list_responses`` is set, the keys in a list response are replaced by their count.
@@ -329,15 +335,15 @@ class Formatter:
                     for key, value in data.items()
                 },
             )
-        if not keys or self._hash is clear:
+        if not keys or self._hash is no_hash:
             text = text or jsontext.dumps(data, sort_keys=False)
-            if self._hash is clear:
+            if self._hash is no_hash:
                 return text
-            if len(text) <= _LONGEST_ANSWER and record.op == "read":
-                return self._hashed_once(text, data, stored)
-        return jsontext.dumps(hidden(data, self._hash, keys, sent=stored), sort_keys=False)
+            if len(text) <= _MAX_CACHED_RESPONSE_BYTES and record.op == "read":
+                return self._hash_data_cached(text, data, stored)
+        return jsontext.dumps(hash_values(data, self._hash, keys, from_client=stored), sort_keys=False)
 
-    def _hashed_once(self, text: bytes, data: Any, stored: bool) -> bytes:
+    def _hash_data_cached(self, text: bytes, data: Any, stored: bool) -> bytes:
         """Return the hashed JSON for ``data``, whose plain JSON is ``text``.
 
         Results are cached, because most reads repeat earlier ones. The cache key is a digest, so that the cache
@@ -348,20 +354,20 @@ class Formatter:
             hasher.update(b"stored")
         hasher.update(text)
         digest = hasher.digest()
-        hashed_json = self._answers.get(digest)
+        hashed_json = self._response_cache.get(digest)
         if hashed_json is None:
-            hashed_json = jsontext.dumps(hidden(data, self._hash, sent=stored), sort_keys=False)
-            if len(self._answers) >= _MOST_ANSWERS:
-                self._answers.clear()
-            self._answers[digest] = hashed_json
+            hashed_json = jsontext.dumps(hash_values(data, self._hash, from_client=stored), sort_keys=False)
+            if len(self._response_cache) >= _RESPONSE_CACHE_SIZE:
+                self._response_cache.clear()
+            self._response_cache[digest] = hashed_json
         return hashed_json
 
     def _response_auth(self, record: Record, auth: Mapping[str, Any]) -> dict[str, Any]:
         """Build the audit form of the token that a response returns. ``auth`` is in wire format."""
         fields = {
             "client_token": self._hash(auth["client_token"]) if auth.get("client_token") else None,
-            "accessor": self._accessor(auth["accessor"]) if auth.get("accessor") else None,
-            "display_name": record.given.display_name if record.given is not None else "",
+            "accessor": self._hash_accessor(auth["accessor"]) if auth.get("accessor") else None,
+            "display_name": record.issued_token.display_name if record.issued_token is not None else "",
             "policies": auth.get("policies"),
             "token_policies": auth.get("token_policies"),
             "identity_policies": auth.get("identity_policies"),
@@ -374,7 +380,7 @@ class Formatter:
         return {key: value for key, value in fields.items() if value}
 
 
-def _wrapped_login(token: TokenEntry) -> Mapping[str, Any]:
+def _wrapped_login_auth(token: TokenEntry) -> Mapping[str, Any]:
     """Describe the token of a login whose response is wrapped, in wire format but without the token itself."""
     return {
         "accessor": token.accessor,
@@ -388,7 +394,7 @@ def _wrapped_login(token: TokenEntry) -> Mapping[str, Any]:
     }
 
 
-def _mount(mount: Mount, version_key: str) -> dict[str, Any]:
+def _mount_fields(mount: Mount, version_key: str) -> dict[str, Any]:
     """Return the ``mount_*`` fields of an entry, with the mount's version under ``version_key``."""
     entry = mount.entry
     return {
@@ -400,7 +406,7 @@ def _mount(mount: Mount, version_key: str) -> dict[str, Any]:
     }
 
 
-def _results(decision: Decision, namespace: str) -> dict[str, Any]:
+def _policy_results(decision: Decision, namespace: str) -> dict[str, Any]:
     """Build the ``policy_results`` object. Beyond Vault's fields, it has the matching ``rule`` and the reason for a
     denial.
     """
@@ -422,7 +428,7 @@ def _error_json(error: CaveauError | None) -> bytes:
     """
     if error is None:
         return b""
-    text = next(text for kind, text in _ERRORS if isinstance(error, kind))
+    text = next(text for kind, text in _ERROR_LABELS if isinstance(error, kind))
     if isinstance(error, InvalidCredentials | LoginRefused | ServiceUnreachable) and error.reason:
         text += f": {error.reason}"
     return b',"error":' + orjson.dumps(f"1 error occurred:\n\t* {text}\n\n") if text else b""

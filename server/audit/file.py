@@ -12,10 +12,10 @@ from pathlib import Path
 from typing import Final, Self
 
 from ...framework.errors import InvalidRequest
-from ..logs.logs import archives
+from ..logs.logs import rotated_files
 from . import page_cache
 from .device import Device
-from .disk import Disk
+from .disk import DiskMonitor
 from .options import Options
 
 _log = logging.getLogger(__name__)
@@ -41,10 +41,10 @@ class FileDevice:
         self._fd = -1
         self._identity = (0, 0)
         self._size = 0
-        self._since = 0.0
+        self._opened_at = 0.0
         self._torn = False  # the last line in the file is incomplete
         self._regular = True
-        self._disk: Disk | None = None  # set while a file on a local disk is open
+        self._disk: DiskMonitor | None = None  # set while a file on a local disk is open
 
     @classmethod
     def from_options(cls, options: Options) -> Self | StandardOutput | Discard:
@@ -52,11 +52,11 @@ class FileDevice:
         bad options.
         """
         path = options.text("file_path", None, "path")
-        mode = options.natural("mode", 0o600, base=8)
+        mode = options.unsigned_int("mode", 0o600, base=8)
         rotation = (
-            options.natural("rotate_bytes", 0),
+            options.unsigned_int("rotate_bytes", 0),
             options.seconds("rotate_duration", 0.0),
-            options.natural("rotate_max_files", 0),
+            options.unsigned_int("rotate_max_files", 0),
         )
         options.finish()
         if mode & 0o111 or mode > 0o666:
@@ -70,7 +70,7 @@ class FileDevice:
         bytes_, seconds, keep = rotation
         return cls(Path(path), mode=mode, rotate_bytes=bytes_, rotate_seconds=seconds, keep=keep)
 
-    def open(self) -> None:
+    def start_networking(self) -> None:
         """Open or reopen the log file, creating it and its directory if necessary."""
         self.close()
         self._path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -85,26 +85,26 @@ class FileDevice:
             raise
         identity = (file_stat.st_dev, file_stat.st_ino)
         if identity != self._identity:
-            self._since = time.time()
+            self._opened_at = time.time()
         self._fd, self._identity, self._size = fd, identity, file_stat.st_size
-        self._torn = self._regular and _is_torn(self._path)
-        self._disk = Disk.of(self._path, fd) if self._regular else None
+        self._torn = self._regular and _has_partial_last_line(self._path)
+        self._disk = DiskMonitor.for_file(self._path, fd) if self._regular else None
 
     def write(self, entries: Sequence[bytes]) -> None:
         """Append the entries, after reopening or rotating the file if necessary."""
         text = entries[0] if len(entries) == 1 else b"".join(entries)
-        if self._fd < 0 or not self._in_place():
-            self.open()
-        if self._is_full(len(text)):
-            self._set_aside()
+        if self._fd < 0 or not self._is_same_file():
+            self.start_networking()
+        if self._needs_rotation(len(text)):
+            self._rotate()
         self._append(b"\n" + text if self._torn else text)
 
     def write_at_once(self, entries: Sequence[bytes]) -> bool:
         """Append the entries only if that is unlikely to block the event loop. Returns whether they were written."""
         text = entries[0] if len(entries) == 1 else b"".join(entries)
-        if self._disk is None or not self._disk.answers():
+        if self._disk is None or not self._disk.is_responsive():
             return False
-        if self._torn or self._is_full(len(text)) or not self._in_place():
+        if self._torn or self._needs_rotation(len(text)) or not self._is_same_file():
             return False
         self._append(text)
         return True
@@ -117,21 +117,21 @@ class FileDevice:
                 written += os.write(self._fd, text[written:] if written else text)
         except OSError:
             if written:
-                self._take_back(written)
+                self._truncate_partial_write(written)
             raise
         self._size += written
         self._torn = False
-        if self._size % page_cache.KEPT < written and self._regular:
+        if self._size % page_cache.CACHED_TAIL_BYTES < written and self._regular:
             page_cache.trim(self._name)
 
-    def _take_back(self, written: int) -> None:
+    def _truncate_partial_write(self, written: int) -> None:
         """Truncate the ``written`` bytes of a group that failed partway, for example on a full disk."""
         try:
             os.ftruncate(self._fd, os.fstat(self._fd).st_size - written)
         except OSError:
             self._torn = True
 
-    def _in_place(self) -> bool:
+    def _is_same_file(self) -> bool:
         """Return whether the path still refers to the open file, which may have been renamed or deleted."""
         try:
             file_stat = os.stat(self._name)
@@ -139,15 +139,15 @@ class FileDevice:
             return False
         return (file_stat.st_dev, file_stat.st_ino) == self._identity
 
-    def _is_full(self, extra_bytes: int) -> bool:
+    def _needs_rotation(self, extra_bytes: int) -> bool:
         """Return whether the file must be rotated, because of its size or age, before ``extra_bytes`` are appended."""
         if not self._regular:
             return False
         if self._rotate_bytes and self._size and self._size + extra_bytes > self._rotate_bytes:
             return True
-        return bool(self._rotate_seconds and self._size and time.time() - self._since >= self._rotate_seconds)
+        return bool(self._rotate_seconds and self._size and time.time() - self._opened_at >= self._rotate_seconds)
 
-    def _set_aside(self) -> None:
+    def _rotate(self) -> None:
         """Rename the log with a timestamp suffix, open a new one, and delete the oldest rotated files beyond the
         limit.
         """
@@ -156,17 +156,17 @@ class FileDevice:
             path.rename(path.with_name(f"{path.stem}-{time.time_ns()}{path.suffix}"))
         except OSError as error:  # an oversized file is better than failing requests
             _log.error("audit log %s cannot be rotated, and keeps growing: %s", path, error.strerror)
-            self._size, self._since = 0, time.time()
+            self._size, self._opened_at = 0, time.time()
             return
-        self.open()
+        self.start_networking()
         if self._keep:
-            for old in archives(path)[: -self._keep]:
+            for old in rotated_files(path)[: -self._keep]:
                 old.unlink(missing_ok=True)
 
     def logs(self) -> list[Path]:
         """Return the log and its rotated files, newest first. The list is empty for special files such as /dev/null."""
         path = self._path.resolve()
-        return [path, *reversed(archives(path))] if path.is_file() else []
+        return [path, *reversed(rotated_files(path))] if path.is_file() else []
 
     def close(self) -> None:
         if self._disk is not None:
@@ -180,7 +180,7 @@ class FileDevice:
         self.close()
 
 
-def _is_torn(path: Path) -> bool:
+def _has_partial_last_line(path: Path) -> bool:
     """Return whether the last line of a file is incomplete, as after a power failure."""
     try:
         with path.open("rb") as file:

@@ -12,15 +12,15 @@ from orjson import Fragment
 
 from ...framework import jsontext
 
-_BLOCK = 64  # block size of SHA-256 in bytes
+_BLOCK_BYTES = 64  # block size of SHA-256 in bytes
 _PREFIX = "hmac-sha256:"
 _TIME = re.compile(
     r"[0-9]{4}-[0-9]{2}-[0-9]{2}T(?:[01][0-9]|2[0-3])(?::[0-5][0-9]){2}(?:\.[0-9]{1,9})?"
     r"(?:Z|[+-](?:[01][0-9]|2[0-3]):[0-5][0-9])"
 )
-_SHORTEST_TIME = len("2006-01-02T15:04:05Z")
-_NESTED = frozenset({dict, list, tuple})
-_MOST = 100_000
+_MIN_TIMESTAMP_LENGTH = len("2006-01-02T15:04:05Z")
+_CONTAINER_TYPES = frozenset({dict, list, tuple})
+_MAX_HASHED_VALUES = 100_000
 
 Hash = Callable[[str], str]
 
@@ -32,7 +32,7 @@ class Hasher:
 
     def __init__(self, salt: bytes) -> None:
         """Precompute the HMAC state for ``salt``, which must be at most 64 bytes."""
-        key = salt.ljust(_BLOCK, b"\0")
+        key = salt.ljust(_BLOCK_BYTES, b"\0")
         self._inner = hashlib.sha256(bytes(byte ^ 0x36 for byte in key))
         self._outer = hashlib.sha256(bytes(byte ^ 0x5C for byte in key))
 
@@ -47,7 +47,7 @@ class Hasher:
 
 def is_time(text: str) -> bool:
     """Return whether ``text`` is an RFC 3339 timestamp with a time zone and at most nanosecond precision."""
-    if len(text) < _SHORTEST_TIME or text[10] != "T" or _TIME.fullmatch(text) is None:
+    if len(text) < _MIN_TIMESTAMP_LENGTH or text[10] != "T" or _TIME.fullmatch(text) is None:
         return False
     try:
         date.fromisoformat(text[:10])
@@ -56,12 +56,14 @@ def is_time(text: str) -> bool:
     return True
 
 
-def clear(text: str) -> str:
+def no_hash(text: str) -> str:
     """Return ``text`` unchanged. This replaces the hash function if ``log_raw`` is set."""
     return text
 
 
-def hidden(value: Any, hash_fn: Hash, plain_keys: frozenset[str] = frozenset(), *, sent: bool = False) -> Any:
+def hash_values(
+    value: Any, hash_fn: Hash, plain_keys: frozenset[str] = frozenset(), *, from_client: bool = False
+) -> Any:
     """Return a copy of ``value`` as JSON types, with its strings hashed. Keys, booleans and null are not hashed.
 
     As in Vault, numbers and timestamps are hashed only if they came ``from_client``; those that the server generates
@@ -71,35 +73,35 @@ def hidden(value: Any, hash_fn: Hash, plain_keys: frozenset[str] = frozenset(), 
     Values directly under one of ``plain_keys``, including list items, are not hashed, at any depth. If the nesting
     exceeds Python's recursion limit, or there are too many values, everything is hashed as one string.
     """
-    if hash_fn is clear or not _is_long(value):
+    if hash_fn is no_hash or not _has_too_many_values(value):
         try:
-            return _hidden(value, hash_fn, plain_keys, sent and hash_fn is not clear)
+            return _hash_value(value, hash_fn, plain_keys, from_client and hash_fn is not no_hash)
         except RecursionError:
             pass
     return hash_fn(jsontext.dumps(value).decode())
 
 
-def _is_long(value: Any) -> bool:
+def _has_too_many_values(value: Any) -> bool:
     """Return whether ``value`` contains more than _MAX_HASHED_VALUES values. A million hashes would take seconds and 80
     MB.
     """
     queue = [value]
     for item in queue:  # grows during the loop
-        if type(item) in _NESTED:
-            if len(queue) + len(item) > _MOST + 1:
+        if type(item) in _CONTAINER_TYPES:
+            if len(queue) + len(item) > _MAX_HASHED_VALUES + 1:
                 return True
             queue += item.values() if type(item) is dict else item
     return False
 
 
-def _hidden(value: Any, hash_fn: Hash, plain_keys: frozenset[str], from_client: bool) -> Any:
+def _hash_value(value: Any, hash_fn: Hash, plain_keys: frozenset[str], from_client: bool) -> Any:
     """Hash one value recursively for `hash_values`, without checking its size or depth."""
     kind = type(value)
     if kind is str:
         return value if not from_client and is_time(value) else hash_fn(value)
     if kind is dict:
         return {
-            key: (_seen if key in plain_keys else _hidden)(item, hash_fn, plain_keys, from_client)
+            key: (_copy_unhashed if key in plain_keys else _hash_value)(item, hash_fn, plain_keys, from_client)
             for key, item in value.items()
         }
     if kind is int or kind is float:
@@ -107,18 +109,20 @@ def _hidden(value: Any, hash_fn: Hash, plain_keys: frozenset[str], from_client: 
     if kind is bool or value is None:
         return value
     if kind is list or kind is tuple:
-        return [_hidden(item, hash_fn, plain_keys, from_client) for item in value]
+        return [_hash_value(item, hash_fn, plain_keys, from_client) for item in value]
     if isinstance(value, Mapping):
-        return _hidden(dict(value), hash_fn, plain_keys, from_client)
+        return _hash_value(dict(value), hash_fn, plain_keys, from_client)
     if isinstance(value, bytes):
         return hash_fn(value.decode("utf-8", "backslashreplace"))
-    return hidden(jsontext.loads(jsontext.dumps(value)), hash_fn, plain_keys, sent=from_client or kind is Fragment)
+    return hash_values(
+        jsontext.loads(jsontext.dumps(value)), hash_fn, plain_keys, from_client=from_client or kind is Fragment
+    )
 
 
-def _seen(value: Any, hash_fn: Hash, plain_keys: frozenset[str], from_client: bool) -> Any:
+def _copy_unhashed(value: Any, hash_fn: Hash, plain_keys: frozenset[str], from_client: bool) -> Any:
     """Copy a value under one of ``plain_keys``: scalars stay unhashed, but nested objects are hashed as usual."""
     if isinstance(value, str | int | float):
         return value
     if isinstance(value, list | tuple):
-        return [_seen(item, hash_fn, plain_keys, from_client) for item in value]
-    return _hidden(value, hash_fn, plain_keys, from_client)
+        return [_copy_unhashed(item, hash_fn, plain_keys, from_client) for item in value]
+    return _hash_value(value, hash_fn, plain_keys, from_client)

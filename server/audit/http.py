@@ -16,14 +16,14 @@ import orjson
 
 from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
-from ...framework.trust import certificates, client_context
-from .batch import AGAIN, Documents, Events, Lines, Refused
+from ...framework.trust import client_context, read_certificates
+from .batch import RETRYABLE_STATUSES, ElasticsearchBatch, EntryRejected, JsonLinesBatch, SplunkBatch
 from .options import Options
 
-_FORMS: Final = {"json": Lines, "splunk": Events, "elasticsearch": Documents}
-_LIMIT_SECONDS: Final = 3.5  # for a group, including retries; shorter than the channel's timeout
-_FIRST_PAUSE: Final = 0.1
-_ANSWER: Final = 16 << 20  # a bulk API returns a few hundred bytes per entry
+_BATCH_FORMATS: Final = {"json": JsonLinesBatch, "splunk": SplunkBatch, "elasticsearch": ElasticsearchBatch}
+_DELIVERY_TIMEOUT_SECONDS: Final = 3.5  # for a group, including retries; shorter than the channel's timeout
+_INITIAL_BACKOFF_SECONDS: Final = 0.1
+_MAX_RESPONSE_BYTES: Final = 16 << 20  # a bulk API returns a few hundred bytes per entry
 
 
 @dataclass(eq=False)
@@ -32,9 +32,9 @@ class HttpDevice:
 
     _uri: urllib.parse.SplitResult
     _headers: Mapping[str, str]
-    _form: type[Lines]
+    _batch_class: type[JsonLinesBatch]
     _batch_bytes: int
-    _seconds: float
+    _timeout: float
     _context: ssl.SSLContext | None
     _connection: http.client.HTTPConnection | None = None
     _closing: threading.Event = field(default_factory=threading.Event)
@@ -42,11 +42,11 @@ class HttpDevice:
     @classmethod
     def from_options(cls, options: Options) -> Self:
         uri = urllib.parse.urlsplit(options.text("uri", None))
-        headers = _headers(options.text("headers"))
-        body = options.text("body", "json", choices=tuple(_FORMS))
+        headers = _parse_headers(options.text("headers"))
+        body = options.text("body", "json", choices=tuple(_BATCH_FORMATS))
         if options.text("format").lower() == "jsonx":
             raise InvalidRequest("devices of the type http send JSON: leave out format=jsonx")
-        batch = options.natural("batch_bytes", 1 << 20)
+        batch = options.unsigned_int("batch_bytes", 1 << 20)
         seconds = options.seconds("timeout", 2.0, least=0.001, most=3.0)
         ca_file = options.text("tls_ca_file")
         options.finish()
@@ -59,39 +59,39 @@ class HttpDevice:
         context = None
         if uri.scheme == "https":
             try:
-                context = client_context(certificates(ca_file) if ca_file else "")
+                context = client_context(read_certificates(ca_file) if ca_file else "")
             except (OSError, ValueError):
                 raise InvalidRequest("tls_ca_file has no valid certificates") from None
         headers = {"Content-Type": "application/json" if body == "splunk" else "application/x-ndjson"} | headers
-        return cls(uri, headers, _FORMS[body], batch, seconds, context)
+        return cls(uri, headers, _BATCH_FORMATS[body], batch, seconds, context)
 
-    def open(self) -> None:
+    def start_networking(self) -> None:
         """Close the current connection, so that the next write reconnects."""
         self.close_connection()
 
     def write(self, entries: Sequence[bytes]) -> None:
-        deadline = time.monotonic() + _LIMIT_SECONDS
-        for batch in self._batches(entries):
+        deadline = time.monotonic() + _DELIVERY_TIMEOUT_SECONDS
+        for batch in self._split_batches(entries):
             self._deliver(batch, deadline)
 
-    def _batches(self, entries: Sequence[bytes]) -> Iterator[Lines]:
+    def _split_batches(self, entries: Sequence[bytes]) -> Iterator[JsonLinesBatch]:
         """Split entries into batches of at most ``batch_bytes``. A larger entry gets a batch of its own."""
         batch: list[bytes] = []
         size = 0
         for entry in entries:
             if batch and size + len(entry) > self._batch_bytes:
-                yield self._form(batch)
+                yield self._batch_class(batch)
                 batch, size = [], 0
             batch.append(entry)
             size += len(entry)
-        yield self._form(batch)
+        yield self._batch_class(batch)
 
-    def _deliver(self, batch: Lines, deadline: float) -> None:
+    def _deliver(self, batch: JsonLinesBatch, deadline: float) -> None:
         """Send a batch, retrying until all of it is accepted. Raises OSError if it is rejected or ``deadline`` would
         pass.
         """
-        backoff = _FIRST_PAUSE
-        while batch.left:
+        backoff = _INITIAL_BACKOFF_SECONDS
+        while batch.pending:
             retry_after = 0.0
             try:
                 status, retry_after, response_body = self._post(batch.body())
@@ -100,15 +100,15 @@ class HttpDevice:
                 problem = getattr(failure, "strerror", None) or str(failure) or type(failure).__name__
             else:
                 if 200 <= status < 300:
-                    problem = batch.accepted(response_body)
-                elif status in AGAIN:
+                    problem = batch.handle_response(response_body)
+                elif status in RETRYABLE_STATUSES:
                     problem = f"the collector answers {status}"
-                elif status == 413 and len(batch.left) > 1:  # a proxy has a lower limit than batch_bytes
-                    half = len(batch.left) // 2
-                    self._deliver(self._form(batch.left[:half]), deadline)
-                    batch, problem = self._form(batch.left[half:]), ""
+                elif status == 413 and len(batch.pending) > 1:  # a proxy has a lower limit than batch_bytes
+                    half = len(batch.pending) // 2
+                    self._deliver(self._batch_class(batch.pending[:half]), deadline)
+                    batch, problem = self._batch_class(batch.pending[half:]), ""
                 else:
-                    raise Refused(f"the collector answers {status}")
+                    raise EntryRejected(f"the collector answers {status}")
             if problem:
                 wait = max(backoff, retry_after)
                 if time.monotonic() + wait >= deadline or self._closing.wait(wait):
@@ -121,7 +121,7 @@ class HttpDevice:
         target = urllib.parse.urlunsplit(("", "", self._uri.path or "/", self._uri.query, ""))
         connection.request("POST", target, body, dict(self._headers))
         response = connection.getresponse()
-        text = response.read(_ANSWER)
+        text = response.read(_MAX_RESPONSE_BYTES)
         if not response.isclosed():
             self.close_connection()  # the response is too long
         retry_after = response.getheader("Retry-After", "")
@@ -130,9 +130,9 @@ class HttpDevice:
     def _connect(self) -> http.client.HTTPConnection:
         host, port = self._uri.hostname or "", self._uri.port
         if self._context is not None:
-            self._connection = http.client.HTTPSConnection(host, port, timeout=self._seconds, context=self._context)
+            self._connection = http.client.HTTPSConnection(host, port, timeout=self._timeout, context=self._context)
         else:
-            self._connection = http.client.HTTPConnection(host, port, timeout=self._seconds)
+            self._connection = http.client.HTTPConnection(host, port, timeout=self._timeout)
         return self._connection
 
     def close_connection(self) -> None:
@@ -146,7 +146,7 @@ class HttpDevice:
         self.close_connection()
 
 
-def _headers(text: str) -> dict[str, str]:
+def _parse_headers(text: str) -> dict[str, str]:
     """Parse a JSON object of header names, each with a value or a list of values."""
     if not text:
         return {}

@@ -22,33 +22,33 @@ def dumps(entry: Mapping[str, Any]) -> bytes:
     while stack:
         name, value = stack.pop()
         match value:
-            case _End():
+            case _ClosingTag():
                 parts.append(value)
             case None:
                 parts.append(f"<json:null{name} />")
             case bool():
                 parts.append(f"<json:boolean{name}>{'true' if value else 'false'}</json:boolean>")
             case str():
-                parts.append(f"<json:string{name}>{_escaped(value)}</json:string>")
+                parts.append(f"<json:string{name}>{_escape_xml(value)}</json:string>")
             case Mapping():
                 parts.append(f"<json:object{name}>")
-                stack += [("", _End("</json:object>")), *_fields(value)]
+                stack += [("", _ClosingTag("</json:object>")), *_fields(value)]
             case list():
                 parts.append(f"<json:array{name}>")
-                stack += [("", _End("</json:array>")), *(("", item) for item in reversed(value))]
+                stack += [("", _ClosingTag("</json:array>")), *(("", item) for item in reversed(value))]
             case _:
                 parts.append(f"<json:number{name}>{jsontext.dumps(value).decode()}</json:number>")
     return "".join(parts).encode()
 
 
-class _End(str):
+class _ClosingTag(str):
     """A closing tag on the stack, as opposed to a string value."""
 
 
 def _fields(values: Mapping[str, Any]) -> list[tuple[str, Any]]:
     """Return the XML ``name`` attribute and the value of each field, in reverse order of name for use as a stack."""
-    return [(f' name="{_escaped(name)}"' if name else "", values[name]) for name in sorted(values, reverse=True)]
+    return [(f' name="{_escape_xml(name)}"' if name else "", values[name]) for name in sorted(values, reverse=True)]
 
 
-def _escaped(text: str) -> str:
+def _escape_xml(text: str) -> str:
     return _SPECIAL.sub(lambda match: _REFERENCES.get(match[0], "\ufffd"), text)

@@ -10,7 +10,7 @@ from ...framework.wire import parse_bool, parse_duration
 
 _log = logging.getLogger(__name__)
 
-COMMON = ("log_raw", "hmac_accessor", "elide_list_responses", "prefix", "filter", "exclude", "format")
+COMMON_OPTIONS = ("log_raw", "hmac_accessor", "elide_list_responses", "prefix", "filter", "exclude", "format")
 """Options that every device has. The device itself reads the others."""
 
 
@@ -18,7 +18,7 @@ class Options:
     """Reads the options of an audit device. Every getter raises InvalidRequest for an invalid value."""
 
     def __init__(self, values: Mapping[str, str]) -> None:
-        self._given = values
+        self._values = values
         self._read: set[str] = set()
         self.ignored: list[str] = []
         """The options that the device does not support. Available after ``finish``."""
@@ -28,7 +28,7 @@ class Options:
         None.
         """
         self._read |= {name, *aliases}
-        value = next((self._given[key] for key in (name, *aliases) if self._given.get(key)), default)
+        value = next((self._values[key] for key in (name, *aliases) if self._values.get(key)), default)
         if value is None:
             raise InvalidRequest(f"{name} is required")
         if choices and value not in choices:
@@ -56,7 +56,7 @@ class Options:
             raise InvalidRequest(f"{name}: {error}") from None
         return min(value, most)
 
-    def natural(self, name: str, default: int, *, base: int = 10) -> int:
+    def unsigned_int(self, name: str, default: int, *, base: int = 10) -> int:
         """Return a non-negative integer option, parsed in ``base``."""
         text = self.text(name)
         try:
@@ -69,6 +69,6 @@ class Options:
 
     def finish(self) -> None:
         """Find options that were never read, and log a warning about them."""
-        self.ignored = sorted(self._given.keys() - self._read - set(COMMON))
+        self.ignored = sorted(self._values.keys() - self._read - set(COMMON_OPTIONS))
         if self.ignored:
             _log.warning("an audit device has unknown options, which are ignored: %s", ", ".join(self.ignored)[:200])

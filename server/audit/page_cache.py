@@ -12,7 +12,7 @@ from contextlib import suppress
 from threading import Thread
 from typing import Final
 
-KEPT: Final = 16 << 20
+CACHED_TAIL_BYTES: Final = 16 << 20
 """This many bytes at the end of a log stay cached, for tools that tail the log."""
 
 
@@ -22,15 +22,15 @@ def trim(log: str) -> None:
     Call it whenever the log has grown by ``CACHED_TAIL_BYTES``.
     """
     with suppress(RuntimeError):  # there are too many threads
-        Thread(target=_drop, args=(log,), name="audit cache", daemon=True).start()
+        Thread(target=_drop_old_pages, args=(log,), name="audit cache", daemon=True).start()
 
 
-def _drop(log: str) -> None:
+def _drop_old_pages(log: str) -> None:
     """Advise the kernel to drop the pages before the log's tail.
 
     The kernel drops only clean pages and merely starts writing back the others, so successive ranges overlap.
     """
     with suppress(OSError), open(os.open(log, os.O_WRONLY | os.O_NONBLOCK), "ab", buffering=0) as file:
-        if sys.platform == "linux" and (end := file.tell() - KEPT) > 0:
-            start = max(0, end - 3 * KEPT)
+        if sys.platform == "linux" and (end := file.tell() - CACHED_TAIL_BYTES) > 0:
+            start = max(0, end - 3 * CACHED_TAIL_BYTES)
             os.posix_fadvise(file.fileno(), start, end - start, os.POSIX_FADV_DONTNEED)

@@ -20,13 +20,13 @@ if TYPE_CHECKING:
     from ..mounts.mounts import Mount
     from ..namespaces.tenant import Tenant
     from ..policy import Decision
-    from ..requests.request import CoreRequest, Incoming
+    from ..requests.request import CoreRequest, LogicalRequest
     from ..tokens.tokens import TokenEntry
-    from .channel import Group
+    from .channel import WriteGroup
 
 
-_READS: Final = frozenset({"read", "list", "scan"})
-_LONG: Final = 32 << 10  # bytes of JSON; hashing 2,000 values of 16 bytes takes 4 ms
+_READ_OPERATIONS: Final = frozenset({"read", "list", "scan"})
+_LARGE_DATA_BYTES: Final = 32 << 10  # bytes of JSON; hashing 2,000 values of 16 bytes takes 4 ms
 Entries = tuple[bytes, bytes]
 """The request entry and the response entry. Each is empty if it is not due, or if the device filters it out."""
 
@@ -55,9 +55,9 @@ class Recorder(Protocol):
     def closed(self) -> bool: ...
     @property
     def headers(self) -> Mapping[str, bool]: ...
-    def turn(self) -> object: ...
-    def post(self, record: Record) -> None: ...
-    async def recorded(self, record: Record) -> None: ...
+    def current_batch(self) -> object: ...
+    def enqueue(self, record: Record) -> None: ...
+    async def write_and_wait(self, record: Record) -> None: ...
 
 
 @dataclass(slots=True, eq=False)
@@ -65,85 +65,85 @@ class Record:
     """The audit data of one request. The pipeline fills it in, and the audit entries are formatted from it."""
 
     _broker: Recorder
-    incoming: Incoming
+    incoming: LogicalRequest
     _tenant: Tenant
     op: str
     namespace: Namespace
-    _placed: bool = False  # whether the mount and the namespace have been resolved
+    _mount_resolved: bool = False  # whether the mount and the namespace have been resolved
     mount: Mount | None = None
     token: TokenEntry | None = None
     decision: Decision | None = None
-    began: float = 0.0  # when the handler started, in seconds since the epoch
+    started_at: float = 0.0  # when the handler started, in seconds since the epoch
     response: Response | None = None
     error: CaveauError | None = None  # instead of a response
-    gone: bool = False  # whether the request ended with neither a response nor an error
-    given: TokenEntry | None = None  # the token in the response
+    aborted: bool = False  # whether the request ended with neither a response nor an error
+    issued_token: TokenEntry | None = None  # the token in the response
     data_json: bytes = b""  # the serialized response data, if it is small
-    texts: dict[object, tuple[Frame, bytes]] | None = (
+    request_fragments: dict[object, tuple[Frame, bytes]] | None = (
         None  # by formatter: the request's JSON, kept for the response entry
     )
     lines: dict[object, Entries] | None = None  # by formatter, if they were formatted in advance
-    asked: list[Group] | None = None  # the write groups of the request entry, once it is queued
-    answered: list[Group] | None = None  # the write groups of the response entry
+    request_groups: list[WriteGroup] | None = None  # the write groups of the request entry, once it is queued
+    response_groups: list[WriteGroup] | None = None  # the write groups of the response entry
 
     @classmethod
-    def of_the_first_device(cls, broker: Recorder, req: CoreRequest) -> Record:
+    def for_first_device(cls, broker: Recorder, req: CoreRequest) -> Record:
         """Create the record for the request that enables the first audit device.
 
         No device existed when the request arrived, so only its response is audited.
         """
         record = cls(broker, req.incoming, req.tenant, req.op, req.tenant.namespace)
-        record.found(req, req.permissions.allow(req.op, req.acl_path))
-        record.asked = []
+        record.set_routing(req, req.permissions.allow(req.op, req.acl_path))
+        record.request_groups = []
         return record
 
     # Methods for the pipeline
 
-    def found(self, req: CoreRequest, decision: Decision | None) -> None:
+    def set_routing(self, req: CoreRequest, decision: Decision | None) -> None:
         """Record the token, policy decision, operation, mount and namespace of a routed request."""
         self.token, self.decision, self.op, self.mount = req.token, decision, req.op, req.mount
-        self.namespace, self._placed = req.tenant.namespace, True
+        self.namespace, self._mount_resolved = req.tenant.namespace, True
 
-    def begins(self, req: CoreRequest, decision: Decision | None, *, changes: bool) -> bool:
+    def begin_handler(self, req: CoreRequest, decision: Decision | None, *, changes: bool) -> bool:
         """Mark the start of the handler. Returns whether the caller must first await ``write_and_wait``.
 
         That is required if the request ``changes`` state. For a read, both entries are written together with the
         response.
         """
-        self.found(req, decision)
-        if self.asked is not None:  # the handler is being retried
+        self.set_routing(req, decision)
+        if self.request_groups is not None:  # the handler is being retried
             return False
-        self.began = self._tenant.clock.time()
+        self.started_at = self._tenant.clock.time()
         changes = changes and self.incoming.path != "sys/seal"  # sealing must work even if all devices fail
-        if not changes and self.op not in _READS:
+        if not changes and self.op not in _READ_OPERATIONS:
             if self.incoming.large:  # its entry is formatted in a thread, by ``write_and_wait``
                 return True
-            self._post()
+            self._enqueue()
         return changes
 
-    def recorded(self) -> Awaitable[None]:
+    def write_and_wait(self) -> Awaitable[None]:
         """Write the outstanding entries and wait until a device has recorded them. Raises AuditFailed if none could."""
-        return self._broker.recorded(self)
+        return self._broker.write_and_wait(self)
 
-    def broken_off(self) -> None:
+    def mark_aborted(self) -> None:
         """Queue the request entry of a request that ended without a response, unless it is already queued."""
-        if self.asked is None and not self.ended and not self._broker.closed:
-            self.gone = True
-            self._post()
+        if self.request_groups is None and not self.ended and not self._broker.closed:
+            self.aborted = True
+            self._enqueue()
 
-    def _post(self) -> None:
+    def _enqueue(self) -> None:
         """Queue the outstanding entries and schedule a flush, without waiting for it."""
-        self._broker.turn()
-        self._broker.post(self)
+        self._broker.current_batch()
+        self._broker.enqueue(self)
 
-    def place(self) -> None:
+    def resolve_mount(self) -> None:
         """Resolve the mount and the namespace of a request that failed before it was routed."""
-        if self._placed:
+        if self._mount_resolved:
             return
         incoming, tenant = self.incoming, self._tenant
         match = None if incoming.namespace else tenant.router.match(incoming.path)
         self.mount = match[0] if match else None
-        self.namespace = tenant.namespaces.at(incoming.namespace) or tenant.namespace
+        self.namespace = tenant.namespaces.by_path(incoming.namespace) or tenant.namespace
 
     # Data for the entries
 
@@ -154,14 +154,20 @@ class Record:
         """
         if self.incoming.large:
             return True
-        data = self.response.data if self.response is not None else self.incoming.data if self.asked is None else None
+        data = (
+            self.response.data
+            if self.response is not None
+            else self.incoming.data
+            if self.request_groups is None
+            else None
+        )
         try:
             text = orjson.dumps(data)  # negligible compared with hashing
         except TypeError:  # such as a very long number
             return False
-        if len(text) <= _LONG and self.response is not None:
+        if len(text) <= _LARGE_DATA_BYTES and self.response is not None:
             self.data_json = text
-        return len(text) > _LONG
+        return len(text) > _LARGE_DATA_BYTES
 
     @property
     def ended(self) -> bool:
@@ -169,9 +175,10 @@ class Record:
         return self.response is not None or self.error is not None
 
     @property
-    def refusal(self) -> CaveauError | None:
+    def rejection(self) -> CaveauError | None:
         """The error that prevented the handler from running, which the request entry shows."""
-        if self.began or isinstance(self.error, UnsupportedPath | UnsupportedOperation):  # Vault detects these later
+        # Vault detects these later
+        if self.started_at or isinstance(self.error, UnsupportedPath | UnsupportedOperation):
             return None
         return self.error
 

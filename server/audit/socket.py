@@ -12,15 +12,15 @@ from . import datagrams
 from .options import Options
 
 
-class SocketDevice(datagrams.Connected):
+class SocketDevice(datagrams.SocketDeviceBase):
     """Writes audit entries to a TCP, UDP or Unix socket.
 
     ``timeout`` applies separately to connecting and to writing. ``max_bytes`` limits the size of a datagram; with 0,
     only the system's limit applies.
     """
 
-    def __init__(self, kind: str, address: str, seconds: float, most: int = 0) -> None:
-        self._kind, self._address, self._seconds, self._most = kind, address, seconds, most
+    def __init__(self, kind: str, address: str, timeout: float, max_bytes: int = 0) -> None:
+        self._kind, self._address, self._timeout, self._max_bytes = kind, address, timeout, max_bytes
 
     @classmethod
     def from_options(cls, options: Options) -> Self:
@@ -33,28 +33,28 @@ class SocketDevice(datagrams.Connected):
             host_and_port(address)
         return cls(kind, address, timeout, max_bytes)
 
-    def open(self) -> None:
+    def start_networking(self) -> None:
         self.close()
         if self._kind == "unix":
-            self.connect([(socket.AF_UNIX, socket.SOCK_STREAM, self._address)], self._seconds)
+            self.connect([(socket.AF_UNIX, socket.SOCK_STREAM, self._address)], self._timeout)
         elif self._kind == "udp":
             addresses = socket.getaddrinfo(*host_and_port(self._address), type=socket.SOCK_DGRAM)
-            self.connect([(family, kind, address) for family, kind, _, _, address in addresses], self._seconds)
+            self.connect([(family, kind, address) for family, kind, _, _, address in addresses], self._timeout)
         else:
-            self._socket = socket.create_connection(host_and_port(self._address), self._seconds)
+            self._socket = socket.create_connection(host_and_port(self._address), self._timeout)
             self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
 
     def write(self, entries: Sequence[bytes]) -> None:
         """Send the entries, reconnecting once if the connection has failed. A timeout is not retried."""
-        if self._socket is None or self._is_gone(self._socket):
-            self.open()
+        if self._socket is None or self._is_peer_closed(self._socket):
+            self.start_networking()
         try:
             self._send(entries)
         except TimeoutError:
             self.close()  # part of a line may have been sent
             raise
         except OSError:
-            self.open()
+            self.start_networking()
             self._send(entries)
 
     def _send(self, entries: Sequence[bytes]) -> None:
@@ -62,14 +62,14 @@ class SocketDevice(datagrams.Connected):
         try:
             if self._kind == "udp":
                 for entry in entries:
-                    datagrams.send(self._socket.send, b"", entry.rstrip(b"\n"), b"\n", most=self._most)
+                    datagrams.send(self._socket.send, b"", entry.rstrip(b"\n"), b"\n", max_bytes=self._max_bytes)
             else:
                 self._socket.sendall(b"".join(entries))
         except OSError:
             self.close()
             raise
 
-    def _is_gone(self, peer: socket.socket) -> bool:
+    def _is_peer_closed(self, peer: socket.socket) -> bool:
         """Return whether the peer has closed the connection. Data written after that would be lost silently."""
         if self._kind == "udp":
             return False
@@ -81,7 +81,7 @@ class SocketDevice(datagrams.Connected):
         except OSError:
             return True
         finally:
-            peer.settimeout(self._seconds)
+            peer.settimeout(self._timeout)
 
 
 def host_and_port(address: str) -> tuple[str, int]:

@@ -17,21 +17,21 @@ _FACILITIES: Final = {
         ("KERN", "USER", "MAIL", "DAEMON", "AUTH", "SYSLOG", "LPR", "NEWS", "UUCP", "CRON", "AUTHPRIV", "FTP")
     )
 } | {f"LOCAL{number}": 16 + number for number in range(8)}  # fmt: skip
-_INFO: Final = 6
-_SOCKETS: Final = ("/dev/log", "/var/run/syslog", "/var/run/log")
-_SECONDS: Final = 2.0
+_SEVERITY_INFO: Final = 6
+_DEFAULT_SOCKETS: Final = ("/dev/log", "/var/run/syslog", "/var/run/log")
+_TIMEOUT_SECONDS: Final = 2.0
 
 
-class SyslogDevice(datagrams.Connected):
+class SyslogDevice(datagrams.SocketDeviceBase):
     """Sends each entry as one syslog message, or as several if it is long.
 
     ``address`` is the daemon's socket, or empty for the default. ``max_bytes`` limits the size of a message; with 0,
     only the system's limit applies.
     """
 
-    def __init__(self, facility: int, tag: str, address: str = "", most: int = 0) -> None:
-        self._head = f"<{facility << 3 | _INFO}>{tag}[{os.getpid()}]: ".encode()
-        self._address, self._most = address, most
+    def __init__(self, facility: int, tag: str, address: str = "", max_bytes: int = 0) -> None:
+        self._prefix = f"<{facility << 3 | _SEVERITY_INFO}>{tag}[{os.getpid()}]: ".encode()
+        self._address, self._max_bytes = address, max_bytes
 
     @classmethod
     def from_options(cls, options: Options) -> Self:
@@ -45,14 +45,16 @@ class SyslogDevice(datagrams.Connected):
             raise InvalidRequest("tag: at most 64 printable ASCII characters, no spaces, colons or brackets")
         return cls(_FACILITIES[facility], tag, address, max_bytes)
 
-    def open(self) -> None:
+    def start_networking(self) -> None:
         self.close()
-        address = self._address or next((path for path in _SOCKETS if Path(path).exists()), _SOCKETS[0])
-        self.connect([(socket.AF_UNIX, kind, address) for kind in (socket.SOCK_DGRAM, socket.SOCK_STREAM)], _SECONDS)
+        address = self._address or next((path for path in _DEFAULT_SOCKETS if Path(path).exists()), _DEFAULT_SOCKETS[0])
+        self.connect(
+            [(socket.AF_UNIX, kind, address) for kind in (socket.SOCK_DGRAM, socket.SOCK_STREAM)], _TIMEOUT_SECONDS
+        )
 
     def write(self, entries: Sequence[bytes]) -> None:
         if self._socket is None:
-            self.open()
+            self.start_networking()
         for entry in entries:
             text = entry.rstrip(b"\n")
             try:
@@ -60,10 +62,10 @@ class SyslogDevice(datagrams.Connected):
             except TimeoutError:
                 raise
             except OSError:
-                self.open()  # the daemon was restarted
+                self.start_networking()  # the daemon was restarted
                 self._send(text)
 
     def _send(self, text: bytes) -> None:
         assert self._socket is not None
         end = b"\0" if self._socket.type == socket.SOCK_STREAM else b""
-        datagrams.send(self._socket.sendall, self._head, text, end, most=self._most)
+        datagrams.send(self._socket.sendall, self._prefix, text, end, max_bytes=self._max_bytes)

@@ -21,25 +21,25 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from ...framework.certificates import alternative_names, builder, key_pem, new_key
 from ...framework.errors import InvalidRequest
-from ...framework.trust import present
+from ...framework.trust import load_certificate_chain
 from ..http.listeners import Listener
 
 _log = logging.getLogger(__name__)
 _ALPN = "acme-tls/1"
 _ACME_IDENTIFIER = x509.ObjectIdentifier("1.3.6.1.5.5.7.1.31")
-_PATH = "/.well-known/acme-challenge/"
-_SECONDS = 10.0  # timeout of a request
+_CHALLENGE_PATH = "/.well-known/acme-challenge/"
+_REQUEST_TIMEOUT_SECONDS = 10.0  # timeout of a request
 _DAY = datetime.timedelta(days=1)
 
 
-class Challenges:
+class ChallengeSolver:
     """Serves the ACME challenge responses for a listener's names. Create it with ``open``."""
 
     def __init__(self, listener: Listener, *, http: bool) -> None:
         self._listener = listener
         self._http = http
         self._tls = not listener.config.tls_acme_disable_alpn_challenge
-        self._answers: dict[str, str] = {}
+        self._key_authorizations: dict[str, str] = {}
 
     @classmethod
     @contextlib.asynccontextmanager
@@ -49,48 +49,48 @@ class Challenges:
         if not config.tls_acme_disable_http_challenge:
             host, port = config.tls_acme_challenge_host or None, config.tls_acme_http_challenge_port
             try:
-                server = await asyncio.start_server(self._answer, host, port)
+                server = await asyncio.start_server(self._serve_http_challenge, host, port)
                 self._http = True
             except OSError as error:
                 _log.info("port %d cannot be opened for http-01: %s", port, error.strerror or error)
         try:
             yield self
         finally:
-            listener.proof = None
+            listener.acme_challenge_context = None
             if server is not None:
                 server.close()
 
-    async def show(self, challenges: Mapping[str, str], name: str, thumbprint: str) -> str:
+    async def provision(self, challenges: Mapping[str, str], name: str, thumbprint: str) -> str:
         """Provision the response to one of the challenges for ``name``, and return the type of that challenge.
 
         ``challenges`` maps each offered type to its token. Raises InvalidRequest if none of them can be served.
         """
         if self._http and (token := challenges.get("http-01")):
-            self._answers[f"{_PATH}{token}"] = f"{token}.{thumbprint}"
+            self._key_authorizations[f"{_CHALLENGE_PATH}{token}"] = f"{token}.{thumbprint}"
             return "http-01"
         if self._tls and (token := challenges.get("tls-alpn-01")):
             digest = hashlib.sha256(f"{token}.{thumbprint}".encode()).digest()
-            self._listener.proof = await asyncio.to_thread(_context, name, digest)
+            self._listener.acme_challenge_context = await asyncio.to_thread(_create_alpn_context, name, digest)
             return "tls-alpn-01"
         raise InvalidRequest(
             f"{name} cannot be verified: the ACME server offers {', '.join(challenges)}; http-01 needs port "
             f"{self._listener.config.tls_acme_http_challenge_port}, and tls-alpn-01 port 443 to lead to the listener"
         )
 
-    async def _answer(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _serve_http_challenge(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Serve one http-01 request with the key authorization for its path, or with 404."""
         with contextlib.suppress(OSError, EOFError, TimeoutError, asyncio.LimitOverrunError, ValueError):
-            async with asyncio.timeout(_SECONDS):
+            async with asyncio.timeout(_REQUEST_TIMEOUT_SECONDS):
                 line, _, _ = (await reader.readuntil(b"\r\n\r\n")).partition(b"\r\n")
                 path = line.decode("ascii").partition(" ")[2].partition(" ")[0]
-                text = self._answers.get(path, "")
+                text = self._key_authorizations.get(path, "")
                 head = f"HTTP/1.1 {'200 OK' if text else '404 Not Found'}\r\nContent-Type: application/octet-stream\r\n"
                 writer.write(f"{head}Content-Length: {len(text)}\r\nConnection: close\r\n\r\n{text}".encode())
                 await writer.drain()
         writer.close()
 
 
-def _context(name: str, digest: bytes) -> ssl.SSLContext:
+def _create_alpn_context(name: str, digest: bytes) -> ssl.SSLContext:
     """Create a TLS context with the validation certificate for tls-alpn-01 (RFC 8737, section 3)."""
     key, now, subject = new_key(), datetime.datetime.now(datetime.UTC), x509.Name([])
     certificate = (
@@ -101,5 +101,5 @@ def _context(name: str, digest: bytes) -> ssl.SSLContext:
     )
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.set_alpn_protocols([_ALPN])
-    present(context, certificate.public_bytes(Encoding.PEM) + key_pem(key))
+    load_certificate_chain(context, certificate.public_bytes(Encoding.PEM) + key_pem(key))
     return context

@@ -15,25 +15,25 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding
 from jwt import get_algorithm_by_name
 
-from ...framework.base64text import for_url
+from ...framework.base64text import encode_urlsafe
 from ...framework.errors import CaveauError
 from ...framework.http_client import DEFAULT_MAX_BODY_BYTES, HttpClient, TransportError, read_body
 from ..config import ListenerConfig
-from .challenges import Challenges
-from .pair import Pair, Request
+from .challenges import ChallengeSolver
+from .pair import CertificatePair, CertificateRequest
 
 _ALG = "ES256"
-_SECONDS = 60.0  # timeout of a request
-_PATIENCE = 180.0  # for each order or authorization that is polled
-_PAUSE = 1.0
-_ATTEMPTS = 3  # each with a new nonce
+_REQUEST_TIMEOUT_SECONDS = 60.0  # timeout of a request
+_POLL_TIMEOUT_SECONDS = 180.0  # for each order or authorization that is polled
+_POLL_INTERVAL_SECONDS = 1.0
+_MAX_NONCE_ATTEMPTS = 3  # each with a new nonce
 
 
 class AcmeError(CaveauError):
     """The ACME server rejected the request, or did not respond."""
 
 
-class Client:
+class AcmeClient:
     """An ACME client for one account at the listener's ACME server. ``http`` verifies that server's certificate."""
 
     def __init__(self, http: HttpClient, listener: ListenerConfig, key: ec.EllipticCurvePrivateKey) -> None:
@@ -44,7 +44,7 @@ class Client:
         self._nonce = ""
         self._account = ""
 
-    async def obtain(self, solver: Challenges) -> Pair:
+    async def obtain(self, solver: ChallengeSolver) -> CertificatePair:
         """Order a certificate for the listener's names, solve the challenges and download it. Raises CaveauError on
         failure.
         """
@@ -56,12 +56,12 @@ class Client:
                 self._directory["newOrder"], {"identifiers": [*map(_identifier, names)]}
             )
             for url in order["authorizations"]:
-                await self._prove(url, solver)
-            request = await asyncio.to_thread(Request, names, self._listener.tls_acme_ca_directory)
-            csr = for_url(request.csr.public_bytes(Encoding.DER))
+                await self._authorize(url, solver)
+            request = await asyncio.to_thread(CertificateRequest, names, self._listener.tls_acme_ca_directory)
+            csr = encode_urlsafe(request.csr.public_bytes(Encoding.DER))
             await self._post(order["finalize"], {"csr": csr})
-            order = await self._wait(order_url, "processing")
-            return request.answered((await self._post(order["certificate"]))[1])
+            order = await self._poll(order_url, "processing")
+            return request.to_pair((await self._post(order["certificate"]))[1])
         except (KeyError, TypeError, ValueError) as error:
             raise AcmeError(f"the ACME server has sent an invalid answer: {type(error).__name__} {error}") from None
 
@@ -76,36 +76,36 @@ class Client:
             except binascii.Error:
                 raise AcmeError("tls_acme_eab_mac_key is not URL-safe base64") from None
             header = {"alg": "HS256", "kid": kid, "url": url}
-            account["externalAccountBinding"] = _signed(header, orjson.dumps(self._jwk), secret)
+            account["externalAccountBinding"] = _sign_jws(header, orjson.dumps(self._jwk), secret)
         self._account, _ = await self._post(url, account)
 
-    async def _prove(self, url: str, solver: Challenges) -> None:
+    async def _authorize(self, url: str, solver: ChallengeSolver) -> None:
         """Complete the authorization at ``url`` by solving one of its challenges, unless it is already valid."""
         _, authorization = await self._post(url)
         if authorization["status"] == "valid":
             return
         offered = {challenge["type"]: challenge for challenge in authorization["challenges"]}
-        thumbprint = for_url(hashlib.sha256(orjson.dumps(self._jwk)).digest())
+        thumbprint = encode_urlsafe(hashlib.sha256(orjson.dumps(self._jwk)).digest())
         tokens = {kind: challenge.get("token", "") for kind, challenge in offered.items()}
-        kind = await solver.show(tokens, authorization["identifier"]["value"], thumbprint)
+        kind = await solver.provision(tokens, authorization["identifier"]["value"], thumbprint)
         await self._post(offered[kind]["url"], {})
-        await self._wait(url, "pending")
+        await self._poll(url, "pending")
 
-    async def _wait(self, url: str, pending_status: str) -> dict[str, Any]:
+    async def _poll(self, url: str, pending_status: str) -> dict[str, Any]:
         """Poll ``url`` while its status is ``pending_status``, and return the final resource.
 
         Raises AcmeError on a timeout, or if the final status is not ``valid``.
         """
         try:
-            async with asyncio.timeout(_PATIENCE):
+            async with asyncio.timeout(_POLL_TIMEOUT_SECONDS):
                 # it is elsewhere
                 while (resource := (await self._post(url))[1])["status"] == pending_status:  # noqa: ASYNC110
-                    await asyncio.sleep(_PAUSE)
+                    await asyncio.sleep(_POLL_INTERVAL_SECONDS)
         except TimeoutError:
-            raise AcmeError(f"the ACME server has not finished within {_PATIENCE:.0f} seconds") from None
+            raise AcmeError(f"the ACME server has not finished within {_POLL_TIMEOUT_SECONDS:.0f} seconds") from None
         if resource["status"] != "valid":
             reasons = [item.get("error") for item in (resource, *resource.get("challenges", ()))]
-            details = "; ".join(map(_reason, filter(None, reasons)))
+            details = "; ".join(map(_problem_reason, filter(None, reasons)))
             raise AcmeError(details or f"the ACME server reports the status {resource['status']}")
         return dict(resource)
 
@@ -116,14 +116,14 @@ class Client:
         """
         raw = b"" if payload is None else orjson.dumps(payload)
         key_header = {"kid": self._account} if self._account else {"jwk": self._jwk}
-        for attempt in range(_ATTEMPTS):
+        for attempt in range(_MAX_NONCE_ATTEMPTS):
             if not self._nonce:
                 await self._request("HEAD", self._directory["newNonce"])
             header = {"alg": _ALG, "nonce": self._nonce, "url": url, **key_header}
             try:
-                return await self._request("POST", url, orjson.dumps(_signed(header, raw, self._key)))
+                return await self._request("POST", url, orjson.dumps(_sign_jws(header, raw, self._key)))
             except _BadNonce:
-                if attempt + 1 == _ATTEMPTS:
+                if attempt + 1 == _MAX_NONCE_ATTEMPTS:
                     raise
         raise AssertionError
 
@@ -135,7 +135,9 @@ class Client:
         self._nonce = ""
         headers = {"Content-Type": "application/jose+json"} if body else {}
         try:
-            async with self._http.stream(method, url, headers=headers, body=body, timeout=_SECONDS) as response:
+            async with self._http.stream(
+                method, url, headers=headers, body=body, timeout=_REQUEST_TIMEOUT_SECONDS
+            ) as response:
                 self._nonce = response.headers.get("Replay-Nonce", "")
                 text = (await read_body(response, DEFAULT_MAX_BODY_BYTES)).decode()
         except TransportError as error:
@@ -144,7 +146,7 @@ class Client:
         if response.status >= 300:
             problem = {"type": f"status {response.status}", **(content if isinstance(content, dict) else {})}
             error_class = _BadNonce if str(problem.get("type")).endswith(":badNonce") else AcmeError
-            raise error_class(f"{url}: {_reason(problem)}")
+            raise error_class(f"{url}: {_problem_reason(problem)}")
         return response.headers.get("Location", ""), content
 
 
@@ -152,16 +154,16 @@ class _BadNonce(AcmeError):
     """The server has rejected the nonce. The request can be repeated with another one."""
 
 
-def _reason(problem: Mapping[str, Any]) -> str:
+def _problem_reason(problem: Mapping[str, Any]) -> str:
     """Return the reason given in a problem document (RFC 7807)."""
     return str(problem.get("detail") or problem.get("type"))
 
 
-def _signed(header: dict[str, Any], payload: bytes, key: Any) -> dict[str, str]:
+def _sign_jws(header: dict[str, Any], payload: bytes, key: Any) -> dict[str, str]:
     """Create a flattened JWS (RFC 7515, section 7.2.2)."""
-    protected, text = for_url(orjson.dumps(header)), for_url(payload)
+    protected, text = encode_urlsafe(orjson.dumps(header)), encode_urlsafe(payload)
     signature = get_algorithm_by_name(header["alg"]).sign(f"{protected}.{text}".encode(), key)
-    return {"protected": protected, "payload": text, "signature": for_url(signature)}
+    return {"protected": protected, "payload": text, "signature": encode_urlsafe(signature)}
 
 
 def _identifier(name: str) -> dict[str, str]:

@@ -16,36 +16,38 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from ...framework import Response
 from ...framework.certificates import alternative_names
 from ...framework.errors import CaveauError, InvalidRequest, NotFound, Unavailable
-from ...framework.name_constraints import forbidden
+from ...framework.name_constraints import forbidden_names
 from ..mounts.layout import ROOT
 from ..mounts.mounts import Mount, Router
 from ..namespaces.tenant import Tenant
-from ..requests.request import Incoming, new_request_id
-from .pair import Pair, Request
+from ..requests.request import LogicalRequest, new_request_id
+from .pair import CertificatePair, CertificateRequest
 
-_SECONDS = 30 * 86400  # requested lifetime, if the issuer's certificate is valid that long
-_TOKEN_SECONDS = 60
-_FOLDER = f"{ROOT.prefix}sys/certificate/"
+_CERTIFICATE_TTL_SECONDS = 30 * 86400  # requested lifetime, if the issuer's certificate is valid that long
+_TOKEN_TTL_SECONDS = 60
+_STORAGE_PREFIX = f"{ROOT.prefix}sys/certificate/"
 
 
-async def obtain(tenant: Tenant | None, path: str, names: Sequence[str]) -> Pair:
+async def obtain(tenant: Tenant | None, path: str, names: Sequence[str]) -> CertificatePair:
     """Return the shared certificate for ``names``, or issue a new one from the mount at ``path`` if it is due.
 
     Raises CaveauError on failure, for example if the server is sealed, or if a standby would have to issue it.
     """
     if tenant is None:
         raise Unavailable("the server is sealed")
-    key = _FOLDER + hashlib.sha256("\n".join(sorted(names)).encode()).hexdigest()
+    key = _STORAGE_PREFIX + hashlib.sha256("\n".join(sorted(names)).encode()).hexdigest()
     if (shared := await tenant.store.get(key)) is not None:
-        pair = Pair(shared)
-        if pair.renewal(names, path) > tenant.clock.time() and not await is_refused(tenant, path, pair):
+        pair = CertificatePair(shared)
+        if pair.renewal_time(names, path) > tenant.clock.time() and not await is_rejected_by_clients(
+            tenant, path, pair
+        ):
             return pair
     if not tenant.namespaces.active:
         raise Unavailable("the active node has not issued one yet")
-    return await _sign(tenant, path, await asyncio.to_thread(Request, names, path), key)
+    return await _sign(tenant, path, await asyncio.to_thread(CertificateRequest, names, path), key)
 
 
-async def possible(tenant: Tenant | None, path: str, names: Sequence[str]) -> Sequence[str]:
+async def permitted_names(tenant: Tenant | None, path: str, names: Sequence[str]) -> Sequence[str]:
     """Return the ``names`` that the name constraints of the mount's issuer permit.
 
     All names are returned if none is permitted or the issuer is unknown. Filtering matters after a restore on a machine
@@ -55,20 +57,20 @@ async def possible(tenant: Tenant | None, path: str, names: Sequence[str]) -> Se
         return names
     try:
         issuer = x509.load_pem_x509_certificate(
-            (await _mount(tenant.router, path).ask(tenant.store, "read", "ca/pem")).body or b""
+            (await _get_mount(tenant.router, path).call_engine(tenant.store, "read", "ca/pem")).body or b""
         )
         constraints = issuer.extensions.get_extension_for_class(x509.NameConstraints).value
     except (CaveauError, ValueError, x509.ExtensionNotFound):
         return names
-    return [name for name in names if not forbidden(_kinds(name), constraints)] or names
+    return [name for name in names if not forbidden_names(_names_by_type(name), constraints)] or names
 
 
-def _kinds(name: str) -> dict[type[x509.GeneralName], list[Any]]:
+def _names_by_type(name: str) -> dict[type[x509.GeneralName], list[Any]]:
     """Return ``name`` keyed by its X.509 general name type, as the name constraints check expects."""
     return {type(general_name): [general_name.value] for general_name in alternative_names([name])}
 
 
-async def is_refused(tenant: Tenant | None, path: str, pair: Pair) -> bool:
+async def is_rejected_by_clients(tenant: Tenant | None, path: str, pair: CertificatePair) -> bool:
     """Return whether clients would reject a certificate that the mount at ``path`` issued.
 
     They would if it was revoked, if its issuer was replaced, or if it is not valid yet because the clock was ahead when
@@ -81,7 +83,7 @@ async def is_refused(tenant: Tenant | None, path: str, pair: Pair) -> bool:
     number = pair.certificate.serial_number
     serial = number.to_bytes((number.bit_length() + 7) // 8).hex(":")
     try:
-        call_mount = partial(_mount(tenant.router, path).ask, tenant.store)
+        call_mount = partial(_get_mount(tenant.router, path).call_engine, tenant.store)
         with contextlib.suppress(NotFound):  # the mount has been replaced
             if (await call_mount("read", f"cert/{serial}")).data["revocation_time"]:
                 return True
@@ -89,10 +91,10 @@ async def is_refused(tenant: Tenant | None, path: str, pair: Pair) -> bool:
         issuers = [(await call_mount("read", f"issuer/{issuer_id}/pem")).body or b"" for issuer_id in ids]
     except CaveauError:
         return False
-    return not any(_signed(x509.load_pem_x509_certificate(issuer_pem), pair.certificate) for issuer_pem in issuers)
+    return not any(_has_issued(x509.load_pem_x509_certificate(issuer_pem), pair.certificate) for issuer_pem in issuers)
 
 
-def _signed(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
+def _has_issued(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
     try:
         certificate.verify_directly_issued_by(issuer)
     except (InvalidSignature, ValueError, TypeError):
@@ -100,7 +102,7 @@ def _signed(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
     return True
 
 
-def _mount(router: Router, path: str) -> Mount:
+def _get_mount(router: Router, path: str) -> Mount:
     """Return the mount at ``path``. Raises InvalidRequest if there is none."""
     mount_point = f"{path.strip('/')}/"
     if (mount := router.get(mount_point)) is None:
@@ -108,30 +110,30 @@ def _mount(router: Router, path: str) -> Mount:
     return mount
 
 
-async def _sign(tenant: Tenant, path: str, request: Request, key: str) -> Pair:
+async def _sign(tenant: Tenant, path: str, request: CertificateRequest, key: str) -> CertificatePair:
     """Have the mount sign a CSR through the normal request pipeline, so that the request is audited.
 
     The certificate and its key are stored at ``key`` in the same transaction.
     """
-    mount = _mount(tenant.router, path)
-    if not (issuer := (await mount.ask(tenant.store, "read", "ca/pem")).body):
+    mount = _get_mount(tenant.router, path)
+    if not (issuer := (await mount.call_engine(tenant.store, "read", "ca/pem")).body):
         raise InvalidRequest(f"{mount.point} has no issuer yet")
     issuer_ttl = x509.load_pem_x509_certificate(issuer).not_valid_after_utc.timestamp() - tenant.clock.time()
     if issuer_ttl <= 0:
         raise InvalidRequest(f"the default issuer of {mount.point} has expired: create another one")
     csr = request.csr.public_bytes(Encoding.PEM).decode()
-    incoming = Incoming(
+    incoming = LogicalRequest(
         new_request_id(),
         "update",
         f"{mount.point}sign-verbatim",
-        token=await tenant.own_token("certificate", _TOKEN_SECONDS),
-        data={"csr": csr, "ttl": int(min(issuer_ttl, _SECONDS))},
+        token=await tenant.create_internal_token("certificate", _TOKEN_TTL_SECONDS),
+        data={"csr": csr, "ttl": int(min(issuer_ttl, _CERTIFICATE_TTL_SECONDS))},
         remote_address="127.0.0.1",
-        also_store=lambda view, response: view.put(key, _answered(request, response).pem),
+        also_store=lambda view, response: view.put(key, _pair_from_response(request, response).pem),
     )
-    return _answered(request, await tenant.hooks.handle(incoming))
+    return _pair_from_response(request, await tenant.hooks.handle(incoming))
 
 
-def _answered(request: Request, response: Response) -> Pair:
+def _pair_from_response(request: CertificateRequest, response: Response) -> CertificatePair:
     """Combine the request's key with the certificate and CA chain from the mount's response."""
-    return request.answered("\n".join((response.data["certificate"], *response.data.get("ca_chain", ()))))
+    return request.to_pair("\n".join((response.data["certificate"], *response.data.get("ca_chain", ()))))

@@ -17,15 +17,15 @@ from ...framework.files import write_private
 from ...framework.records import dataclass
 from ..config import ConfigError, ListenerConfig
 
-_SOURCE = b"tls_acme_ca_directory: "
-_TEMPORARY = "Caveau temporary certificate"
+_SOURCE_PREFIX = b"tls_acme_ca_directory: "
+_TEMPORARY_COMMON_NAME = "Caveau temporary certificate"
 _RENEW_AFTER = 2 / 3  # fraction of the certificate's lifetime
-_LONGEST_CN = 64
+_MAX_COMMON_NAME_LENGTH = 64
 _YEAR = datetime.timedelta(days=365)
 
 
 @dataclass(frozen=True, slots=True)
-class Pair:
+class CertificatePair:
     """A certificate, its chain and its private key, as PEM."""
 
     pem: bytes
@@ -46,26 +46,26 @@ class Pair:
     @property
     def is_temporary(self) -> bool:
         """Whether this is a self-signed certificate, which the server uses until it gets another one."""
-        return self.certificate.issuer == common_name(_TEMPORARY)
+        return self.certificate.issuer == common_name(_TEMPORARY_COMMON_NAME)
 
     @property
     def was_requested(self) -> bool:
         """Whether Caveau requested this certificate, as opposed to one that an operator put in its place."""
-        return self.pem.startswith(_SOURCE)
+        return self.pem.startswith(_SOURCE_PREFIX)
 
     @property
     def fingerprint(self) -> str:
         """The SHA-256 fingerprint, in the format of ``openssl x509 -fingerprint -sha256``."""
         return self.certificate.fingerprint(hashes.SHA256()).hex(":").upper()
 
-    def renewal(self, names: Sequence[str], directory: str) -> float:
+    def renewal_time(self, names: Sequence[str], directory: str) -> float:
         """Return when the certificate is due for renewal, in seconds since the epoch.
 
         Returns 0 (immediately) if it is temporary, does not cover all ``names``, or came from a different
         ``directory``.
         """
         source = self.pem.partition(b"\n")[0]
-        if source.startswith(_SOURCE) and source != _source(directory):
+        if source.startswith(_SOURCE_PREFIX) and source != _source_line(directory):
             return 0.0
         certificate = self.certificate
         try:
@@ -87,12 +87,12 @@ def write(path: str | Path, pem: bytes) -> None:
     write_private(Path(path), pem)
 
 
-def _source(directory: str) -> bytes:
+def _source_line(directory: str) -> bytes:
     """Return the first line of a pair's file, which records the ACME directory or mount that issued it."""
-    return _SOURCE + directory.strip("/").encode()
+    return _SOURCE_PREFIX + directory.strip("/").encode()
 
 
-class Request:
+class CertificateRequest:
     """A new key and a certificate signing request for ``names``. ``directory`` is the ACME directory or mount to sign
     it.
     """
@@ -100,7 +100,7 @@ class Request:
     def __init__(self, names: Sequence[str], directory: str) -> None:
         self._directory = directory
         self._key = new_key()
-        common = common_name(names[0]) if len(names[0]) <= _LONGEST_CN else x509.Name([])
+        common = common_name(names[0]) if len(names[0]) <= _MAX_COMMON_NAME_LENGTH else x509.Name([])
         self.csr = (
             x509.CertificateSigningRequestBuilder()
             .subject_name(common)
@@ -109,21 +109,21 @@ class Request:
             .sign(self._key, hashes.SHA256())
         )
 
-    def answered(self, chain: str) -> Pair:
+    def to_pair(self, chain: str) -> CertificatePair:
         """Combine the key with the issued PEM ``chain``. Raises ValueError if the certificate is for a different
         key.
         """
         if x509.load_pem_x509_certificate(chain.encode()).public_key() != self._key.public_key():
             raise ValueError("the certificate is not for the key that was sent")
-        return Pair(b"\n".join([_source(self._directory), chain.strip().encode(), key_pem(self._key)]))
+        return CertificatePair(b"\n".join([_source_line(self._directory), chain.strip().encode(), key_pem(self._key)]))
 
 
-def provide(listener: ListenerConfig) -> Pair:
+def load_or_create_pair(listener: ListenerConfig) -> CertificatePair:
     """Load a listener's certificate, or create and store a temporary one. Raises ConfigError if it cannot be
     written.
     """
-    if (pair := Pair.read(listener.tls_cert_file)) is None:
-        pair = _temporary(listener.tls_acme_domains)
+    if (pair := CertificatePair.read(listener.tls_cert_file)) is None:
+        pair = _create_temporary_pair(listener.tls_acme_domains)
         try:
             write(listener.tls_cert_file, pair.pem)
         except OSError as error:
@@ -135,12 +135,12 @@ def provide(listener: ListenerConfig) -> Pair:
     return pair
 
 
-def _temporary(names: Sequence[str]) -> Pair:
+def _create_temporary_pair(names: Sequence[str]) -> CertificatePair:
     """Create a self-signed certificate for ``names``."""
-    key, now, name = new_key(), datetime.datetime.now(datetime.UTC), common_name(_TEMPORARY)
+    key, now, name = new_key(), datetime.datetime.now(datetime.UTC), common_name(_TEMPORARY_COMMON_NAME)
     certificate = (
         builder(name, name, key.public_key(), now, now + _YEAR)
         .add_extension(alternative_names(names), critical=False)
         .sign(key, hashes.SHA256())
     )
-    return Pair(certificate.public_bytes(Encoding.PEM) + key_pem(key))
+    return CertificatePair(certificate.public_bytes(Encoding.PEM) + key_pem(key))

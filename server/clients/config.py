@@ -23,6 +23,6 @@ class ClientCounting(StoredRecord):
     retention_months: int = 48
 
     @property
-    def on(self) -> bool:
+    def is_enabled(self) -> bool:
         """Whether clients are counted."""
         return self.enabled == "enable"

@@ -16,24 +16,24 @@ from typing import Final
 
 from ...framework import tasks
 from ...framework.errors import CaveauError, NeedsLeader, NotFound, PermissionDenied
-from ...storage.store import ATTEMPTS
+from ...storage.store import MAX_ATTEMPTS
 from ..mounts.layout import ROOT, Namespace
 from ..namespaces.namespaces import Namespaces
 from ..requests.wrapping import CONTROL_POLICY, WRAPPING_POLICY
 from ..tokens.entry import ROOT_POLICY, TokenEntry
 from . import ledger
 from .config import ClientCounting
-from .ledger import Client, Kind, later, month_of, start_of
+from .ledger import Client, Kind, add_months, month_of, start_of
 
 _log = logging.getLogger(__name__)
-_Who = tuple[str | tuple[str, ...], str]
+_ClientKey = tuple[str | tuple[str, ...], str]
 
-_SAVE_AFTER: Final = 2.0  # a longer delay batches more clients
-_FORGET_AFTER: Final = 86_400.0
-_FORGET_AGAIN: Final = 60.0  # after a failure
-_AT_ONCE: Final = 500  # clients per transaction
-_MOST: Final = 100_000
-_NOT_CLIENTS: Final = frozenset({ROOT_POLICY, WRAPPING_POLICY, CONTROL_POLICY})
+_SAVE_DELAY_SECONDS: Final = 2.0  # a longer delay batches more clients
+_PRUNE_INTERVAL_SECONDS: Final = 86_400.0
+_PRUNE_RETRY_SECONDS: Final = 60.0  # after a failure
+_BATCH_SIZE: Final = 500  # clients per transaction
+_CACHE_SIZE: Final = 100_000
+_EXCLUDED_POLICIES: Final = frozenset({ROOT_POLICY, WRAPPING_POLICY, CONTROL_POLICY})
 
 
 class ClientCounter:
@@ -41,106 +41,106 @@ class ClientCounter:
 
     def __init__(self, namespaces: Namespaces, current_config: Callable[[], ClientCounting]) -> None:
         self._namespaces, self._clock, self._current_config = namespaces, namespaces.clock, current_config
-        self._seen: set[_Who] = set()
-        self._ends = 0.0  # when the month ends, in seconds since the epoch
+        self._seen: set[_ClientKey] = set()
+        self._month_end = 0.0  # when the month ends, in seconds since the epoch
         # not stored yet; a token is paired with the request time
-        self._new: list[Client | tuple[TokenEntry, float]] = []
-        self._saving = asyncio.Lock()
+        self._pending: list[Client | tuple[TokenEntry, float]] = []
+        self._save_lock = asyncio.Lock()
         self._tasks = tasks.Group()
         if namespaces.active:
             namespaces.on_close.append(self._close)
-            self._tasks.begin(self._forget_regularly(), "forget clients")
+            self._tasks.spawn(self._prune_periodically(), "forget clients")
 
     @property
     def enabled(self) -> bool:
-        return self._current_config().on
+        return self._current_config().is_enabled
 
     async def _close(self) -> None:
         await self.save()
-        await tasks.end(*self._tasks)
+        await tasks.cancel_and_wait(*self._tasks)
 
-    def note(self, token: TokenEntry, *, here: bool = False) -> None:
+    def count_token(self, token: TokenEntry, *, local_only: bool = False) -> None:
         """Count the client of an authorized request.
 
         On a node that is not active, raises NeedsLeader if the client may be new, unless the request is ``local_only``
         and cannot be forwarded.
         """
         client_key = token.entity_id or token.policies, token.namespace
-        if client_key not in self._seen or self._clock.time() >= self._ends:
-            self._first(client_key, token, here=here)
+        if client_key not in self._seen or self._clock.time() >= self._month_end:
+            self._count_unseen(client_key, token, local_only=local_only)
 
-    def _first(self, client_key: _Who, token: TokenEntry, *, here: bool) -> None:
+    def _count_unseen(self, client_key: _ClientKey, token: TokenEntry, *, local_only: bool) -> None:
         """Handle a client that is not in this month's cache: queue it for storage, or raise NeedsLeader on a
         standby.
         """
         now, active = self._clock.time(), self._namespaces.active
-        if now >= self._ends or len(self._seen) >= _MOST:
+        if now >= self._month_end or len(self._seen) >= _CACHE_SIZE:
             self._seen.clear()
-            self._ends = start_of(later(month_of(now), 1))
-        if here and not active:
+            self._month_end = start_of(add_months(month_of(now), 1))
+        if local_only and not active:
             return
         self._seen.add(client_key)
-        if not _NOT_CLIENTS.isdisjoint(token.policies):
+        if not _EXCLUDED_POLICIES.isdisjoint(token.policies):
             return
         if not active:
             raise NeedsLeader
-        self._add((token, now))
+        self._enqueue((token, now))
 
-    def note_certificate(self, namespace: Namespace, accessor: str, names: Iterable[str]) -> None:
+    def count_acme_client(self, namespace: Namespace, accessor: str, names: Iterable[str]) -> None:
         """Count an ACME client, which has no token and is identified by its certificate's names. Call only on the
         active node.
         """
         digest, now = hashlib.sha256("\n".join(sorted(names)).encode()).digest(), self._clock.time()
         client_id = f"pki-acme.{b64encode(digest).decode()}"
-        self._add(Client(client_id, "pki-acme", namespace.id, accessor, now, now))
+        self._enqueue(Client(client_id, "pki-acme", namespace.id, accessor, now, now))
 
-    def _add(self, client: Client | tuple[TokenEntry, float]) -> None:
+    def _enqueue(self, client: Client | tuple[TokenEntry, float]) -> None:
         """Queue a client for storage, and schedule a save if the queue was empty."""
-        self._new.append(client)
-        if len(self._new) == 1:
-            self._tasks.begin(self._save_soon(), "store clients")
+        self._pending.append(client)
+        if len(self._pending) == 1:
+            self._tasks.spawn(self._save_soon(), "store clients")
 
     async def _save_soon(self) -> None:
-        await asyncio.sleep(_SAVE_AFTER)
+        await asyncio.sleep(_SAVE_DELAY_SECONDS)
         await self.save()
 
     async def save(self) -> None:
         """Store the queued clients in batches. If a batch fails, its clients are counted again on their next
         request.
         """
-        async with self._saving:
-            while self._new:
-                batch, self._new = self._new[:_AT_ONCE], self._new[_AT_ONCE:]
+        async with self._save_lock:
+            while self._pending:
+                batch, self._pending = self._pending[:_BATCH_SIZE], self._pending[_BATCH_SIZE:]
                 clients = [
-                    pending if isinstance(pending, Client) else await _client(self._namespaces, *pending)
+                    pending if isinstance(pending, Client) else await _client_from_token(self._namespaces, *pending)
                     for pending in batch
                 ]
                 try:
-                    await self._namespaces.store.run(ledger.add, ATTEMPTS, clients)
+                    await self._namespaces.store.run(ledger.add, MAX_ATTEMPTS, clients)
                 except CaveauError as error:  # this node is no longer active, or its disk is full
                     _log.warning("%d clients were not counted; their next requests are: %s", len(clients), error)
                     self._seen.clear()
 
-    async def forget(self) -> None:
+    async def prune(self) -> None:
         """Delete the client data that is older than the retention period."""
         months = self._current_config().retention_months
-        oldest = later(month_of(self._clock.time()), -months if months else 1)
-        await ledger.forget(self._namespaces.store, oldest)
+        oldest = add_months(month_of(self._clock.time()), -months if months else 1)
+        await ledger.prune(self._namespaces.store, oldest)
 
-    def forget_soon(self) -> None:
+    def schedule_prune(self) -> None:
         """Start deleting expired client data in the background."""
-        self._tasks.begin(self._forget(), "forget clients")
+        self._tasks.spawn(self._prune_with_retry(), "forget clients")
 
-    async def _forget(self) -> None:
-        await tasks.until_done(self.forget, "old counts of clients could not be deleted", _FORGET_AGAIN)
+    async def _prune_with_retry(self) -> None:
+        await tasks.retry_until_success(self.prune, "old counts of clients could not be deleted", _PRUNE_RETRY_SECONDS)
 
-    async def _forget_regularly(self) -> None:
+    async def _prune_periodically(self) -> None:
         while True:
-            await self._forget()
-            await asyncio.sleep(_FORGET_AFTER)
+            await self._prune_with_retry()
+            await asyncio.sleep(_PRUNE_INTERVAL_SECONDS)
 
 
-async def _client(namespaces: Namespaces, token: TokenEntry, time: float) -> Client:
+async def _client_from_token(namespaces: Namespaces, token: TokenEntry, time: float) -> Client:
     """Build the client record for a token, attributed to the auth mount that issued it."""
     accessor = ""
     with suppress(PermissionDenied, NotFound):  # the namespace was deleted in the meantime

@@ -14,20 +14,20 @@ from dataclasses import field, replace
 from datetime import UTC, datetime
 from typing import Final, Literal, NamedTuple
 
+from ...framework.cooperative_yield import CooperativeYield
 from ...framework.records import dataclass
-from ...framework.slices import Slices
 from ...framework.storage import ReadView, View
 from ...framework.stored_record import StoredRecord
-from ...storage.clearing import STEP
-from ...storage.store import ATTEMPTS, Store
+from ...storage.prefix_deletion import DELETE_BATCH_SIZE
+from ...storage.store import MAX_ATTEMPTS, Store
 
 Month = str
 """A calendar month in UTC, such as ``2026-01``. These strings sort chronologically."""
 Kind = Literal["entity", "non-entity-token", "pki-acme"]
 
-CLIENTS: Final = "core/clients/seen/"
-MONTHS: Final = "core/clients/months/"
-_PAGE: Final = 1000
+CLIENTS_PREFIX: Final = "core/clients/seen/"
+MONTHS_PREFIX: Final = "core/clients/months/"
+_PAGE_SIZE: Final = 1000
 
 
 class Client(NamedTuple):
@@ -50,11 +50,11 @@ class Group(NamedTuple):
     namespace: str
     accessor: str
     kind: Kind
-    before: Month
+    previous_month: Month
 
 
 @dataclass(frozen=True, slots=True)
-class _Seen(StoredRecord):
+class _ClientRecord(StoredRecord):
     """A stored client. ``months`` maps each active month to the accessor, token time and time of its first request."""
 
     id: str
@@ -74,9 +74,9 @@ async def add(view: View, clients: Iterable[Client]) -> None:
     """Count each client in the month of its activity, unless it is already counted for that month."""
     counts: dict[Month, Counter[Group]] = {}
     for client in clients:
-        month, key = month_of(client.time), CLIENTS + client.id.replace("/", "_")
+        month, key = month_of(client.time), CLIENTS_PREFIX + client.id.replace("/", "_")
         raw = await view.get(key)
-        seen = _Seen.load(raw) if raw else _Seen(client.id, client.kind, client.namespace)
+        seen = _ClientRecord.load(raw) if raw else _ClientRecord(client.id, client.kind, client.namespace)
         if month in seen.months:
             continue
         if month not in counts:
@@ -86,12 +86,12 @@ async def add(view: View, clients: Iterable[Client]) -> None:
         months = {**seen.months, month: (client.accessor, client.token_time, client.time)}
         view.put(key, replace(seen, months=months).dump())
     for month, groups in counts.items():
-        view.put(MONTHS + month, _Counts(tuple((*group, count) for group, count in groups.items())).dump())
+        view.put(MONTHS_PREFIX + month, _Counts(tuple((*group, count) for group, count in groups.items())).dump())
 
 
 async def read(view: ReadView, month: Month) -> Counter[Group]:
     """Return a month's client counts, by group."""
-    raw = await view.get(MONTHS + month)
+    raw = await view.get(MONTHS_PREFIX + month)
     if not raw:
         return Counter()
     return Counter({Group(*row[:4]): row[4] for row in _Counts.load(raw).groups})
@@ -99,42 +99,42 @@ async def read(view: ReadView, month: Month) -> Counter[Group]:
 
 async def months(view: ReadView) -> list[Month]:
     """Return the months that have counts, in order."""
-    return sorted(await view.list(MONTHS))
+    return sorted(await view.list(MONTHS_PREFIX))
 
 
-async def between(view: ReadView, first: Month, last: Month) -> AsyncIterator[Client]:
+async def clients_between(view: ReadView, first: Month, last: Month) -> AsyncIterator[Client]:
     """Yield each client that was active from ``first`` to ``last`` inclusive, with its first activity in that
     period.
     """
-    after, yielder = "", Slices()
-    while names := await view.list(CLIENTS, after, _PAGE):
+    after, yielder = "", CooperativeYield()
+    while names := await view.list(CLIENTS_PREFIX, after, _PAGE_SIZE):
         after = names[-1]
         for name in names:
-            if raw := await view.get(CLIENTS + name):  # it may have just been deleted
-                seen = _Seen.load(raw)
+            if raw := await view.get(CLIENTS_PREFIX + name):  # it may have just been deleted
+                seen = _ClientRecord.load(raw)
                 if active_months := [month for month in seen.months if first <= month <= last]:
                     yield Client(seen.id, seen.kind, seen.namespace, *seen.months[min(active_months)])
-            await yielder.next()
+            await yielder.maybe_yield()
 
 
-async def forget(store: Store, oldest: Month) -> None:
+async def prune(store: Store, oldest: Month) -> None:
     """Delete the counts of months before ``oldest``, and the clients that have not been active since then."""
     old = [month for month in await months(store) if month < oldest]
     after = ""
-    while old and (names := await store.list(CLIENTS, after, STEP)):
-        await store.run(_forget_clients, ATTEMPTS, names, oldest)
+    while old and (names := await store.list(CLIENTS_PREFIX, after, DELETE_BATCH_SIZE)):
+        await store.run(_prune_clients, MAX_ATTEMPTS, names, oldest)
         after = names[-1]
         await asyncio.sleep(0)
     if old:
-        await store.remove(*(MONTHS + month for month in old))
+        await store.remove(*(MONTHS_PREFIX + month for month in old))
 
 
-async def _forget_clients(txn: View, names: list[str], oldest: Month) -> None:
+async def _prune_clients(txn: View, names: list[str], oldest: Month) -> None:
     """Delete those of the named clients whose last activity was before ``oldest``."""
     for name in names:
-        raw = await txn.get(CLIENTS + name)
-        if raw and max(_Seen.load(raw).months) < oldest:
-            txn.delete(CLIENTS + name)
+        raw = await txn.get(CLIENTS_PREFIX + name)
+        if raw and max(_ClientRecord.load(raw).months) < oldest:
+            txn.delete(CLIENTS_PREFIX + name)
 
 
 def month_of(seconds: float) -> Month:
@@ -147,7 +147,7 @@ def start_of(month: Month) -> float:
     return datetime.fromisoformat(f"{month}-01T00:00:00+00:00").timestamp()
 
 
-def later(month: Month, months: int) -> Month:
+def add_months(month: Month, months: int) -> Month:
     """Return ``month`` shifted by a number of months, which may be negative."""
     number = max(12, int(month[:4]) * 12 + int(month[5:]) - 1 + months)
     return f"{number // 12:04}-{number % 12 + 1:02}"

@@ -26,55 +26,55 @@ class Report:
     def __init__(self, namespaces: Mapping[str, Namespace], origins: Mapping[str, MountEntry], limit: int = 0) -> None:
         self._namespaces, self._origins, self._limit = namespaces, origins, limit
 
-    def of_period(self, months: Mapping[Month, Counter[Group]]) -> dict[str, Any]:
+    def for_period(self, months: Mapping[Month, Counter[Group]]) -> dict[str, Any]:
         """Build the report for consecutive months. Each client counts once in the totals."""
         first = min(months, default="")
         new = {
-            month: Counter({group: count for group, count in groups.items() if group.before < first})
+            month: Counter({group: count for group, count in groups.items() if group.previous_month < first})
             for month, groups in months.items()
         }
         total = sum(new.values(), Counter[Group]())
         return {
             "by_namespace": self._by_namespace(total),
-            "total": counts(self._visible(total)),
-            "months": [self._month(month, months[month], new[month]) for month in sorted(months)],
+            "total": counts(self._filter_visible(total)),
+            "months": [self._month_entry(month, months[month], new[month]) for month in sorted(months)],
         }
 
-    def _month(self, month: Month, groups: Counter[Group], new: Counter[Group]) -> dict[str, Any]:
+    def _month_entry(self, month: Month, groups: Counter[Group], new: Counter[Group]) -> dict[str, Any]:
         """Build the report entry for one month, with all its clients and its new ones."""
         entry: dict[str, Any] = {"timestamp": rfc3339(start_of(month))}
         if not groups:
             return entry | {"counts": None, "namespaces": None, "new_clients": None}
-        return entry | self._part(groups) | {"new_clients": self._part(new)}
+        return entry | self._breakdown(groups) | {"new_clients": self._breakdown(new)}
 
-    def _part(self, groups: Counter[Group]) -> dict[str, Any]:
+    def _breakdown(self, groups: Counter[Group]) -> dict[str, Any]:
         """Return the total and the per-namespace counts of ``groups``."""
-        return {"counts": counts(self._visible(groups)), "namespaces": self._by_namespace(groups)}
+        return {"counts": counts(self._filter_visible(groups)), "namespaces": self._by_namespace(groups)}
 
-    def _visible(self, groups: Counter[Group]) -> Counter[Group]:
+    def _filter_visible(self, groups: Counter[Group]) -> Counter[Group]:
         """Return only the groups in namespaces that the report may include."""
         return Counter({group: count for group, count in groups.items() if group.namespace in self._namespaces})
 
     def _by_namespace(self, groups: Counter[Group]) -> list[dict[str, Any]]:
         """Break the counts down by namespace and mount, largest first, up to the namespace limit."""
         by_namespace: defaultdict[str, defaultdict[str, Counter[Group]]] = defaultdict(lambda: defaultdict(Counter))
-        for group, count in self._visible(groups).items():
+        for group, count in self._filter_visible(groups).items():
             by_namespace[group.namespace][group.accessor][group] += count
         entries = [
             {
                 "namespace_id": namespace_id,
                 "namespace_path": self._namespaces[namespace_id].path,
                 "counts": counts(sum(mounts.values(), Counter[Group]())),
-                "mounts": _most_first(
-                    self._mount(accessor) | {"counts": counts(mount_groups)}
+                "mounts": _sort_by_client_count(
+                    self._describe_mount(accessor) | {"counts": counts(mount_groups)}
                     for accessor, mount_groups in mounts.items()
                 ),
             }
             for namespace_id, mounts in by_namespace.items()
         ]
-        return _most_first(entries)[: self._limit or None]
+        return _sort_by_client_count(entries)[: self._limit or None]
 
-    def _mount(self, accessor: str) -> dict[str, str]:
+    def _describe_mount(self, accessor: str) -> dict[str, str]:
         """Return the path and type of a mount, or placeholders if it was deleted."""
         origin = self._origins.get(accessor)
         if origin is None:
@@ -82,7 +82,7 @@ class Report:
         return {"mount_path": origin.point, "mount_type": f"{origin.type}/"}
 
 
-def _most_first(parts: Iterable[dict[str, Any]]) -> list[dict[str, Any]]:
+def _sort_by_client_count(parts: Iterable[dict[str, Any]]) -> list[dict[str, Any]]:
     return sorted(parts, key=lambda part: -part["counts"]["clients"])
 
 

@@ -25,17 +25,17 @@ from ..config import split_address
 from ..seal.root_key import SHAMIR_KEY
 from . import proof
 from .local_node import LocalNode, MemberRecord
-from .proof import Answer
-from .settings import NODE
+from .proof import JoinRequest
+from .settings import NODE_ID_PATTERN
 
 if TYPE_CHECKING:
     from ..seal.unseal import SealCore
 
-NODES = "core/raft/node/"
+NODE_PREFIX = "core/raft/node/"
 """The storage prefix of the member records. The rest of the key is the node ID."""
-TOKENS = "core/raft/join-token/"
-_CHALLENGE_SECONDS = 600.0
-_CHALLENGES = 1000
+JOIN_TOKEN_PREFIX = "core/raft/join-token/"
+_CHALLENGE_TTL_SECONDS = 600.0
+_MAX_CHALLENGES = 1000
 
 
 class Admission:
@@ -44,20 +44,20 @@ class Admission:
     def __init__(self, cluster: LocalNode, seal: SealCore) -> None:
         self._cluster, self._seal = cluster, seal
         self._challenges: dict[str, tuple[float, bytes]] = {}  # by node: expiry and secret, oldest first
-        self._admitting = asyncio.Lock()  # otherwise concurrent requests could use one join token or one node ID
+        self._admit_lock = asyncio.Lock()  # otherwise concurrent requests could use one join token or one node ID
 
-    async def challenge(self, node: str) -> dict[str, Any]:
+    async def create_challenge(self, node: str) -> dict[str, Any]:
         """Create an encrypted challenge for a joining node, along with the seal configuration that it needs to collect
         key shares.
         """
-        self._cluster.check_leading()
-        if not NODE.fullmatch(node):
+        self._cluster.require_leader()
+        if not NODE_ID_PATTERN.fullmatch(node):
             raise InvalidRequest("server_id must be provided: up to 64 letters, digits, dots, dashes and underscores")
-        secret = os.urandom(proof.SECRET)
-        wrapped = await (await self._wrapping()).wrap(secret)
+        secret = os.urandom(proof.SECRET_BYTES)
+        wrapped = await (await self._challenge_seal()).wrap(secret)
         self._challenges.pop(node, None)
-        self._challenges[node] = self._cluster.clock.time() + _CHALLENGE_SECONDS, secret
-        if len(self._challenges) > _CHALLENGES:
+        self._challenges[node] = self._cluster.clock.time() + _CHALLENGE_TTL_SECONDS, secret
+        if len(self._challenges) > _MAX_CHALLENGES:
             # Anyone can request challenges, so rejecting new ones would let anyone keep real nodes from joining.
             del self._challenges[next(iter(self._challenges))]
         config = await self._seal.required_config()
@@ -75,27 +75,27 @@ class Admission:
             },
         }
 
-    async def make_token(self, seconds: float) -> str:
+    async def create_join_token(self, seconds: float) -> str:
         """Create and store a single-use join token that expires after ``seconds``."""
-        self._cluster.check_leading()
-        name, secret = os.urandom(proof.TOKEN_ID), os.urandom(proof.SECRET)
+        self._cluster.require_leader()
+        name, secret = os.urandom(proof.TOKEN_ID_BYTES), os.urandom(proof.SECRET_BYTES)
         expires_at = self._cluster.clock.time() + seconds
         stored = orjson.dumps({"secret": proof.encode(secret), "ends": expires_at})
-        await self._cluster.write({TOKENS + name.hex(): stored})
-        return proof.make_token(name, secret)
+        await self._cluster.write({JOIN_TOKEN_PREFIX + name.hex(): stored})
+        return proof.format_token(name, secret)
 
-    async def admit(self, request: Answer) -> dict[str, Any]:
+    async def admit(self, request: JoinRequest) -> dict[str, Any]:
         """Verify a join request, add the node as a non-voter, and issue its certificate. Raises InvalidRequest."""
-        async with self._admitting:
+        async with self._admit_lock:
             return await self._admit(request)
 
-    async def _admit(self, request: Answer) -> dict[str, Any]:
-        self._cluster.check_leading()
+    async def _admit(self, request: JoinRequest) -> dict[str, Any]:
+        self._cluster.require_leader()
         cluster = self._cluster
-        secret, changes = await self._secret(request)
-        proof.check(request.answer, secret, "node", *request.claims)
-        key = _public_key(request.public_key)
-        address = _address(request.cluster_addr)
+        secret, changes = await self._consume_secret(request)
+        proof.verify(request.answer, secret, "node", *request.claims)
+        key = _parse_public_key(request.public_key)
+        address = _validate_address(request.cluster_addr)
         members = cluster.engine.status.configuration
         existing = members.find(request.server_id)
         if existing is not None and existing.voter:
@@ -110,13 +110,13 @@ class Admission:
                     f"{address} is the address of node {other.id}: if this node replaces it, first run:"
                     f" operator raft remove-peer {other.id}"
                 )
-        changes[NODES + request.server_id] = MemberRecord(request.non_voter, secrets.token_hex(16)).dump()
+        changes[NODE_PREFIX + request.server_id] = MemberRecord(request.non_voter, secrets.token_hex(16)).dump()
         await cluster.write(changes)
         # The node rejoins with an empty directory, so its old replication progress is no longer valid.
         if existing is not None:
             await cluster.engine.remove(request.server_id)
         await cluster.engine.add(Server(request.server_id, address, voter=False))
-        certificate, authority = await cluster.issue(request.server_id, key)
+        certificate, authority = await cluster.issue_certificate(request.server_id, key)
         pems = certificate.decode(), authority.decode()
         return {
             "certificate": pems[0],
@@ -124,7 +124,7 @@ class Admission:
             "proof": proof.prove(secret, "cluster", request.server_id, *pems),
         }
 
-    async def _secret(self, request: Answer) -> tuple[bytes, dict[str, bytes | None]]:
+    async def _consume_secret(self, request: JoinRequest) -> tuple[bytes, dict[str, bytes | None]]:
         """Return the secret that the node must know (challenge or join token), and the storage changes that consume it.
 
         Raises InvalidRequest if it is unknown or has expired.
@@ -135,23 +135,23 @@ class Admission:
             if expires_at <= now:
                 raise InvalidRequest(f"no expected answer for the server id provided: {request.server_id[:64]}")
             return secret, {}
-        key = TOKENS + request.token
+        key = JOIN_TOKEN_PREFIX + request.token
         raw = await self._cluster.read(key) if re.fullmatch("[0-9a-f]{18}", request.token) else None
         stored: Mapping[str, Any] = {"ends": 0.0} if raw is None else orjson.loads(raw)
         if stored["ends"] <= now:
             raise InvalidRequest("the join token is unknown, used, or too old: make a new one")
         return decode(stored["secret"]), {key: None}
 
-    async def _wrapping(self) -> Any:
+    async def _challenge_seal(self) -> Any:
         """Return the seal that encrypts challenges. A joining node must have its key."""
-        if not self._seal.by_shares:
+        if not self._seal.uses_shamir:
             return self._seal.mechanism
         key = await self._cluster.read(SHAMIR_KEY)
         assert key is not None
         return ShamirSeal(key)
 
 
-def _public_key(text: str) -> ec.EllipticCurvePublicKey:
+def _parse_public_key(text: str) -> ec.EllipticCurvePublicKey:
     """Parse a base64 DER public key. Raises InvalidRequest unless it is a P-256 key."""
     try:
         key = serialization.load_der_public_key(decode(text, "public_key is not base64"))
@@ -162,7 +162,7 @@ def _public_key(text: str) -> ec.EllipticCurvePublicKey:
     return key
 
 
-def _address(text: str) -> str:
+def _validate_address(text: str) -> str:
     """Return ``text`` if it is a cluster address with a host. Raises InvalidRequest otherwise."""
     try:
         host, _ = split_address(text)

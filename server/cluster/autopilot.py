@@ -24,8 +24,8 @@ if TYPE_CHECKING:  # every server imports this module, and only one with Raft st
 
 _log = logging.getLogger(__name__)
 
-SETTINGS = "core/raft/autopilot"
-_SOONEST_REMOVAL = 60.0  # so that a node that only restarts is not removed
+SETTINGS_KEY = "core/raft/autopilot"
+_MIN_DEAD_SECONDS = 60.0  # so that a node that only restarts is not removed
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -56,7 +56,7 @@ class AutopilotSettings(Settings):
 
 
 @dataclass(frozen=True, slots=True)
-class Health:
+class MemberHealth:
     """The health of one member.
 
     ``seconds_since_contact`` is the time since the leader last heard from it. ``last_index`` is the index of its last
@@ -64,11 +64,11 @@ class Health:
     """
 
     server: Server
-    silent: float
+    seconds_since_contact: float
     connected: bool
     healthy: bool
-    last: int
-    stable: float
+    last_index: int
+    stable_since: float
 
 
 class Autopilot:
@@ -76,13 +76,13 @@ class Autopilot:
 
     def __init__(self, cluster: LocalNode) -> None:
         self._cluster = cluster
-        self._since: dict[str, tuple[bool, float]] = {}  # by node: whether it is healthy, and since when
-        self._known: dict[str, float] = {}  # by node: when this leader first saw it
-        self._last: list[Health] = []  # from the latest ``tick``
+        self._health_since: dict[str, tuple[bool, float]] = {}  # by node: whether it is healthy, and since when
+        self._first_seen: dict[str, float] = {}  # by node: when this leader first saw it
+        self._last_health: list[MemberHealth] = []  # from the latest ``tick``
 
     async def settings(self) -> AutopilotSettings:
         """Return the stored autopilot settings, or the defaults."""
-        raw = await self._cluster.read(SETTINGS)
+        raw = await self._cluster.read(SETTINGS_KEY)
         return AutopilotSettings.load(raw) if raw else AutopilotSettings()
 
     async def configure(self, changes: Mapping[str, Any]) -> list[str]:
@@ -90,35 +90,35 @@ class Autopilot:
         old, warnings = await self.settings(), []
         settings = replace(old, **{name: type(getattr(old, name))(value) for name, value in changes.items()})
         settings.check()
-        if settings.cleanup_dead_servers and settings.dead_server_last_contact_threshold < _SOONEST_REMOVAL:
-            settings = replace(settings, dead_server_last_contact_threshold=_SOONEST_REMOVAL)
+        if settings.cleanup_dead_servers and settings.dead_server_last_contact_threshold < _MIN_DEAD_SECONDS:
+            settings = replace(settings, dead_server_last_contact_threshold=_MIN_DEAD_SECONDS)
             warnings.append("dead_server_last_contact_threshold is 1m, so that nodes that restart are not removed")
-        await self._cluster.write({SETTINGS: settings.dump()})
+        await self._cluster.write({SETTINGS_KEY: settings.dump()})
         return warnings
 
-    def forget(self) -> None:
+    def reset(self) -> None:
         """Discard the health history. Called when this node becomes the leader, because it did not track the members
         before.
         """
-        self._since.clear()
-        self._known.clear()
-        self._last = []
+        self._health_since.clear()
+        self._first_seen.clear()
+        self._last_health = []
 
     @staticmethod
-    def failure_tolerance(members: list[Health]) -> int:
+    def failure_tolerance(members: list[MemberHealth]) -> int:
         """Return how many healthy voters can fail without losing quorum."""
         voters = [member for member in members if member.server.voter]
         return max(sum(member.healthy for member in voters) - (len(voters) // 2 + 1), 0)
 
-    def measure(self) -> Iterator[Value]:
+    def gauges(self) -> Iterator[Value]:
         """Yield the autopilot gauges, if this node is the leader."""
-        if self._last and self._cluster.engine.is_leader:
-            yield value("autopilot.healthy", float(all(member.healthy for member in self._last)))
-            yield value("autopilot.failure_tolerance", float(self.failure_tolerance(self._last)))
-            for member in self._last:
+        if self._last_health and self._cluster.engine.is_leader:
+            yield value("autopilot.healthy", float(all(member.healthy for member in self._last_health)))
+            yield value("autopilot.failure_tolerance", float(self.failure_tolerance(self._last_health)))
+            for member in self._last_health:
                 yield value("autopilot.node.healthy", float(member.healthy), node_id=member.server.id)
 
-    def look(self, settings: AutopilotSettings) -> list[Health]:
+    def check_health(self, settings: AutopilotSettings) -> list[MemberHealth]:
         """Evaluate and return the health of every member, and record when it changed."""
         status, now = self._cluster.engine.status, self._cluster.clock.time()
         peers = {peer.id: peer for peer in status.peers}
@@ -126,13 +126,14 @@ class Autopilot:
         for server in status.configuration.servers:
             is_self = server.id == status.node
             peer = peers.get(server.id)
-            first_seen = self._known[server.id] = min(self._known.get(server.id, now), now)  # the clock may be set back
-            healthy = is_self or (peer is not None and _healthy(peer, status, settings))
-            before = self._since.get(server.id)
+            # the clock may be set back
+            first_seen = self._first_seen[server.id] = min(self._first_seen.get(server.id, now), now)
+            healthy = is_self or (peer is not None and _is_healthy(peer, status, settings))
+            before = self._health_since.get(server.id)
             if before is None or before[0] != healthy or before[1] > now:
-                before = self._since[server.id] = healthy, now
+                before = self._health_since[server.id] = healthy, now
             health.append(
-                Health(
+                MemberHealth(
                     server,
                     0.0 if is_self or peer is None else min(peer.seconds_since_contact, now - first_seen),
                     is_self or (peer is not None and peer.connected),
@@ -142,8 +143,8 @@ class Autopilot:
                 )
             )
         members = {server.id for server in status.configuration.servers}
-        for removed in self._known.keys() - members:
-            del self._known[removed], self._since[removed]
+        for removed in self._first_seen.keys() - members:
+            del self._first_seen[removed], self._health_since[removed]
         return health
 
     async def tick(self) -> None:
@@ -151,30 +152,36 @@ class Autopilot:
         if not self._cluster.engine.is_leader:
             return
         settings = await self.settings()
-        members = self._last = self.look(settings)
+        members = self._last_health = self.check_health(settings)
         try:
             if not await self._promote(members, settings) and settings.cleanup_dead_servers:
-                await self._clean_up(members, settings)
+                await self._remove_dead_server(members, settings)
         except CaveauError as error:
             _log.info("autopilot: %s; it is tried again", error)
 
-    async def _promote(self, members: list[Health], settings: AutopilotSettings) -> bool:
+    async def _promote(self, members: list[MemberHealth], settings: AutopilotSettings) -> bool:
         """Promote the first non-voter that has been healthy long enough and may vote. Returns whether there was one."""
         now = self._cluster.clock.time()
         for member in members:
-            stable = member.healthy and now - member.stable >= settings.server_stabilization_time
-            if not member.server.voter and stable and not (await self._cluster.record(member.server.id)).non_voter:
+            stable = member.healthy and now - member.stable_since >= settings.server_stabilization_time
+            if (
+                not member.server.voter
+                and stable
+                and not (await self._cluster.read_member_record(member.server.id)).non_voter
+            ):
                 await self._cluster.engine.promote(member.server.id)
                 _log.info("node %s is well and has the whole log: it votes from now on", member.server.id)
                 return True
         return False
 
-    async def _clean_up(self, members: list[Health], settings: AutopilotSettings) -> None:
+    async def _remove_dead_server(self, members: list[MemberHealth], settings: AutopilotSettings) -> None:
         """Remove at most one dead member. A voter is kept if that would violate ``min_quorum`` or if there is no live
         majority.
         """
         voters = [member for member in members if member.server.voter]
-        dead = [member for member in members if member.silent > settings.dead_server_last_contact_threshold]
+        dead = [
+            member for member in members if member.seconds_since_contact > settings.dead_server_last_contact_threshold
+        ]
         dead_voters = [member for member in dead if member.server.voter]
         for member in dead:
             if member.server.voter and (
@@ -182,11 +189,13 @@ class Autopilot:
             ):
                 continue
             await self._cluster.remove(member.server.id)
-            _log.warning("node %s was removed: nobody has heard of it for %.0f s", member.server.id, member.silent)
+            _log.warning(
+                "node %s was removed: nobody has heard of it for %.0f s", member.server.id, member.seconds_since_contact
+            )
             return
 
 
-def _healthy(peer: Peer, status: Status, settings: AutopilotSettings) -> bool:
+def _is_healthy(peer: Peer, status: Status, settings: AutopilotSettings) -> bool:
     """Return whether a peer is connected, caught up and recently heard from."""
     caught_up = status.last_index - peer.match_index <= settings.max_trailing_logs
     return peer.connected and caught_up and peer.seconds_since_contact <= settings.last_contact_threshold

@@ -27,17 +27,17 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from ...framework.certificates import certificate, common_name, key_pem, new_key
 from ...framework.errors import StoreError
 from ...framework.records import dataclass
-from ...framework.trust import present
+from ...framework.trust import load_certificate_chain
 
-LIFE = 24 * 3600.0
+CERT_TTL_SECONDS = 24 * 3600.0
 """Seconds for which a node's certificate is valid."""
-OVERLAP = LIFE + 3600.0
+CA_OVERLAP_SECONDS = CERT_TTL_SECONDS + 3600.0
 """The minimum time for which the previous CA stays trusted, so that the node certificates it issued can expire."""
-RENEWED = LIFE / 3
+RENEW_BEFORE_SECONDS = CERT_TTL_SECONDS / 3
 """Seconds before its expiry at which a node's certificate is renewed."""
-SKEW = timedelta(hours=1)
+MAX_CLOCK_SKEW = timedelta(hours=1)
 """Allowed difference between the clocks of two nodes."""
-_NEVER = datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)
+_NO_EXPIRY = datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)
 _P256_ORDER = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
 
 
@@ -47,12 +47,12 @@ class Credentials:
 
     key: ec.EllipticCurvePrivateKey
     certificate: bytes  # PEM
-    authority: bytes  # PEM
-    begins: float
-    ends: float
+    ca_pem: bytes  # PEM
+    not_before: float
+    not_after: float
 
     @classmethod
-    def of(cls, key: ec.EllipticCurvePrivateKey, certificate: bytes, ca_pem: bytes) -> Self:
+    def from_pem(cls, key: ec.EllipticCurvePrivateKey, certificate: bytes, ca_pem: bytes) -> Self:
         """Build credentials from a key and PEM certificates. Raises ValueError if ``certificate`` is not for
         ``key``.
         """
@@ -64,7 +64,7 @@ class Credentials:
 
 
 @dataclass(slots=True)
-class Authority:
+class ClusterCa:
     """The cluster's certificate authority.
 
     After a rotation, ``_previous`` is the old CA certificate for as long as it is trusted, and ``_cross_signed`` is the
@@ -73,15 +73,15 @@ class Authority:
 
     _key: ec.EllipticCurvePrivateKey
     _certificate: x509.Certificate
-    _signed: x509.Certificate | None = None
-    _before: x509.Certificate | None = None
+    _cross_signed: x509.Certificate | None = None
+    _previous: x509.Certificate | None = None
 
     @classmethod
-    def make(cls, now: float) -> Self:
+    def generate(cls, now: float) -> Self:
         """Generate a self-signed CA with a random key."""
         key = new_key()
         name = common_name(f"Caveau cluster {secrets.token_hex(4)}")
-        return cls(key, _ca(name, key, key, now))
+        return cls(key, _build_ca_certificate(name, key, key, now))
 
     @classmethod
     def derive(cls, root_key: bytes, now: float) -> Self:
@@ -90,20 +90,25 @@ class Authority:
         """
         material = HKDF(hashes.SHA256(), 48, None, b"certificate authority of the cluster").derive(root_key)
         key = ec.derive_private_key(int.from_bytes(material) % (_P256_ORDER - 1) + 1, ec.SECP256R1())
-        return cls(key, _ca(common_name("Caveau cluster"), key, key, now))
+        return cls(key, _build_ca_certificate(common_name("Caveau cluster"), key, key, now))
 
-    def successor(self, now: float) -> Self:
+    def create_successor(self, now: float) -> Self:
         """Create the next CA, cross-signed by this one so that nodes that trust this one also trust it."""
         key, name = new_key(), self._certificate.subject
-        return type(self)(key, _ca(name, key, key, now), _ca(name, key, self._key, now), self._certificate)
+        return type(self)(
+            key,
+            _build_ca_certificate(name, key, key, now),
+            _build_ca_certificate(name, key, self._key, now),
+            self._certificate,
+        )
 
-    def alone(self) -> Self:
+    def without_previous(self) -> Self:
         """Return this CA without the previous one, which ends the trust in it."""
         return type(self)(self._key, self._certificate)
 
     def dump(self) -> bytes:
         """Serialize the private key and the certificates as PEM."""
-        return key_pem(self._key) + _pem(self._certificate, self._signed, self._before)
+        return key_pem(self._key) + _pem(self._certificate, self._cross_signed, self._previous)
 
     @classmethod
     def load(cls, raw: bytes) -> Self:
@@ -115,32 +120,32 @@ class Authority:
     @property
     def pem(self) -> bytes:
         """The trust bundle: this CA's certificate, and the previous one while it is still trusted."""
-        return _pem(self._certificate, self._before)
+        return _pem(self._certificate, self._previous)
 
     @property
-    def follows(self) -> bool:
+    def has_previous(self) -> bool:
         """Whether the previous CA is still trusted."""
-        return self._before is not None
+        return self._previous is not None
 
     @property
-    def begins(self) -> float:
+    def not_before(self) -> float:
         """The Unix time from which this CA is valid."""
         return self._certificate.not_valid_before_utc.timestamp()
 
     @property
-    def since(self) -> float:
+    def created_at(self) -> float:
         """The Unix time at which this CA was created."""
-        return self.begins + SKEW.total_seconds()
+        return self.not_before + MAX_CLOCK_SKEW.total_seconds()
 
     def describe(self) -> dict[str, str]:
         """Return the SHA-256 fingerprints of this CA and, if it is still trusted, the previous one."""
         fingerprints = {"fingerprint": self._certificate.fingerprint(hashes.SHA256()).hex()}
-        if self._before is not None:
-            fingerprints["previous_fingerprint"] = self._before.fingerprint(hashes.SHA256()).hex()
+        if self._previous is not None:
+            fingerprints["previous_fingerprint"] = self._previous.fingerprint(hashes.SHA256()).hex()
         return fingerprints
 
     def issue(
-        self, node: str, key: ec.EllipticCurvePublicKey, now: float, ttl: float = LIFE, admission: str = ""
+        self, node: str, key: ec.EllipticCurvePublicKey, now: float, ttl: float = CERT_TTL_SECONDS, admission: str = ""
     ) -> bytes:
         """Issue a node certificate that is valid for ``ttl`` seconds from the Unix time ``now``.
 
@@ -154,13 +159,15 @@ class Authority:
         not_after = datetime.fromtimestamp(now + ttl, UTC)
         names = x509.SubjectAlternativeName([x509.DNSName(node)])
         purposes = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
-        issued = certificate(name, self._certificate.subject, key, self._key, _begin(now), not_after, names, purposes)
-        return _pem(issued, self._signed)
+        issued = certificate(
+            name, self._certificate.subject, key, self._key, _not_before(now), not_after, names, purposes
+        )
+        return _pem(issued, self._cross_signed)
 
-    def credentials(self, node: str, now: float) -> Credentials:
+    def issue_credentials(self, node: str, now: float) -> Credentials:
         """Generate a key for a node and issue its certificate."""
         key = new_key()
-        return Credentials.of(key, self.issue(node, key.public_key(), now), self.pem)
+        return Credentials.from_pem(key, self.issue(node, key.public_key(), now), self.pem)
 
 
 class TlsContexts:
@@ -173,35 +180,35 @@ class TlsContexts:
         """Create contexts without a certificate. ``protocols`` are the ALPN names that this node supports."""
         self.credentials: Credentials | None = None
         self._protocols = tuple(protocols)
-        self.server, self._clients = self._contexts()
+        self.server, self._clients = self._create_contexts()
 
     def client(self, protocol: str) -> ssl.SSLContext:
         """Return the client context that negotiates the ALPN ``protocol``."""
         return self._clients[protocol]
 
-    async def use(self, credentials: Credentials) -> None:
+    async def set_credentials(self, credentials: Credentials) -> None:
         """Replace all contexts with new ones that use ``credentials``."""
-        self.server, self._clients = await asyncio.to_thread(self._loaded, credentials)
+        self.server, self._clients = await asyncio.to_thread(self._load_contexts, credentials)
         self.credentials = credentials
 
-    def _contexts(self) -> tuple[ssl.SSLContext, dict[str, ssl.SSLContext]]:
-        clients = {name: _context(ssl.PROTOCOL_TLS_CLIENT) for name in self._protocols}
+    def _create_contexts(self) -> tuple[ssl.SSLContext, dict[str, ssl.SSLContext]]:
+        clients = {name: _create_context(ssl.PROTOCOL_TLS_CLIENT) for name in self._protocols}
         for name, context in clients.items():
             context.set_alpn_protocols([name])
-        return _context(ssl.PROTOCOL_TLS_SERVER), clients
+        return _create_context(ssl.PROTOCOL_TLS_SERVER), clients
 
-    def _loaded(self, credentials: Credentials) -> tuple[ssl.SSLContext, dict[str, ssl.SSLContext]]:
+    def _load_contexts(self, credentials: Credentials) -> tuple[ssl.SSLContext, dict[str, ssl.SSLContext]]:
         """Return a new server context and new client contexts with ``credentials`` loaded."""
-        server, clients = self._contexts()
+        server, clients = self._create_contexts()
         password = secrets.token_urlsafe(32)  # OpenSSL reads keys from files, so the key is encrypted there
         key = key_pem(credentials.key, serialization.BestAvailableEncryption(password.encode()))
         for context in (server, *clients.values()):
-            context.load_verify_locations(cadata=credentials.authority.decode())
-            present(context, key + credentials.certificate, password)
+            context.load_verify_locations(cadata=credentials.ca_pem.decode())
+            load_certificate_chain(context, key + credentials.certificate, password)
         return server, clients
 
 
-def admission_of(certificate: Mapping[str, Any]) -> str:
+def get_admission_id(certificate: Mapping[str, Any]) -> str:
     """Return the admission ID (see ``MemberRecord``) in a certificate from ``SSLSocket.getpeercert``, or "" if it has
     none.
 
@@ -215,19 +222,19 @@ def _pem(*certificates: x509.Certificate | None) -> bytes:
     return b"".join(cert.public_bytes(serialization.Encoding.PEM) for cert in certificates if cert is not None)
 
 
-def _ca(
+def _build_ca_certificate(
     name: x509.Name, key: ec.EllipticCurvePrivateKey, signer: ec.EllipticCurvePrivateKey, now: float
 ) -> x509.Certificate:
     """Build a non-expiring CA certificate for ``key``, signed by ``signer``."""
-    return certificate(name, name, key.public_key(), signer, _begin(now), _NEVER)
+    return certificate(name, name, key.public_key(), signer, _not_before(now), _NO_EXPIRY)
 
 
-def _begin(now: float) -> datetime:
+def _not_before(now: float) -> datetime:
     """Return the start of a certificate's validity, backdated to allow for clock skew."""
-    return datetime.fromtimestamp(now, UTC) - SKEW
+    return datetime.fromtimestamp(now, UTC) - MAX_CLOCK_SKEW
 
 
-def _context(side: int) -> ssl.SSLContext:
+def _create_context(side: int) -> ssl.SSLContext:
     """Create a TLS 1.3 context that requires a peer certificate."""
     context = ssl.SSLContext(side)
     context.minimum_version = ssl.TLSVersion.TLSv1_3

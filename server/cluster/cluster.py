@@ -25,27 +25,27 @@ from ...storage.barrier import Barrier
 from ...storage.raft.interface import Listener, MembershipRefused, NotLeader, Server
 from ...storage.raft.transport.tls import ALPN, node_id_of, set_tcp_user_timeout
 from ..config import ConfigError, ServerConfig, cluster_address, join_address, split_address
-from ..http.answer import Handle
+from ..http.response import Handle
 from ..seal.unseal import SealCore
-from .admission import NODES, Admission
+from .admission import NODE_PREFIX, Admission
 from .autopilot import Autopilot
-from .certificates import LIFE, RENEWED, Credentials
-from .hello import Answering, Description
-from .joining import Joining
+from .certificates import CERT_TTL_SECONDS, RENEW_BEFORE_SECONDS, Credentials
+from .cluster_metrics import ClusterMetrics
+from .hello import CallbackProtocol, NodeInfo
+from .joining import Joiner
 from .local_node import MemberRecord
-from .measures import Measures
-from .peer_unseal import PeerUnseal, forget
-from .port import FORWARD, HELLO, Port
-from .rotation import AUTHORITY, Rotation
+from .peer_unseal import PeerUnseal, delete_peer_credentials
+from .port import FORWARD_ALPN, HELLO, ClusterPort
+from .rotation import CA_KEY, CaRotation
 from .store import ClusterStore
 
 _log = logging.getLogger(__name__)
 
 _TICK_SECONDS = 1.0
-_PATIENCE = 10  # when a cluster starts, its nodes need a moment to find each other
-_CONNECT_SECONDS = 5.0
-_HELLO_SECONDS = 1.0
-_LONGEST_ANSWER = 4096
+_NO_QUORUM_WARNING_TICKS = 10  # when a cluster starts, its nodes need a moment to find each other
+_CONNECT_TIMEOUT_SECONDS = 5.0
+_HELLO_TIMEOUT_SECONDS = 1.0
+_MAX_RESPONSE_BYTES = 4096
 
 P = TypeVar("P", bound=asyncio.BaseProtocol)
 
@@ -60,41 +60,41 @@ class Cluster(Listener):
         self.tls = store.tls
         self.config = config
         self.clock = clock
-        self.port = Port(self.tls.server)
+        self.port = ClusterPort(self.tls.server)
         self.port.protocols[ALPN] = store.transport.protocol
-        self.port.protocols[HELLO] = partial(Answering, self._introduce)
+        self.port.protocols[HELLO] = partial(CallbackProtocol, self._send_node_info)
         self.autopilot = Autopilot(self)
-        self.rotation = Rotation(self, self.autopilot, store.settings.authority_period)
+        self.rotation = CaRotation(self, self.autopilot, store.settings.authority_period)
         self.admission: Admission
-        self.joining: Joining
+        self.joining: Joiner
         self.peer_unseal: PeerUnseal | None = None
-        self.measures: Measures
-        self.answer: Handle
+        self.metrics: ClusterMetrics
+        self.handle_forwarded: Handle
         """The handler for requests that other nodes forward. Must be set before the node is unsealed."""
         self.address = ""
         """``host:port`` at which other nodes reach this one."""
         self.active_since = 0.0
         """The Unix time at which this node became the leader, or 0 if it is not the leader."""
-        self.moved = asyncio.Event()
+        self.state_changed = asyncio.Event()
         """Set whenever other nodes have changed the state."""
         self._barrier: Barrier | None = None
-        self._alone = 0  # consecutive ticks without a quorum of reachable voters
-        self._renewing = asyncio.Lock()  # so that the certificate from the newest CA stays in use
+        self._ticks_without_quorum = 0  # consecutive ticks without a quorum of reachable voters
+        self._renew_lock = asyncio.Lock()  # so that the certificate from the newest CA stays in use
         # by node: the term of its last response, and that response
-        self._heard: dict[str, tuple[int, Description]] = {}
+        self._node_info_cache: dict[str, tuple[int, NodeInfo]] = {}
         self._tasks = tasks.Group()
         self.engine.subscribe(self)
 
     # Forwarding requests to the leader
 
-    def forwarding(self, protocol: Callable[[], asyncio.BaseProtocol]) -> None:
+    def set_forwarding_protocol(self, protocol: Callable[[], asyncio.BaseProtocol]) -> None:
         """Set the protocol factory for connections on which other members forward requests to this node.
 
         ``find_member`` identifies the sender from the transport. Call this once, before the node is unsealed.
         """
-        self.port.protocols[FORWARD] = protocol
+        self.port.protocols[FORWARD_ALPN] = protocol
 
-    def member(self, transport: asyncio.BaseTransport) -> Server | None:
+    def find_member(self, transport: asyncio.BaseTransport) -> Server | None:
         """Return the member at the other end of a connection to the cluster port, or None if it has been removed."""
         try:
             node = node_id_of(transport.get_extra_info("peercert") or {})
@@ -112,7 +112,7 @@ class Cluster(Listener):
         if leader is None or leader.id == self.node or not leader.address:
             raise NotLeader(leader)
         try:
-            return await self.connect(leader, FORWARD, protocol)
+            return await self.connect(leader, FORWARD_ALPN, protocol)
         except OSError as error:  # includes TimeoutError and ssl.SSLError
             _log.info("node %s, the leader, cannot be reached at %s: %s", leader.id, leader.address, error)
             raise NotLeader(leader) from None
@@ -125,7 +125,7 @@ class Cluster(Listener):
             raise ConnectionError("this node has no certificate: it is sealed")
         host, port = split_address(server.address)
         loop = asyncio.get_running_loop()
-        async with asyncio.timeout(_CONNECT_SECONDS):
+        async with asyncio.timeout(_CONNECT_TIMEOUT_SECONDS):
             transport, instance = await loop.create_connection(
                 protocol, host, port, ssl=self.tls.client(name), server_hostname=host
             )
@@ -137,9 +137,9 @@ class Cluster(Listener):
 
     # Other members
 
-    def about(self) -> Description:
+    def node_info(self) -> NodeInfo:
         """Return this node's addresses, version and leadership status, as sent to other members."""
-        return Description(
+        return NodeInfo(
             id=self.node,
             hostname=socket.gethostname(),
             api_addr=self.config.api_addr,
@@ -148,36 +148,36 @@ class Cluster(Listener):
             active_since=self.active_since,
         )
 
-    def _introduce(self, transport: asyncio.Transport) -> None:
+    def _send_node_info(self, transport: asyncio.Transport) -> None:
         """Respond to a ``HELLO`` connection with this node's info, and close it."""
-        transport.write(to_stored(self.about()))
+        transport.write(to_stored(self.node_info()))
         transport.close()
 
-    def missing(self) -> tuple[Server, ...]:
+    def missing_voters(self) -> tuple[Server, ...]:
         """Return the unreachable voters if there is no quorum without them, and otherwise an empty tuple."""
         status = self.engine.status
         voters, reachable = status.configuration.voters, {self.node, *status.connected}
         missing = tuple(server for server in voters if server.id not in reachable)
         return missing if 2 * len(missing) >= len(voters) else ()
 
-    async def ask(self, server: Server, *, again: bool = True) -> Description | None:
+    async def fetch_node_info(self, server: Server, *, again: bool = True) -> NodeInfo | None:
         """Return a member's node info, or None if it cannot be fetched.
 
         Without ``refresh``, a response from the current term is reused.
         """
         if server.id == self.node:
-            return self.about()
-        term, cached = self._heard.get(server.id, (-1, None))
+            return self.node_info()
+        term, cached = self._node_info_cache.get(server.id, (-1, None))
         if cached is not None and not again and term == self.engine.status.term:
             return cached
         try:
-            info = from_stored(Description, await self.hear(server, HELLO, _HELLO_SECONDS))
+            info = from_stored(NodeInfo, await self.fetch_json(server, HELLO, _HELLO_TIMEOUT_SECONDS))
         except (OSError, ValueError, TypeError, StoredByNewer):
             return None
-        self._heard[server.id] = self.engine.status.term, info
+        self._node_info_cache[server.id] = self.engine.status.term, info
         return info
 
-    async def hear(self, server: Server, name: str, seconds: float) -> Any:
+    async def fetch_json(self, server: Server, name: str, seconds: float) -> Any:
         """Connect to a member with the ALPN protocol ``name`` and return the JSON that it sends within ``seconds``.
 
         Raises OSError if the connection fails, and ValueError if the response is invalid or too long.
@@ -186,14 +186,14 @@ class Cluster(Listener):
         async with asyncio.timeout(seconds):
             connection, _ = await self.connect(server, name, partial(asyncio.StreamReaderProtocol, reader))
             try:
-                await reader.readexactly(_LONGEST_ANSWER)
+                await reader.readexactly(_MAX_RESPONSE_BYTES)
                 raise ValueError("the answer is too long")
             except asyncio.IncompleteReadError as eof:
                 return orjson.loads(eof.partial)
             finally:
                 connection.abort()
 
-    def check_leading(self) -> None:
+    def require_leader(self) -> None:
         """Raise NotLeader unless this node is the leader."""
         if not self.engine.is_leader:
             raise NotLeader(self.engine.leader)
@@ -203,30 +203,30 @@ class Cluster(Listener):
         MembershipRefused.
         """
         await self.engine.remove(node)
-        await self.write({NODES + node: None})
-        self._heard.pop(node, None)
+        await self.write({NODE_PREFIX + node: None})
+        self._node_info_cache.pop(node, None)
 
     async def promote(self, node: str) -> None:
         """Promote a non-voter to voter. Call this on the leader. Raises MembershipRefused."""
         await self.engine.promote(node)
-        await self._keep_from_voting(node, False)
+        await self._set_non_voter(node, False)
 
     async def demote(self, node: str) -> None:
         """Demote a voter to a non-voter that autopilot does not promote. Call this on the leader, which cannot demote
         itself. Raises MembershipRefused.
         """
-        before = await self.read(NODES + node)
+        before = await self.read(NODE_PREFIX + node)
         # Store the flag first. Otherwise autopilot would promote the node again immediately.
-        await self._keep_from_voting(node, True)
+        await self._set_non_voter(node, True)
         try:
             await self.engine.demote(node)
         except MembershipRefused:
-            await self.write({NODES + node: before})
+            await self.write({NODE_PREFIX + node: before})
             raise
 
-    async def _keep_from_voting(self, node: str, non_voter: bool) -> None:
+    async def _set_non_voter(self, node: str, non_voter: bool) -> None:
         """Store whether autopilot must keep the node a non-voter."""
-        await self.write({NODES + node: replace(await self.record(node), non_voter=non_voter).dump()})
+        await self.write({NODE_PREFIX + node: replace(await self.read_member_record(node), non_voter=non_voter).dump()})
 
     async def step_down(self) -> None:
         """Transfer leadership if this node is the leader and there are other voters. Raises MembershipRefused."""
@@ -238,37 +238,37 @@ class Cluster(Listener):
     async def read(self, key: str) -> bytes | None:
         """Read and decrypt one of the cluster's own storage entries. Raises Sealed."""
         raw = await self.store.get(key)
-        return None if raw is None else self._open_barrier().decrypt(key, raw)
+        return None if raw is None else self._require_barrier().decrypt(key, raw)
 
-    async def record(self, node: str) -> MemberRecord:
+    async def read_member_record(self, node: str) -> MemberRecord:
         """Return the stored record of a member, or the defaults if it has none. Raises Sealed."""
-        raw = await self.read(NODES + node)
+        raw = await self.read(NODE_PREFIX + node)
         return MemberRecord() if raw is None else MemberRecord.load(raw)
 
     async def write(self, entries: Mapping[str, bytes | None]) -> None:
         """Encrypt and store entries in one commit, where None deletes an entry. Call this on the leader."""
-        barrier = self._open_barrier()
+        barrier = self._require_barrier()
         await self.store.commit(
             {key: None if value is None else barrier.encrypt(key, value) for key, value in entries.items()}
         )
 
-    async def issue(
-        self, node: str, key: ec.EllipticCurvePublicKey, ttl: float = LIFE, admission: str = ""
+    async def issue_certificate(
+        self, node: str, key: ec.EllipticCurvePublicKey, ttl: float = CERT_TTL_SECONDS, admission: str = ""
     ) -> tuple[bytes, bytes]:
         """Issue a node certificate that is valid for ``ttl`` seconds, and return it with the CA certificates, both as
         PEM.
 
         For ``admission``, see ``MemberRecord``. Raises Sealed.
         """
-        ca = self.rotation.authority
+        ca = self.rotation.ca
         return await asyncio.to_thread(ca.issue, node, key, self.clock.time(), ttl, admission), ca.pem
 
     @property
     def root_key(self) -> bytes:
         """The barrier's root key. Raises Sealed."""
-        return self._open_barrier().keyring.root_key
+        return self._require_barrier().keyring.root_key
 
-    def _open_barrier(self) -> Barrier:
+    def _require_barrier(self) -> Barrier:
         """Return the barrier. Raises Sealed if the node is sealed."""
         if self._barrier is None:
             raise Sealed
@@ -278,22 +278,22 @@ class Cluster(Listener):
 
     def attach(self, seal: SealCore, metrics: Metrics, audit_unseal: Callable[[str], Awaitable[None]]) -> None:
         """Connect the cluster to the rest of the server. Call this first. For ``audit_unseal``, see ``PeerUnseal``."""
-        self.measures = Measures(metrics, self.engine)
-        metrics.gauges("autopilot", self.autopilot.measure)
+        self.metrics = ClusterMetrics(metrics, self.engine)
+        metrics.gauges("autopilot", self.autopilot.gauges)
         self.admission = Admission(self, seal)
-        self.joining = Joining(self, seal)
-        self.peer_unseal = PeerUnseal(self, seal, audit_unseal) if self.config.opens_peers else None
+        self.joining = Joiner(self, seal)
+        self.peer_unseal = PeerUnseal(self, seal, audit_unseal) if self.config.has_peer_unseal else None
 
-    async def begin(self) -> None:
+    async def start(self) -> None:
         """Start joining a cluster if ``retry_join`` is configured and this node is not a member yet.
 
         Also delete the peer unseal credentials if peer unseal is not configured.
         """
         settings = self.store.settings
         if self.peer_unseal is None:
-            await asyncio.to_thread(forget, settings.path)
-        if settings.retry_join and not self.joining.member:
-            self.joining.begin(*settings.retry_join, non_voter=settings.non_voter)
+            await asyncio.to_thread(delete_peer_credentials, settings.path)
+        if settings.retry_join and not self.joining.is_member:
+            self.joining.start_retry_join(*settings.retry_join, non_voter=settings.non_voter)
 
     def bind(self) -> None:
         """Bind the configured cluster addresses. Raises ConfigError."""
@@ -307,9 +307,9 @@ class Cluster(Listener):
             except OSError as error:
                 prefix = f"{listener.origin}: " if listener.origin else ""
                 raise ConfigError(f"{prefix}cluster_address: cannot listen on {address}: {error.strerror}") from None
-        self.address = self._advertised(port or 8201)
+        self.address = self._advertised_address(port or 8201)
 
-    def _advertised(self, default_port: int) -> str:
+    def _advertised_address(self, default_port: int) -> str:
         """Return the ``host:port`` to advertise to other nodes, from ``cluster_addr`` or else the host of
         ``api_addr``.
         """
@@ -335,12 +335,12 @@ class Cluster(Listener):
         await self.joining.close()
         if self.peer_unseal is not None:
             await self.peer_unseal.close()
-        await tasks.end(*self._tasks)
+        await tasks.cancel_and_wait(*self._tasks)
         self.port.close()
 
     # Unsealing and sealing
 
-    async def unsealed(self, barrier: Barrier) -> None:
+    async def post_unseal(self, barrier: Barrier) -> None:
         """Start participating in the cluster after the node is unsealed. Raises StoreError, or Unavailable if this node
         was removed.
         """
@@ -349,15 +349,15 @@ class Cluster(Listener):
             raise Unavailable(status.failure)
         self._barrier = barrier
         await self.rotation.open()
-        await self.renew()
-        await self.open()
-        self._tasks.begin(self._tend())
+        await self.renew_certificate()
+        await self.start_networking()
+        self._tasks.spawn(self._maintenance_loop())
 
-    async def sealing(self) -> None:
+    async def pre_seal(self) -> None:
         """Transfer leadership and disconnect before the node is sealed, because a sealed node has no keys and thus no
         certificate.
         """
-        await tasks.end(*self._tasks)
+        await tasks.cancel_and_wait(*self._tasks)
         with contextlib.suppress(CaveauError):
             await self.step_down()
         self.port.pause()
@@ -365,27 +365,29 @@ class Cluster(Listener):
         self.rotation.close()
         self._barrier = None
 
-    async def open(self) -> None:
+    async def start_networking(self) -> None:
         """Start accepting cluster connections and exchanging Raft messages, with the current credentials."""
         self.port.serve()
         await self.store.gate.unlock()
 
-    async def use(self, credentials: Credentials) -> None:
+    async def set_credentials(self, credentials: Credentials) -> None:
         """Use ``credentials`` for all new connections between nodes."""
-        await self.tls.use(credentials)
+        await self.tls.set_credentials(credentials)
         self.store.transport.set_contexts(self.tls.client(ALPN), self.tls.server)
-        self.port.use(self.tls.server)
+        self.port.set_context(self.tls.server)
 
-    async def renew(self) -> None:
+    async def renew_certificate(self) -> None:
         """Issue a new certificate for this node and start using it. Also rewrite the peer unseal credentials, if
         enabled.
         """
-        async with self._renewing:
-            await self.use(await asyncio.to_thread(self.rotation.authority.credentials, self.node, self.clock.time()))
+        async with self._renew_lock:
+            await self.set_credentials(
+                await asyncio.to_thread(self.rotation.ca.issue_credentials, self.node, self.clock.time())
+            )
             if self.peer_unseal is not None:
-                await self.peer_unseal.keep()
+                await self.peer_unseal.save_credentials()
 
-    def renewal_due(self) -> bool:
+    def is_renewal_due(self) -> bool:
         """Return whether this node's certificate or its peer unseal credentials must be reissued."""
         credentials = self.tls.credentials
         if credentials is None:
@@ -393,42 +395,44 @@ class Cluster(Listener):
         outdated = self.peer_unseal is not None and self.peer_unseal.outdated
         # Other nodes reject a certificate that is not yet valid, which happens if this node's clock was ahead when it
         # was issued.
-        return outdated or not credentials.begins <= self.clock.time() < credentials.ends - RENEWED
+        return (
+            outdated or not credentials.not_before <= self.clock.time() < credentials.not_after - RENEW_BEFORE_SECONDS
+        )
 
-    def _tell_missing(self) -> None:
+    def _warn_if_no_quorum(self) -> None:
         """Log the unreachable voters once if quorum has been lost for a while. Without a leader, the API cannot list
         the members.
         """
-        missing = self.missing()
-        self._alone = self._alone + 1 if missing else 0
-        if self._alone == _PATIENCE:
+        missing = self.missing_voters()
+        self._ticks_without_quorum = self._ticks_without_quorum + 1 if missing else 0
+        if self._ticks_without_quorum == _NO_QUORUM_WARNING_TICKS:
             _log.warning(
                 "the cluster has no active node, because this node does not reach %s: start and unseal them. If they"
                 " are lost for good, docs/backup.md shows how to go on without them",
                 ", ".join(f"{server.id} at {server.address}" for server in missing),
             )
 
-    async def tend(self) -> None:
+    async def run_maintenance(self) -> None:
         """Run one round of maintenance: renew this node's certificate and, on the leader, rotate the CA, update its
         address, run autopilot and collect metrics.
         """
-        self._tell_missing()
-        if await self.rotation.take_up() or self.renewal_due():
-            await self.renew()
+        self._warn_if_no_quorum()
+        if await self.rotation.reload_if_changed() or self.is_renewal_due():
+            await self.renew_certificate()
         if self.engine.is_leader:
-            await self.rotation.tend()
+            await self.rotation.run_maintenance()
             member = self.engine.status.configuration.find(self.node)
             if member is not None and self.address and member.address != self.address:
                 await self.engine.add(Server(self.node, self.address))
             await self.autopilot.tick()
-            self.measures.collect()
+            self.metrics.collect()
 
-    async def _tend(self) -> None:
+    async def _maintenance_loop(self) -> None:
         """Run maintenance every second until cancelled, and log failures."""
         while True:
             await asyncio.sleep(_TICK_SECONDS)
             try:
-                await self.tend()
+                await self.run_maintenance()
             except CaveauError as error:
                 _log.info("cluster maintenance failed and will be tried again: %s", error)
             except Exception:  # such as a full disk: the certificate must still be renewed in time
@@ -438,18 +442,18 @@ class Cluster(Listener):
 
     def on_leader_ready(self, term: int) -> None:
         self.active_since = self.clock.time()
-        self.autopilot.forget()
+        self.autopilot.reset()
 
     def on_follower(self, term: int, leader: Server | None) -> None:
         if self.active_since:
-            self.measures.leadership_lost.observe(self.clock.time() - self.active_since)
+            self.metrics.leadership_lost.observe(self.clock.time() - self.active_since)
         self.active_since = 0.0
 
     def on_applied(self, index: int, keys: Collection[str] | None) -> None:
-        self.moved.set()
-        if keys is None or AUTHORITY in keys:
+        self.state_changed.set()
+        if keys is None or CA_KEY in keys:
             self.rotation.changed = True
-        if self.peer_unseal is not None and (keys is None or NODES + self.node in keys):
+        if self.peer_unseal is not None and (keys is None or NODE_PREFIX + self.node in keys):
             self.peer_unseal.outdated = True
 
     def on_failure(self, reason: str) -> None:

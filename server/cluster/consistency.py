@@ -9,8 +9,8 @@ from ...framework.errors import NoActiveNode, PreconditionFailed, Unavailable
 from ...storage.raft.driver import Driver
 from ..http.replication_state import INCONSISTENT, INDEX, Index
 
-_WAIT_SECONDS = 1.0
-_LATE_SECONDS = 0.1
+_REQUIRED_INDEX_TIMEOUT_SECONDS = 1.0
+_APPLY_TIMEOUT_SECONDS = 0.1
 """A standby that has not applied the latest writes within this time forwards the read to the active node."""
 
 
@@ -19,9 +19,10 @@ class Consistency:
 
     def __init__(self, engine: Driver) -> None:
         self._engine = engine
-        self._asked: asyncio.Task[bool] | None = None  # shared by the requests of this event loop iteration
+        # shared by the requests of this event loop iteration
+        self._pending_read_index: asyncio.Task[bool] | None = None
 
-    async def current(self) -> bool:
+    async def wait_until_current(self) -> bool:
         """Wait until this node has applied every write that was acknowledged before the call (Raft ReadIndex).
 
         Returns False if that takes too long. Raises NoActiveNode if there is no leader, and Unavailable if it cannot be
@@ -32,17 +33,17 @@ class Consistency:
         """
         if self._engine.leader is None and not self._engine.is_leader:
             raise NoActiveNode
-        if self._asked is None:
-            self._asked = asyncio.create_task(self._look())
-        return await asyncio.shield(self._asked)
+        if self._pending_read_index is None:
+            self._pending_read_index = asyncio.create_task(self._wait_for_read_index())
+        return await asyncio.shield(self._pending_read_index)
 
-    async def _look(self) -> bool:
+    async def _wait_for_read_index(self) -> bool:
         """Fetch the read index from the leader and wait briefly until it is applied. Returns False on timeout."""
-        self._asked = None
+        self._pending_read_index = None
         try:
             index = await self._engine.fetch_read_index()
             if index > self._engine.last_applied:
-                async with asyncio.timeout(_LATE_SECONDS):
+                async with asyncio.timeout(_APPLY_TIMEOUT_SECONDS):
                     await self._engine.wait_until_applied(index)
             return True
         except TimeoutError:
@@ -50,7 +51,7 @@ class Consistency:
         except Exception:
             raise Unavailable("the active node of the cluster cannot be reached; try again") from None
 
-    async def satisfied(self, headers: Mapping[str, str], cluster: str) -> bool:
+    async def wait_for_required_state(self, headers: Mapping[str, str], cluster: str) -> bool:
         """Wait until this node has the state that the request's consistency headers require, or by default the latest
         state.
 
@@ -59,13 +60,13 @@ class Consistency:
         """
         required = Index.parse(text) if (text := headers.get(INDEX)) else None
         if required is None or required.cluster not in ("", cluster):
-            return await self.current()
+            return await self.wait_until_current()
         if required.value <= self._engine.last_applied:
             return True
         if headers.get(INCONSISTENT) == "forward-active-node":
             return False
         try:
-            async with asyncio.timeout(_WAIT_SECONDS):
+            async with asyncio.timeout(_REQUIRED_INDEX_TIMEOUT_SECONDS):
                 await self._engine.wait_until_applied(required.value)
         except TimeoutError:
             raise PreconditionFailed("required index state not present") from None

@@ -10,7 +10,7 @@ from ...framework.records import dataclass
 
 
 @dataclass(frozen=True, slots=True)
-class Description:
+class NodeInfo:
     """What a node reports about itself. ``active_since`` is the Unix time at which it became the leader, or 0 if it is
     not.
     """
@@ -23,11 +23,11 @@ class Description:
     active_since: float = 0.0
 
 
-class Answering(asyncio.Protocol):
+class CallbackProtocol(asyncio.Protocol):
     """A protocol that passes each new connection to ``callback``, which must close it or set another protocol."""
 
-    def __init__(self, answer: Callable[[asyncio.Transport], None]) -> None:
-        self._answer = answer
+    def __init__(self, callback: Callable[[asyncio.Transport], None]) -> None:
+        self._callback = callback
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        self._answer(cast(asyncio.Transport, transport))
+        self._callback(cast(asyncio.Transport, transport))

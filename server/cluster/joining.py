@@ -20,39 +20,39 @@ from ...framework.certificates import new_key
 from ...framework.clock import rfc3339
 from ...framework.errors import CaveauError, InvalidRequest, StoreError
 from ...framework.http_client import TransportError
-from ...framework.jsontext import object_in
+from ...framework.jsontext import parse_object
 from ...framework.stdlib_http_client import StdlibHttpClient
 from ...framework.stored_record import stored_fields
-from ...framework.trust import client_context, present
+from ...framework.trust import client_context, load_certificate_chain
 from ...storage.barrier import KEYRING
 from ...storage.seals import WrongSealKey
 from ...storage.seals.shamir import ShamirSeal
 from ..config import join_address
 from ..seal.root_key import WrongShares
 from ..seal.shares import ShareConfig
-from ..seal.unseal import Invitation, SealCore
+from ..seal.unseal import PendingJoin, SealCore
 from . import proof
-from .certificates import SKEW, Credentials
+from .certificates import MAX_CLOCK_SKEW, Credentials
 from .local_node import LocalNode
-from .proof import Answer
+from .proof import JoinRequest
 from .settings import JoinTarget
 
 _log = logging.getLogger(__name__)
 
-_AGAIN = 2.0
+_RETRY_INTERVAL_SECONDS = 2.0
 _MAX_RESPONSE_BYTES = 64 << 10
-_REQUEST_SECONDS = 15.0
+_REQUEST_TIMEOUT_SECONDS = 15.0
 
-_Opening = Callable[[SealCore], Awaitable[object]]
+_Unsealer = Callable[[SealCore], Awaitable[object]]
 
 
-class Refused(StoreError):
+class JoinRejected(StoreError):
     """The cluster rejected this node. The message says what to do."""
 
     status = 400
 
 
-class Joining:
+class Joiner:
     """Joins this node to a cluster, once or with retries."""
 
     def __init__(self, cluster: LocalNode, seal: SealCore) -> None:
@@ -61,23 +61,23 @@ class Joining:
         self.admitted = False  # the cluster has admitted this node, even if no data has arrived yet
 
     @property
-    def member(self) -> bool:
+    def is_member(self) -> bool:
         """Whether this node has been admitted to a cluster or already has a Raft configuration."""
         return self.admitted or bool(self._cluster.engine.status.configuration.servers)
 
-    def begin(self, *targets: JoinTarget, non_voter: bool) -> None:
+    def start_retry_join(self, *targets: JoinTarget, non_voter: bool) -> None:
         """Retry the targets in the background until one admits this node or it is initialized."""
-        self._tasks.begin(self._keep_trying(targets, non_voter))
+        self._tasks.spawn(self._retry_join(targets, non_voter))
 
     async def join(self, *targets: JoinTarget, non_voter: bool) -> None:
         """Join a cluster. With a Shamir seal, only prepare to join once the key shares are submitted. Raises
         CaveauError with the reason if it fails.
         """
-        if not self.member:
-            await self._attempt(targets, partial(self._join, targets, non_voter))
+        if not self.is_member:
+            await self._try_targets(targets, partial(self._join, targets, non_voter))
 
-    async def _attempt(
-        self, targets: Sequence[JoinTarget], attempt: Callable[[Leader, JoinTarget], Awaitable[None]]
+    async def _try_targets(
+        self, targets: Sequence[JoinTarget], attempt: Callable[[JoinClient, JoinTarget], Awaitable[None]]
     ) -> None:
         """Call ``attempt`` for each node of the targets until it succeeds.
 
@@ -87,7 +87,7 @@ class Joining:
         best_error: CaveauError | None = None
         for target in targets:
             try:
-                clients = await _leaders(target)
+                clients = await _resolve_target(target)
             except StoreError as error:
                 best_error = best_error or error
                 continue
@@ -98,14 +98,14 @@ class Joining:
                 except WrongShares:
                     raise
                 except CaveauError as error:
-                    if best_error is None or best_error.status != Refused.status:
+                    if best_error is None or best_error.status != JoinRejected.status:
                         best_error = error
         raise best_error or StoreError("no address of the cluster is known")
 
     async def close(self) -> None:
-        await tasks.end(*self._tasks)
+        await tasks.cancel_and_wait(*self._tasks)
 
-    async def _answer(self, client: Leader, secret: bytes, non_voter: bool, token: str = "") -> None:
+    async def _request_admission(self, client: JoinClient, secret: bytes, non_voter: bool, token: str = "") -> None:
         """Send the join request that proves knowledge of ``secret``, verify the cluster's proof, and start using the
         issued certificate.
         """
@@ -113,39 +113,39 @@ class Joining:
         key = new_key()
         form = serialization.PublicFormat.SubjectPublicKeyInfo
         public = proof.encode(key.public_key().public_bytes(serialization.Encoding.DER, form))
-        unproven = Answer(cluster.node, cluster.address, non_voter, public, "", token)
+        unproven = JoinRequest(cluster.node, cluster.address, non_voter, public, "", token)
         body = stored_fields(unproven) | {"answer": proof.prove(secret, "node", *unproven.claims)}
         response = await client.call("bootstrap/answer", body)
         certificate, ca_pem = str(response.get("certificate")), str(response.get("authority"))
-        proof.check(str(response.get("proof")), secret, "cluster", cluster.node, certificate, ca_pem)
-        credentials = Credentials.of(key, certificate.encode(), ca_pem.encode())
-        issued, now = credentials.begins + SKEW.total_seconds(), cluster.clock.time()
-        if abs(issued - now) > SKEW.total_seconds():
+        proof.verify(str(response.get("proof")), secret, "cluster", cluster.node, certificate, ca_pem)
+        credentials = Credentials.from_pem(key, certificate.encode(), ca_pem.encode())
+        issued, now = credentials.not_before + MAX_CLOCK_SKEW.total_seconds(), cluster.clock.time()
+        if abs(issued - now) > MAX_CLOCK_SKEW.total_seconds():
             _log.error(
                 "it is %s on this node, and %s in the cluster: nodes reject each other's certificates until both are"
                 " right",
                 rfc3339(int(now)),
                 rfc3339(issued),
             )
-        await cluster.use(credentials)
-        await cluster.open()
+        await cluster.set_credentials(credentials)
+        await cluster.start_networking()
         self.admitted = True
         _log.info("node %s is a member of the cluster at %s; its state is on its way", cluster.node, client.url)
 
-    def then(self, unsealer: _Opening) -> None:
+    def unseal_when_replicated(self, unsealer: _Unsealer) -> None:
         """Start a background task that calls ``unsealer`` to unseal the server once the cluster's data has been
         replicated.
         """
-        self._tasks.begin(self._open(unsealer))
+        self._tasks.spawn(self._wait_and_unseal(unsealer))
 
-    async def _open(self, unsealer: _Opening) -> None:
+    async def _wait_and_unseal(self, unsealer: _Unsealer) -> None:
         """Wait until the keyring has been replicated, then call ``unsealer``, with retries."""
-        state_changed = self._cluster.moved
+        state_changed = self._cluster.state_changed
         state_changed.clear()
         while await self._cluster.store.get(KEYRING) is None:
             await state_changed.wait()
             state_changed.clear()
-        self._seal.invitation = None
+        self._seal.pending_join = None
 
         async def unseal() -> None:
             try:
@@ -154,27 +154,31 @@ class Joining:
                 _log.error("the server has joined a cluster and stays sealed: %s", error)
 
         # Retry, because some data may not have arrived yet or the seal may be unreachable.
-        await tasks.until_done(unseal, "the server has joined a cluster, but could not be unsealed yet", _AGAIN)
+        await tasks.retry_until_success(
+            unseal, "the server has joined a cluster, but could not be unsealed yet", _RETRY_INTERVAL_SECONDS
+        )
 
-    async def _challenge(self, client: Leader) -> tuple[bytes, Mapping[str, Any]]:
+    async def _fetch_challenge(self, client: JoinClient) -> tuple[bytes, Mapping[str, Any]]:
         """Request a challenge, and return its ciphertext and the cluster's seal configuration."""
         response = await client.call("bootstrap/challenge", {"server_id": self._cluster.node})
         return decode(str(response.get("challenge")), "the challenge is not base64"), response.get("seal_config") or {}
 
-    async def _join(self, targets: Sequence[JoinTarget], non_voter: bool, client: Leader, target: JoinTarget) -> None:
+    async def _join(
+        self, targets: Sequence[JoinTarget], non_voter: bool, client: JoinClient, target: JoinTarget
+    ) -> None:
         """Join through one node with the join token or the auto-unseal key. With a Shamir seal, set up the collection
         of key shares instead.
         """
         seal = self._seal
         if target.join_token:
-            name, secret = proof.read_token(target.join_token)
-            await self._answer(client, secret, non_voter, name)
-            self.then(lambda seal: seal.auto_unseal())
+            name, secret = proof.parse_token(target.join_token)
+            await self._request_admission(client, secret, non_voter, name)
+            self.unseal_when_replicated(lambda seal: seal.auto_unseal())
             return
-        challenge, config = await self._challenge(client)
-        if (config.get("type") == ShamirSeal.type) != seal.by_shares:
+        challenge, config = await self._fetch_challenge(client)
+        if (config.get("type") == ShamirSeal.type) != seal.uses_shamir:
             raise InvalidRequest(f"the cluster's seal is {config.get('type')}, and this node's {seal.mechanism.type}")
-        if seal.by_shares:
+        if seal.uses_shamir:
             if not ShamirSeal.has_wrapped(challenge):
                 raise InvalidRequest(
                     f"{client.url} is not Caveau, or a newer one. If it is Vault or OpenBao, remove it from "
@@ -182,45 +186,45 @@ class Joining:
                     "and take over its data as docs/moving.md shows"
                 )
             shares = ShareConfig(int(config["secret_shares"]), int(config["secret_threshold"]))
-            seal.invitation = Invitation(shares, partial(self._accept, targets, non_voter))
+            seal.pending_join = PendingJoin(shares, partial(self._join_with_unseal_key, targets, non_voter))
             return
-        await self._answer(client, await seal.mechanism.unwrap(challenge), non_voter)
-        self.then(lambda seal: seal.auto_unseal())
+        await self._request_admission(client, await seal.mechanism.unwrap(challenge), non_voter)
+        self.unseal_when_replicated(lambda seal: seal.auto_unseal())
 
-    async def _accept(self, targets: Sequence[JoinTarget], non_voter: bool, secret: bytes) -> None:
+    async def _join_with_unseal_key(self, targets: Sequence[JoinTarget], non_voter: bool, secret: bytes) -> None:
         """Join the cluster with ``secret``, the key combined from the shares, and unseal once the cluster's data has
         arrived.
 
         Raises WrongShares, or CaveauError with the reason why joining failed. The shares can then be submitted again.
         """
 
-        async def answer_challenge(client: Leader, target: JoinTarget) -> None:
+        async def answer_challenge(client: JoinClient, target: JoinTarget) -> None:
             # Get a new challenge, because each is valid only once, for a few minutes, and only on the leader that
             # issued it.
-            challenge, _ = await self._challenge(client)
+            challenge, _ = await self._fetch_challenge(client)
             try:
                 plaintext = await ShamirSeal(secret).unwrap(challenge)
             except (WrongSealKey, InvalidRequest) as error:
                 raise WrongShares(f"unable to retrieve stored keys: {error}") from None
-            await self._answer(client, plaintext, non_voter)
+            await self._request_admission(client, plaintext, non_voter)
 
         if not self.admitted:
-            await self._attempt(targets, answer_challenge)
-            self.then(lambda seal: seal.open_with(secret))
+            await self._try_targets(targets, answer_challenge)
+            self.unseal_when_replicated(lambda seal: seal.unseal_with_shares(secret))
 
-    async def _keep_trying(self, targets: tuple[JoinTarget, ...], non_voter: bool) -> None:
+    async def _retry_join(self, targets: tuple[JoinTarget, ...], non_voter: bool) -> None:
         """Retry joining until this node is a member or is waiting for key shares."""
 
         async def join() -> None:
-            if self._seal.invitation is None:
+            if self._seal.pending_join is None:
                 await self.join(*targets, non_voter=non_voter)
 
-        await tasks.until_done(join, "this node is not in a cluster yet", _AGAIN)
-        if self._seal.invitation is not None:
+        await tasks.retry_until_success(join, "this node is not in a cluster yet", _RETRY_INTERVAL_SECONDS)
+        if self._seal.pending_join is not None:
             _log.info("this node has found a cluster, and joins it when it is unsealed")
 
 
-class Leader:
+class JoinClient:
     """An API client for a node that may be the leader. ``name`` is the TLS server name, if it differs from the URL's
     host.
     """
@@ -235,27 +239,36 @@ class Leader:
         node.
         """
         try:
-            async with asyncio.timeout(_REQUEST_SECONDS):
-                tls = await asyncio.to_thread(_context, self._target) if self.url.startswith("https:") else None
+            async with asyncio.timeout(_REQUEST_TIMEOUT_SECONDS):
+                tls = (
+                    await asyncio.to_thread(_create_tls_context, self._target)
+                    if self.url.startswith("https:")
+                    else None
+                )
                 client = StdlibHttpClient(tls or "", server_name=self._name, proxies=False, short_wildcards=True)
                 response = await client.request(
-                    "POST", f"{self.url}/v1/sys/storage/raft/{path}", headers={"Content-Type": "application/json"},
-                    body=orjson.dumps(body), timeout=_REQUEST_SECONDS, max_body_bytes=_MAX_RESPONSE_BYTES, retries=None,
-                )  # fmt: skip
+                    "POST",
+                    f"{self.url}/v1/sys/storage/raft/{path}",
+                    headers={"Content-Type": "application/json"},
+                    body=orjson.dumps(body),
+                    timeout=_REQUEST_TIMEOUT_SECONDS,
+                    max_body_bytes=_MAX_RESPONSE_BYTES,
+                    retries=None,
+                )
         except TransportError as error:
-            raise StoreError(f"{self.url}: {_reason(error.cause or error)}") from None
+            raise StoreError(f"{self.url}: {_describe_error(error.cause or error)}") from None
         except (OSError, ValueError) as error:
-            raise StoreError(f"{self.url}: {_reason(error)}") from None
-        payload = object_in(response.body) or {}
+            raise StoreError(f"{self.url}: {_describe_error(error)}") from None
+        payload = parse_object(response.body) or {}
         if response.status != 200:
             reasons = payload.get("errors") or [f"status {response.status}"]
-            error_type = Refused if response.status == Refused.status else StoreError
+            error_type = JoinRejected if response.status == JoinRejected.status else StoreError
             raise error_type(f"{self.url}: {'; '.join(map(str, reasons))}")
         data = payload.get("data")
         return data if isinstance(data, dict) else {}
 
 
-def _reason(error: Exception) -> str:
+def _describe_error(error: Exception) -> str:
     """Describe a connection error, with a hint about what may be wrong with the address."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return f"its certificate is not accepted ({error.verify_message}): is leader_ca_cert its CA?"
@@ -268,18 +281,18 @@ def _reason(error: Exception) -> str:
     return getattr(error, "strerror", None) or str(error)
 
 
-def _context(target: JoinTarget) -> ssl.SSLContext:
+def _create_tls_context(target: JoinTarget) -> ssl.SSLContext:
     """Create the TLS client context for a join target."""
     context = client_context(target.leader_ca_cert)
     if target.leader_client_cert:
-        present(context, f"{target.leader_client_cert}\n{target.leader_client_key}\n".encode())
+        load_certificate_chain(context, f"{target.leader_client_cert}\n{target.leader_client_key}\n".encode())
     return context
 
 
-async def _leaders(target: JoinTarget) -> list[Leader]:
+async def _resolve_target(target: JoinTarget) -> list[JoinClient]:
     """Return a client for the target's address, or one for each address of its DNS name."""
     if target.leader_api_addr:
-        return [Leader(target.leader_api_addr, target)]
+        return [JoinClient(target.leader_api_addr, target)]
     loop = asyncio.get_running_loop()
     try:
         addresses = await loop.getaddrinfo(target.auto_join, target.auto_join_port, type=socket.SOCK_STREAM)
@@ -287,6 +300,6 @@ async def _leaders(target: JoinTarget) -> list[Leader]:
         raise StoreError(f"auto_join: {target.auto_join}: {error.strerror}") from None
     hosts = dict.fromkeys(str(address[0]) for *_, address in addresses)
     return [
-        Leader(f"{target.auto_join_scheme}://{join_address(host, target.auto_join_port)}", target, target.auto_join)
+        JoinClient(f"{target.auto_join_scheme}://{join_address(host, target.auto_join_port)}", target, target.auto_join)
         for host in hosts
     ]

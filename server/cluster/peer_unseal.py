@@ -28,29 +28,29 @@ from ...framework.certificates import key_pem, new_key
 from ...framework.errors import CaveauError, StoreError
 from ...framework.files import write_private
 from ...storage.raft.interface import Server
-from .certificates import Credentials, admission_of
-from .hello import Answering
+from .certificates import Credentials, get_admission_id
+from .hello import CallbackProtocol
 from .local_node import LocalNode
-from .port import OPEN
+from .port import UNSEAL_ALPN
 
 if TYPE_CHECKING:
     from ..seal.unseal import SealCore
 
 _log = logging.getLogger(__name__)
 
-LIFE = 30 * 24 * 3600.0
+PEER_CERT_TTL_SECONDS = 30 * 24 * 3600.0
 """Seconds for which a node can be down and still be unsealed by other members."""
 _FILE = "peer.json"
-_AGAIN = 1.0
-_ANSWER_SECONDS = 10.0
+_RETRY_INTERVAL_SECONDS = 1.0
+_RESPONSE_TIMEOUT_SECONDS = 10.0
 
 
-def forget(directory: Path) -> None:
+def delete_peer_credentials(directory: Path) -> None:
     """Delete ``peer.json``, so that other members can no longer unseal this node."""
     (directory / _FILE).unlink(missing_ok=True)
 
 
-class Refused(StoreError):
+class PeerUnsealDenied(StoreError):
     """A request for the root key was denied."""
 
 
@@ -61,56 +61,58 @@ class PeerUnseal:
     CaveauError.
     """
 
-    def __init__(self, cluster: LocalNode, seal: SealCore, record: Callable[[str], Awaitable[None]]) -> None:
-        self._cluster, self._seal, self._record = cluster, seal, record
+    def __init__(self, cluster: LocalNode, seal: SealCore, audit_unseal: Callable[[str], Awaitable[None]]) -> None:
+        self._cluster, self._seal, self._audit_unseal = cluster, seal, audit_unseal
         self._file = cluster.store.settings.path / _FILE
-        self._asking: asyncio.Task[None] | None = None
-        self._giving = tasks.Group()
+        self._request_task: asyncio.Task[None] | None = None
+        self._response_tasks = tasks.Group()
         self.outdated = False
         """Whether this node's member record has changed since the file was written."""
-        cluster.port.protocols[OPEN] = partial(Answering, self._asked)
+        cluster.port.protocols[UNSEAL_ALPN] = partial(CallbackProtocol, self._on_request)
 
     # On the node that has restarted
 
-    async def begin(self) -> None:
+    async def start(self) -> None:
         """Start requesting the root key in the background until the node is unsealed, if it has valid credentials in
         ``peer.json``.
         """
-        if self._asking is not None:
+        if self._request_task is not None:
             return
         try:
-            credentials = await asyncio.to_thread(self._load)
+            credentials = await asyncio.to_thread(self._load_credentials)
         except FileNotFoundError:
             return
         except (OSError, ValueError, TypeError, KeyError) as error:
             _log.warning("%s cannot be read, so other members cannot open this node: %s", self._file, error)
             return
-        if credentials.ends <= self._cluster.clock.time():
+        if credentials.not_after <= self._cluster.clock.time():
             _log.warning("this node was down for too long to be opened by other members: give it the key shares")
             return
-        await self._cluster.use(credentials)
-        await self._cluster.open()
-        self._asking = asyncio.create_task(self._keep_asking(), name="ask other members for the root key")
+        await self._cluster.set_credentials(credentials)
+        await self._cluster.start_networking()
+        self._request_task = asyncio.create_task(
+            self._retry_until_unsealed(), name="ask other members for the root key"
+        )
 
     async def close(self) -> None:
-        await tasks.end(*self._giving, self._asking)
+        await tasks.cancel_and_wait(*self._response_tasks, self._request_task)
 
-    async def _keep_asking(self) -> None:
+    async def _retry_until_unsealed(self) -> None:
         """Request the root key from the other members, with retries, until this node is unsealed."""
 
         async def attempt() -> None:
             if not self._seal.sealed:
                 return
             try:
-                await self._ask_all()
+                await self._unseal_from_any_member()
             except CaveauError:
                 with contextlib.suppress(CaveauError):
                     await self._cluster.step_down()  # an unsealed node should be the leader
                 raise
 
-        await tasks.until_done(attempt, "no other member opens this node yet", _AGAIN)
+        await tasks.retry_until_success(attempt, "no other member opens this node yet", _RETRY_INTERVAL_SECONDS)
 
-    async def _ask_all(self) -> None:
+    async def _unseal_from_any_member(self) -> None:
         """Try each member until one provides a root key that unseals this node. Raises CaveauError with the errors of
         all members.
         """
@@ -119,32 +121,34 @@ class PeerUnseal:
             if server.id == self._cluster.node:
                 continue
             try:
-                root_key = await self._ask(server)
-                await self._seal.open_with_root(root_key)  # WrongRootKey: the new keyring has not arrived yet
+                root_key = await self._request_root_key(server)
+                await self._seal.unseal_with_root_key(root_key)  # WrongRootKey: the new keyring has not arrived yet
             except (OSError, CaveauError, ValueError) as error:
                 reasons.append(f"{server.id}: {str(error) or type(error).__name__}")
             else:
                 _log.info("node %s has opened this one", server.id)
                 return
-        raise Refused("; ".join(reasons) or "there is no other member")
+        raise PeerUnsealDenied("; ".join(reasons) or "there is no other member")
 
-    async def _ask(self, server: Server) -> bytes:
+    async def _request_root_key(self, server: Server) -> bytes:
         """Request the root key from one member. Raises OSError, ValueError or PeerUnsealDenied."""
-        response = await self._cluster.hear(server, OPEN, _ANSWER_SECONDS)
+        response = await self._cluster.fetch_json(server, UNSEAL_ALPN, _RESPONSE_TIMEOUT_SECONDS)
         if "root_key" not in response:
-            raise Refused(str(response.get("refused")))
+            raise PeerUnsealDenied(str(response.get("refused")))
         return b64decode(response["root_key"])
 
     # On the unsealed node
 
-    async def keep(self) -> None:
+    async def save_credentials(self) -> None:
         """Issue new credentials and write them to ``peer.json``, for peer unseal after the next restart. Raises
         Sealed.
         """
         key, node = new_key(), self._cluster.node
         self.outdated = False
-        admission = (await self._cluster.record(node)).admission
-        certificate, ca_pem = await self._cluster.issue(node, key.public_key(), LIFE, admission)
+        admission = (await self._cluster.read_member_record(node)).admission
+        certificate, ca_pem = await self._cluster.issue_certificate(
+            node, key.public_key(), PEER_CERT_TTL_SECONDS, admission
+        )
         pem = key_pem(key)
         content = {"key": pem.decode(), "certificate": certificate.decode(), "authority": ca_pem.decode()}
         try:
@@ -152,45 +156,48 @@ class PeerUnseal:
         except OSError as error:
             _log.error("%s: %s: other members cannot open this node after its next start", self._file, error.strerror)
 
-    def _load(self) -> Credentials:
+    def _load_credentials(self) -> Credentials:
         """Read the credentials from ``peer.json``. Raises OSError, or ValueError, TypeError or KeyError if the file is
         corrupt.
         """
         stored = orjson.loads(self._file.read_bytes())
         key = serialization.load_pem_private_key(stored["key"].encode(), None)
-        return Credentials.of(
+        return Credentials.from_pem(
             cast(ec.EllipticCurvePrivateKey, key), stored["certificate"].encode(), stored["authority"].encode()
         )
 
-    def _asked(self, transport: asyncio.Transport) -> None:
-        self._giving.begin(self._answer(transport), "open another member")
+    def _on_request(self, transport: asyncio.Transport) -> None:
+        self._response_tasks.spawn(self._respond(transport), "open another member")
 
-    async def _answer(self, transport: asyncio.Transport) -> None:
+    async def _respond(self, transport: asyncio.Transport) -> None:
         """Send the root key, or the reason for denying it, and close the connection."""
         try:
-            root_key = await self._give(transport)
+            root_key = await self._release_root_key(transport)
             transport.write(orjson.dumps({"root_key": b64encode(root_key).decode()}))
         except CaveauError as error:
             transport.write(orjson.dumps({"refused": str(error)}))
         finally:
             transport.close()
 
-    async def _give(self, transport: asyncio.Transport) -> bytes:
+    async def _release_root_key(self, transport: asyncio.Transport) -> bytes:
         """Verify that the peer is a current member, write the audit entry, and return the root key. Raises CaveauError
         otherwise.
         """
         if self._seal.sealed:
-            raise Refused("it is sealed, too")
+            raise PeerUnsealDenied("it is sealed, too")
         await self._cluster.engine.read_index()  # so that this node knows about all removed nodes
-        member = self._cluster.member(transport)
-        if member is None or await self._replaced(member.id, transport):
+        member = self._cluster.find_member(transport)
+        if member is None or await self._is_replaced(member.id, transport):
             _log.warning("a node that is no member of this cluster asked to be opened, and was refused")
-            raise Refused("this node is not a member of the cluster")
-        await self._record(member.id)
+            raise PeerUnsealDenied("this node is not a member of the cluster")
+        await self._audit_unseal(member.id)
         root_key = self._seal.barrier.keyring.root_key
         _log.warning("node %s has started again, and was opened by this one", member.id)
         return root_key
 
-    async def _replaced(self, node: str, transport: asyncio.Transport) -> bool:
+    async def _is_replaced(self, node: str, transport: asyncio.Transport) -> bool:
         """Return whether the peer's certificate belongs to a removed node whose ID another node has reused since."""
-        return admission_of(transport.get_extra_info("peercert")) != (await self._cluster.record(node)).admission
+        return (
+            get_admission_id(transport.get_extra_info("peercert"))
+            != (await self._cluster.read_member_record(node)).admission
+        )

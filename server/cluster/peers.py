@@ -13,18 +13,18 @@ from pathlib import Path
 import orjson
 
 from ...framework.errors import InvalidRequest, StoreError
-from ...framework.files import decoded
+from ...framework.files import decode_file_text
 from ...storage.raft.interface import Server
 from ...storage.raft.repair import force
 from ..config import split_address
-from .settings import NODE
+from .settings import NODE_ID_PATTERN
 
 _log = logging.getLogger(__name__)
 
-_LARGEST = 1 << 20
+_MAX_FILE_BYTES = 1 << 20
 
 
-def take_up(directory: Path, node: str) -> None:
+def apply_peers_file(directory: Path, node: str) -> None:
     """Replace the Raft configuration with the members in ``peers.json``, if that exists in ``directory``, and delete
     the file.
 
@@ -35,7 +35,7 @@ def take_up(directory: Path, node: str) -> None:
     if file is None:
         return
     try:
-        servers = _servers(file.read_bytes()[: _LARGEST + 1])
+        servers = _parse_peers(file.read_bytes()[: _MAX_FILE_BYTES + 1])
     except (ValueError, TypeError, InvalidRequest, OSError) as error:
         raise StoreError(f"{file}: {error}") from None
     if node not in {server.id for server in servers}:
@@ -46,17 +46,17 @@ def take_up(directory: Path, node: str) -> None:
     _log.warning("%s: the members of the cluster are %s from entry %d on", file, names, result.applied)
 
 
-def _servers(raw: bytes) -> list[Server]:
+def _parse_peers(raw: bytes) -> list[Server]:
     """Parse and validate the contents of ``peers.json``. Raises ValueError, TypeError or InvalidRequest."""
-    if len(raw) > _LARGEST:
+    if len(raw) > _MAX_FILE_BYTES:
         raise ValueError("it is too long")
-    peers = orjson.loads(decoded(raw))
+    peers = orjson.loads(decode_file_text(raw))
     if not isinstance(peers, list) or not all(isinstance(peer, dict) for peer in peers):
         raise TypeError("it is not a list of objects")
     servers = []
     for peer in peers:
         id_, address, non_voter = peer.get("id"), peer.get("address"), peer.get("non_voter", False)
-        if not isinstance(id_, str) or not NODE.fullmatch(id_):
+        if not isinstance(id_, str) or not NODE_ID_PATTERN.fullmatch(id_):
             raise ValueError("every member has an id, as node_id has it")
         if not isinstance(address, str) or not isinstance(non_voter, bool):
             raise TypeError("a member has an address, host:port, and non_voter, true or false")

@@ -11,24 +11,24 @@ from collections.abc import Callable
 
 from ...framework import tasks
 from ..http.listening_sockets import listening_socket
-from .hello import Answering
+from .hello import CallbackProtocol
 
 _log = logging.getLogger(__name__)
 
-FORWARD = "caveau-forward/1"
+FORWARD_ALPN = "caveau-forward/1"
 """The protocol with which nodes forward requests to the leader."""
 HELLO = "caveau-hello/1"
 """The protocol with which nodes exchange their node info."""
-OPEN = "caveau-open/1"
+UNSEAL_ALPN = "caveau-open/1"
 """The protocol with which a restarted node requests the root key. The port also serves the Raft protocol, which is in
 ``storage/raft/transport/tls.py``."""
-_HANDSHAKE = 5.0
-_AGAIN = 1.0  # after ``accept`` fails, e.g. for lack of file descriptors
+_HANDSHAKE_TIMEOUT_SECONDS = 5.0
+_ACCEPT_RETRY_SECONDS = 1.0  # after ``accept`` fails, e.g. for lack of file descriptors
 
 Factory = Callable[[], asyncio.BaseProtocol]
 
 
-class Port:
+class ClusterPort:
     """The listening sockets of the cluster port.
 
     ``protocols`` maps ALPN names to protocol factories. A factory is called once the peer's certificate is verified and
@@ -60,7 +60,7 @@ class Port:
         for listening in self._sockets:
             self._listen(listening)
 
-    def use(self, context: ssl.SSLContext) -> None:
+    def set_context(self, context: ssl.SSLContext) -> None:
         """Use ``context`` for new connections."""
         context.set_alpn_protocols(list(self.protocols))
         self._context = context
@@ -92,19 +92,22 @@ class Port:
         except OSError as error:
             _log.error("no connections of other nodes can be accepted at the moment: %s", error.strerror)
             loop.remove_reader(listening)
-            loop.call_later(_AGAIN, self._listen, listening)
+            loop.call_later(_ACCEPT_RETRY_SECONDS, self._listen, listening)
             return
         connection.setblocking(False)
-        self._handshakes.begin(self._handshake(connection))
+        self._handshakes.spawn(self._handshake(connection))
 
     async def _handshake(self, connection: socket.socket) -> None:
         """Perform the TLS handshake and dispatch the connection. Failed handshakes are ignored."""
         with contextlib.suppress(OSError, TimeoutError):  # an ssl.SSLError is an OSError
             await asyncio.get_running_loop().connect_accepted_socket(
-                lambda: Answering(self._hand_on), connection, ssl=self._context, ssl_handshake_timeout=_HANDSHAKE
+                lambda: CallbackProtocol(self._dispatch),
+                connection,
+                ssl=self._context,
+                ssl_handshake_timeout=_HANDSHAKE_TIMEOUT_SECONDS,
             )
 
-    def _hand_on(self, transport: asyncio.Transport) -> None:
+    def _dispatch(self, transport: asyncio.Transport) -> None:
         """Pass a new connection to the protocol that was negotiated with ALPN, or abort it if there is none."""
         factory = self.protocols.get(transport.get_extra_info("ssl_object").selected_alpn_protocol())
         if factory is None:

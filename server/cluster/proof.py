@@ -13,19 +13,19 @@ from typing import Annotated
 import orjson
 
 from ...framework import Field
-from ...framework.base64text import for_url
+from ...framework.base64text import encode_urlsafe
 from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
 from ...framework.settings import Settings
 
-TOKEN_ID = 9
+TOKEN_ID_BYTES = 9
 """Length of the name in a join token, in bytes; the rest is the secret."""
-SECRET = 32
+SECRET_BYTES = 32
 """Length of a secret, in bytes."""
 
 
 @dataclass(frozen=True, slots=True)
-class Answer(Settings):
+class JoinRequest(Settings):
     """A node's request to become a member."""
 
     server_id: Annotated[str, Field("Id of the node that is to join.")] = ""
@@ -46,7 +46,7 @@ def prove(secret: bytes, side: str, *claims: str | bool) -> str:
     return encode(hmac.digest(secret, orjson.dumps(["caveau join 1", side, *claims]), "sha256"))
 
 
-def check(proof: str, secret: bytes, side: str, *claims: str | bool) -> None:
+def verify(proof: str, secret: bytes, side: str, *claims: str | bool) -> None:
     """Verify a proof in constant time. Raises InvalidRequest if it does not match."""
     if not hmac.compare_digest(proof.encode(), prove(secret, side, *claims).encode()):
         raise InvalidRequest("invalid answer given")
@@ -56,17 +56,17 @@ def encode(raw: bytes) -> str:
     return base64.b64encode(raw).decode()
 
 
-def make_token(name: bytes, secret: bytes) -> str:
+def format_token(name: bytes, secret: bytes) -> str:
     """Encode a name and a secret as a join token."""
-    return "cj." + for_url(name + secret)
+    return "cj." + encode_urlsafe(name + secret)
 
 
-def read_token(token: str) -> tuple[str, bytes]:
+def parse_token(token: str) -> tuple[str, bytes]:
     """Return the token's name, as the cluster stores it, and its secret. Raises InvalidRequest."""
     try:
         raw = base64.urlsafe_b64decode(token.removeprefix("cj.") + "==")
     except ValueError:
         raw = b""
-    if not token.startswith("cj.") or len(raw) != TOKEN_ID + SECRET:
+    if not token.startswith("cj.") or len(raw) != TOKEN_ID_BYTES + SECRET_BYTES:
         raise InvalidRequest("this is no join token: make one on the cluster, with: caveau operator raft join-token")
-    return raw[:TOKEN_ID].hex(), raw[TOKEN_ID:]
+    return raw[:TOKEN_ID_BYTES].hex(), raw[TOKEN_ID_BYTES:]

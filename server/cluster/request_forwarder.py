@@ -23,36 +23,42 @@ from ...framework.errors import NoActiveNode, NotActive, StoreError, Unavailable
 from ...framework.records import dataclass
 from ..config import ListenerConfig
 from ..config.directives import settings_when_forwarded
-from ..http.answer import Answer, Handle, errors
 from ..http.connection import Server
 from ..http.http_request import HttpRequest
-from ..requests.request import Incoming
-from .answering_node import READS
+from ..http.response import Handle, HttpResponse, build_error_response
+from ..requests.request import LogicalRequest
+from .standby_routing import READ_OPERATIONS
 
 if TYPE_CHECKING:
     from .cluster import Cluster
 
 P = TypeVar("P", bound=asyncio.BaseProtocol)
 
-_CLIENT, _CERTIFICATES, _ID = "X-Caveau-Client", "X-Caveau-Client-Certificate", "X-Caveau-Request-Id"
-_OWN: Final = frozenset({_CLIENT.lower(), _CERTIFICATES.lower(), _ID.lower()})
-_OF_ONE_HOP: Final = frozenset(
+_CLIENT_HEADER, _CERTIFICATES_HEADER, _REQUEST_ID_HEADER = (
+    "X-Caveau-Client",
+    "X-Caveau-Client-Certificate",
+    "X-Caveau-Request-Id",
+)
+_FORWARDING_HEADERS: Final = frozenset(
+    {_CLIENT_HEADER.lower(), _CERTIFICATES_HEADER.lower(), _REQUEST_ID_HEADER.lower()}
+)
+_HOP_BY_HOP_HEADERS: Final = frozenset(
     {"connection", "content-length", "expect", "keep-alive", "te", "trailer", "transfer-encoding", "upgrade"}
 )
 """Headers that apply only to a single connection, and are not forwarded (RFC 9110, section 7.6.1)."""
-_CONNECT_SECONDS = 3.0
-_HEAD_SECONDS = 90.0  # until the response headers have arrived
-_LONG_SECONDS = 3600.0  # the same, for requests with a streamed body
+_CONNECT_TIMEOUT_SECONDS = 3.0
+_RESPONSE_TIMEOUT_SECONDS = 90.0  # until the response headers have arrived
+_UPLOAD_TIMEOUT_SECONDS = 3600.0  # the same, for requests with a streamed body
 _IDLE_SECONDS = 30.0  # an idle connection is not reused after this time; the server keeps it open longer
-_KEPT = 64
-_LONGEST_HEAD = 1 << 20
-_CONNECTIONS = 4096  # accepted from other nodes
+_MAX_IDLE_CONNECTIONS = 64
+_MAX_HEAD_BYTES = 1 << 20
+_MAX_CONNECTIONS = 4096  # accepted from other nodes
 _DRAIN_SECONDS = 10.0
-_LAST_SECONDS = 2.0  # for the previous active node to finish its requests
-_AT_ONCE: Final = struct.pack("ii", 1, 0)  # the value of SO_LINGER (socket(7)): on, with a timeout of 0
+_RESET_GRACE_SECONDS = 2.0  # for the previous active node to finish its requests
+_LINGER_ZERO: Final = struct.pack("ii", 1, 0)  # the value of SO_LINGER (socket(7)): on, with a timeout of 0
 
 
-def behind(config: ListenerConfig) -> ListenerConfig:
+def forwarded_listener_config(config: ListenerConfig) -> ListenerConfig:
     """Return the listener settings for forwarded requests. Checks that the original listener has made, such as size
     limits, are disabled.
     """
@@ -60,7 +66,7 @@ def behind(config: ListenerConfig) -> ListenerConfig:
     return replace(config, **settings, forwarded=True, http_idle_timeout=4 * _IDLE_SECONDS)
 
 
-LIMITS: Final = behind(ListenerConfig())
+FORWARDED_LISTENER: Final = forwarded_listener_config(ListenerConfig())
 
 
 class LeaderConnector(Protocol):
@@ -74,62 +80,64 @@ class LeaderConnector(Protocol):
 class _Connection:
     reader: asyncio.StreamReader
     writer: asyncio.StreamWriter
-    since: float  # loop time at which it became idle
-    resets: int  # the forwarder's generation when it was opened
+    idle_since: float  # loop time at which it became idle
+    generation: int  # the forwarder's generation when it was opened
     used: bool = False
 
 
 class RequestForwarder:
     """Forwards requests to the active node. On the active node, accepts them."""
 
-    def __init__(self, connector: LeaderConnector, *, can_be_cut: bool = True) -> None:
+    def __init__(self, connector: LeaderConnector, *, can_partition: bool = True) -> None:
         """Create a forwarder. ``can_partition`` says whether the connection can be interrupted for longer than a client
         waits.
         """
-        self._connector, self._can_be_cut = connector, can_be_cut
+        self._connector, self._can_partition = connector, can_partition
         self._server: Server | None = None
         self._idle: list[_Connection] = []
         self._busy: set[_Connection] = set()
         self._connecting: set[asyncio.Timeout] = set()
-        self._resets = 0
+        self._generation = 0
 
-    def reset(self, *, waits: bool) -> None:
+    def reset(self, *, graceful: bool) -> None:
         """Close the connections to the previous active node after a leader change.
 
         With ``graceful``, in-flight requests get a moment to finish, as they can after a leadership transfer.
         """
-        self._resets += 1
+        self._generation += 1
         for attempt in self._connecting:
             if not attempt.expired():
                 attempt.reschedule(0.0)  # time out immediately
         for connection in self._idle:
             connection.writer.transport.abort()
         self._idle.clear()
-        if not waits:
+        if not graceful:
             self._abort(self._busy)
         elif self._busy:
-            asyncio.get_running_loop().call_later(_LAST_SECONDS, self._abort, self._busy.copy())
+            asyncio.get_running_loop().call_later(_RESET_GRACE_SECONDS, self._abort, self._busy.copy())
 
     def _abort(self, connections: set[_Connection]) -> None:
         """Abort those of ``connections`` that still have a request in flight."""
         for connection in connections & self._busy:
             connection.writer.transport.abort()
 
-    async def send(self, request: HttpRequest, incoming: Incoming) -> Response:
+    async def send(self, request: HttpRequest, incoming: LogicalRequest) -> Response:
         """Forward a request and return the active node's response, even if it is an error.
 
         A read is retried if a reused connection fails. Raises NoActiveNode if no connection can be opened, and
         Unavailable if no response arrives.
         """
-        raw_request = _text(request, incoming)
-        reads = incoming.op in READS
+        raw_request = _serialize_request(request, incoming)
+        reads = incoming.op in READ_OPERATIONS
         while True:
-            connection = await (self._connection() if incoming.content is None else self._connect())
+            connection = await (self._acquire_connection() if incoming.content is None else self._connect())
             fresh = not connection.used
-            if self._can_be_cut:
-                request.protocol.on_disconnect = partial(_take_back, connection)
+            if self._can_partition:
+                request.protocol.on_disconnect = partial(_reset_connection, connection)
             try:
-                return await self._exchange(connection, raw_request, incoming.content, body=request.method != "HEAD")
+                return await self._exchange(
+                    connection, raw_request, incoming.content, expect_body=request.method != "HEAD"
+                )
             except (OSError, EOFError, TimeoutError, ValueError) as error:
                 if reads and not fresh:
                     continue
@@ -138,12 +146,12 @@ class RequestForwarder:
             finally:
                 request.protocol.on_disconnect = None
 
-    async def _connection(self) -> _Connection:
+    async def _acquire_connection(self) -> _Connection:
         """Return an idle connection from the pool, or open a new one."""
         loop = asyncio.get_running_loop()
         while self._idle:
             connection = self._idle.pop()
-            if loop.time() - connection.since < _IDLE_SECONDS and not connection.reader.at_eof():
+            if loop.time() - connection.idle_since < _IDLE_SECONDS and not connection.reader.at_eof():
                 return connection
             connection.writer.transport.abort()
         return await self._connect()
@@ -152,20 +160,20 @@ class RequestForwarder:
         """Open a connection to the active node, and retry if the leader changes meanwhile. Raises NoActiveNode."""
         loop = asyncio.get_running_loop()
         while True:
-            generation, reader = self._resets, asyncio.StreamReader(limit=_LONGEST_HEAD)
+            generation, reader = self._generation, asyncio.StreamReader(limit=_MAX_HEAD_BYTES)
             protocol = partial(asyncio.StreamReaderProtocol, reader)
             try:
-                async with asyncio.timeout(_CONNECT_SECONDS) as attempt:
+                async with asyncio.timeout(_CONNECT_TIMEOUT_SECONDS) as attempt:
                     self._connecting.add(attempt)
                     try:
                         transport, stream_protocol = await self._connector.connect_to_leader(protocol)
                     finally:
                         self._connecting.discard(attempt)
             except (OSError, TimeoutError, StoreError) as error:
-                if generation != self._resets:
+                if generation != self._generation:
                     continue
                 raise NoActiveNode from error
-            if generation == self._resets:
+            if generation == self._generation:
                 return _Connection(
                     reader, asyncio.StreamWriter(transport, stream_protocol, reader, loop), loop.time(), generation
                 )
@@ -177,7 +185,7 @@ class RequestForwarder:
         raw_request: bytes,
         request_stream: AsyncIterator[bytes] | None = None,
         *,
-        body: bool,
+        expect_body: bool,
     ) -> Response:
         """Send a serialized request and return the response, then release or abort the connection.
 
@@ -192,42 +200,44 @@ class RequestForwarder:
             writer.write(raw_request)
             await writer.drain()
             if request_stream is not None:
-                sending = asyncio.create_task(_send_pieces(writer, request_stream))
-            async with asyncio.timeout(_HEAD_SECONDS if sending is None else _LONG_SECONDS):
+                sending = asyncio.create_task(_send_chunks(writer, request_stream))
+            async with asyncio.timeout(_RESPONSE_TIMEOUT_SECONDS if sending is None else _UPLOAD_TIMEOUT_SECONDS):
                 raw = await reader.readuntil(b"\r\n\r\n")
-            status, headers = _head(raw)
+            status, headers = _parse_response_head(raw)
             if headers.get("transfer-encoding") == "chunked":
                 keep_open = True  # until the stream ends
-                return Response(status=status, stream=self._pieces(connection), headers=_passed(headers))
+                return Response(
+                    status=status, stream=self._read_chunks(connection), headers=_end_to_end_headers(headers)
+                )
             length = int(headers.get("content-length", 0))
-            content = await reader.readexactly(length) if body else bytes(length)  # HEAD only reports the length
+            content = await reader.readexactly(length) if expect_body else bytes(length)  # HEAD only reports the length
             if headers.get("connection") != "close" and sending is None:
                 keep_open = True
-                self._keep(connection)
-            return Response(status=status, body=content, headers=_passed(headers))
+                self._release_connection(connection)
+            return Response(status=status, body=content, headers=_end_to_end_headers(headers))
         except asyncio.LimitOverrunError as error:
             raise ValueError("the head of an answer is too long") from error
         finally:
             if sending is not None:
                 sending.cancel()
             if not keep_open:
-                self._drop(connection)
+                self._drop_connection(connection)
 
-    def _keep(self, connection: _Connection) -> None:
+    def _release_connection(self, connection: _Connection) -> None:
         """Return a connection to the pool, or abort it if it is stale or the pool is full."""
         self._busy.discard(connection)
-        connection.used, connection.since = True, asyncio.get_running_loop().time()
-        reusable = connection.resets == self._resets and not connection.writer.transport.is_closing()
-        if reusable and len(self._idle) < _KEPT:
+        connection.used, connection.idle_since = True, asyncio.get_running_loop().time()
+        reusable = connection.generation == self._generation and not connection.writer.transport.is_closing()
+        if reusable and len(self._idle) < _MAX_IDLE_CONNECTIONS:
             self._idle.append(connection)
         else:
             connection.writer.transport.abort()
 
-    def _drop(self, connection: _Connection) -> None:
+    def _drop_connection(self, connection: _Connection) -> None:
         self._busy.discard(connection)
         connection.writer.transport.abort()
 
-    async def _pieces(self, connection: _Connection) -> AsyncIterator[bytes]:
+    async def _read_chunks(self, connection: _Connection) -> AsyncIterator[bytes]:
         """Yield the chunks of a response (RFC 9112, section 7.1) as they arrive.
 
         Raises ConnectionResetError if the response is truncated, so that the client's response is visibly incomplete
@@ -249,48 +259,48 @@ class RequestForwarder:
         except (OSError, EOFError, ValueError) as error:
             raise ConnectionResetError("the active node broke off its answer") from error
         finally:
-            self._drop(connection)
+            self._drop_connection(connection)
 
     # On the active node
 
     def serve(self, cluster: Cluster) -> None:
         """Start accepting forwarded requests on the cluster port. A sender that is no longer a member gets 503."""
 
-        async def handle(request: HttpRequest) -> Answer:
+        async def handle(request: HttpRequest) -> HttpResponse:
             transport = request.protocol.transport
             # Not 403, which would make clients discard their tokens. The sender was a member until a moment ago.
             rejection = 503, ["the node that was asked is no longer a member of the cluster: ask another one"]
             try:
-                is_member = transport is not None and cluster.member(transport) is not None
+                is_member = transport is not None and cluster.find_member(transport) is not None
             except StoreError:
                 is_member, rejection = False, (503, NotActive().messages)
             if is_member:
-                return await arrived(request, cluster.answer)
-            response = errors(*rejection)
+                return await handle_forwarded_request(request, cluster.handle_forwarded)
+            response = build_error_response(*rejection)
             response.force_close()
             return response
 
-        self._server = Server(handle, LIMITS, _CONNECTIONS)
+        self._server = Server(handle, FORWARDED_LISTENER, _MAX_CONNECTIONS)
         self._server.start()
-        cluster.forwarding(self._server)
+        cluster.set_forwarding_protocol(self._server)
 
     async def close(self) -> None:
         """Let the accepted requests finish, then close all forwarding connections."""
         if self._server is not None:
             await self._server.drain(_DRAIN_SECONDS)
-        self.reset(waits=False)
+        self.reset(graceful=False)
 
 
-def _take_back(connection: _Connection) -> None:
+def _reset_connection(connection: _Connection) -> None:
     """Reset a connection and discard its unsent data. Otherwise the request could still be delivered after a network
     partition heals, when its client is gone.
     """
     transport = connection.writer.transport
-    transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _AT_ONCE)
+    transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _LINGER_ZERO)
     transport.abort()
 
 
-def _text(request: HttpRequest, incoming: Incoming) -> bytes:
+def _serialize_request(request: HttpRequest, incoming: LogicalRequest) -> bytes:
     """Serialize a request for forwarding, without hop-by-hop headers and with the client's address, certificates and
     request ID.
     """
@@ -299,15 +309,15 @@ def _text(request: HttpRequest, incoming: Incoming) -> bytes:
     lines += [
         f"{name}: {value}"
         for name, value in request.headers.items()
-        if (lower_name := name.lower()) not in _OF_ONE_HOP and lower_name not in _OWN
+        if (lower_name := name.lower()) not in _HOP_BY_HOP_HEADERS and lower_name not in _FORWARDING_HEADERS
     ]
     peer = request.protocol.peername
     port = peer[1] if isinstance(peer, tuple) else 0
-    lines.append(f"{_CLIENT}: {incoming.remote_address} {port}")
+    lines.append(f"{_CLIENT_HEADER}: {incoming.remote_address} {port}")
     if incoming.peer_certificates:
         encoded = ",".join(base64.b64encode(certificate).decode() for certificate in incoming.peer_certificates)
-        lines.append(f"{_CERTIFICATES}: {encoded}")
-    lines.append(f"{_ID}: {incoming.id}")
+        lines.append(f"{_CERTIFICATES_HEADER}: {encoded}")
+    lines.append(f"{_REQUEST_ID_HEADER}: {incoming.id}")
     if incoming.content is not None:
         lines.append("Transfer-Encoding: chunked")
     elif body:
@@ -315,7 +325,7 @@ def _text(request: HttpRequest, incoming: Incoming) -> bytes:
     return "\r\n".join([*lines, "", ""]).encode("utf-8", "surrogateescape") + body
 
 
-async def _send_pieces(writer: asyncio.StreamWriter, chunks: AsyncIterator[bytes]) -> None:
+async def _send_chunks(writer: asyncio.StreamWriter, chunks: AsyncIterator[bytes]) -> None:
     """Send a body with chunked encoding (RFC 9112, section 7.1). Abort the connection if ``chunks`` fails."""
     try:
         async for chunk in chunks:
@@ -327,7 +337,7 @@ async def _send_pieces(writer: asyncio.StreamWriter, chunks: AsyncIterator[bytes
         writer.transport.abort()
 
 
-def _head(raw: bytes) -> tuple[int, CIMultiDict[str]]:
+def _parse_response_head(raw: bytes) -> tuple[int, CIMultiDict[str]]:
     """Parse the status code and headers of a response. Raises ValueError."""
     first, *lines = raw.decode("utf-8", "surrogateescape").split("\r\n")
     headers: CIMultiDict[str] = CIMultiDict()
@@ -337,21 +347,25 @@ def _head(raw: bytes) -> tuple[int, CIMultiDict[str]]:
     return int(first.partition(" ")[2][:3]), headers
 
 
-def _passed(headers: CIMultiDict[str]) -> dict[str, str]:
+def _end_to_end_headers(headers: CIMultiDict[str]) -> dict[str, str]:
     """Return the response headers to pass on to the client: all except hop-by-hop headers and ``Date``."""
-    return {name: value for name, value in headers.items() if name.lower() not in _OF_ONE_HOP and name != "Date"}
+    return {
+        name: value for name, value in headers.items() if name.lower() not in _HOP_BY_HOP_HEADERS and name != "Date"
+    }
 
 
-async def arrived(request: HttpRequest, handle: Handle) -> Answer:
+async def handle_forwarded_request(request: HttpRequest, handle: Handle) -> HttpResponse:
     """Handle a forwarded request as if the client had sent it to this node, by restoring its address, certificates and
     request ID.
     """
     headers = request.headers
-    address, _, port = headers.get(_CLIENT, "").rpartition(" ")  # a client on a Unix socket has no address
-    certificates = tuple(base64.b64decode(encoded) for encoded in headers.get(_CERTIFICATES, "").split(",") if encoded)
+    address, _, port = headers.get(_CLIENT_HEADER, "").rpartition(" ")  # a client on a Unix socket has no address
+    certificates = tuple(
+        base64.b64decode(encoded) for encoded in headers.get(_CERTIFICATES_HEADER, "").split(",") if encoded
+    )
     request.protocol.set_client(address, int(port or 0), certificates)
-    request_id = headers.get(_ID, "")
+    request_id = headers.get(_REQUEST_ID_HEADER, "")
     request.headers = CIMultiDictProxy(
-        CIMultiDict((name, value) for name, value in headers.items() if name.lower() not in _OWN)
+        CIMultiDict((name, value) for name, value in headers.items() if name.lower() not in _FORWARDING_HEADERS)
     )
     return await handle(request, request_id)

@@ -14,7 +14,7 @@ from ...framework import Response
 if TYPE_CHECKING:
     from ...storage.store import Store
     from ..http.http_request import HttpRequest
-    from ..requests.request import Incoming
+    from ..requests.request import LogicalRequest
 
 
 class LocalServer(Protocol):
@@ -22,28 +22,28 @@ class LocalServer(Protocol):
 
     async def serve(self, *, active: bool) -> None: ...
 
-    async def handle(self, incoming: Incoming) -> Response: ...
+    async def handle(self, incoming: LogicalRequest) -> Response: ...
 
 
 class Role:
     """The role of a standalone server, and the base class of the other roles."""
 
     node = ""  # the ID of this server in its cluster
-    alone = True  # whether no other server can write
-    reads_here = True  # whether a standby serves reads itself
-    out = ""  # why this server is not participating in its cluster: its disk failed, or it was removed
-    forwards = False  # whether it can forward requests, with their bodies
+    is_sole_writer = True  # whether no other server can write
+    standby_reads = True  # whether a standby serves reads itself
+    failure = ""  # why this server is not participating in its cluster: its disk failed, or it was removed
+    can_forward = False  # whether it can forward requests, with their bodies
 
     def __init__(self, server: LocalServer) -> None:
         self._server = server
 
     @property
-    def leads(self) -> bool:
+    def is_leader(self) -> bool:
         """Whether this server is the one that may write."""
         return True
 
     @property
-    def follows(self) -> bool:
+    def is_standby(self) -> bool:
         """Whether this server is a standby: ready to handle requests, but unable to write."""
         return False
 
@@ -52,7 +52,7 @@ class Role:
         """Whether this node was removed from its cluster."""
         return False
 
-    def tell(self, store: Store) -> None:
+    def track_store(self, store: Store) -> None:
         """Invalidate the cache of ``store`` from now on when other servers write. Call this before reading it, so that
         no change is missed.
         """
@@ -61,13 +61,13 @@ class Role:
         """Load the stored data for the current role. Call this with the seal's lock held."""
         await self._server.serve(active=True)
 
-    async def step_down(self, asking: int = 0) -> None:
+    async def step_down(self, waiting_requests: int = 0) -> None:
         """Let another server become active, if there is one. Raises MembershipRefused.
 
         ``waiting_requests`` is the number of in-flight requests that are themselves waiting for this call.
         """
 
-    async def leave(self) -> None:
+    async def retire(self) -> None:
         """Stop forwarding and accepting forwarded requests at shutdown, and wait for the accepted ones to finish."""
 
     async def is_current(self) -> bool:
@@ -79,7 +79,7 @@ class Role:
     async def catch_up(self) -> None:
         """Wait, for a limited time, until this server has every write that was acknowledged before the call."""
 
-    def handle(self, request: HttpRequest, incoming: Incoming, *, passed_on: bool = False) -> Awaitable[Response]:
+    def handle(self, request: HttpRequest, incoming: LogicalRequest, *, forwarded: bool = False) -> Awaitable[Response]:
         """Handle a request here, or pass it to the active server. ``forwarded`` means that it comes from a node that
         considers this one active.
         """

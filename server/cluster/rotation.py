@@ -15,32 +15,32 @@ from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, Sealed
 from . import certificates
 from .autopilot import Autopilot
-from .certificates import Authority
+from .certificates import ClusterCa
 from .local_node import LocalNode
 
 _log = logging.getLogger(__name__)
 
-AUTHORITY = "core/raft/authority"
-_WELL_SECONDS = 60.0
+CA_KEY = "core/raft/authority"
+_MIN_HEALTHY_SECONDS = 60.0
 
 
-class Rotation:
+class CaRotation:
     """Holds and rotates the cluster's CA. ``period`` is the automatic rotation interval in seconds, or 0 for never."""
 
     def __init__(self, cluster: LocalNode, autopilot: Autopilot, period: float) -> None:
         self._cluster, self._autopilot, self._period = cluster, autopilot, period
-        self._authority: Authority | None = None
-        self._since = 0  # the last log index when this node loaded the CA
+        self._ca: ClusterCa | None = None
+        self._loaded_index = 0  # the last log index when this node loaded the CA
         self._warned: set[str] = set()
         self._derived = False  # whether no CA is stored, so all nodes derive the same one
         self.changed = False  # whether another node has changed the CA
 
     @property
-    def authority(self) -> Authority:
+    def ca(self) -> ClusterCa:
         """The current CA. Raises Sealed."""
-        if self._authority is None:
+        if self._ca is None:
             raise Sealed
-        return self._authority
+        return self._ca
 
     async def open(self) -> None:
         """Load the CA, or create it if there is none. Raises StoreError.
@@ -50,71 +50,75 @@ class Rotation:
         """
         self.changed = False  # before reading, so that a change in the meantime is not missed
         cluster = self._cluster
-        if (raw := await cluster.read(AUTHORITY)) is not None:
-            self._adopt(Authority.load(raw))
+        if (raw := await cluster.read(CA_KEY)) is not None:
+            self._set_ca(ClusterCa.load(raw))
         elif len(cluster.engine.status.configuration.servers) == 1:
-            await self._keep(await asyncio.to_thread(Authority.make, cluster.clock.time()))
+            await self._store_ca(await asyncio.to_thread(ClusterCa.generate, cluster.clock.time()))
         else:
-            self._adopt(await asyncio.to_thread(Authority.derive, cluster.root_key, cluster.clock.time()))
+            self._set_ca(await asyncio.to_thread(ClusterCa.derive, cluster.root_key, cluster.clock.time()))
             self._derived = True
 
     def close(self) -> None:
-        self._authority = None
+        self._ca = None
 
-    async def take_up(self) -> bool:
+    async def reload_if_changed(self) -> bool:
         """Reload the CA if another node has changed it, and return whether it is different now. Raises StoreError."""
         if not self.changed:
             return False
         self.changed = False
         try:
-            raw = await self._cluster.read(AUTHORITY)
+            raw = await self._cluster.read(CA_KEY)
         except BaseException:
             self.changed = True
             raise
-        if raw is None or raw == self.authority.dump():
+        if raw is None or raw == self.ca.dump():
             return False
-        self._adopt(Authority.load(raw))
-        _log.info("the certificate authority of the cluster is %s", self.authority.describe()["fingerprint"])
+        self._set_ca(ClusterCa.load(raw))
+        _log.info("the certificate authority of the cluster is %s", self.ca.describe()["fingerprint"])
         return True
 
     async def rotate(self) -> None:
         """Rotate the CA. Call this on the leader. Raises InvalidRequest while the previous CA is still trusted."""
-        self._cluster.check_leading()
-        if self.authority.follows:
+        self._cluster.require_leader()
+        if self.ca.has_previous:
             raise InvalidRequest("the previous authority is still trusted: try again when it is not")
-        await self._replace()
+        await self._replace_ca()
 
-    async def _replace(self) -> None:
+    async def _replace_ca(self) -> None:
         """Store a successor to the current CA and renew this node's certificate."""
-        await self._keep(await asyncio.to_thread(self.authority.successor, self._cluster.clock.time()))
-        _log.warning("the certificate authority of the cluster is replaced: %s", self.authority.describe())
-        await self._cluster.renew()
+        await self._store_ca(await asyncio.to_thread(self.ca.create_successor, self._cluster.clock.time()))
+        _log.warning("the certificate authority of the cluster is replaced: %s", self.ca.describe())
+        await self._cluster.renew_certificate()
 
-    async def tend(self) -> None:
+    async def run_maintenance(self) -> None:
         """Rotate the CA or remove the previous one, if either is due. Call this on the leader. Raises StoreError."""
         now = self._cluster.clock.time()
         if self._derived:
-            await self._replace()
-        elif now < self.authority.begins:
+            await self._replace_ca()
+        elif now < self.ca.not_before:
             _log.warning("the clock was ahead when the certificate authority of the cluster was created")
-            await self._replace()  # now, while the other nodes are still connected; new connections would fail
-        elif not self.authority.follows:
-            if self._period and self.authority.since + self._period <= now:
+            await self._replace_ca()  # now, while the other nodes are still connected; new connections would fail
+        elif not self.ca.has_previous:
+            if self._period and self.ca.created_at + self._period <= now:
                 await self.rotate()
-        elif self.authority.since + certificates.OVERLAP <= now and await self._all_well(now):
-            await self._keep(self.authority.alone())
-            _log.warning("the previous certificate authority is no longer trusted: %s", self.authority.describe())
-            await self._cluster.renew()
+        elif self.ca.created_at + certificates.CA_OVERLAP_SECONDS <= now and await self._all_members_healthy(now):
+            await self._store_ca(self.ca.without_previous())
+            _log.warning("the previous certificate authority is no longer trusted: %s", self.ca.describe())
+            await self._cluster.renew_certificate()
 
-    async def _all_well(self, now: float) -> bool:
+    async def _all_members_healthy(self, now: float) -> bool:
         """Return whether every other member has replicated the new CA and been healthy for a minute. Warn once about
         each that has not.
         """
         missing = {
             member.server.id
-            for member in self._autopilot.look(await self._autopilot.settings())
+            for member in self._autopilot.check_health(await self._autopilot.settings())
             if member.server.id != self._cluster.node
-            and (not member.healthy or now - member.stable < _WELL_SECONDS or member.last < self._since)
+            and (
+                not member.healthy
+                or now - member.stable_since < _MIN_HEALTHY_SECONDS
+                or member.last_index < self._loaded_index
+            )
         }
         for node in sorted(missing - self._warned):
             _log.warning(
@@ -128,17 +132,17 @@ class Rotation:
     def describe(self) -> dict[str, Any]:
         """Return the CA's fingerprints and its rotation status, for the API."""
         return {
-            **self.authority.describe(),
-            "since": rfc3339(self.authority.since),
-            "overlap": self.authority.follows,
+            **self.ca.describe(),
+            "since": rfc3339(self.ca.created_at),
+            "overlap": self.ca.has_previous,
             "period": int(self._period),
         }
 
-    async def _keep(self, ca: Authority) -> None:
+    async def _store_ca(self, ca: ClusterCa) -> None:
         """Store a CA and make it the current one."""
-        await self._cluster.write({AUTHORITY: ca.dump()})
-        self._adopt(ca)
+        await self._cluster.write({CA_KEY: ca.dump()})
+        self._set_ca(ca)
 
-    def _adopt(self, ca: Authority) -> None:
-        self._authority, self._since, self._warned = ca, self._cluster.engine.status.last_index, set()
+    def _set_ca(self, ca: ClusterCa) -> None:
+        self._ca, self._loaded_index, self._warned = ca, self._cluster.engine.status.last_index, set()
         self._derived = False

@@ -13,26 +13,62 @@ import orjson
 
 from ...framework import Field
 from ...framework.errors import InvalidRequest
-from ...framework.files import decoded
+from ...framework.files import decode_file_text
 from ...framework.records import dataclass
-from ...framework.trust import certificates
+from ...framework.trust import read_certificates
 from ...framework.wire import is_port, parse_bool, parse_duration
-from ...storage.unknown import warn_of_unknown
+from ...storage.unknown_settings import warn_of_unknown
 
-NODE = re.compile(r"[A-Za-z0-9]([A-Za-z0-9._-]{0,62}[A-Za-z0-9])?")
-_KNOWN = {"path", "node_id", "performance_multiplier", "retry_join", "retry_join_as_non_voter", "authority_period"}
-_IGNORED = {"snapshot_threshold", "snapshot_interval", "trailing_logs", "max_entry_size", "max_transaction_size",
-            "max_mount_and_namespace_table_entry_size", "autopilot_reconcile_interval", "autopilot_update_interval",
-            "raft_wal", "raft_log_verifier_enabled", "raft_log_verification_interval", "max_batch_entries",
-            "max_batch_size", "autopilot_redundancy_zone", "autopilot_upgrade_version", "last_contact_threshold",
-            "dead_server_last_contact_threshold", "server_stabilization_time", "apply_delay", "snapshot_delay",
-            "autopilot", "retain_logs",
-            }  # fmt: skip
+NODE_ID_PATTERN = re.compile(r"[A-Za-z0-9]([A-Za-z0-9._-]{0,62}[A-Za-z0-9])?")
+_SUPPORTED_OPTIONS = {
+    "path",
+    "node_id",
+    "performance_multiplier",
+    "retry_join",
+    "retry_join_as_non_voter",
+    "authority_period",
+}
+_IGNORED_OPTIONS = {
+    "snapshot_threshold",
+    "snapshot_interval",
+    "trailing_logs",
+    "max_entry_size",
+    "max_transaction_size",
+    "max_mount_and_namespace_table_entry_size",
+    "autopilot_reconcile_interval",
+    "autopilot_update_interval",
+    "raft_wal",
+    "raft_log_verifier_enabled",
+    "raft_log_verification_interval",
+    "max_batch_entries",
+    "max_batch_size",
+    "autopilot_redundancy_zone",
+    "autopilot_upgrade_version",
+    "last_contact_threshold",
+    "dead_server_last_contact_threshold",
+    "server_stabilization_time",
+    "apply_delay",
+    "snapshot_delay",
+    "autopilot",
+    "retain_logs",
+}
 """Settings of other implementations, which have no effect here: log compaction and the size of entries cannot be
 configured, and autopilot is configured through the API."""
-_JOIN = ("leader_api_addr", "leader_ca_cert", "leader_ca_cert_file", "leader_tls_servername", "leader_client_cert",
-         "leader_client_cert_file", "leader_client_key", "leader_client_key_file", "auto_join", "auto_join_scheme",
-         "auto_join_port", "join_token", "join_token_file")  # fmt: skip
+_JOIN_OPTIONS = (
+    "leader_api_addr",
+    "leader_ca_cert",
+    "leader_ca_cert_file",
+    "leader_tls_servername",
+    "leader_client_cert",
+    "leader_client_cert_file",
+    "leader_client_key",
+    "leader_client_key_file",
+    "auto_join",
+    "auto_join_scheme",
+    "auto_join_port",
+    "join_token",
+    "join_token_file",
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -52,21 +88,21 @@ class JoinTarget:
     join_token: Annotated[str, Field("A join token from the cluster.", sensitive=True)] = field(default="", repr=False)
 
     @classmethod
-    def of(cls, values: Mapping[str, Any]) -> Self:
+    def from_options(cls, values: Mapping[str, Any]) -> Self:
         """Create a target from a ``retry_join`` block or a request. Reads the files it names. Raises InvalidRequest."""
         options = {name: str(value) for name, value in values.items() if value not in ("", None)}
-        unknown = set(options) - set(_JOIN)
+        unknown = set(options) - set(_JOIN_OPTIONS)
         warn_of_unknown("retry_join", unknown)
         options = {name: value for name, value in options.items() if name not in unknown}
         if path := options.pop("leader_ca_cert_file", ""):
             try:
-                options["leader_ca_cert"] = certificates(path)
+                options["leader_ca_cert"] = read_certificates(path)
             except (OSError, ValueError) as error:
                 raise InvalidRequest(f"retry_join: leader_ca_cert_file: {error}") from None
         for name in ("leader_client_cert", "leader_client_key", "join_token"):
             if path := options.pop(f"{name}_file", ""):
                 try:
-                    options[name] = decoded(Path(path).read_bytes()).strip()
+                    options[name] = decode_file_text(Path(path).read_bytes()).strip()
                 except OSError as error:
                     raise InvalidRequest(f"retry_join: {name}_file: {path}: {error.strerror}") from None
                 except UnicodeDecodeError:
@@ -100,13 +136,13 @@ class Settings:
     """The rotation period of the cluster's CA, or 0 for never."""
 
     @classmethod
-    def of(cls, options: Mapping[str, str]) -> Self:
+    def from_options(cls, options: Mapping[str, str]) -> Self:
         """Parse the options of the storage block. Raises InvalidRequest that names the missing or invalid setting."""
-        warn_of_unknown('storage "raft"', set(options) - _KNOWN - _IGNORED)
+        warn_of_unknown('storage "raft"', set(options) - _SUPPORTED_OPTIONS - _IGNORED_OPTIONS)
         if not options.get("path"):
             raise InvalidRequest('storage "raft" needs path, a directory')
         node = options.get("node_id", "")
-        if node and not NODE.fullmatch(node):
+        if node and not NODE_ID_PATTERN.fullmatch(node):
             raise InvalidRequest("node_id: up to 64 letters, digits, dots, dashes and underscores")
         try:
             multiplier = float(options.get("performance_multiplier") or 1) or 1.0  # as in Vault, 0 is the default
@@ -123,12 +159,12 @@ class Settings:
             path=Path(options["path"]),
             node_id=node,
             performance_multiplier=multiplier,
-            retry_join=tuple(JoinTarget.of(block) for block in blocks),
+            retry_join=tuple(JoinTarget.from_options(block) for block in blocks),
             non_voter=non_voter,
             authority_period=period,
         )
 
-    def node(self) -> str:
+    def resolve_node_id(self) -> str:
         """Return the configured ``node_id``, or else the ID stored in ``path``, which is generated on first use. Raises
         OSError.
         """

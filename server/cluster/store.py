@@ -13,11 +13,11 @@ from ...storage.raft.store import RaftStore
 from ...storage.raft.transport.base import Receiver, Transport
 from ...storage.raft.transport.messages import Message
 from ...storage.raft.transport.tls import ALPN, TlsTransport
-from ...storage.table import FILE
-from ..seal.root_key import BEFORE_UNSEALING
+from ...storage.table import DATABASE_FILE_NAME
+from ..seal.root_key import UNENCRYPTED_KEYS
 from .certificates import TlsContexts
-from .peers import take_up
-from .port import FORWARD, HELLO, OPEN
+from .peers import apply_peers_file
+from .port import FORWARD_ALPN, HELLO, UNSEAL_ALPN
 from .settings import Settings
 
 
@@ -28,26 +28,26 @@ class ClusterStore(RaftStore):
         """Create the store without opening it. Raises StoreError if the directory cannot be used."""
         self.settings = settings
         try:
-            self.node = settings.node()
+            self.node = settings.resolve_node_id()
         except OSError as error:
             raise StoreError(f"{settings.path}: {error.strerror}") from None
-        self.tls = TlsContexts((ALPN, FORWARD, HELLO, OPEN))
+        self.tls = TlsContexts((ALPN, FORWARD_ALPN, HELLO, UNSEAL_ALPN))
         self.transport = TlsTransport(self.tls.client(ALPN), self.tls.server)
-        self.gate = Gate(self.transport)
+        self.gate = GatedTransport(self.transport)
         multiplier = settings.performance_multiplier
         super().__init__(
-            Driver(self.node, settings.path, self.gate, multiplier=multiplier, critical_keys=BEFORE_UNSEALING)
+            Driver(self.node, settings.path, self.gate, multiplier=multiplier, critical_keys=UNENCRYPTED_KEYS)
         )
 
     @classmethod
     def from_config(cls, options: Mapping[str, str]) -> Self:
         """Create the store. Raises InvalidRequest that names the missing, wrong or unknown setting."""
-        return cls(Settings.of(options))
+        return cls(Settings.from_options(options))
 
     @staticmethod
     def check_config(options: Mapping[str, str]) -> None:
         """Raise the same errors as ``from_config``, without using the disk."""
-        Settings.of(options)
+        Settings.from_options(options)
 
     async def open(self) -> None:
         """Apply ``peers.json``, if present, and open the store.
@@ -55,14 +55,14 @@ class ClusterStore(RaftStore):
         Also raises StoreError if the node is new but its directory holds data of ``storage "sqlite"``, which would be
         hidden.
         """
-        await asyncio.to_thread(take_up, self.settings.path, self.node)
+        await asyncio.to_thread(apply_peers_file, self.settings.path, self.node)
         await super().open()
-        database = self.settings.path / FILE
+        database = self.settings.path / DATABASE_FILE_NAME
         if not self.engine.status.configuration.servers and await asyncio.to_thread(database.exists):
             await self.close()
             raise StoreError(
                 f'{database} has the data of a storage "sqlite", and this storage "raft" is new: nothing of it would be'
-                f" there. Move all files {FILE}* to another directory, and copy from there with"
+                f" there. Move all files {DATABASE_FILE_NAME}* to another directory, and copy from there with"
                 ' "caveau operator migrate"'
             )
 
@@ -78,34 +78,34 @@ class ClusterStore(RaftStore):
                 await self.engine.open()
 
 
-class Gate:
+class GatedTransport:
     """A ``Transport`` wrapper that has no connections while it is locked. It starts out locked."""
 
     def __init__(self, inner: Transport) -> None:
         self._inner = inner
         self._receiver: Receiver | None = None
-        self._others: Sequence[Server] = ()
+        self._peers: Sequence[Server] = ()
         self._unlocked = self._running = False
 
     async def start(self, receiver: Receiver) -> None:
         self._receiver = receiver
-        await self._settle()
+        await self._update_inner()
 
     async def close(self) -> None:
         self._receiver = None
-        await self._settle()
+        await self._update_inner()
 
     async def unlock(self) -> None:
         """Let messages through whenever the transport is started."""
         self._unlocked = True
-        await self._settle()
+        await self._update_inner()
 
     async def lock(self) -> None:
         """Close all connections until ``unlock`` is called."""
         self._unlocked = False
-        await self._settle()
+        await self._update_inner()
 
-    async def _settle(self) -> None:
+    async def _update_inner(self) -> None:
         """Start or close the inner transport, so that it runs exactly when this one is started and unlocked."""
         should_run = self._unlocked and self._receiver is not None
         if should_run == self._running:
@@ -113,12 +113,12 @@ class Gate:
         self._running = should_run
         if self._receiver is not None and should_run:
             await self._inner.start(self._receiver)
-            self._inner.set_peers(self._others)
+            self._inner.set_peers(self._peers)
         else:
             await self._inner.close()
 
     def set_peers(self, others: Sequence[Server]) -> None:
-        self._others = others
+        self._peers = others
         if self._running:
             self._inner.set_peers(others)
 

@@ -1,14 +1,14 @@
 """The server's configuration: frozen values, read from HCL or JSON files and the environment."""
 
-from .effect import without_effect as without_effect
 from .errors import ConfigError as ConfigError
+from .ineffective import ineffective_directives as ineffective_directives
 from .listener import ListenerConfig as ListenerConfig
 from .load import check as check
 from .load import cluster_address as cluster_address
+from .load import env_variable as env_variable
 from .load import load as load
-from .load import not_here as not_here
 from .load import parse_directive as parse_directive
-from .load import variable as variable
+from .load import unresolved_templates as unresolved_templates
 from .model import ApplyConfig as ApplyConfig
 from .model import AuditConfig as AuditConfig
 from .model import RegistrationConfig as RegistrationConfig

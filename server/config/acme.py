@@ -10,11 +10,11 @@ from urllib.parse import urlsplit
 from .listener import ListenerConfig
 from .model import StorageConfig
 
-_FOLDER = "certificates"
-_FILES = frozenset({".db", ".sqlite", ".sqlite3"})  # any other storage path is a directory
+_DEFAULT_CACHE_DIRECTORY = "certificates"
+_SQLITE_SUFFIXES = frozenset({".db", ".sqlite", ".sqlite3"})  # any other storage path is a directory
 
 
-def with_files(listener: ListenerConfig, storage: StorageConfig | None) -> ListenerConfig:
+def with_cert_paths(listener: ListenerConfig, storage: StorageConfig | None) -> ListenerConfig:
     """Return ``listener`` with the path of its ACME certificate and key file filled in. By default it is next to the
     storage.
     """
@@ -25,7 +25,10 @@ def with_files(listener: ListenerConfig, storage: StorageConfig | None) -> Liste
     directory = listener.tls_acme_cache_path
     if not directory and storage is not None and storage.options.get("path"):
         path = Path(storage.options["path"])
-        directory = str((path.parent if path.suffix in _FILES and storage.type == "sqlite" else path) / _FOLDER)
+        directory = str(
+            (path.parent if path.suffix in _SQLITE_SUFFIXES and storage.type == "sqlite" else path)
+            / _DEFAULT_CACHE_DIRECTORY
+        )
     if not directory:
         return listener
     file = str(Path(directory) / f"{listener.tls_acme_domains[0].replace(':', '-')}.pem")

@@ -8,14 +8,14 @@ from dataclasses import replace
 from typing import Any
 
 from ...framework.hcl import Block, Item, Value
-from . import known
+from . import ignored_directives
 from .directives import directives
-from .errors import at
+from .errors import with_location
 from .values import Kind
 
-_MISSPELT = 0.75
+_MISSPELLING_CUTOFF = 0.75
 """How similar a name must be to a directive, from 0 to 1, to be taken for a misspelling of it."""
-_OFF: tuple[Value, ...] = (False, "", "false", [])
+_DISABLED_VALUES: tuple[Value, ...] = (False, "", "false", [])
 """Values that mean that a directive is disabled."""
 
 
@@ -30,25 +30,25 @@ class BlockReader:
     ``unknown_names`` is the level at which unknown directives are reported.
     """
 
-    unknown_names: known.Level = "warn"
+    unknown_names: ignored_directives.Level = "warn"
 
     def __init__(self, source: str) -> None:
         self.source = source
         self.problems: list[str] = []
         self.notices: list[tuple[str, str]] = []
 
-    def problem(self, line: int, message: str) -> None:
+    def add_problem(self, line: int, message: str) -> None:
         """Record an error at a line of the file."""
-        self.problems.append(at(self.source, line, message))
+        self.problems.append(with_location(self.source, line, message))
 
-    def fields(
+    def read_fields(
         self,
         cls: type[Any],
         block: Block,
         block_name: str,
-        ignored: known.Known,
+        ignored: ignored_directives.IgnoredDirectives,
         blocks: tuple[str, ...] = (),
-        protective: Container[str] = (),
+        security_directives: Container[str] = (),
     ) -> dict[str, Any]:
         """Parse the directives that ``cls`` declares from ``block``, and return their values by field name.
 
@@ -59,25 +59,25 @@ class BlockReader:
         nested = {name.partition(".")[0] for name in table if "." in name}
         values: dict[str, Any] = {}
         seen: dict[str, Item] = {}
-        for item in self.flat(block, nested):
+        for item in self.flatten(block, nested):
             if item.key in blocks:
                 continue
             if item.key not in table:
-                self.unknown(item, block_name, ignored, [*table, *nested, *blocks], protective)
+                self.report_unknown(item, block_name, ignored, [*table, *nested, *blocks], security_directives)
                 continue
             if item.key in seen:
                 first = seen[item.key]
                 if first.value != item.value:
-                    self.problem(item.line, f"{item.key} has two values; the first is on line {first.line}")
+                    self.add_problem(item.line, f"{item.key} has two values; the first is on line {first.line}")
                 else:
                     text = f"{item.key} is given twice; the first is on line {first.line}"
-                    self.notices.append(("warn", at(self.source, item.line, text)))
+                    self.notices.append(("warn", with_location(self.source, item.line, text)))
             seen[item.key] = item
             target, kind = table[item.key]
-            self.read(item, kind, values, target.name)
+            self.read_item(item, kind, values, target.name)
         return values
 
-    def flat(self, block: Block, nested: set[str]) -> Iterator[Item]:
+    def flatten(self, block: Block, nested: set[str]) -> Iterator[Item]:
         """Yield the items of a block with lower-case names. Items of the ``nested`` blocks are named
         ``block.directive``.
         """
@@ -87,17 +87,17 @@ class BlockReader:
                 continue
             for inner in item.value if isinstance(item.value, list) else [item.value]:
                 if not isinstance(inner, Block):
-                    self.problem(item.line, f"{item.key} must be a block: {item.key} {{ ... }}")
+                    self.add_problem(item.line, f"{item.key} must be a block: {item.key} {{ ... }}")
                     continue
                 for child in with_lower_names(inner).items:
                     yield Item(f"{item.key}.{child.key}", child.labels, child.value, child.line)
 
-    def read(self, item: Item, kind: Kind, values: dict[str, Any], name: str) -> None:
+    def read_item(self, item: Item, kind: Kind, values: dict[str, Any], name: str) -> None:
         """Parse an item into ``values[name]``, or record an error. For directives that a release ignored, an invalid
         value is only a warning.
         """
         if item.labels:
-            self.problem(item.line, f"{item.key} takes no label")
+            self.add_problem(item.line, f"{item.key} takes no label")
             return
         value = item.value
         if isinstance(value, list) and len(value) == 1 and isinstance(value[0], Block):
@@ -105,20 +105,20 @@ class BlockReader:
         try:
             values[name] = kind.parse(value)
         except ValueError as error:
-            if item.key not in known.ONCE_IGNORED:
-                self.problem(item.line, f"{item.key}: {error}")
+            if item.key not in ignored_directives.ONCE_IGNORED:
+                self.add_problem(item.line, f"{item.key}: {error}")
                 return
             effect = "ignored"
-            if (restrictive := known.ONCE_IGNORED[item.key]) is not None:
+            if (restrictive := ignored_directives.ONCE_IGNORED[item.key]) is not None:
                 values[name] = kind.parse(restrictive)
                 effect = f"treated as {json.dumps(restrictive)}"
-            self.notices.append(("warn", at(self.source, item.line, f"{item.key} is {effect}: {error}")))
+            self.notices.append(("warn", with_location(self.source, item.line, f"{item.key} is {effect}: {error}")))
 
-    def unknown(
+    def report_unknown(
         self,
         item: Item,
         block_name: str,
-        ignored: known.Known,
+        ignored: ignored_directives.IgnoredDirectives,
         names: list[str],
         security_directives: Container[str] = (),
     ) -> None:
@@ -126,7 +126,7 @@ class BlockReader:
         level = self.unknown_names
         if item.key in ignored:
             level, reason = ignored[item.key]
-            if level == "error" and item.value in _OFF:
+            if level == "error" and item.value in _DISABLED_VALUES:
                 level = "debug"
             text = f"{item.key}: {reason}"
         else:
@@ -136,9 +136,13 @@ class BlockReader:
             hint = f'; did you mean "{matches[0]}"?' if matches else ""
             location = f" in {block_name}" if block_name else ""
             text = f'unknown directive "{item.key}"{location}{hint}'
-            if matches and matches[0] in security_directives and get_close_matches(item.key, matches, cutoff=_MISSPELT):
+            if (
+                matches
+                and matches[0] in security_directives
+                and get_close_matches(item.key, matches, cutoff=_MISSPELLING_CUTOFF)
+            ):
                 level = "error"
         if level == "error":
-            self.problem(item.line, text)
+            self.add_problem(item.line, text)
         else:
-            self.notices.append((level, at(self.source, item.line, text)))
+            self.notices.append((level, with_location(self.source, item.line, text)))

@@ -19,11 +19,11 @@ from typing import Any
 
 from .values import Kind
 
-NONE: Mapping[str, Any] = MappingProxyType({})
+EMPTY_MAPPING: Mapping[str, Any] = MappingProxyType({})
 
 
-def none() -> Mapping[str, Any]:
-    return NONE
+def empty_mapping() -> Mapping[str, Any]:
+    return EMPTY_MAPPING
 
 
 def directive(
@@ -43,8 +43,8 @@ def directive(
     from ``repr``.
     """
     metadata = {"kind": kind, "names": names, "example": example, "reloads": reloads, "forwarded": forwarded}
-    if default is NONE:  # dataclasses reject unhashable defaults as mutable
-        return field(default_factory=none, repr=not secret, metadata=metadata)
+    if default is EMPTY_MAPPING:  # dataclasses reject unhashable defaults as mutable
+        return field(default_factory=empty_mapping, repr=not secret, metadata=metadata)
     return field(default=default, repr=not secret, metadata=metadata)
 
 
@@ -58,7 +58,7 @@ def directives(cls: type[Any]) -> dict[str, tuple[Field[Any], Kind]]:
     }
 
 
-def reloaded_settings(config: Any) -> dict[str, Any]:
+def reloadable_settings(config: Any) -> dict[str, Any]:
     """Return the values of the settings that SIGHUP can reload, by field name."""
     return {
         config_field.name: getattr(config, config_field.name)

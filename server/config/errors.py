@@ -11,6 +11,6 @@ class ConfigError(Exception):
         self.problems = problems
 
 
-def at(source: str, line: int, message: str) -> str:
+def with_location(source: str, line: int, message: str) -> str:
     """Prefix a message with its file and line."""
     return f"{source}:{line}: {message}"

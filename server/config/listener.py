@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import field
 
 from ...framework.records import dataclass
-from .directives import NONE, directive
+from .directives import EMPTY_MAPPING, directive
 from .values import (
     ADDRESS,
     BYTES,
@@ -162,7 +162,11 @@ class ListenerConfig:
     """how to decode that header, such as URL, BASE64"""
 
     custom_response_headers: Mapping[str, Mapping[str, str]] = directive(
-        RESPONSE_HEADERS, NONE, example='{ "default" = { "X-Frame-Options" = "DENY" } }', reloads=True, forwarded=NONE
+        RESPONSE_HEADERS,
+        EMPTY_MAPPING,
+        example='{ "default" = { "X-Frame-Options" = "DENY" } }',
+        reloads=True,
+        forwarded=EMPTY_MAPPING,
     )
     """additional response headers by status: `default`, `2xx`, `404`"""
     redact_addresses: bool = directive(FLAG, False)
@@ -215,5 +219,5 @@ class ListenerConfig:
         """
         headers: dict[str, str] = {}
         for key in ("default", f"{status // 100}xx", str(status)):
-            headers.update(self.custom_response_headers.get(key, NONE))
+            headers.update(self.custom_response_headers.get(key, EMPTY_MAPPING))
         return headers

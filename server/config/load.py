@@ -10,7 +10,7 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Any, TypeVar
 
-from ...framework.files import decoded
+from ...framework.files import decode_file_text
 from ...framework.wire import parse_bool
 from . import acme
 from .decode import decode
@@ -23,7 +23,7 @@ from .values import join_address, split_address
 _T = TypeVar("_T")
 
 
-def variable(name: str, environ: Mapping[str, str] = os.environ) -> str:
+def env_variable(name: str, environ: Mapping[str, str] = os.environ) -> str:
     """Return the environment variable ``BAO_<name>``, or else ``VAULT_<name>``, or ""."""
     return environ.get(f"BAO_{name}") or environ.get(f"VAULT_{name}") or ""
 
@@ -31,8 +31,10 @@ def variable(name: str, environ: Mapping[str, str] = os.environ) -> str:
 def load(paths: Iterable[str], environ: Mapping[str, str] = os.environ) -> ServerConfig:
     """Read files, and directories of ``*.hcl`` and ``*.json`` files. Raises ConfigError with all problems."""
     paths = tuple(paths)
-    config = _with_environment(_merged(decode_each(paths, decode, environ), paths), environ)
-    return replace(config, listeners=tuple(acme.with_files(listener, config.storage) for listener in config.listeners))
+    config = _with_environment(_merge_documents(decode_each(paths, decode, environ), paths), environ)
+    return replace(
+        config, listeners=tuple(acme.with_cert_paths(listener, config.storage) for listener in config.listeners)
+    )
 
 
 def decode_each(
@@ -42,9 +44,9 @@ def decode_each(
     check_permissions = _from_environment("ENABLE_FILE_PERMISSIONS_CHECK", environ)
     documents: list[_T] = []
     problems: list[str] = []
-    for file in _files(tuple(paths), check_permissions):
+    for file in _find_files(tuple(paths), check_permissions):
         try:
-            documents.append(decoder(_read(file, check_permissions), str(file)))
+            documents.append(decoder(_read_file(file, check_permissions), str(file)))
         except ConfigError as error:
             problems += error.problems
     if problems:
@@ -52,7 +54,7 @@ def decode_each(
     return documents
 
 
-def _files(paths: tuple[str, ...], check_permissions: bool) -> Iterable[Path]:
+def _find_files(paths: tuple[str, ...], check_permissions: bool) -> Iterable[Path]:
     """Yield each configuration file once, in the given order. Files in a directory are sorted by name."""
     if "" in paths:  # not the current directory
         raise ConfigError("-config is empty: name a file or a directory")
@@ -76,12 +78,12 @@ def _is_configuration(file: Path) -> bool:
     return file.suffix.lower() in (".hcl", ".json") and file.is_file() and not is_editor_file
 
 
-def _read(file: Path, check_permissions: bool) -> str:
+def _read_file(file: Path, check_permissions: bool) -> str:
     """Return the text of a configuration file. Raises ConfigError."""
     try:
         if check_permissions:
             _check_permissions(file)
-        return decoded(file.read_bytes())
+        return decode_file_text(file.read_bytes())
     except FileNotFoundError:
         raise ConfigError(f"{file}: no such file; -config takes a file or a directory") from None
     except UnicodeDecodeError:
@@ -99,7 +101,7 @@ def _check_permissions(path: Path) -> None:
         raise ConfigError(f"{path}: group or others may write to it; run: chmod go-w {path}")
 
 
-def _merged(documents: list[dict[str, Any]], sources: tuple[str, ...]) -> ServerConfig:
+def _merge_documents(documents: list[dict[str, Any]], sources: tuple[str, ...]) -> ServerConfig:
     """Merge the decoded files and fill in defaults. Lists are concatenated, a later block replaces an earlier one, and
     values are merged by their kind.
     """
@@ -107,7 +109,7 @@ def _merged(documents: list[dict[str, Any]], sources: tuple[str, ...]) -> Server
     values: dict[str, Any] = {}
     for document in documents:
         for name, value in document.items():
-            values[name] = merges.get(name, _joined)(values[name], value) if name in values else value
+            values[name] = merges.get(name, _merge_blocks)(values[name], value) if name in values else value
     lockouts: dict[str, dict[str, Any]] = {}
     for method, settings in values.get("user_lockouts", ()):
         lockouts.setdefault(method, {}).update(settings)
@@ -122,12 +124,12 @@ def _merged(documents: list[dict[str, Any]], sources: tuple[str, ...]) -> Server
     if not values.get("default_lease_ttl"):
         default_ttl = min(default_ttl, config.max_lease_ttl)
     listeners = tuple(
-        completed_listener(listener, config.default_max_request_duration) for listener in config.listeners
+        with_listener_defaults(listener, config.default_max_request_duration) for listener in config.listeners
     )
     return replace(config, listeners=listeners, default_lease_ttl=default_ttl)
 
 
-def _joined(first: Any, second: Any) -> Any:
+def _merge_blocks(first: Any, second: Any) -> Any:
     """Merge two blocks: concatenate tuples, and otherwise keep the second."""
     return first + second if isinstance(first, tuple) else second
 
@@ -144,7 +146,7 @@ _LIMITS = tuple(
 )
 
 
-def completed_listener(listener: ListenerConfig, seconds: float) -> ListenerConfig:
+def with_listener_defaults(listener: ListenerConfig, seconds: float) -> ListenerConfig:
     """Return ``listener`` with its defaults filled in. ``seconds`` is the default request timeout."""
     return replace(
         listener,
@@ -179,12 +181,12 @@ _STORE_VARIABLES = {
 def _from_environment(name: str, environ: Mapping[str, str], parse: Callable[[str], Any] = parse_bool) -> Any:
     """Parse an environment variable, by default as a boolean. Raises ConfigError."""
     try:
-        return parse(variable(name, environ))
+        return parse(env_variable(name, environ))
     except ValueError as error:
-        raise ConfigError(f"environment variable {_given(name, environ)}: {error}") from None
+        raise ConfigError(f"environment variable {_variable_name(name, environ)}: {error}") from None
 
 
-def _given(name: str, environ: Mapping[str, str]) -> str:
+def _variable_name(name: str, environ: Mapping[str, str]) -> str:
     """Return the full name, ``BAO_...`` or ``VAULT_...``, under which a variable is set."""
     return f"BAO_{name}" if environ.get(f"BAO_{name}") else f"VAULT_{name}"
 
@@ -194,19 +196,19 @@ def _with_environment(config: ServerConfig, environ: Mapping[str, str]) -> Serve
     table = directives(ServerConfig)
     values: dict[str, Any] = {}
     for name, target in _VARIABLES.items():
-        if variable(name, environ):
+        if env_variable(name, environ):
             values[target] = _from_environment(name, environ, table[target][1].parse)
-    if variable("DISABLE_USER_LOCKOUT", environ):
+    if env_variable("DISABLE_USER_LOCKOUT", environ):
         values["disable_user_lockout"] = _from_environment("DISABLE_USER_LOCKOUT", environ)
     values["checks_file_permissions"] = _from_environment("ENABLE_FILE_PERMISSIONS_CHECK", environ)
-    if not config.seals and (seal := variable("SEAL_TYPE", environ)) and seal != "shamir":
-        values["seals"] = (SealConfig(type=seal, origin=_given("SEAL_TYPE", environ)),)
+    if not config.seals and (seal := env_variable("SEAL_TYPE", environ)) and seal != "shamir":
+        values["seals"] = (SealConfig(type=seal, origin=_variable_name("SEAL_TYPE", environ)),)
     if config.registration is not None:
-        named = {"namespace": variable("K8S_NAMESPACE", environ), "pod_name": variable("K8S_POD_NAME", environ)}
+        named = {"namespace": env_variable("K8S_NAMESPACE", environ), "pod_name": env_variable("K8S_POD_NAME", environ)}
         values["registration"] = replace(config.registration, **{name: text for name, text in named.items() if text})
     for name, store in (("storage", config.storage), ("ha_storage", config.ha_storage)):
         if store and (options := _STORE_VARIABLES.get(store.type)):
-            extra = {option: text for key, option in options.items() if (text := variable(key, environ))}
+            extra = {option: text for key, option in options.items() if (text := env_variable(key, environ))}
             values[name] = replace(store, options=MappingProxyType({**store.options, **extra}))
     return replace(config, **values)
 
@@ -217,7 +219,7 @@ def parse_directive(name: str, raw: str | int) -> Any:
     return kind.parse(raw)
 
 
-def check(config: ServerConfig, *, here: bool = True) -> ServerConfig:
+def check(config: ServerConfig, *, check_addresses: bool = True) -> ServerConfig:
     """Validate and return ``config``, or raise ConfigError with all problems.
 
     With ``check_addresses``, address templates must resolve on this machine.
@@ -231,7 +233,7 @@ def check(config: ServerConfig, *, here: bool = True) -> ServerConfig:
     if config.default_lease_ttl > config.max_lease_ttl:
         problems.append(f"{source}: default_lease_ttl is larger than max_lease_ttl")
     problems += _seal_problems(config)
-    if config.first_requests and not any(seal.opens for seal in config.active_seals):
+    if config.first_requests and not any(seal.is_auto_unseal for seal in config.active_seals):
         origin = config.first_requests[0].origin
         problems.append(f"{origin}: initialize needs a seal that opens by itself, such as static or transit")
     if len({(request.block, request.name) for request in config.first_requests}) < len(config.first_requests):
@@ -239,8 +241,8 @@ def check(config: ServerConfig, *, here: bool = True) -> ServerConfig:
     for unknown in set(config.asked_again) - {request.path for request in config.first_requests}:
         problems.append(f"-initialize-again={unknown}: the initialize blocks have no such request")
     problems += _audit_problems(config)
-    if here:
-        problems += not_here(config)
+    if check_addresses:
+        problems += unresolved_templates(config)
     for listener in config.listeners:
         problems += [f"{listener.origin}: {text}" for text in listener_problems(listener)]
     if problems:
@@ -250,13 +252,13 @@ def check(config: ServerConfig, *, here: bool = True) -> ServerConfig:
 
 def _seal_problems(config: ServerConfig) -> Iterable[str]:
     active = config.active_seals
-    if len(active) > 1 and not all(seal.opens for seal in active):
+    if len(active) > 1 and not all(seal.is_auto_unseal for seal in active):
         yield f'{active[1].origin}: seal "shamir" stands alone: set disabled = "true" in the others, or leave it out'
     names = [seal.name or seal.type for seal in active]
     for seal, name in zip(active, names, strict=True):
         if names.count(name) > 1:
             yield f"{seal.origin}: two seals are called {name!r}: give each a name"
-    if len(config.seals) > 1 and not active and not config.opens_peers:
+    if len(config.seals) > 1 and not active and not config.has_peer_unseal:
         yield f"{config.seals[0].origin}: every seal is disabled: leave one active"
     for peer in config.seals:
         if peer.type == PEER and (config.storage is None or config.storage.type != "raft"):
@@ -265,7 +267,7 @@ def _seal_problems(config: ServerConfig) -> Iterable[str]:
             yield f'{peer.origin}: seal "peer" has no setting {", ".join(sorted(peer.options))}'
 
 
-def not_here(config: ServerConfig) -> Iterable[str]:
+def unresolved_templates(config: ServerConfig) -> Iterable[str]:
     """Yield an error for each address template that does not resolve on this machine."""
     source = ", ".join(config.sources) or "configuration"
     for origin, block, names in (

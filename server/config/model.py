@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from dataclasses import field, replace
 
 from ...framework.records import dataclass
-from .directives import NONE, directive, none
-from .first_requests import FirstRequest
+from .directives import EMPTY_MAPPING, directive, empty_mapping
+from .init_requests import InitRequest
 from .listener import ListenerConfig
 from .values import (
     ADDRESS,
@@ -18,7 +18,7 @@ from .values import (
     INTEGER,
     LOG_FORMAT,
     LOG_LEVEL,
-    LONGEST,
+    MAX_SECONDS,
     NATURAL,
     OCTAL,
     OPTIONS,
@@ -38,7 +38,7 @@ class StorageConfig:
     """A storage backend. ``type`` is the name of its entry point. The options may be secret."""
 
     type: str
-    options: Mapping[str, str] = field(default_factory=none, repr=False)
+    options: Mapping[str, str] = field(default_factory=empty_mapping, repr=False)
     origin: str = field(default="", compare=False)
 
 
@@ -58,11 +58,11 @@ class SealConfig:
     name: str = ""
     priority: int = 0
     disabled: bool = False
-    options: Mapping[str, str] = field(default_factory=none, repr=False)
+    options: Mapping[str, str] = field(default_factory=empty_mapping, repr=False)
     origin: str = field(default="", compare=False)
 
     @property
-    def opens(self) -> bool:
+    def is_auto_unseal(self) -> bool:
         """Whether this seal can unseal the server automatically."""
         return self.type not in ("shamir", PEER)
 
@@ -80,7 +80,7 @@ class AuditConfig:
     local: bool = directive(FLAG, False)
     """shown, but without effect"""
     options: Mapping[str, str] = directive(
-        OPTIONS, NONE, secret=True, example='{ file_path = "/var/log/caveau/audit.log" }'
+        OPTIONS, EMPTY_MAPPING, secret=True, example='{ file_path = "/var/log/caveau/audit.log" }'
     )
     """the [options](audit.md) of the device"""
     origin: str = field(default="", compare=False)
@@ -177,7 +177,7 @@ class ApplyConfig:
     """while more objects than this are missing, none is deleted"""
     namespace: str = directive(TEXT, "", example='"team"')
     """the [namespace](namespaces.md) that the files describe"""
-    variables: Mapping[str, str] = directive(OPTIONS, NONE, secret=True, example='{ domain = "example.org" }')
+    variables: Mapping[str, str] = directive(OPTIONS, EMPTY_MAPPING, secret=True, example='{ domain = "example.org" }')
     """values of variables in the files"""
     variable_files: tuple[str, ...] = directive(STRINGS, (), example='["secrets.yaml"]')
     """files with such values, which can be encrypted with SOPS"""
@@ -197,12 +197,12 @@ class ServerConfig:
     seals: tuple[SealConfig, ...] = ()
     audits: tuple[AuditConfig, ...] = ()
     applied: tuple[ApplyConfig, ...] = ()
-    first_requests: tuple[FirstRequest, ...] = ()
+    first_requests: tuple[InitRequest, ...] = ()
     asked_again: tuple[str, ...] = ()  # -initialize-again: the requests that an initialized server runs again
-    user_lockouts: Mapping[str, UserLockoutConfig] = field(default_factory=none)
+    user_lockouts: Mapping[str, UserLockoutConfig] = field(default_factory=empty_mapping)
     disable_user_lockout: bool | None = None  # from the environment, for all auth methods and mounts
     checks_file_permissions: bool = False  # from the environment
-    kms_libraries: Mapping[str, str] = field(default_factory=none)  # paths of PKCS #11 libraries by name
+    kms_libraries: Mapping[str, str] = field(default_factory=empty_mapping)  # paths of PKCS #11 libraries by name
     telemetry: TelemetryConfig = TelemetryConfig()
     registration: RegistrationConfig | None = None
     anomaly_detection: AnomalyDetectionConfig = AnomalyDetectionConfig()
@@ -219,11 +219,11 @@ class ServerConfig:
     disable_standby_reads: bool = directive(ANY_FLAG, False)
     """on a standby of a [cluster](cluster.md#reads-and-writes-on-standbys), forward reads too"""
 
-    default_lease_ttl: float = directive(LONGEST, 768 * HOURS, example='"24h"')
+    default_lease_ttl: float = directive(MAX_SECONDS, 768 * HOURS, example='"24h"')
     """lifetime of tokens and leases that have no setting of their own"""
-    max_lease_ttl: float = directive(LONGEST, 768 * HOURS, example='"90d"')
+    max_lease_ttl: float = directive(MAX_SECONDS, 768 * HOURS, example='"90d"')
     """longest lifetime, including renewals"""
-    default_max_request_duration: float = directive(LONGEST, 90.0, example='"45s"')
+    default_max_request_duration: float = directive(MAX_SECONDS, 90.0, example='"45s"')
     """time limit for a request, unless its listener sets one"""
     keep_deleted_for: float = directive(SECONDS, 0.0, example='"30d"')
     """how long disabled mounts and deleted secrets can be [restored](kv.md#restore-a-deleted-secret)"""
@@ -307,7 +307,7 @@ class ServerConfig:
         return tuple(sorted(active, key=lambda seal: seal.priority or math.inf))
 
     @property
-    def opens_peers(self) -> bool:
+    def has_peer_unseal(self) -> bool:
         """Whether ``seal "peer"`` is enabled."""
         return any(seal.type == PEER and not seal.disabled for seal in self.seals)
 

@@ -23,7 +23,7 @@ _log = logging.getLogger(__name__)
 _ROUTES: Final = Path("/proc/net/route")
 
 
-class Place(NamedTuple):
+class InterfaceAddress(NamedTuple):
     """An address of an interface. ``default``: whether the interface has the default route."""
 
     name: str
@@ -32,10 +32,10 @@ class Place(NamedTuple):
     default: bool = False
 
 
-Places: TypeAlias = Sequence[Place]
+InterfaceAddresses: TypeAlias = Sequence[InterfaceAddress]
 
 
-def render(text: str, places: Places | None = None) -> str:
+def render(text: str, places: InterfaceAddresses | None = None) -> str:
     """Replace each action in ``text`` with its address. Raises ValueError.
 
     An action that finds no address is left as it is. ``places`` defaults to the addresses of this machine.
@@ -58,16 +58,16 @@ def render(text: str, places: Places | None = None) -> str:
     return rendered
 
 
-def _interfaces() -> list[Place]:
+def _interfaces() -> list[InterfaceAddress]:
     """Return the addresses of this machine's interfaces, in the order of their indexes."""
     import psutil  # few configurations have templates
 
     order = {name: number for number, name in socket.if_nameindex()}
     states, default = psutil.net_if_stats(), _default_interface()
     return [
-        Place(
+        InterfaceAddress(
             name,
-            ip_interface(f"{address.address.partition('%')[0]}/{_bits(address.netmask)}".rstrip("/")),
+            ip_interface(f"{address.address.partition('%')[0]}/{_prefix_length(address.netmask)}".rstrip("/")),
             frozenset(states[name].flags.split(",")),
             name == default,
         )
@@ -77,7 +77,7 @@ def _interfaces() -> list[Place]:
     ]
 
 
-def _bits(netmask: str | None) -> str:
+def _prefix_length(netmask: str | None) -> str:
     """Return the prefix length of a netmask as text, or "" if there is none."""
     return str(int(ip_address(netmask)).bit_count()) if netmask else ""
 
@@ -111,14 +111,14 @@ def _parse(text: str) -> list[nodes.Text | nodes.Action]:
     return body
 
 
-def _evaluate(action: nodes.Action, places: Places, interface_name: str = "") -> Places | str:
+def _evaluate(action: nodes.Action, places: InterfaceAddresses, interface_name: str = "") -> InterfaceAddresses | str:
     """Return the addresses or the text that a pipeline produces. Raises ValueError.
 
     ``interface_name`` replaces NAME in the arguments.
     """
     if action.pipeline.variables:
         raise _not_a_pipeline(action.source)
-    value: Places | str = places
+    value: InterfaceAddresses | str = places
     for position, command in enumerate(action.pipeline.commands):
         name, *arguments = (_operand_text(operand, action) for operand in command)
         functions = _STEPS if position else _SOURCES
@@ -150,10 +150,10 @@ def _unknown_function(name: str, *, is_first: bool) -> ValueError:
     return ValueError(f"{name[:64]!r} is no function to {'begin' if is_first else 'go on'} with: {known_names}")
 
 
-def _shorthand(pipeline: str) -> Callable[..., Places | str]:
+def _shorthand(pipeline: str) -> Callable[..., InterfaceAddresses | str]:
     """Define a function in terms of other functions. Its optional argument replaces NAME in ``pipeline``."""
 
-    def evaluate(places: Places, interface_name: str = "") -> Places | str:
+    def evaluate(places: InterfaceAddresses, interface_name: str = "") -> InterfaceAddresses | str:
         (action,) = _parse(f"{{{{ {pipeline} }}}}")
         assert isinstance(action, nodes.Action)
         return _evaluate(action, places, interface_name)
@@ -163,7 +163,7 @@ def _shorthand(pipeline: str) -> Callable[..., Places | str]:
 
 _USABLE = 'GetAllInterfaces | include "flags" "forwardable"'
 _FIRST = f'{_USABLE} | include "flags" "up" | sort "default,type,size"'
-_SOURCES: Final[dict[str, tuple[int, Callable[..., Places | str]]]] = {
+_SOURCES: Final[dict[str, tuple[int, Callable[..., InterfaceAddresses | str]]]] = {
     "GetPrivateIP": (0, _shorthand('GetPrivateInterfaces | attr "address"')),
     "GetPublicIP": (0, _shorthand('GetPublicInterfaces | attr "address"')),
     "GetInterfaceIP": (1, _shorthand(f'{_USABLE} | include "name" "^(NAME)$" | sort "type,size" | attr "address"')),
@@ -181,24 +181,26 @@ _SOURCES: Final[dict[str, tuple[int, Callable[..., Places | str]]]] = {
 
 # Filtering
 
-_NOT_FORWARDED: Final = [ip_network(cidr) for cidr in (
+_NOT_FORWARDABLE: Final = [ip_network(cidr) for cidr in (
     "0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "192.0.0.0/24", "192.0.2.0/24", "198.51.100.0/24", "203.0.113.0/24",
     "240.0.0.0/4", "::1", "::", "::ffff:0:0/96", "2001:db8::/32", "2001:10::/28", "fe80::/10",
 )]  # fmt: skip
 """Networks that are not forwardable according to RFC 6890."""
 _RFCS: Final[dict[str, Callable[[Any], bool]]] = {
-    "1918": lambda ip: _within(ip, [ip_network(cidr) for cidr in ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")]),
-    "4193": lambda ip: _within(ip, [ip_network("fc00::/7")]),
-    "6598": lambda ip: _within(ip, [ip_network("100.64.0.0/10")]),
+    "1918": lambda ip: _in_networks(
+        ip, [ip_network(cidr) for cidr in ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")]
+    ),
+    "4193": lambda ip: _in_networks(ip, [ip_network("fc00::/7")]),
+    "6598": lambda ip: _in_networks(ip, [ip_network("100.64.0.0/10")]),
     "6890": lambda ip: not ip.is_global,
 }
-_OF_ADDRESS: Final[dict[str, Callable[[Any], bool]]] = {
-    "forwardable": lambda ip: not _within(ip, _NOT_FORWARDED),
+_ADDRESS_FLAGS: Final[dict[str, Callable[[Any], bool]]] = {
+    "forwardable": lambda ip: not _in_networks(ip, _NOT_FORWARDABLE),
     "global unicast": lambda ip: not (ip.is_unspecified or ip.is_loopback or ip.is_multicast or ip.is_link_local),
     "link-local unicast": lambda ip: ip.is_link_local,
     "loopback": lambda ip: ip.is_loopback,
 }
-_OF_INTERFACE: Final = {
+_INTERFACE_FLAGS: Final = {
     "up": "up", "broadcast": "broadcast", "loopback": "loopback", "point-to-point": "pointopoint",
     "multicast": "multicast",
 }  # fmt: skip
@@ -206,12 +208,12 @@ _OF_INTERFACE: Final = {
 _TYPES: Final = {"ip": (4, 6), "ipv4": (4,), "ipv6": (6,)}
 
 
-def _within(ip: Any, networks: Sequence[Any]) -> bool:
+def _in_networks(ip: Any, networks: Sequence[Any]) -> bool:
     """Return whether ``ip`` is in one of the networks."""
     return any(ip.version == network.version and ip in network for network in networks)
 
 
-def _included(places: Places, selector: str, pattern: str) -> Places:
+def _include(places: InterfaceAddresses, selector: str, pattern: str) -> InterfaceAddresses:
     """Implement ``include``: select the matching addresses. With several networks, those in the first network come
     first.
     """
@@ -219,7 +221,7 @@ def _included(places: Places, selector: str, pattern: str) -> Places:
     return [place for alternative in alternatives for place in places if _matches(place, selector, alternative)]
 
 
-def _matches(place: Place, selector: str, pattern: str) -> bool:
+def _matches(place: InterfaceAddress, selector: str, pattern: str) -> bool:
     """Return whether an address matches ``pattern``, which may contain several values separated by |."""
     selector, alternatives = selector.lower(), pattern.lower().split("|")
     try:
@@ -229,7 +231,9 @@ def _matches(place: Place, selector: str, pattern: str) -> bool:
             case "name":
                 return _compile_matcher(pattern)(place.name)
             case "network":
-                return _within(place.ip.ip, [ip_network(alternative, strict=False) for alternative in alternatives])
+                return _in_networks(
+                    place.ip.ip, [ip_network(alternative, strict=False) for alternative in alternatives]
+                )
             case "rfc" | "rfcs":
                 return any(_RFCS[alternative](place.ip.ip) for alternative in alternatives)
             case "size":
@@ -237,7 +241,7 @@ def _matches(place: Place, selector: str, pattern: str) -> bool:
             case "type":
                 return any(place.ip.version in _TYPES[alternative] for alternative in alternatives)
             case "flag" | "flags":
-                return _has(place, alternatives)
+                return _has_flags(place, alternatives)
     except (KeyError, ValueError):
         raise ValueError(f"{pattern[:64]!r} is nothing to choose by {selector}") from None
     raise ValueError(f"there is nothing to choose by {selector[:64]!r}")
@@ -259,20 +263,20 @@ def _compile_matcher(pattern: str) -> Callable[[str], bool]:
         return lambda text: legacy_pattern.search(text) is not None
 
 
-def _has(place: Place, flags: Sequence[str]) -> bool:
+def _has_flags(place: InterfaceAddress, flags: Sequence[str]) -> bool:
     """Return whether the interface has all given interface flags, or the address has one of the given address flags.
 
     As in go-sockaddr, ``up|forwardable`` also matches addresses that are not forwardable.
     """
-    if unknown := [flag for flag in flags if flag not in _OF_INTERFACE and flag not in _OF_ADDRESS]:
+    if unknown := [flag for flag in flags if flag not in _INTERFACE_FLAGS and flag not in _ADDRESS_FLAGS]:
         raise ValueError(unknown[0])
-    interface_flags = {_OF_INTERFACE[flag] for flag in flags if flag in _OF_INTERFACE}
+    interface_flags = {_INTERFACE_FLAGS[flag] for flag in flags if flag in _INTERFACE_FLAGS}
     return (bool(interface_flags) and interface_flags <= place.flags) or any(
-        _OF_ADDRESS[flag](place.ip.ip) for flag in flags if flag in _OF_ADDRESS
+        _ADDRESS_FLAGS[flag](place.ip.ip) for flag in flags if flag in _ADDRESS_FLAGS
     )
 
 
-_ORDERS: Final[dict[str, Callable[[Place], Any]]] = {
+_SORT_KEYS: Final[dict[str, Callable[[InterfaceAddress], Any]]] = {
     "address": lambda place: int(place.ip),
     "default": lambda place: not place.default,
     "name": lambda place: place.name,
@@ -282,50 +286,53 @@ _ORDERS: Final[dict[str, Callable[[Place], Any]]] = {
 }
 
 
-def _sorted(places: Places, orders: str) -> Places:
+def _sorted(places: InterfaceAddresses, orders: str) -> InterfaceAddresses:
     """Sort by several criteria, the most important first. A minus reverses the order."""
     for order in reversed(orders.lower().split(",")):
         name = order.strip().lstrip("+-")
-        if name not in _ORDERS:
-            raise ValueError(f"there is no order by {name[:64]!r}: use {', '.join(_ORDERS)}")
-        places = sorted(places, key=_ORDERS[name], reverse=order.strip().startswith("-"))
+        if name not in _SORT_KEYS:
+            raise ValueError(f"there is no order by {name[:64]!r}: use {', '.join(_SORT_KEYS)}")
+        places = sorted(places, key=_SORT_KEYS[name], reverse=order.strip().startswith("-"))
         if name in ("address", "size"):  # IPv4 and IPv6 addresses are not comparable by these
-            places = sorted(places, key=_ORDERS["type"])
+            places = sorted(places, key=_SORT_KEYS["type"])
     return places
 
 
-_ATTRIBUTES: Final[dict[str, Callable[[Place], str]]] = {
+_ATTRIBUTES: Final[dict[str, Callable[[InterfaceAddress], str]]] = {
     "address": lambda place: str(place.ip.ip),
     "name": lambda place: place.name,
     "type": lambda place: f"IPv{place.ip.version}",
-    "flags": lambda place: "|".join(name for name, flag in _OF_INTERFACE.items() if flag in place.flags),
+    "flags": lambda place: "|".join(name for name, flag in _INTERFACE_FLAGS.items() if flag in place.flags),
     "network": lambda place: str(place.ip.network.network_address),
     "netmask": lambda place: str(place.ip.netmask),
     "mask_bits": lambda place: str(place.ip.network.prefixlen),
 }
 
 
-def _texts(places: Places, attribute: str) -> list[str]:
+def _attribute_values(places: InterfaceAddresses, attribute: str) -> list[str]:
     """Return an attribute of each address as text. Raises ValueError for an unknown attribute."""
     if attribute.lower() not in _ATTRIBUTES:
         raise ValueError(f"an address has no {attribute[:64]!r}: use {', '.join(_ATTRIBUTES)}")
     return [_ATTRIBUTES[attribute.lower()](place) for place in places]
 
 
-def _number(text: str) -> int:
+def _parse_int(text: str) -> int:
     try:
         return int(text)
     except ValueError:
         raise ValueError(f"{text[:64]!r} is no number") from None
 
 
-_STEPS: Final[dict[str, tuple[int, Callable[..., Places | str]]]] = {
-    "include": (2, _included),
+_STEPS: Final[dict[str, tuple[int, Callable[..., InterfaceAddresses | str]]]] = {
+    "include": (2, _include),
     "exclude": (2, lambda places, by, wanted: [place for place in places if not _matches(place, by, wanted)]),
     "sort": (1, _sorted),
-    "unique": (1, lambda places, what: [next(same) for _, same in groupby(places, lambda each: _texts([each], what))]),
-    "limit": (1, lambda places, count: places[: _number(count)]),
-    "offset": (1, lambda places, count: places[_number(count) :]),
-    "attr": (1, lambda places, what: "".join(_texts(places[:1], what))),
-    "join": (2, lambda places, what, between: between.join(_texts(places, what))),
+    "unique": (
+        1,
+        lambda places, what: [next(same) for _, same in groupby(places, lambda each: _attribute_values([each], what))],
+    ),
+    "limit": (1, lambda places, count: places[: _parse_int(count)]),
+    "offset": (1, lambda places, count: places[_parse_int(count) :]),
+    "attr": (1, lambda places, what: "".join(_attribute_values(places[:1], what))),
+    "join": (2, lambda places, what, between: between.join(_attribute_values(places, what))),
 }

@@ -23,7 +23,7 @@ Network: TypeAlias = ipaddress.IPv4Network | ipaddress.IPv6Network
 CERT_DECODER_NAMES = ("URL", "BASE64", "PEM", "DER", "RFC9440", "ENVOY")
 Headers: TypeAlias = Mapping[str, Mapping[str, str]]
 DEFAULT_PORT = 8200
-_FORM = re.compile(r"(?:\[(?P<six>[^\[\]]*)\]|(?P<host>[^\[\]:]*))(?::(?P<port>\d{1,5}))?")
+_ADDRESS_PATTERN = re.compile(r"(?:\[(?P<six>[^\[\]]*)\]|(?P<host>[^\[\]:]*))(?::(?P<port>\d{1,5}))?")
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,15 +174,15 @@ def choice(*allowed: str, **same_as: str) -> Kind:
     return Kind(parse)
 
 
-def plain(value: Any) -> Any:
+def to_plain(value: Any) -> Any:
     """Convert a parsed value to the types of JSON. Repeated blocks become a list, as in HCL 1."""
     if isinstance(value, list):
-        return [plain(item) for item in value]
+        return [to_plain(item) for item in value]
     if not isinstance(value, Block):
         return value
     result: dict[str, Any] = {}
     for item in value.items:
-        new = plain(item.value)
+        new = to_plain(item.value)
         for label in reversed(item.labels):
             new = {label: new}
         if isinstance(new, dict) and item.key in result:
@@ -198,7 +198,7 @@ def _options(raw: Value) -> Mapping[str, str]:
     """
     if not isinstance(raw, Block):
         raise ValueError(f"expected a block, got {kind_name(raw)}")
-    values = {key: [value] if isinstance(value, dict) else value for key, value in plain(raw).items()}
+    values = {key: [value] if isinstance(value, dict) else value for key, value in to_plain(raw).items()}
     return MappingProxyType({k: v if isinstance(v, str) else orjson.dumps(v).decode() for k, v in values.items()})
 
 
@@ -209,7 +209,7 @@ _HEADER = re.compile(r"[!#$%&'*+\-.^_`|~0-9A-Za-z]+")
 def _response_headers(raw: Value) -> Headers:
     """Parse ``{"default" | "2xx" | "204": {"Name": "value" or ["value", ...]}}``. Several values are joined by
     ``; ``."""
-    table = plain(raw)
+    table = to_plain(raw)
     if isinstance(table, list) and len(table) == 1:
         table = table[0]
     if not isinstance(table, dict):
@@ -246,7 +246,7 @@ ADDRESS = Kind(_address)  # or a URL; either may have templates
 FLAG = Kind(_flag)
 ANY_FLAG = Kind(_flag, operator.or_)  # true if any file sets it
 SECONDS = Kind(_seconds)
-LONGEST = Kind(_seconds, max)
+MAX_SECONDS = Kind(_seconds, max)
 PERIOD = Kind(_period)  # kept as text: a duration, or "none"
 COLLECTOR = Kind(_collector)
 INTEGER = Kind(_integer)
@@ -266,7 +266,7 @@ LOG_FORMAT = choice("standard", "json", **{"": "standard"})
 
 def split_address(text: str) -> tuple[str, int]:
     """Return host and port. The host ``""`` means every address, IPv4 and IPv6. Raises ValueError."""
-    form = _FORM.fullmatch(text)
+    form = _ADDRESS_PATTERN.fullmatch(text)
     if form is None:
         raise ValueError(f"{text[:64]!r} is no address: write HOST:PORT, and an IPv6 address as [ADDRESS]:PORT")
     port = int(form["port"] or DEFAULT_PORT)

@@ -12,7 +12,7 @@ from ..config import ConfigError, ListenerConfig
 from ..http.tls import server_context
 from .report import ERROR, WARNING, Check
 
-_SOON = timedelta(days=30)
+_EXPIRY_WARNING_PERIOD = timedelta(days=30)
 
 
 def check(result: Check, listener: ListenerConfig, now: datetime | None = None) -> None:
@@ -32,11 +32,12 @@ def check(result: Check, listener: ListenerConfig, now: datetime | None = None) 
         result.status, result.message = WARNING, f"{listener.tls_cert_file} is not a well-formed certificate: {error}"
         return
     for index, certificate in enumerate(chain):
-        warning_period = timedelta() if listener.tls_acme_domains else _SOON  # ACME renews it automatically
-        _validity(
+        # ACME renews it automatically
+        warning_period = timedelta() if listener.tls_acme_domains else _EXPIRY_WARNING_PERIOD
+        _check_validity(
             result, certificate, now, warning_period, "Certificate" if index == 0 else f"Issuer {index} in the chain"
         )
-    if not _names(chain[0]):
+    if not _has_subject_alt_names(chain[0]):
         advice = "Clients only check the host name against subjectAltName (RFC 9525)."
         result.add("Check Names", WARNING, "The certificate has no subjectAltName.", advice)
     mode = Path(listener.tls_key_file).stat().st_mode
@@ -45,7 +46,7 @@ def check(result: Check, listener: ListenerConfig, now: datetime | None = None) 
         result.add("Check Key Permissions", WARNING, message, f"Run: chmod 600 {listener.tls_key_file}")
 
 
-def _validity(
+def _check_validity(
     result: Check, certificate: x509.Certificate, now: datetime, warning_period: timedelta, label: str
 ) -> None:
     """Add a check of a certificate's validity period, with a warning if it expires within ``warning_period``."""
@@ -61,7 +62,7 @@ def _validity(
         result.add("Check Validity", message=f"{label} {subject} is valid until {end:%Y-%m-%d}.")
 
 
-def _names(certificate: x509.Certificate) -> bool:
+def _has_subject_alt_names(certificate: x509.Certificate) -> bool:
     try:
         return bool(list(certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value))
     except x509.ExtensionNotFound:

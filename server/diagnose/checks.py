@@ -11,13 +11,13 @@ from dataclasses import replace
 from pathlib import Path
 
 from ...framework.errors import CaveauError, InvalidRequest, StoreError
-from ...framework.files import obstacle
+from ...framework.files import unwritable_reason
 from ...framework.optional_packages import MissingExtra
 from ...storage.seals.group import SealGroup
 from ...storage.seals.shamir import ShamirSeal
-from ..apply.entry import FolderError
+from ..apply.entry import ConfigFilesError
 from ..apply.permissions import check_files
-from ..apply.tree import LEFT_OUT
+from ..apply.tree import EXTERNAL_LINK_MESSAGE
 from ..apply.watcher import read_files
 from ..config import (
     ApplyConfig,
@@ -26,21 +26,21 @@ from ..config import (
     ServerConfig,
     check,
     cluster_address,
+    ineffective_directives,
     load,
     split_address,
-    without_effect,
 )
-from ..config.effect import unauthenticated_access_warning
+from ..config.ineffective import unauthenticated_access_warning
 from ..http.listeners import Listener
 from ..logs.logs import log_path
 from ..namespaces.registered_plugins import RegisteredPlugins
-from ..process.parts import check_audits, make_leaving_seal, make_seal
+from ..process.parts import check_audits, make_disabled_seals, make_seal
 from ..telemetry.tracing import tracing
 from . import certificates, storage
 from .report import ERROR, SKIPPED, WARNING, Check
 
-_FILES = 1024  # open files that a small server needs, including connections
-_SEAL_TEST = b"\x00" * 32
+_MIN_OPEN_FILES = 1024  # open files that a small server needs, including connections
+_SEAL_TEST_VALUE = b"\x00" * 32
 
 
 def run(paths: Collection[str], skip: Collection[str] = (), *, thorough: bool = False) -> Check:
@@ -50,44 +50,44 @@ def run(paths: Collection[str], skip: Collection[str] = (), *, thorough: bool = 
     too.
     """
     root = Check("Vault Diagnose")
-    _system(root.add("Check Operating System"))
-    config = _configuration(root.add("Parse Configuration"), paths, thorough)
+    _check_system(root.add("Check Operating System"))
+    config = _check_configuration(root.add("Parse Configuration"), paths, thorough)
     if config is None:
         return root
-    _telemetry(root.add("Check Telemetry"), config)
+    _check_telemetry(root.add("Check Telemetry"), config)
     if "storage" in skip:
         root.add("Check Storage", SKIPPED, "as told by -skip")
     else:
         storage.check(root.add("Check Storage"), config)
-    _seal(root, config, skip)
-    _unauthenticated_access(root.add("Check Unauthenticated Access"), config)
-    _written_files(root.add("Check Log Files"), config)
+    _check_seal(root, config, skip)
+    _check_unauthenticated_access(root.add("Check Unauthenticated Access"), config)
+    _check_output_files(root.add("Check Log Files"), config)
     if config.plugin_directory:
-        _plugins(root.add("Check Plugins"), config)
+        _check_plugins(root.add("Check Plugins"), config)
     for apply_config in config.applied:
-        _described(root.add(f"Check Files in {apply_config.path}"), apply_config)
-    _redirect_address(root, config)
+        _check_declarative_config(root.add(f"Check Files in {apply_config.path}"), apply_config)
+    _check_redirect_address(root, config)
     if "listener" in skip:
         root.add("Start Listeners", SKIPPED, "as told by -skip")
     else:
-        _listeners(root.add("Start Listeners"), config)
+        _check_listeners(root.add("Start Listeners"), config)
     return root
 
 
-def _system(result: Check) -> None:
+def _check_system(result: Check) -> None:
     """Check the Python and OpenSSL versions, the open file limit and the disk usage."""
     result.add("Check Versions", message=f"Python {platform.python_version()}, {ssl.OPENSSL_VERSION}.")
     _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
-    if hard_limit != resource.RLIM_INFINITY and hard_limit < _FILES:
+    if hard_limit != resource.RLIM_INFINITY and hard_limit < _MIN_OPEN_FILES:
         advice = "Raise it: LimitNOFILE of the systemd unit, or nofile in limits.conf."
         result.add("Check Open File Limits", WARNING, f"Open file limits are set to {hard_limit}.", advice)
     else:
         limit_text = "unlimited" if hard_limit == resource.RLIM_INFINITY else hard_limit
         result.add("Check Open File Limits", message=f"Open file limits are set to {limit_text}.")
-    storage.disk_usage(result, "Check Disk Usage", Path("/"))
+    storage.check_disk_usage(result, "Check Disk Usage", Path("/"))
 
 
-def _configuration(result: Check, paths: Collection[str], thorough: bool) -> ServerConfig | None:
+def _check_configuration(result: Check, paths: Collection[str], thorough: bool) -> ServerConfig | None:
     """Load and validate the configuration and report its notices. Return None if it is invalid."""
     try:
         config = check(load(paths))
@@ -96,7 +96,7 @@ def _configuration(result: Check, paths: Collection[str], thorough: bool) -> Ser
         for problem in error.problems:
             result.add("Check Configuration Syntax", ERROR, problem)
         return None
-    for level, text in (*config.notices, *without_effect(config)):
+    for level, text in (*config.notices, *ineffective_directives(config)):
         if level in ("warn", "error"):
             result.add("Check Directive", WARNING, text)
         elif thorough:
@@ -104,7 +104,7 @@ def _configuration(result: Check, paths: Collection[str], thorough: bool) -> Ser
     return config
 
 
-def _telemetry(result: Check, config: ServerConfig) -> None:
+def _check_telemetry(result: Check, config: ServerConfig) -> None:
     if not config.telemetry.prometheus_retention_time:
         result.status, result.message = WARNING, "prometheus_retention_time is 0: metrics are served as JSON only."
         result.advice = "Remove this setting if you use Prometheus."
@@ -118,35 +118,35 @@ def _telemetry(result: Check, config: ServerConfig) -> None:
         result.add("Check Traces", ERROR, str(error))
 
 
-def _described(result: Check, config: ApplyConfig) -> None:
+def _check_declarative_config(result: Check, config: ApplyConfig) -> None:
     """Check the declarative configuration files, and run their permission tests."""
     try:
         declared = read_files(config)
-        if declared.outside:
-            raise FolderError("\n".join(f"{name}: {LEFT_OUT}" for name in declared.outside))
+        if declared.external_links:
+            raise ConfigFilesError("\n".join(f"{name}: {EXTERNAL_LINK_MESSAGE}" for name in declared.external_links))
         asyncio.run(check_files(declared))
-    except FolderError as error:
+    except ConfigFilesError as error:
         result.status, result.message = ERROR, str(error)
     else:
         result.message = "They are valid."
 
 
-def _plugins(result: Check, config: ServerConfig) -> None:
+def _check_plugins(result: Check, config: ServerConfig) -> None:
     """Check the plugin directory. A problem is only a warning, because it affects only external plugins."""
     registered = RegisteredPlugins(config)
     try:
-        directory = registered.directory.folder()
+        directory = registered.directory.resolve()
     except InvalidRequest as error:
         result.status, result.message = WARNING, str(error)
     else:
         result.message = f"Programs in {directory} can be registered."
 
 
-def _seal(root: Check, config: ServerConfig, skip: Collection[str]) -> None:
+def _check_seal(root: Check, config: ServerConfig, skip: Collection[str]) -> None:
     """Check that the seals can be created and, for auto-unseal, that they can encrypt and decrypt."""
     try:
         seal = make_seal(config)
-        make_leaving_seal(config)
+        make_disabled_seals(config)
     except (ConfigError, CaveauError) as error:
         root.add("Create Vault Server Configuration Seals", ERROR, str(error))
         return
@@ -159,27 +159,27 @@ def _seal(root: Check, config: ServerConfig, skip: Collection[str]) -> None:
     else:
         advice = "Another seal can still unseal the server. Repair this one."
         try:
-            for name, reason in asyncio.run(_try(seal)).items():
+            for name, reason in asyncio.run(_probe_seal(seal)).items():
                 result.add(f"Check Seal {name}", WARNING, reason, advice)
         except CaveauError as error:
             result.status, result.message = ERROR, str(error)
 
 
-async def _try(seal: SealGroup) -> Mapping[str, str]:
+async def _probe_seal(seal: SealGroup) -> Mapping[str, str]:
     """Wrap and unwrap a test value, and return the error of each unreachable seal by name.
 
     Raises StoreError if no seal can be reached, or if the value is decrypted incorrectly.
     """
     try:
-        wrapped = await seal.wrap(_SEAL_TEST)
-        if await seal.unwrap(wrapped) != _SEAL_TEST:
+        wrapped = await seal.wrap(_SEAL_TEST_VALUE)
+        if await seal.unwrap(wrapped) != _SEAL_TEST_VALUE:
             raise StoreError("The seal does not decrypt what it has encrypted.")
-        return (await seal.examine(wrapped)).failures
+        return (await seal.check_health(wrapped)).failures
     finally:
         await seal.close()
 
 
-def _unauthenticated_access(result: Check, config: ServerConfig) -> None:
+def _check_unauthenticated_access(result: Check, config: ServerConfig) -> None:
     if warning := unauthenticated_access_warning(config):
         # This is the server's default, so it must not fail the scripts that run diagnose before each start.
         result.status, result.message, result.advisory = WARNING, f"{warning[0].upper()}{warning[1:]}.", True
@@ -187,11 +187,11 @@ def _unauthenticated_access(result: Check, config: ServerConfig) -> None:
         result.message = "generate-root and rekey require a token."
 
 
-def _written_files(result: Check, config: ServerConfig) -> None:
+def _check_output_files(result: Check, config: ServerConfig) -> None:
     """Check that the log file, PID file and audit devices would not prevent a start. Nothing is created."""
-    if config.log_file and (reason := obstacle(log_path(config.log_file), creates_folders=True)):
+    if config.log_file and (reason := unwritable_reason(log_path(config.log_file), creates_directories=True)):
         result.add("Check Log File", ERROR, f"log_file: {config.log_file} cannot be written: {reason}")
-    if config.pid_file and (reason := obstacle(Path(config.pid_file))):
+    if config.pid_file and (reason := unwritable_reason(Path(config.pid_file))):
         result.add("Check Pid File", ERROR, f"pid_file: {config.pid_file} cannot be written: {reason}")
     try:
         check_audits(config)
@@ -199,7 +199,7 @@ def _written_files(result: Check, config: ServerConfig) -> None:
         result.add("Check Audit Devices", ERROR, str(error))
 
 
-def _redirect_address(root: Check, config: ServerConfig) -> None:
+def _check_redirect_address(root: Check, config: ServerConfig) -> None:
     if config.api_addr:
         root.add("Determine Redirect Address", message=f"Clients are redirected to {config.api_addr}.")
     else:
@@ -207,7 +207,7 @@ def _redirect_address(root: Check, config: ServerConfig) -> None:
         root.add("Determine Redirect Address", WARNING, message, "Set api_addr to the URL that clients use.")
 
 
-def _listeners(result: Check, config: ServerConfig) -> None:
+def _check_listeners(result: Check, config: ServerConfig) -> None:
     """Check the TLS files of each listener, and that its API and cluster addresses can be bound."""
     for listener in config.listeners:
         if listener.type == "tcp":
@@ -219,14 +219,14 @@ def _listeners(result: Check, config: ServerConfig) -> None:
                 certificates.check(tls, listener)
                 if tls.worst == ERROR:
                     continue  # the listener cannot be created
-        _free(result, "Create Listeners", replace(listener, tls_disable=True))  # test only the address
+        _check_bindable(result, "Create Listeners", replace(listener, tls_disable=True))  # test only the address
         raft = config.storage is not None and config.storage.type == "raft" and not config.disable_clustering
         if raft and listener.type == "tcp" and (listener.cluster_address or split_address(listener.address)[1]):
             address = cluster_address(listener)
-            _free(result, "Create Cluster Listeners", replace(listener, address=address, tls_disable=True))
+            _check_bindable(result, "Create Cluster Listeners", replace(listener, address=address, tls_disable=True))
 
 
-def _free(result: Check, name: str, listener: ListenerConfig) -> None:
+def _check_bindable(result: Check, name: str, listener: ListenerConfig) -> None:
     """Check whether the address of ``listener`` can be bound."""
     probe = Listener(listener)
     try:

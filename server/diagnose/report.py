@@ -11,7 +11,7 @@ from ...framework.clock import rfc3339
 from ...framework.records import dataclass
 
 OK, WARNING, ERROR, SKIPPED = "ok", "warn", "error", "skipped"
-_WORSE = (SKIPPED, OK, WARNING, ERROR)
+_SEVERITY_ORDER = (SKIPPED, OK, WARNING, ERROR)
 
 
 @dataclass(slots=True)
@@ -38,7 +38,9 @@ class Check:
     @property
     def worst(self) -> str:
         """The most severe status of this check and its sub-checks, ignoring advisory ones."""
-        return max((self.status, *(child.worst for child in self.children if not child.advisory)), key=_WORSE.index)
+        return max(
+            (self.status, *(child.worst for child in self.children if not child.advisory)), key=_SEVERITY_ORDER.index
+        )
 
     def walk(self, depth: int = 0) -> Iterator[tuple[int, Check]]:
         """Yield this check and all its descendants depth first, each with its depth."""

@@ -23,10 +23,10 @@ from ..policy.upgrade import ADVICE, ambiguous_policies
 from ..process.parts import make_store
 from .report import ERROR, OK, WARNING, Check
 
-_PROBE = "diagnose/probe"
+_PROBE_KEY = "diagnose/probe"
 _SLOW_SECONDS = 0.1
 _ROUNDS = 5
-_OTHER_USER = "Run this command as the same user as the server."
+_WRONG_USER_ADVICE = "Run this command as the same user as the server."
 _MIN_FREE_FRACTION, _MIN_FREE_BYTES = 0.05, 1 << 30
 
 
@@ -42,18 +42,18 @@ def check(result: Check, config: ServerConfig) -> None:
     path = config.storage.options.get("path")
     file = physical.file if isinstance(physical, SqliteStore) else None
     try:
-        if path and not _place(result, Path(path), file):
+        if path and not _check_directory(result, Path(path), file):
             return
     except PermissionError as error:
-        result.add("Check Storage Directory", ERROR, f"{error.filename}: {error.strerror}", _OTHER_USER)
+        result.add("Check Storage Directory", ERROR, f"{error.filename}: {error.strerror}", _WRONG_USER_ADVICE)
         return
     try:
-        seconds, ambiguous = asyncio.run(_try(physical))
+        seconds, ambiguous = asyncio.run(_probe_store(physical))
     except CaveauError as error:
         advice = "The server is running: stop it, or use -skip=storage." if isinstance(error, StoreInUse) else ""
         result.add("Check Storage Access", ERROR, str(error), advice)
     else:
-        result.add("Check Storage Access", *_rated(seconds, "A commit"))
+        result.add("Check Storage Access", *_rate_latency(seconds, "A commit"))
         _report_policies(result, ambiguous)
 
 
@@ -73,7 +73,7 @@ def _check_raft_state(result: Check, state: Path) -> None:
         result.add("Check Stored Policies", WARNING, str(error))
 
 
-def _place(result: Check, path: Path, file: Path | None) -> bool:
+def _check_directory(result: Check, path: Path, file: Path | None) -> bool:
     """Check the permissions, free space and latency of a storage path, and return whether to open the store.
 
     A missing store is not opened, because that would create it. Neither is another user's, because the server could not
@@ -93,15 +93,15 @@ def _place(result: Check, path: Path, file: Path | None) -> bool:
             result.add("Check Storage Directory", WARNING, message, advice)
         else:
             result.add("Check Storage Directory", message=f"perms are {stat.filemode(mode)}")
-    disk_usage(result, "Check Storage Disk Usage", directory)
+    check_disk_usage(result, "Check Storage Disk Usage", directory)
     try:
-        result.add("Check Storage Latency", *_rated(_sync(directory), "Writing to disk"))
+        result.add("Check Storage Latency", *_rate_latency(_measure_fsync(directory), "Writing to disk"))
     except OSError as error:
         result.add("Check Storage Latency", ERROR, f"{directory} cannot be written: {error.strerror}")
         return False
     if owner != os.geteuid():
         message = f"{path} belongs to user {owner}, so the store was not opened."
-        result.add("Check Storage Access", WARNING, message, _OTHER_USER)
+        result.add("Check Storage Access", WARNING, message, _WRONG_USER_ADVICE)
         return False
     if state := max(directory.glob("state-*.sqlite3"), default=None):
         result.add(
@@ -115,7 +115,7 @@ def _place(result: Check, path: Path, file: Path | None) -> bool:
     return True
 
 
-def _sync(directory: Path) -> float:
+def _measure_fsync(directory: Path) -> float:
     """Return the median time of several small synced writes in ``directory``, in seconds."""
     times = []
     with tempfile.TemporaryFile(dir=directory) as file:
@@ -128,23 +128,23 @@ def _sync(directory: Path) -> float:
     return median(times)
 
 
-async def _try(physical: Physical) -> tuple[float, list[tuple[str, str]]]:
+async def _probe_store(physical: Physical) -> tuple[float, list[tuple[str, str]]]:
     """Return the median time of several commits in seconds, and the ambiguous policies. Raises StoreError."""
     times = []
     await physical.open()
     try:
         for _ in range(_ROUNDS):
             started = time.perf_counter()
-            await physical.commit({_PROBE: b"\0" * 64})
+            await physical.commit({_PROBE_KEY: b"\0" * 64})
             times.append(time.perf_counter() - started)
-        await physical.get(_PROBE)
-        await physical.commit({_PROBE: None})
+        await physical.get(_PROBE_KEY)
+        await physical.commit({_PROBE_KEY: None})
         return median(times), await ambiguous_policies(physical.list)
     finally:
         await physical.close()
 
 
-def _rated(seconds: float, operation: str) -> tuple[str, str, str]:
+def _rate_latency(seconds: float, operation: str) -> tuple[str, str, str]:
     """Return the status, message and advice for a measured latency."""
     message = f"{operation} took {seconds * 1000:.1f} ms (median of {_ROUNDS})."
     if seconds > _SLOW_SECONDS:
@@ -152,7 +152,7 @@ def _rated(seconds: float, operation: str) -> tuple[str, str, str]:
     return OK, message, ""
 
 
-def disk_usage(parent: Check, name: str, path: Path) -> None:
+def check_disk_usage(parent: Check, name: str, path: Path) -> None:
     """Add a check to ``parent`` that warns if the disk that holds ``path`` is nearly full."""
     usage = shutil.disk_usage(path)
     if usage.free < _MIN_FREE_BYTES or usage.free < usage.total * _MIN_FREE_FRACTION:

@@ -8,36 +8,36 @@ import time
 
 from ...framework.errors import InvalidRequest
 from ..config import ListenerConfig, ServerConfig
-from ..http.answer import Answer
 from ..http.connection import Handler
 from ..http.forwarded import client_address
 from ..http.http_request import HttpRequest
+from ..http.response import HttpResponse
 from ..logs import logs
 from ..logs.log_levels import LEVELS
 from ..requests.request import new_request_id
 from .edge import Edge
 
 _log = logging.getLogger("caveau.server.access")
-_LONGEST_PATH = 1024
+_MAX_PATH_LENGTH = 1024
 
 
-def handler(edge: Edge, listener: ListenerConfig, config: ServerConfig, node: str = "") -> Handler:
+def build_handler(edge: Edge, listener: ListenerConfig, config: ServerConfig, node: str = "") -> Handler:
     """Build a listener's request handler, wrapped in the configured middleware. ``node`` is this node's cluster ID."""
-    edge.for_clients = True
+    edge.counts_responses = True
     wrapped: Handler = edge.handle
     if config.log_requests_level != "off":
-        wrapped = _logging(edge, listener, LEVELS[config.log_requests_level])
+        wrapped = _with_access_log(edge, listener, LEVELS[config.log_requests_level])
     if config.enable_response_header_hostname:
-        wrapped = _naming(wrapped, "X-Vault-Hostname", socket.gethostname())
+        wrapped = _with_header(wrapped, "X-Vault-Hostname", socket.gethostname())
     if node and config.enable_response_header_raft_node_id:
-        wrapped = _naming(wrapped, "X-Vault-Raft-Node-Id", node)
+        wrapped = _with_header(wrapped, "X-Vault-Raft-Node-Id", node)
     return wrapped
 
 
-def _naming(inner: Handler, header: str, value: str) -> Handler:
+def _with_header(inner: Handler, header: str, value: str) -> Handler:
     """Wrap a handler so that every response has ``header`` set to ``value``."""
 
-    async def handle(request: HttpRequest) -> Answer:
+    async def handle(request: HttpRequest) -> HttpResponse:
         response = await inner(request)
         response.headers[header] = value
         return response
@@ -45,10 +45,10 @@ def _naming(inner: Handler, header: str, value: str) -> Handler:
     return handle
 
 
-def _logging(edge: Edge, listener: ListenerConfig, level: int) -> Handler:
+def _with_access_log(edge: Edge, listener: ListenerConfig, level: int) -> Handler:
     """Return a handler that passes each request to ``edge`` and logs it at ``level``."""
 
-    async def handle(request: HttpRequest) -> Answer:
+    async def handle(request: HttpRequest) -> HttpResponse:
         request_id = new_request_id()
         started_at = time.perf_counter()
         response = await edge.handle(request, request_id)
@@ -56,10 +56,10 @@ def _logging(edge: Edge, listener: ListenerConfig, level: int) -> Handler:
             line = logs.values(
                 request_id=request_id,
                 request_method=request.method,
-                request_path=request.raw_path.partition("?")[0][:_LONGEST_PATH],
+                request_path=request.raw_path.partition("?")[0][:_MAX_PATH_LENGTH],
                 status_code=response.status,
                 duration=f"{(time.perf_counter() - started_at) * 1000:.3f}ms",
-                client_address=_client(request, listener),
+                client_address=_address_to_log(request, listener),
             )
             _log.log(level, "completed_request", extra=line)
         return response
@@ -67,7 +67,7 @@ def _logging(edge: Edge, listener: ListenerConfig, level: int) -> Handler:
     return handle
 
 
-def _client(request: HttpRequest, listener: ListenerConfig) -> str:
+def _address_to_log(request: HttpRequest, listener: ListenerConfig) -> str:
     """Return the client address to log, falling back to the peer's if X-Forwarded-For was rejected."""
     try:
         return client_address(request, listener)

@@ -7,29 +7,29 @@ from collections.abc import Callable
 from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
+from ...framework.cooperative_yield import long_step
 from ...framework.errors import CaveauError, RequestTooLarge
-from ...framework.slices import long_step
 from ..cluster.role import Role
 from ..config import ListenerConfig
 from ..http.body_budget import BodyBudgets
 from ..http.http_request import HttpRequest
-from ..requests.request import Incoming
+from ..requests.request import LogicalRequest
 from ..runtime import memory
 
 if TYPE_CHECKING:
     from ..pipeline.pipeline import Pipeline
 
-_AT_ONCE = 16 << 10  # bytes
-_SMALL = 64 << 10  # this much of a body is buffered before a handler reads it
-_UNKNOWN = 1 << 20  # reserved for a body of unknown length
-_SETTING = "(a setting of the server's listener)"
+_FAST_PATH_BYTES = 16 << 10  # bytes
+_SMALL_BODY_BYTES = 64 << 10  # this much of a body is buffered before a handler reads it
+_UNKNOWN_LENGTH_BYTES = 1 << 20  # reserved for a body of unknown length
+_SETTING_HINT = "(a setting of the server's listener)"
 
 
-class Refused(Exception):
+class BodyRejected(Exception):
     """The body was not read, because the request will fail whatever it contains."""
 
 
-class Bodies:
+class BodyReader:
     """Reads the request bodies of one listener, enforcing its size limits and the memory budget."""
 
     def __init__(
@@ -41,51 +41,53 @@ class Bodies:
     ) -> None:
         """``current_pipeline`` returns None while the server is sealed."""
         self._budgets, self._role, self._current_pipeline = budgets, role, current_pipeline
-        self._longest = _limit(listener, "max_request_size")
-        self._longest_public = _limit(listener, "max_unauthenticated_request_size")
+        self._max_bytes = _size_limit(listener, "max_request_size")
+        self._max_unauthenticated_bytes = _size_limit(listener, "max_unauthenticated_request_size")
 
-    async def read(self, request: HttpRequest, build_request: Callable[[], Incoming]) -> bytes:
+    async def read(self, request: HttpRequest, build_request: Callable[[], LogicalRequest]) -> bytes:
         """Read and return the request body. ``build_request`` returns the logical request without the body.
 
         Raises RequestTooLarge if the body exceeds a limit, BodyRejected if it is large and the caller may not write to
         the path, and BodyBudgetExhausted if there is no memory for it.
         """
-        if request.whole is not None:
-            self._check(len(request.whole))
-            return request.whole
+        if request.inline_body is not None:
+            self._check_size(len(request.inline_body))
+            return request.inline_body
         content = request.content
         size = content.total_bytes
-        if content.is_eof() and size <= _AT_ONCE:
-            self._check(size)
+        if content.is_eof() and size <= _FAST_PATH_BYTES:
+            self._check_size(size)
             return content.read_nowait()
         if content.at_eof():
             return b""
         length = int(request.headers.get("Content-Length", 0))
-        self._check(length)
+        self._check_size(length)
         incoming = build_request()
-        admitted = await self._admit(incoming, length) if length > _SMALL or request.waits else None
-        request.invite_body()
-        await content.arrive()  # reserve no memory until data arrives
-        if content.is_eof() and content.total_bytes <= _SMALL:
-            self._check(content.total_bytes)
+        admitted = (
+            await self._admit(incoming, length) if length > _SMALL_BODY_BYTES or request.expects_continue else None
+        )
+        request.send_continue()
+        await content.wait_until_buffered()  # reserve no memory until data arrives
+        if content.is_eof() and content.total_bytes <= _SMALL_BODY_BYTES:
+            self._check_size(content.total_bytes)
             return content.read_nowait()
         owner, max_bytes = admitted or await self._admit(incoming, 0)
         await memory.expect_large_blocks()
         length = content.total_bytes if content.is_eof() else length
-        budget = self._budgets.of(length or max_bytes, authenticated=bool(owner))
-        share = request.share = await budget.share(
-            owner or _network(incoming.remote_address),
-            length or int(min(max_bytes, _UNKNOWN)),
+        budget = self._budgets.for_body(length or max_bytes, authenticated=bool(owner))
+        share = request.reservation = await budget.acquire(
+            owner or _anonymous_client_key(incoming.remote_address),
+            length or int(min(max_bytes, _UNKNOWN_LENGTH_BYTES)),
             content.set_exception,
-            request.protocol.still_arriving,
+            request.protocol.reset_timeouts,
         )
         chunks, size = [], 0
         async for chunk in content:
             size += len(chunk)
             if size > max_bytes:
-                self._check(size)
+                self._check_size(size)
                 raise _too_large_without_token(max_bytes)
-            await share.hold(size)
+            await share.record_received(size)
             chunks.append(chunk)
         await share.complete()
         async with long_step():
@@ -95,36 +97,36 @@ class Bodies:
         """Read and drop an unused body, so that it is not parsed as the next request. Raises RequestTooLarge if it is
         too large.
         """
-        self._check(len(request.whole or b""))
+        self._check_size(len(request.inline_body or b""))
         if request.content.at_eof():
             return
-        self._check(int(request.headers.get("Content-Length", 0)))
-        request.invite_body()
+        self._check_size(int(request.headers.get("Content-Length", 0)))
+        request.send_continue()
         size = 0
         async for chunk in request.content:
             size += len(chunk)
-            self._check(size)
+            self._check_size(size)
 
-    def _check(self, size: int) -> None:
+    def _check_size(self, size: int) -> None:
         """Raise RequestTooLarge if ``size`` exceeds ``max_request_size``."""
-        if size > self._longest:
+        if size > self._max_bytes:
             raise RequestTooLarge(
-                f"http: request body too large: max_request_size is {self._longest:.0f} bytes {_SETTING}"
+                f"http: request body too large: max_request_size is {self._max_bytes:.0f} bytes {_SETTING_HINT}"
             )
 
-    async def _admit(self, incoming: Incoming, length: int) -> tuple[str, float]:
+    async def _admit(self, incoming: LogicalRequest, length: int) -> tuple[str, float]:
         """Authorize a large body before it is read. ``length`` is 0 if it is unknown.
 
         Returns the owner of the caller's token (empty if the path needs no token) and the maximum body size. Raises
         BodyRejected or RequestTooLarge.
         """
-        owner = await self._owner(incoming)
-        max_bytes = self._longest if owner else min(self._longest, self._longest_public)
+        owner = await self._authorize_sender(incoming)
+        max_bytes = self._max_bytes if owner else min(self._max_bytes, self._max_unauthenticated_bytes)
         if length > max_bytes:
             raise _too_large_without_token(max_bytes)
         return owner, max_bytes
 
-    async def _owner(self, incoming: Incoming) -> str:
+    async def _authorize_sender(self, incoming: LogicalRequest) -> str:
         """Check the caller's permissions, and return the owner that the body's memory is charged to (empty if
         anonymous).
 
@@ -133,7 +135,7 @@ class Bodies:
         """
         pipeline = self._current_pipeline()
         if pipeline is None:  # if another server is active, it will check the request
-            return f"at {incoming.remote_address}" if self._role.follows else ""
+            return f"at {incoming.remote_address}" if self._role.is_standby else ""
         try:
             try:
                 return await pipeline.check_sender(incoming)
@@ -144,16 +146,16 @@ class Bodies:
             pipeline = self._current_pipeline()  # the server may have been sealed or reloaded while it caught up
             return await pipeline.check_sender(incoming) if pipeline is not None else ""
         except CaveauError as error:
-            raise Refused from error
+            raise BodyRejected from error
 
 
-def _limit(listener: ListenerConfig, name: str) -> float:
+def _size_limit(listener: ListenerConfig, name: str) -> float:
     """Return a size limit of the listener: the default if it is 0, and infinity if it is negative."""
     limit: int = getattr(listener, name) or getattr(ListenerConfig(), name)
     return math.inf if limit < 0 else limit
 
 
-def _network(address: str) -> str:
+def _anonymous_client_key(address: str) -> str:
     """Return the budget key for an anonymous client: its IPv4 address, or its /64, since IPv6 clients have many
     addresses.
     """
@@ -163,5 +165,5 @@ def _network(address: str) -> str:
 def _too_large_without_token(max_bytes: float) -> RequestTooLarge:
     return RequestTooLarge(
         "http: request body too large: for requests without a token, max_unauthenticated_request_size is "
-        f"{max_bytes:.0f} bytes {_SETTING}"
+        f"{max_bytes:.0f} bytes {_SETTING_HINT}"
     )

@@ -27,27 +27,27 @@ from ...framework.messages import AS_SENT, NOTHING
 from ...framework.metrics import Counter
 from ..config import ListenerConfig
 from ..core import Core
-from ..http.answer import Answer, errors
 from ..http.cors import METHODS
 from ..http.forwarded import client_address, client_certificates
 from ..http.http_request import HttpRequest, Target
 from ..http.redaction import redacted_fields
 from ..http.request_headers import RequestHeaders
-from ..requests.request import Incoming, new_request_id
+from ..http.response import HttpResponse, build_error_response
+from ..requests.request import LogicalRequest, new_request_id
 from ..ui import files
-from .answers import methods, redirect, render, render_error, too_long
-from .bodies import Bodies, Refused
-from .parsing import OPERATIONS, form_of, path_of, query_of, read_flavour
+from .bodies import BodyReader, BodyRejected
+from .parsing import OPERATIONS, parse_api_path, parse_form, parse_query, pop_read_operation
+from .rendering import allowed_methods, redirect, render, render_error, render_timeout
 
 _log = logging.getLogger("caveau.server.edge")
 
-ANSWERS = "core.response_status_code"
+RESPONSE_STATUS_METRIC = "core.response_status_code"
 """The name of the counter of responses by status."""
-_WITH_BODY = frozenset({"POST", "PUT", "PATCH"})
+_METHODS_WITH_BODY = frozenset({"POST", "PUT", "PATCH"})
 _FORM = "application/x-www-form-urlencoded"
 _MERGE_PATCH = "application/merge-patch+json"
-_METRICS_ONLY = frozenset({"sys/health", "sys/metrics"})
-_OF_SNAPSHOTS = ("read_snapshot_id", "recover_snapshot_id")
+_METRICS_ONLY_PATHS = frozenset({"sys/health", "sys/metrics"})
+_SNAPSHOT_PARAMS = ("read_snapshot_id", "recover_snapshot_id")
 
 
 class Edge:
@@ -60,88 +60,96 @@ class Edge:
         self._core = core
         self._between_nodes = between_nodes
         self._listener = listener
-        self._bodies = Bodies(listener, core.bodies, core.role, lambda: core.pipeline)
+        self._bodies = BodyReader(listener, core.bodies, core.role, lambda: core.pipeline)
         limits = Limits(**{limit_field.name: getattr(listener, limit_field.name) for limit_field in fields(Limits)})
-        self._longest_token = listener.max_token_header_size if listener.max_token_header_size > 0 else math.inf
-        self._reader, self._longest_form = Reader(limits), limits.max_json_string_value_length
-        self._pages = core.config.ui and listener.role != "metrics_only"
-        self._guarded = listener.role == "metrics_only" or listener.disallow_metrics or listener.require_request_header
+        self._max_token_bytes = listener.max_token_header_size if listener.max_token_header_size > 0 else math.inf
+        self._reader, self._max_form_bytes = Reader(limits), limits.max_json_string_value_length
+        self._serves_ui = core.config.ui and listener.role != "metrics_only"
+        self._has_restrictions = (
+            listener.role == "metrics_only" or listener.disallow_metrics or listener.require_request_header
+        )
         self._metrics_path = listener.metrics_path if listener.role == "metrics_only" else ""
         routes = core.sealed_api.routes
         configured_routes = [route for route in routes if route.setting and getattr(listener, route.setting)]
-        self._disabled = frozenset(
+        self._disabled_paths = frozenset(
             f"sys/{route.template}" for route in configured_routes if route.setting.startswith("disable_")
         )
-        self._opened = [route for route in configured_routes if route.setting.startswith("unauthenticated_")]
-        self._streamed = frozenset(f"sys/{route.template}" for route in routes if route.streams)
-        self._deleted_by_body = frozenset(
+        self._unauthenticated_routes = [
+            route for route in configured_routes if route.setting.startswith("unauthenticated_")
+        ]
+        self._streamed_paths = frozenset(f"sys/{route.template}" for route in routes if route.streams)
+        self._delete_with_body_paths = frozenset(
             f"sys/{route.template}" for route in routes if route.op == "delete" and route.params.specs
         )
         self._redacted = redacted_fields(listener)
-        self.for_clients = False  # false for other processes and nodes, which count their own responses
-        self._answered: dict[int, Counter] = {}  # by status
+        self.counts_responses = False  # false for other processes and nodes, which count their own responses
+        self._status_counters: dict[int, Counter] = {}  # by status
 
-    async def handle(self, request: HttpRequest, request_id: str = "") -> Answer:
+    async def handle(self, request: HttpRequest, request_id: str = "") -> HttpResponse:
         """Handle an HTTP request and return its response. Errors are returned as responses, never raised."""
         request_id = request_id or new_request_id()
         request.protocol.request_id = request_id
         cors: dict[str, str] = {}
-        incoming: Incoming | None = None
+        incoming: LogicalRequest | None = None
         try:
-            cached_head = request.known
+            cached_head = request.cached_head
             if (origin := request.headers.get("Origin")) is not None or request.method == "OPTIONS":
                 await self._core.role.catch_up()  # other processes can change these settings
-                cors, preflight = self._cross_origin(request, origin)
+                cors, preflight = self._check_cors(request, origin)
                 if preflight:
-                    return Answer(200, headers=cors)
+                    return HttpResponse(200, headers=cors)
             if cached_head is None or cached_head.target is None:
-                target = await self._target(request)
-                if isinstance(target, Answer):
+                target = await self._resolve_target(request)
+                if isinstance(target, HttpResponse):
                     return target
                 if cached_head is not None:
                     cached_head.target = target
             else:
                 target = cached_head.target
-            options = (cached_head and cached_head.headers.parsed) or self._options(request)
-            if request.method == "GET" and not request.whole and request.content.at_eof():
-                incoming = self._incoming(request, target, options, request_id, target.query)
+            options = (cached_head and cached_head.headers.parsed) or self._parse_headers(request)
+            if request.method == "GET" and not request.inline_body and request.content.at_eof():
+                incoming = self._build_request(request, target, options, request_id, target.query)
             else:
-                incoming = await self._with_body(request, target, options, request_id)
-            response = await self._respond(request, incoming)
-            if self._redacted and isinstance(response.data, Mapping) and self._shows_status(incoming):
+                incoming = await self._build_request_with_body(request, target, options, request_id)
+            response = await self._dispatch(request, incoming)
+            if self._redacted and isinstance(response.data, Mapping) and self._is_status_request(incoming):
                 response.data = {key: "" if key in self._redacted else value for key, value in response.data.items()}
             http_response = render(response, request_id, request)
         except asyncio.CancelledError:
-            if not (seconds := request.protocol.overdue):
+            if not (seconds := request.protocol.exceeded_timeout):
                 raise
-            http_response = too_long(seconds)
+            http_response = render_timeout(seconds)
         except Exception as error:
-            http_response = self._failed(error, request, request_id, for_page=incoming is None)
+            http_response = self._render_exception(error, request, request_id, maybe_ui=incoming is None)
             forget_traceback(error)
         finally:
-            if request.share is not None:
-                request.share.end()
+            if request.reservation is not None:
+                request.reservation.release()
         if cors:
             http_response.headers.update(cors)
-        if incoming is not None and incoming.outcome.answer_headers is not None:
-            http_response.headers.update(incoming.outcome.answer_headers)
+        if incoming is not None and incoming.outcome.response_headers is not None:
+            http_response.headers.update(incoming.outcome.response_headers)
         if incoming is not None and incoming.namespace:
             namespace_header = request.headers.get("X-Vault-Namespace", "")
             if namespace_header and namespace_header.isprintable():
                 http_response.headers["X-Vault-Namespace"] = namespace_header
         if self._listener.custom_response_headers:
             http_response.headers.update(self._listener.response_headers(http_response.status))
-        if self.for_clients:
-            (self._answered.get(http_response.status) or self._counter(http_response.status)).value += 1
+        if self.counts_responses:
+            (
+                self._status_counters.get(http_response.status) or self._create_status_counter(http_response.status)
+            ).value += 1
         return http_response
 
-    def _counter(self, status: int) -> Counter:
+    def _create_status_counter(self, status: int) -> Counter:
         """Create and cache the response counter for an HTTP status."""
         labels = {"code": str(status), "type": f"{status // 100}xx"}
-        counter = self._answered[status] = self._core.metrics.counter(ANSWERS, **labels)
+        counter = self._status_counters[status] = self._core.metrics.counter(RESPONSE_STATUS_METRIC, **labels)
         return counter
 
-    def _failed(self, error: Exception, request: HttpRequest, request_id: str, *, for_page: bool) -> Answer:
+    def _render_exception(
+        self, error: Exception, request: HttpRequest, request_id: str, *, maybe_ui: bool
+    ) -> HttpResponse:
         """Convert an exception to an HTTP response, logging server errors. ``maybe_ui`` is true if the request may be
         for the UI.
         """
@@ -149,44 +157,44 @@ class Edge:
             if error.status >= 500 and error.status != 503:
                 _log.error("request %s failed: %s", request_id, error)
             http_response = render_error(error, request_id)
-            if for_page and self._core.ui_headers and request.raw_path.startswith("/ui/"):
+            if maybe_ui and self._core.ui_headers and request.raw_path.startswith("/ui/"):
                 http_response.headers.update(self._core.ui_headers)
             return http_response
         if isinstance(error, ConnectionError) and request.protocol.transport is None:
             # The client has disconnected, so this response is never read.
-            return errors(400, ["the connection was closed before the request was complete"])
+            return build_error_response(400, ["the connection was closed before the request was complete"])
         _log.error("request %s failed", request_id, exc_info=error)
-        return errors(500, [f"internal error: the server log has details under request id {request_id}"])
+        return build_error_response(500, [f"internal error: the server log has details under request id {request_id}"])
 
-    def _respond(self, request: HttpRequest, incoming: Incoming) -> Awaitable[Response]:
+    def _dispatch(self, request: HttpRequest, incoming: LogicalRequest) -> Awaitable[Response]:
         """Route a logical request to its handler. Raises UnsupportedOperation if the listener disables the endpoint."""
-        if self._disabled and self._core.path_of(incoming) in self._disabled:
+        if self._disabled_paths and self._core.normalized_path(incoming) in self._disabled_paths:
             raise UnsupportedOperation
         if incoming.refused:
             return self._core.handle(incoming)
-        if self._opened and self._opens(incoming.op, incoming.path):
-            return self._without_token(incoming)
-        return self._core.role.handle(request, incoming, passed_on=self._between_nodes)
+        if self._unauthenticated_routes and self._allows_unauthenticated(incoming.op, incoming.path):
+            return self._handle_unauthenticated(incoming)
+        return self._core.role.handle(request, incoming, forwarded=self._between_nodes)
 
-    async def _without_token(self, incoming: Incoming) -> Response:
+    async def _handle_unauthenticated(self, incoming: LogicalRequest) -> Response:
         """Handle a request for an endpoint that this listener exposes without authentication, subject to rate
         limits.
         """
-        await self._limit(incoming)
+        await self._apply_rate_limit(incoming)
         return await self._core.sealed_api.handle(incoming)
 
-    async def _limit(self, incoming: Incoming) -> None:
+    async def _apply_rate_limit(self, incoming: LogicalRequest) -> None:
         """Charge a request that bypasses the pipeline to its rate limit quota. Raises RateLimited if the quota is
         exceeded.
         """
         if self._core.pipeline is not None:
             await self._core.pipeline.limit(incoming)
 
-    def _shows_status(self, incoming: Incoming) -> bool:
+    def _is_status_request(self, incoming: LogicalRequest) -> bool:
         """Return whether the request reads one of the public status endpoints, which every namespace has."""
-        return incoming.op == "read" and self._core.sealed_api.is_public(self._core.path_of(incoming))
+        return incoming.op == "read" and self._core.sealed_api.is_public(self._core.normalized_path(incoming))
 
-    def _cross_origin(self, request: HttpRequest, origin: str | None) -> tuple[dict[str, str], bool]:
+    def _check_cors(self, request: HttpRequest, origin: str | None) -> tuple[dict[str, str], bool]:
         """Return the CORS headers for a request, and whether it is a preflight request.
 
         Raises PermissionDenied if the origin is not allowed.
@@ -196,7 +204,7 @@ class Edge:
             return {}, False
         if not cors.allows(origin):
             raise PermissionDenied("origin not allowed")
-        headers = cors.answer_headers(origin)
+        headers = cors.response_headers(origin)
         requested_method = request.headers.get("Access-Control-Request-Method")
         if request.method != "OPTIONS" or requested_method is None:
             return headers, False
@@ -204,19 +212,19 @@ class Edge:
             raise UnsupportedOperation("", OPERATIONS.values())
         return headers | cors.preflight_headers(), True
 
-    async def _target(self, request: HttpRequest) -> Target | Answer:
+    async def _resolve_target(self, request: HttpRequest) -> Target | HttpResponse:
         """Parse the request line into an operation, a path and query parameters, and apply the listener's restrictions.
 
         Returns a complete response instead for a UI file, a redirect or ``OPTIONS *``.
         """
         raw_path, _, query = request.raw_path.partition("?")
-        if raw_path.startswith("/ui/") and (ui_response := await self._page(request, raw_path)) is not None:
+        if raw_path.startswith("/ui/") and (ui_response := await self._serve_ui_file(request, raw_path)) is not None:
             return ui_response
         if raw_path == "*":  # OPTIONS for the server as a whole (RFC 9110, section 9.3.7)
-            return Answer(200, headers={"Allow": methods(OPERATIONS.values())})
+            return HttpResponse(200, headers={"Allow": allowed_methods(OPERATIONS.values())})
         if raw_path == self._metrics_path:
             raw_path = "/v1/sys/metrics"
-        path = None if raw_path == "/ui" else path_of(raw_path)
+        path = None if raw_path == "/ui" else parse_api_path(raw_path)
         if path is None:
             return redirect(request.method, raw_path, query)
         method, headers = request.method, request.headers
@@ -227,57 +235,57 @@ class Edge:
             op = "read"
         data: dict[str, Any] = {}
         if query:
-            data = query_of(query)
-            if any(data.get(name) for name in _OF_SNAPSHOTS):  # otherwise the current value would be returned
+            data = parse_query(query)
+            if any(data.get(name) for name in _SNAPSHOT_PARAMS):  # otherwise the current value would be returned
                 raise InvalidRequest("a single value of a snapshot cannot be read or recovered: restore the snapshot")
             if data.pop("help", ""):
                 op = "help"
             elif op == "read":
-                op = read_flavour(data)
+                op = pop_read_operation(data)
         if op in ("list", "scan") and not path.endswith("/"):
             path += "/"
-        if self._guarded:
-            self._guard(path, headers)
-        if not (self._opened and self._opens(op, path)):
-            self._core.check_open(op, path)
+        if self._has_restrictions:
+            self._check_restrictions(path, headers)
+        if not (self._unauthenticated_routes and self._allows_unauthenticated(op, path)):
+            self._core.check_available(op, path)
         if op == "options":
             raise UnsupportedOperation
         return Target(op, path, data or NOTHING)
 
-    async def _page(self, request: HttpRequest, path: str) -> Answer | None:
+    async def _serve_ui_file(self, request: HttpRequest, path: str) -> HttpResponse | None:
         """Serve the UI file at ``path``, or return None if there is none. Raises NotFound if the UI is disabled."""
-        if self._pages and request.method in ("GET", "HEAD"):
+        if self._serves_ui and request.method in ("GET", "HEAD"):
             encodings = request.headers.get("Accept-Encoding") or ""
             if (file := await asyncio.to_thread(files.find, path, encodings)) is not None:
                 await self._core.role.catch_up()
-                return Answer(200, file.content, {**file.headers, **self._core.ui_headers})
+                return HttpResponse(200, file.content, {**file.headers, **self._core.ui_headers})
         await self._core.role.catch_up()
         if not self._core.config.ui:
             raise NotFound("the web page is off: to use it, set ui = true in the server's configuration")
         return None
 
-    def _options(self, request: HttpRequest) -> RequestHeaders:
+    def _parse_headers(self, request: HttpRequest) -> RequestHeaders:
         """Parse the Vault request headers, and cache the result in the head cache. Raises InvalidRequest if they are
         invalid.
         """
         options = RequestHeaders.read(request.headers)
-        if len(options.token) > self._longest_token:
+        if len(options.token) > self._max_token_bytes:
             raise InvalidRequest(
-                f"authentication token exceeds maximum allowed header size of {self._longest_token} bytes "
+                f"authentication token exceeds maximum allowed header size of {self._max_token_bytes} bytes "
                 "(max_token_header_size of the server's listener)"
             )
-        if request.known is not None:
-            request.known.headers.parsed = options
+        if request.cached_head is not None:
+            request.cached_head.headers.parsed = options
         return options
 
-    def _incoming(
+    def _build_request(
         self, request: HttpRequest, target: Target, options: RequestHeaders, request_id: str, data: Mapping[str, Any]
-    ) -> Incoming:
+    ) -> LogicalRequest:
         """Build the logical request for the core from an HTTP request and its parsed ``data``."""
         address, certificates = client_address(request, self._listener), client_certificates(request, self._listener)
-        if target.path in self._streamed:
+        if target.path in self._streamed_paths:
             request.protocol.has_no_limit = True
-        return Incoming(
+        return LogicalRequest(
             request_id,
             target.op,
             target.path,
@@ -292,51 +300,51 @@ class Edge:
             connection=request.protocol,
         )
 
-    async def _with_body(
+    async def _build_request_with_body(
         self, request: HttpRequest, target: Target, options: RequestHeaders, request_id: str
-    ) -> Incoming:
+    ) -> LogicalRequest:
         """Read and parse the request body, and build the logical request. A streamed body is passed on unread."""
         op, path, query = target
         method, media = request.method, options.media
-        build_request = partial(self._incoming, request, target, options, request_id)
-        if op == "update" and path in self._streamed:
-            return replace(build_request(query), content=_arriving(request))
-        if method not in _WITH_BODY and not (method == "DELETE" and path in self._deleted_by_body):
+        build_request = partial(self._build_request, request, target, options, request_id)
+        if op == "update" and path in self._streamed_paths:
+            return replace(build_request(query), content=_stream_body(request))
+        if method not in _METHODS_WITH_BODY and not (method == "DELETE" and path in self._delete_with_body_paths):
             incoming = build_request(query)
             await self._bodies.discard(request)
             return incoming
         try:
             request.body = raw = await self._bodies.read(request, partial(build_request, query))
-        except Refused:
+        except BodyRejected:
             return replace(build_request(query), refused=True)
         if media in AS_SENT:
             return replace(build_request(query), body=raw)
         try:
-            body_data = await self._data(raw, method, media)
+            body_data = await self._parse_body(raw, method, media)
         except CaveauError:
-            await self._limit(build_request(query))
+            await self._apply_rate_limit(build_request(query))
             raise
-        if request.share is not None and not self._core.role.forwards:
+        if request.reservation is not None and not self._core.role.can_forward:
             request.body = b""
         incoming = build_request({**query, **body_data} if method == "DELETE" else body_data)
-        return replace(incoming, large=True) if len(raw) > jsonpieces.AT_ONCE else incoming
+        return replace(incoming, large=True) if len(raw) > jsonpieces.MAX_PIECE_BYTES else incoming
 
-    def _opens(self, op: str, path: str) -> bool:
+    def _allows_unauthenticated(self, op: str, path: str) -> bool:
         """Return whether this listener serves the request without a token, even while the server is sealed."""
         if op != "read" or not path.startswith("sys/"):
             return False
-        return any(route.regex.fullmatch(path.removeprefix("sys/")) for route in self._opened)
+        return any(route.regex.fullmatch(path.removeprefix("sys/")) for route in self._unauthenticated_routes)
 
-    def _guard(self, path: str, headers: Mapping[str, str]) -> None:
+    def _check_restrictions(self, path: str, headers: Mapping[str, str]) -> None:
         """Reject a request that this listener must not serve, or that lacks the header required against SSRF."""
-        if self._listener.role == "metrics_only" and path not in _METRICS_ONLY:
+        if self._listener.role == "metrics_only" and path not in _METRICS_ONLY_PATHS:
             raise NotFound("")
         if self._listener.disallow_metrics and path.rstrip("/") == "sys/metrics":
             raise PermissionDenied("metrics endpoint is disabled for this listener")
         if self._listener.require_request_header and headers.get("X-Vault-Request") != "true":
             raise PreconditionFailed('missing "X-Vault-Request" header')
 
-    async def _data(self, raw: bytes, method: str, media: str) -> dict[str, Any]:
+    async def _parse_body(self, raw: bytes, method: str, media: str) -> dict[str, Any]:
         """Parse a JSON or form body into a dictionary. Raises InvalidRequest or UnsupportedMediaType."""
         if method == "PATCH" and media != _MERGE_PATCH:
             if not media:
@@ -346,11 +354,11 @@ class Edge:
         if not raw or raw.isspace():
             return {}
         if media == _FORM and raw.lstrip()[:1] not in (b"{", b"["):
-            if len(raw) > self._longest_form:  # a form takes 100 times as long to parse as JSON of the same size
-                raise InvalidRequest(f"a form can have {self._longest_form} bytes; send more data as JSON")
-            return await form_of(raw)
+            if len(raw) > self._max_form_bytes:  # a form takes 100 times as long to parse as JSON of the same size
+                raise InvalidRequest(f"a form can have {self._max_form_bytes} bytes; send more data as JSON")
+            return await parse_form(raw)
         try:
-            large = len(raw) > jsonpieces.AT_ONCE
+            large = len(raw) > jsonpieces.MAX_PIECE_BYTES
             data = await jsonpieces.loads(raw, self._reader) if large else self._reader.loads(raw)
         except LimitExceeded as error:
             raise InvalidRequest(str(error)) from None
@@ -363,11 +371,11 @@ class Edge:
         return data
 
 
-async def _arriving(request: HttpRequest) -> AsyncIterator[bytes]:
+async def _stream_body(request: HttpRequest) -> AsyncIterator[bytes]:
     """Yield the body as it arrives. The request does not time out as long as data arrives."""
-    if request.whole:
-        yield request.whole
-    request.invite_body()
+    if request.inline_body:
+        yield request.inline_body
+    request.send_continue()
     async for chunk in request.content:
-        request.protocol.still_arriving()
+        request.protocol.reset_timeouts()
         yield chunk

@@ -7,8 +7,8 @@ import re
 import urllib.parse
 from typing import Any
 
+from ...framework.cooperative_yield import CooperativeYield
 from ...framework.errors import InvalidRequest, NotFound
-from ...framework.slices import Slices
 from ...framework.wire import parse_bool
 
 OPERATIONS = {
@@ -16,14 +16,14 @@ OPERATIONS = {
     "LIST": "list", "SCAN": "scan", "HEAD": "header", "OPTIONS": "options",
 }  # fmt: skip
 _BROKEN_ESCAPE = re.compile(rb"%(?![0-9A-Fa-f]{2})")
-_MOST_FIELDS = 10_000
-_AT_ONCE = 4096  # decoded between two yields to the event loop
+_MAX_FORM_FIELDS = 10_000
+_DECODE_CHUNK_BYTES = 4096  # decoded between two yields to the event loop
 _OCSP_REQUEST = re.compile(r"/v1/.+/ocsp/+M[A-Za-z0-9+/=%]{60,}")
 """An OCSP request in base64 (RFC 6960, appendix A.1). Many clients do not escape its slashes, so it must not be
 normalized."""
 
 
-def path_of(raw: str) -> str | None:
+def parse_api_path(raw: str) -> str | None:
     """Return the decoded path after ``/v1/``, or None if the client must be redirected to the normalized path.
 
     Raises NotFound for a path outside ``/v1/``.
@@ -43,7 +43,7 @@ def path_of(raw: str) -> str | None:
     return path
 
 
-def query_of(query: str) -> dict[str, Any]:
+def parse_query(query: str) -> dict[str, Any]:
     """Parse a query string. A repeated parameter becomes a list."""
     try:
         values = urllib.parse.parse_qs(query, keep_blank_values=True, errors="strict", max_num_fields=1000)
@@ -52,22 +52,22 @@ def query_of(query: str) -> dict[str, Any]:
     return {key: value[0] if len(value) == 1 else value for key, value in values.items()}
 
 
-async def form_of(raw: bytes) -> dict[str, Any]:
+async def parse_form(raw: bytes) -> dict[str, Any]:
     """Parse the fields of a form (URL standard, section 5.1). The values of repeated fields are joined with commas."""
-    yielder = Slices()
+    yielder = CooperativeYield()
     values: dict[str, list[str]] = {}
     try:
-        if b";" in raw or raw.count(b"&") >= _MOST_FIELDS:  # servers interpret semicolons differently
+        if b";" in raw or raw.count(b"&") >= _MAX_FORM_FIELDS:  # servers interpret semicolons differently
             raise ValueError
         for field in filter(None, raw.split(b"&")):
             name, _, value = field.partition(b"=")
-            values.setdefault(await _unescaped(name, yielder), []).append(await _unescaped(value, yielder))
+            values.setdefault(await _percent_decode(name, yielder), []).append(await _percent_decode(value, yielder))
     except ValueError:
         raise InvalidRequest("error parsing form data") from None
     return {key: ",".join(value) for key, value in values.items()}
 
 
-async def _unescaped(text: bytes, yielder: Slices) -> str:
+async def _percent_decode(text: bytes, yielder: CooperativeYield) -> str:
     """Percent-decode a form name or value. Raises ValueError if it is malformed.
 
     Decoding is slow, so this yields to other requests every few kilobytes.
@@ -79,8 +79,8 @@ async def _unescaped(text: bytes, yielder: Slices) -> str:
         raise ValueError
     parts, start = [], 0
     while start < len(text):
-        await yielder.next()
-        end = start + _AT_ONCE
+        await yielder.maybe_yield()
+        end = start + _DECODE_CHUNK_BYTES
         escape = text.rfind(b"%", end - 2, end)  # the end may be inside an escape
         end = end if escape < 0 else escape
         parts.append(urllib.parse.unquote_to_bytes(text[start:end]))
@@ -88,7 +88,7 @@ async def _unescaped(text: bytes, yielder: Slices) -> str:
     return b"".join(parts).decode()
 
 
-def read_flavour(data: dict[str, Any]) -> str:
+def pop_read_operation(data: dict[str, Any]) -> str:
     """Return the operation that a GET request's query selects: list, scan or read. Removes the flags from ``data``."""
     flags = {flag: data.pop(flag) for flag in ("list", "scan") if flag in data}
     for flag, raw in flags.items():

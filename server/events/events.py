@@ -12,12 +12,12 @@ from typing import Any, Final, Protocol
 import orjson
 
 from ...framework.clock import Clock, rfc3339
+from ...framework.cooperative_yield import CooperativeYield
 from ...framework.records import dataclass
-from ...framework.slices import Slices
 from ..mounts.mounts import Mount, Router
 
-_MOST: Final = 10_000  # events waiting to be distributed
-_OF_LEASES: Final = {"issue": "issued", "renew": "renewed", "revoke": "revoked", "expire": "expired"}
+_MAX_PENDING_EVENTS: Final = 10_000  # events waiting to be distributed
+_LEASE_EVENT_NAMES: Final = {"issue": "issued", "renew": "renewed", "revoke": "revoked", "expire": "expired"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,10 +43,10 @@ class Event:
     @classmethod
     def load(cls, text: bytes) -> Event:
         """Parse an event from its JSON ``text``."""
-        return _of(orjson.loads(text)["data"], text)
+        return _build_event(orjson.loads(text)["data"], text)
 
 
-def _of(data: Mapping[str, Any], text: bytes) -> Event:
+def _build_event(data: Mapping[str, Any], text: bytes) -> Event:
     """Build an event from the ``data`` object of a CloudEvents message and the serialized message."""
     event, type_, namespace = data["event"], data["event_type"], data.get("namespace", "")
     path = event["metadata"]["data_path"]
@@ -64,7 +64,7 @@ class Subscriber(Protocol):
     def offer(self, event: Event) -> None:
         """Receive a new event, without blocking."""
 
-    def end(self) -> None:
+    def abort(self) -> None:
         """Close the subscription, because events were lost or the server is being sealed."""
 
 
@@ -78,10 +78,10 @@ class Events:
         self._clock = clock
         self._source = node or socket.gethostname()
         self.subscriptions: set[Subscriber] = set()
-        self._new: deque[Event] = deque()
+        self._pending: deque[Event] = deque()
         self._distributing: asyncio.Task[None] | None = None
 
-    def happened(
+    def publish(
         self, namespace: str, mount: Mount, path: str, type_: str, describe: Callable[[], Mapping[str, str]]
     ) -> None:
         """Publish an event for ``path`` in a mount. ``describe`` is called for the metadata only if there are
@@ -105,52 +105,54 @@ class Events:
             "mount_path": mount.point,
             "plugin": mount.entry.type,
         }
-        self._send(type_, namespace, metadata, plugin)
+        self._enqueue(type_, namespace, metadata, plugin)
 
-    def lease_changed(self, namespace: str, router: Router, operation: str, lease_id: str) -> None:
+    def publish_lease_change(self, namespace: str, router: Router, operation: str, lease_id: str) -> None:
         """Publish an event for a committed lease change. ``operation`` is issue, renew, revoke or expire."""
         match = router.match(lease_id) if self.subscriptions else None
         if match is None:  # there are no subscribers, or the mount was removed
             return
         mount, rest = match
         details = {"lease_id": lease_id, "modified": str(operation != "expire").lower(), "operation": operation}
-        self.happened(namespace, mount, rest.rpartition("/")[0], f"lease/{_OF_LEASES[operation]}", lambda: details)
+        self.publish(
+            namespace, mount, rest.rpartition("/")[0], f"lease/{_LEASE_EVENT_NAMES[operation]}", lambda: details
+        )
 
-    def found(self, kind: str, details: Mapping[str, str]) -> None:
+    def publish_anomaly(self, kind: str, details: Mapping[str, str]) -> None:
         """Publish an event for an anomalous request."""
         metadata = {name: text for name, text in details.items() if text and name not in ("kind", "time")}
-        self._of_server(f"anomaly/{kind}", "", "sys/anomalies", {**metadata, "modified": "false"})
+        self._publish_server_event(f"anomaly/{kind}", "", "sys/anomalies", {**metadata, "modified": "false"})
 
-    def applied(self, namespace: str, kind: str, details: Mapping[str, str]) -> None:
+    def publish_apply_status(self, namespace: str, kind: str, details: Mapping[str, str]) -> None:
         """Publish an event for a difference between a namespace and its declarative configuration."""
-        self._of_server(f"applied/{kind}", namespace, "sys/applied/status", details)
+        self._publish_server_event(f"applied/{kind}", namespace, "sys/applied/status", details)
 
-    def _of_server(self, type_: str, namespace: str, path: str, details: Mapping[str, str]) -> None:
+    def _publish_server_event(self, type_: str, namespace: str, path: str, details: Mapping[str, str]) -> None:
         """Publish an event that originates in the server itself, not in a mount."""
         if self.subscriptions:
             metadata = {**details, "data_path": path, "operation": type_.rpartition("/")[2], "path": path}
-            self._send(type_, namespace, metadata)
+            self._enqueue(type_, namespace, metadata)
 
-    async def distributed(self) -> None:
+    async def wait_until_distributed(self) -> None:
         """Wait until all pending events have been offered to the subscriptions."""
         if self._distributing is not None:
             await asyncio.wait([self._distributing])
 
-    def end(self) -> None:
+    def close_subscriptions(self) -> None:
         """Close all subscriptions."""
         for subscription in self.subscriptions:
-            subscription.end()
+            subscription.abort()
 
-    def _send(
+    def _enqueue(
         self, type_: str, namespace: str, metadata: Mapping[str, str], plugin: Mapping[str, str] | None = None
     ) -> None:
         """Queue an event in CloudEvents 1.0 format, or close all subscriptions if the queue is full.
 
         ``metadata`` contains ``data_path``, ``operation`` and other details. ``plugin`` describes the source mount.
         """
-        if len(self._new) >= _MOST:
-            self._new.clear()
-            self.end()  # clients that have to reconnect know that they may have missed events
+        if len(self._pending) >= _MAX_PENDING_EVENTS:
+            self._pending.clear()
+            self.close_subscriptions()  # clients that have to reconnect know that they may have missed events
             return
         id_ = str(uuid.uuid4())
         data: dict[str, Any] = {"event": {"id": id_, "metadata": metadata}, "event_type": type_}
@@ -167,18 +169,18 @@ class Events:
             "datacontentype": "application/cloudevents",  # matches Vault's spelling
             "time": rfc3339(self._clock.time()),
         }
-        self._new.append(_of(data, orjson.dumps(event) + b"\n"))
+        self._pending.append(_build_event(data, orjson.dumps(event) + b"\n"))
         if self._distributing is None:
             self._distributing = asyncio.create_task(self._distribute(), name="distribute events")
 
     async def _distribute(self) -> None:
         """Offer pending events to all subscriptions, yielding to other tasks because there may be thousands."""
-        yielder = Slices()
+        yielder = CooperativeYield()
         try:
-            while self._new:
-                event = self._new.popleft()
+            while self._pending:
+                event = self._pending.popleft()
                 for subscription in tuple(self.subscriptions):
                     subscription.offer(event)
-                    await yielder.next()
+                    await yielder.maybe_yield()
         finally:
             self._distributing = None

@@ -8,15 +8,15 @@ from collections import deque
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
+from ...framework.cooperative_yield import CooperativeYield
 from ...framework.errors import CaveauError, InvalidRequest, NotFound, PermissionDenied
 from ...framework.globs import matches
-from ...framework.slices import Slices
 from ...framework.tasks import wait_at_most
-from ..filters import condition
+from ..filters import compile_filter
 from ..mounts.canonical import resolve_any
 from ..mounts.path_names import PathName
 from ..policy import ACL
-from ..requests.request import CoreRequest, Incoming
+from ..requests.request import CoreRequest, LogicalRequest
 from ..tokens.entry import TokenEntry
 from .events import Event
 
@@ -25,15 +25,15 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("caveau.server.events")
 
-_MOST_WAITING: Final = 1000  # events; a client that is further behind is disconnected
-_CHECK_SECONDS: Final = 5.0  # interval between token checks while there are no events
+_MAX_QUEUED_EVENTS: Final = 1000  # events; a client that is further behind is disconnected
+_TOKEN_CHECK_INTERVAL_SECONDS: Final = 5.0  # interval between token checks while there are no events
 _SELECTORS: Final[Mapping[str, str]] = {
     name: f"/{name}" for name in ("data_path", "event_type", "namespace", "operation", "source_plugin_mount")
 }
-_MOST_NAMESPACES: Final = 100
+_MAX_NAMESPACE_PATTERNS: Final = 100
 
 
-class Selection:
+class EventSelector:
     """Selects events by type, namespace and filter expression."""
 
     def __init__(self, base_namespace: str, types: Sequence[str], namespaces: Sequence[str], filter: str) -> None:
@@ -42,17 +42,17 @@ class Selection:
         ``base_namespace`` is the path of the client's namespace, which is always included. ``types`` and ``namespaces``
         are glob patterns, and the latter are relative to ``base_namespace``.
         """
-        if len(namespaces) > _MOST_NAMESPACES:
-            raise InvalidRequest(f"namespaces has more than {_MOST_NAMESPACES} patterns; use *")
+        if len(namespaces) > _MAX_NAMESPACE_PATTERNS:
+            raise InvalidRequest(f"namespaces has more than {_MAX_NAMESPACE_PATTERNS} patterns; use *")
         self._types = types
         self._namespaces = [f"{base_namespace}{pattern}".strip("/") for pattern in ("", *namespaces)]
-        self._test = condition(filter, _SELECTORS, untrusted=True) if filter else None
+        self._predicate = compile_filter(filter, _SELECTORS, untrusted=True) if filter else None
 
-    def fits(self, event: Event) -> bool:
+    def matches(self, event: Event) -> bool:
         return (
             matches(event.type, self._types)
             and matches(event.namespace.strip("/"), self._namespaces)
-            and (self._test is None or self._test(event.fields))
+            and (self._predicate is None or self._predicate(event.fields))
         )
 
 
@@ -61,7 +61,7 @@ async def path_names(tenant: Tenant, event: Event) -> Sequence[PathName]:
 
     ``tenant`` can belong to any namespace.
     """
-    source = tenant.namespaces.at(event.namespace)
+    source = tenant.namespaces.by_path(event.namespace)
     if source is None:
         return ()
     try:
@@ -77,11 +77,11 @@ class Recipient:
     def __init__(self, tenant: Tenant, token: TokenEntry, acl: ACL) -> None:
         self._tenant, self._token, self._acl = tenant, token, acl
 
-    def may_subscribe(self, request: Incoming) -> bool:
+    def may_subscribe(self, request: LogicalRequest) -> bool:
         """Return whether the token may start, or continue, the subscription that ``request`` describes."""
-        path = self._tenant.below(self._token, request.path)
+        path = self._tenant.acl_path(self._token, request.path)
         decision = self._acl.allow("read", path, data=request.data, wrap_ttl=request.wrap_ttl)
-        return decision.allowed and not (decision.control and decision.control.lacks(request.approved))
+        return decision.allowed and not (decision.control and decision.control.unsatisfied_factors(request.approved))
 
     def may_receive(self, event: Event, names: Sequence[PathName]) -> bool:
         """Return whether the token may receive an event, assuming that it may subscribe to the event type.
@@ -89,8 +89,8 @@ class Recipient:
         ``names`` is the result of ``path_names``.
         """
         namespaces = self._tenant.namespaces
-        source = namespaces.at(event.namespace)
-        if source is None or namespaces.lock_above(source) is not None:
+        source = namespaces.by_path(event.namespace)
+        if source is None or namespaces.locked_ancestor(source) is not None:
             return False
         path = (event.namespace + event.path).removeprefix(namespaces.of_token(self._token).path)
         return self._acl.may_subscribe(path, event.type, names=names, sudo=event.sudo)
@@ -106,24 +106,24 @@ class Subscription:
         always included.
         """
         self._req = req
-        self._selection = Selection(req.tenant.namespace.path, (type_,), namespaces, filter)
-        self._waiting: deque[Event] = deque()
-        self._news = asyncio.Event()
-        self._ended = ""  # empty while the subscription is open
+        self._selector = EventSelector(req.tenant.namespace.path, (type_,), namespaces, filter)
+        self._queue: deque[Event] = deque()
+        self._wakeup = asyncio.Event()
+        self._close_reason = ""  # empty while the subscription is open
 
     def offer(self, event: Event) -> None:
-        if not self._selection.fits(event):
+        if not self._selector.matches(event):
             return
-        if len(self._waiting) >= _MOST_WAITING:
-            self.end("the client reads too slowly")
+        if len(self._queue) >= _MAX_QUEUED_EVENTS:
+            self.abort("the client reads too slowly")
         else:
-            self._waiting.append(event)
-            self._news.set()
+            self._queue.append(event)
+            self._wakeup.set()
 
-    def end(self, reason: str = "this server stops sending events") -> None:
-        self._ended = self._ended or reason
-        self._waiting.clear()
-        self._news.set()
+    def abort(self, reason: str = "this server stops sending events") -> None:
+        self._close_reason = self._close_reason or reason
+        self._queue.clear()
+        self._wakeup.set()
 
     async def lines(self) -> AsyncIterator[bytes]:
         """Yield events as JSON lines until the subscription is closed or the token loses its permission.
@@ -132,24 +132,24 @@ class Subscription:
         """
         subscriptions = self._req.tenant.namespaces.events.subscriptions
         subscriptions.add(self)
-        yielder = Slices()
+        yielder = CooperativeYield()
         try:
-            while not self._ended:
-                if not self._waiting:
-                    self._news.clear()  # no other task can run between the check of ``_close_reason`` and this line
-                    await wait_at_most(_CHECK_SECONDS, self._news)
-                event = self._waiting.popleft() if self._waiting else None
+            while not self._close_reason:
+                if not self._queue:
+                    self._wakeup.clear()  # no other task can run between the check of ``_close_reason`` and this line
+                    await wait_at_most(_TOKEN_CHECK_INTERVAL_SECONDS, self._wakeup)
+                event = self._queue.popleft() if self._queue else None
                 names = () if event is None else await path_names(self._req.tenant, event)
-                recipient = await self._recipient()
+                recipient = await self._authorize_recipient()
                 yield event.text if event is not None and recipient.may_receive(event, names) else b""
-                await yielder.next()
+                await yielder.maybe_yield()
         except CaveauError as error:
-            self.end(str(error))
+            self.abort(str(error))
         finally:
             subscriptions.discard(self)
-            _log.info("a subscription has ended: %s", self._ended or "the client has disconnected")
+            _log.info("a subscription has ended: %s", self._close_reason or "the client has disconnected")
 
-    async def _recipient(self) -> Recipient:
+    async def _authorize_recipient(self) -> Recipient:
         """Look up the client's token and current ACL. Raises PermissionDenied if it may no longer subscribe."""
         tenant, incoming = self._req.tenant, self._req.incoming
         token = await tenant.tokens.lookup(tenant.store, incoming.token)

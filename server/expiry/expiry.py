@@ -14,34 +14,34 @@ from functools import partial
 from typing import NamedTuple
 
 from ...framework import tasks
+from ...framework.cooperative_yield import CooperativeYield
 from ...framework.errors import Sealed, StoreError, Unavailable
 from ...framework.records import dataclass
-from ...framework.slices import Slices
 from ...framework.storage import View
 from ...framework.tasks import wait_at_most
 from ...storage.store import Store, Transaction
-from .expiry_index import ExpiryIndex, entry_key, folder
+from .expiry_index import ExpiryIndex, entry_key, expiry_prefix
 
-End = Callable[[Transaction, str], Awaitable[None]]
+ExpiryHandler = Callable[[Transaction, str], Awaitable[None]]
 """Expires the object with this id in the given transaction. Does nothing if it no longer exists or has been extended
 (``is_due``)."""
 
 _log = logging.getLogger("caveau.server.expiry")
-_BATCH = 128  # entries per read
-_TOGETHER = 16  # entries per transaction
-_AGAIN_SECONDS = 300
-WORKERS, LANE, SHARED_LANE = 16, 12, 2
+_PAGE_SIZE = 128  # entries per read
+_BATCH_SIZE = 16  # entries per transaction
+_RETRY_SECONDS = 300
+MAX_WORKERS, MAX_LANE_WORKERS, MAX_SHARED_LANE_WORKERS = 16, 12, 2
 """How many transactions can run at the same time: in total, in one lane, and in one shared lane."""
-_PACE = 1500  # rate limit, which does not apply to overdue entries
-_LATE_SECONDS = 60.0
-_STEP_SECONDS = 0.004  # shorter pauses are skipped
+_MAX_ENTRIES_PER_SECOND = 1500  # rate limit, which does not apply to overdue entries
+_OVERDUE_SECONDS = 60.0
+_MIN_PAUSE_SECONDS = 0.004  # shorter pauses are skipped
 _SLOW_SECONDS = 1.0  # a full lane is skipped once its oldest task has run for this long
-_PASSED = 4096  # per pass
-_NONE: Mapping[str, float] = {}
+_MAX_SKIPPED_ENTRIES = 4096  # per pass
+_NO_TASKS: Mapping[str, float] = {}
 
 
 @dataclass(frozen=True, slots=True)
-class Due:
+class DueEntry:
     """A due entry of the expiry index. ``when`` is in seconds since the epoch, with millisecond precision."""
 
     key: str
@@ -50,7 +50,7 @@ class Due:
     when: float
 
 
-Job = Callable[[Due], Awaitable[None]]
+Job = Callable[[DueEntry], Awaitable[None]]
 """Expires an object in its own transactions, and deletes the entry's ``key`` in the last one."""
 
 
@@ -74,29 +74,29 @@ class Expiry:
     def __init__(self, store: Store, prefix: str, expiry_index: ExpiryIndex) -> None:
         self._store = store
         self._prefix = prefix
-        self._root = folder(prefix)
-        self.enders: dict[str, End] = {}
+        self._root = expiry_prefix(prefix)
+        self.txn_handlers: dict[str, ExpiryHandler] = {}
         self.jobs: dict[str, Job] = {}
         # by kind: computes the key of an object's record from its id
-        self.records: dict[str, Callable[[str], str]] = {}
-        self._lane_selectors: dict[str, Callable[[Due], Lane]] = {}  # by kind
+        self.record_keys: dict[str, Callable[[str], str]] = {}
+        self._lane_selectors: dict[str, Callable[[DueEntry], Lane]] = {}  # by kind
         self._expiry_index = expiry_index
-        self._ending: dict[str, asyncio.Task[None]] = {}  # by entry key
+        self._tasks: dict[str, asyncio.Task[None]] = {}  # by entry key
         # by lane name: the event loop time at which each running task started
         self._lanes: dict[str, dict[str, float]] = {}
-        self._next = ""  # the next pass resumes after this entry, so that blocked entries cannot starve later ones
+        self._cursor = ""  # the next pass resumes after this entry, so that blocked entries cannot starve later ones
         self._failure: Exception | None = None
-        self._starting = asyncio.Lock()  # prevents two callers from starting the same entries
-        self._room = asyncio.Event()
+        self._dispatch_lock = asyncio.Lock()  # prevents two callers from starting the same entries
+        self._worker_freed = asyncio.Event()
 
     def register(
         self,
         kind: str,
         *,
-        end: End | None = None,
+        end: ExpiryHandler | None = None,
         job: Job | None = None,
         record_key: Callable[[str], str] | None = None,
-        lane: Callable[[Due], Lane] | None = None,
+        lane: Callable[[DueEntry], Lane] | None = None,
     ) -> None:
         """Register the handlers for one kind of entry, which needs ``end``, ``job`` or both.
 
@@ -104,15 +104,15 @@ class Expiry:
         entry; by default, each kind has one lane.
         """
         if end is not None:
-            self.enders[kind] = end
+            self.txn_handlers[kind] = end
         if job is not None:
             self.jobs[kind] = job
         if record_key is not None:
-            self.records[kind] = record_key
+            self.record_keys[kind] = record_key
         if lane is not None:
             self._lane_selectors[kind] = lane
 
-    def lane(self, due: Due) -> Lane:
+    def lane(self, due: DueEntry) -> Lane:
         """Return the lane in which an entry expires."""
         select = self._lane_selectors.get(due.kind)
         return Lane(due.kind, due.kind not in self.jobs) if select is None else select(due)
@@ -129,7 +129,7 @@ class Expiry:
 
     def wake(self) -> None:
         """Start the next pass now, because something is due."""
-        self._expiry_index.soon.set()
+        self._expiry_index.wakeup.set()
 
     async def reap(self, now: float, limit: int = 0, *, wait: bool = True) -> int:
         """Expire about ``limit`` due objects (0 for all) as workers become free, and return the number attempted.
@@ -137,146 +137,148 @@ class Expiry:
         Failed objects are retried later, and slow ones delay only their own lane. Without ``wait``, the work continues
         in the background. Raises Unavailable or StoreError if storage is unreachable or the server is being sealed.
         """
-        async with self._starting:
-            attempted = await self._start(now, limit)
+        async with self._dispatch_lock:
+            attempted = await self._dispatch_due(now, limit)
         if wait:
-            while self._ending:
-                await asyncio.wait(set(self._ending.values()))
-            self._raise()
+            while self._tasks:
+                await asyncio.wait(set(self._tasks.values()))
+            self._raise_failure()
         return attempted
 
-    async def _start(self, now: float, max_entries: int) -> int:
+    async def _dispatch_due(self, now: float, max_entries: int) -> int:
         """Scan the index once and start tasks for due entries, at a limited rate. Return the number of entries
         started.
         """
         cutoff = f"{int(now * 1000) + 1:012x}"
-        first = after = self._next
+        first = after = self._cursor
         dispatched = skipped = 0
         loop = asyncio.get_running_loop()
         started = loop.time()
-        while skipped < _PASSED:
-            names = await self._store.list(self._root, after, limit=_BATCH)
+        while skipped < _MAX_SKIPPED_ENTRIES:
+            names = await self._store.list(self._root, after, limit=_PAGE_SIZE)
             due = [name for name in names if name < cutoff]
-            for lane, batch in self._grouped(due):
-                if not await self._has_room(lane):
+            for lane, batch in self._group_into_batches(due):
+                if not await self._wait_for_worker(lane):
                     skipped += len(batch)
                     continue
-                self._raise()
-                self._begin(lane, batch, now)
+                self._raise_failure()
+                self._start_worker(lane, batch, now)
                 dispatched += len(batch)
                 # The transactions of a group commit finish together, so let requests run before starting more.
                 await asyncio.sleep(0)
-                ahead_seconds = started + dispatched / _PACE - loop.time()
-                if ahead_seconds > _STEP_SECONDS and now - batch[0].when < _LATE_SECONDS:
+                ahead_seconds = started + dispatched / _MAX_ENTRIES_PER_SECOND - loop.time()
+                if ahead_seconds > _MIN_PAUSE_SECONDS and now - batch[0].when < _OVERDUE_SECONDS:
                     await asyncio.sleep(ahead_seconds)
                 if 0 < max_entries <= dispatched:
-                    self._next = after
+                    self._cursor = after
                     return dispatched
-            if len(due) == _BATCH:
+            if len(due) == _PAGE_SIZE:
                 after = names[-1]
             elif first:
                 first = after = ""  # wrap around to the entries before the cursor
             else:
                 after = ""
                 break
-        self._next = after
+        self._cursor = after
         return dispatched
 
-    def _grouped(self, names: Sequence[str]) -> Iterator[tuple[Lane, list[Due]]]:
+    def _group_into_batches(self, names: Sequence[str]) -> Iterator[tuple[Lane, list[DueEntry]]]:
         """Group entries, which are sorted by time, into batches that can expire together."""
-        batches: dict[Lane, list[Due]] = {}
+        batches: dict[Lane, list[DueEntry]] = {}
         for name in names:
             key = self._root + name
-            if key in self._ending:
+            if key in self._tasks:
                 continue
             timestamp, kind, id_ = name.split(".", 2)
-            due = Due(key, kind, id_, int(timestamp, 16) / 1000)
+            due = DueEntry(key, kind, id_, int(timestamp, 16) / 1000)
             lane = self.lane(due)
             batch = batches.setdefault(lane, [])
             batch.append(due)
-            if len(batch) == _TOGETHER or not lane.shared:
+            if len(batch) == _BATCH_SIZE or not lane.shared:
                 yield lane, batches.pop(lane)
         yield from batches.items()
 
-    def _begin(self, lane: Lane, batch: Sequence[Due], now: float) -> None:
+    def _start_worker(self, lane: Lane, batch: Sequence[DueEntry], now: float) -> None:
         """Start a task that expires ``batch``, and count it as a worker of ``lane``."""
-        task = asyncio.create_task(self._end(lane, batch, now), name=f"end {lane.name}")
+        task = asyncio.create_task(self._run_worker(lane, batch, now), name=f"end {lane.name}")
         self._lanes.setdefault(lane.name, {})[batch[0].key] = asyncio.get_running_loop().time()
         for due in batch:
-            self._ending[due.key] = task
+            self._tasks[due.key] = task
 
-    async def _has_room(self, lane: Lane) -> bool:
+    async def _wait_for_worker(self, lane: Lane) -> bool:
         """Wait for a free worker. Return False if the lane is full and its oldest task appears to be blocked."""
-        width = SHARED_LANE if lane.shared else LANE
+        width = MAX_SHARED_LANE_WORKERS if lane.shared else MAX_LANE_WORKERS
         while True:
-            busy = self._lanes.get(lane.name, _NONE)
-            if len(busy) < width and sum(map(len, self._lanes.values())) < WORKERS:
+            busy = self._lanes.get(lane.name, _NO_TASKS)
+            if len(busy) < width and sum(map(len, self._lanes.values())) < MAX_WORKERS:
                 return True
             if len(busy) >= width and next(iter(busy.values())) + _SLOW_SECONDS < asyncio.get_running_loop().time():
                 return False
-            self._room.clear()
-            await wait_at_most(_SLOW_SECONDS, self._room)
+            self._worker_freed.clear()
+            await wait_at_most(_SLOW_SECONDS, self._worker_freed)
 
     async def close(self) -> None:
         """Stop immediately. The remaining entries will be processed after the next unseal."""
-        await tasks.end(*self._ending.values())
+        await tasks.cancel_and_wait(*self._tasks.values())
 
-    def _raise(self) -> None:
+    def _raise_failure(self) -> None:
         """Raise and clear the storage error of a worker task, if there is one."""
         failure, self._failure = self._failure, None
         if failure is not None:
             raise failure
 
-    async def _end(self, lane: Lane, batch: Sequence[Due], now: float) -> None:
+    async def _run_worker(self, lane: Lane, batch: Sequence[DueEntry], now: float) -> None:
         """Expire ``batch`` in one transaction if possible, otherwise one by one, and then release the worker."""
         try:
-            if not lane.shared or not await self._end_together(batch):
+            if not lane.shared or not await self._expire_batch(batch):
                 for due in batch:
-                    await self._end_alone(due, now)
+                    await self._expire_one(due, now)
         except (Unavailable, StoreError) as error:
             self._failure = error
         finally:
             for due in batch:
-                del self._ending[due.key]
+                del self._tasks[due.key]
             busy = self._lanes[lane.name]
             del busy[batch[0].key]
             if not busy:
                 del self._lanes[lane.name]
-            self._room.set()
+            self._worker_freed.set()
 
-    async def _end_together(self, batch: Sequence[Due]) -> bool:
+    async def _expire_batch(self, batch: Sequence[DueEntry]) -> bool:
         """Expire all objects in one transaction. Return False if that fails, in which case nothing has changed."""
         try:
-            await self._store.read_ahead(self.records[due.kind](due.id) for due in batch if due.kind in self.records)
-            await self._store.run(partial(self._end_here, things=batch))
+            await self._store.read_ahead(
+                self.record_keys[due.kind](due.id) for due in batch if due.kind in self.record_keys
+            )
+            await self._store.run(partial(self._expire_in_txn, batch=batch))
         except (Sealed, StoreError):
             raise
         except Exception:  # the failing entry is identified when each is retried individually
             return False
         return True
 
-    async def _end_alone(self, due: Due, now: float) -> None:
+    async def _expire_one(self, due: DueEntry, now: float) -> None:
         """Expire a single object, and postpone it if its handler fails."""
         job = self.jobs.get(due.kind)
         try:
             if job is not None:
                 await job(due)
             else:
-                await self._store.run(partial(self._end_here, things=(due,)))
+                await self._store.run(partial(self._expire_in_txn, batch=(due,)))
         except (Unavailable, StoreError):
             raise
         except Exception:
-            _log.exception("expiring %s %s failed; it will be retried in %d seconds", due.kind, due.id, _AGAIN_SECONDS)
-            await self._store.run(partial(self._postpone, due=due, until=now + _AGAIN_SECONDS))
+            _log.exception("expiring %s %s failed; it will be retried in %d seconds", due.kind, due.id, _RETRY_SECONDS)
+            await self._store.run(partial(self._postpone, due=due, until=now + _RETRY_SECONDS))
 
-    async def _end_here(self, txn: Transaction, things: Sequence[Due]) -> None:
+    async def _expire_in_txn(self, txn: Transaction, batch: Sequence[DueEntry]) -> None:
         """Run the handler of each entry and delete its index key, within ``txn``."""
-        yielder = Slices()
-        for due in things:
-            await self.enders[due.kind](txn, due.id)
+        yielder = CooperativeYield()
+        for due in batch:
+            await self.txn_handlers[due.kind](txn, due.id)
             txn.delete(due.key)
-            await yielder.next()
+            await yielder.maybe_yield()
 
-    async def _postpone(self, txn: Transaction, due: Due, until: float) -> None:
+    async def _postpone(self, txn: Transaction, due: DueEntry, until: float) -> None:
         txn.delete(due.key)
         self.add(txn, until, due.kind, due.id)

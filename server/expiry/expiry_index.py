@@ -17,16 +17,16 @@ from ...storage.store import Store
 from ...storage.transaction import on_commit
 from ..mounts.layout import ROOT
 
-_NEVER = 1 << 48  # milliseconds since the epoch, later than any entry
-_PAGE = 1000
+_NEVER_MS = 1 << 48  # milliseconds since the epoch, later than any entry
+_PAGE_SIZE = 1000
 
 
-def is_over(when: float, now: float) -> bool:
+def is_due(when: float, now: float) -> bool:
     """Return whether something that expires at ``when`` is due at ``now``, at the index's millisecond precision."""
     return _ms(when) <= _ms(now)
 
 
-def folder(prefix: str) -> str:
+def expiry_prefix(prefix: str) -> str:
     """Return the key prefix of the expiry entries of the namespace with the storage ``prefix``."""
     return f"{prefix}sys/expire/"
 
@@ -37,19 +37,19 @@ def entry_key(prefix: str, when: float, kind: str, id_: str) -> str:
 
 
 class ExpiryIndex:
-    """The expiry index of all namespaces, by the prefix of their keys. ``soon`` is set when something becomes due."""
+    """The expiry index of all namespaces, by the prefix of their keys. ``wakeup`` is set when something becomes due."""
 
     def __init__(self) -> None:
-        self.soon = asyncio.Event()
+        self.wakeup = asyncio.Event()
         # a lower bound of each namespace's first expiry; omits the root namespace and those not yet checked
-        self._first: dict[str, int] = {}
+        self._first_expiry_ms: dict[str, int] = {}
 
     def add(self, view: View, prefix: str, when: float, kind: str, id_: str) -> None:
         """Record that something expires at ``when`` (seconds since the epoch), in the namespace with this
         ``prefix``."""
         view.put(entry_key(prefix, when, kind, id_), b"", new=True)
         if prefix != ROOT.prefix:
-            on_commit(view, partial(self._lower, prefix, _ms(when)))
+            on_commit(view, partial(self._lower_first_expiry, prefix, _ms(when)))
 
     def remove(self, view: View, prefix: str, when: float, kind: str, id_: str) -> None:
         """Remove an entry, because the expiry has changed or has been processed."""
@@ -59,24 +59,24 @@ class ExpiryIndex:
         """Return whether a namespace may have due entries, without reading storage. Always true for the root
         namespace.
         """
-        return self._first.get(prefix, 0) <= _ms(now)
+        return self._first_expiry_ms.get(prefix, 0) <= _ms(now)
 
     async def has_due(self, store: Store, prefix: str, now: float) -> bool:
         """Check in storage whether a namespace has due entries, and cache the time of its first one."""
-        self._first[prefix] = _NEVER  # commits during the check lower it again
+        self._first_expiry_ms[prefix] = _NEVER_MS  # commits during the check lower it again
         try:
-            names = await store.list(folder(prefix), limit=1)
+            names = await store.list(expiry_prefix(prefix), limit=1)
         except BaseException:
-            self.forget(prefix)
+            self.invalidate(prefix)
             raise
         if names:
-            self._lower(prefix, int(names[0].partition(".")[0], 16))
+            self._lower_first_expiry(prefix, int(names[0].partition(".")[0], 16))
         return self.may_have_due(prefix, now)
 
-    async def until(self, store: Store, prefix: str, end: float) -> AsyncIterator[tuple[float, str]]:
+    async def entries_before(self, store: Store, prefix: str, end: float) -> AsyncIterator[tuple[float, str]]:
         """Yield the time and kind of each entry of a namespace before ``end``, in chronological order."""
         after, limit = "", f"{_ms(end):012x}"
-        while names := await store.list(folder(prefix), after, _PAGE):
+        while names := await store.list(expiry_prefix(prefix), after, _PAGE_SIZE):
             for after in names:
                 if after >= limit:
                     return
@@ -84,14 +84,14 @@ class ExpiryIndex:
                 yield int(timestamp, 16) / 1000, kind
             await asyncio.sleep(0)  # let requests run
 
-    def forget(self, prefix: str) -> None:
+    def invalidate(self, prefix: str) -> None:
         """Drop the cached first expiry of a namespace, because it is unknown or the namespace was deleted."""
-        self._first.pop(prefix, None)
+        self._first_expiry_ms.pop(prefix, None)
 
-    def _lower(self, prefix: str, first: int) -> None:
+    def _lower_first_expiry(self, prefix: str, first: int) -> None:
         """Lower the cached first expiry of a namespace to ``first`` (milliseconds), if that is earlier."""
-        if first < self._first.get(prefix, 0):
-            self._first[prefix] = first
+        if first < self._first_expiry_ms.get(prefix, 0):
+            self._first_expiry_ms[prefix] = first
 
 
 def _ms(seconds: float) -> int:

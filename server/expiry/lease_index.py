@@ -13,14 +13,14 @@ from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable
 from dataclasses import field
 
+from ...framework.cooperative_yield import CooperativeYield
 from ...framework.errors import StoreError
 from ...framework.records import dataclass
-from ...framework.slices import Slices
 from ...framework.storage import View
 from ...storage.store import Store
 from ...storage.transaction import on_commit
 
-PAGE = 256
+PAGE_SIZE = 256
 
 
 def escape(id_: str) -> str:
@@ -32,45 +32,45 @@ def unescape(name: str) -> str:
     return name.replace("%2F", "/").replace("%25", "%")
 
 
-class Tally:
+class LabelCounter:
     """Counts ids by label. ``counts`` is only complete after ``count`` has finished."""
 
     def __init__(self) -> None:
         self.counts: Counter[str] = Counter()
-        self._counted: str | None = None  # ids up to this one are counted; None if counting has not started
+        self._last_counted_id: str | None = None  # ids up to this one are counted; None if counting has not started
         # changes beyond that ID: the label of a new ID, or None for a removed one; None once counting is done
-        self._ahead: dict[str, str | None] | None = {}
+        self._pending_changes: dict[str, str | None] | None = {}
 
     async def count(self, stored: AsyncIterator[tuple[str, str]]) -> None:
         """Count all stored IDs, given as (ID, label) pairs in byte order. Only the first call has an effect.
 
         Concurrent changes to IDs that the scan has passed are counted immediately, and others at the end.
         """
-        if self._counted is not None:
+        if self._last_counted_id is not None:
             return
-        self._counted = ""
-        assert self._ahead is not None
-        yielder = Slices()
+        self._last_counted_id = ""
+        assert self._pending_changes is not None
+        yielder = CooperativeYield()
         async for id_, label in stored:
-            self._counted = id_
-            if id_ not in self._ahead:
+            self._last_counted_id = id_
+            if id_ not in self._pending_changes:
                 self.counts[label] += 1
-            await yielder.next()
-        ahead, self._ahead = self._ahead, None
+            await yielder.maybe_yield()
+        ahead, self._pending_changes = self._pending_changes, None
         self.counts.update(label for label in ahead.values() if label is not None)
 
-    def changed(self, id_: str, label: str, *, present: bool) -> None:
+    def record_change(self, id_: str, label: str, *, present: bool) -> None:
         """Count an ID that was added (``present``) or removed."""
-        if self._counted is None:
+        if self._last_counted_id is None:
             return
-        if self._ahead is not None and (id_ in self._ahead or id_ > self._counted):
-            self._ahead[id_] = label if present else None
+        if self._pending_changes is not None and (id_ in self._pending_changes or id_ > self._last_counted_id):
+            self._pending_changes[id_] = label if present else None
         else:
             self.counts[label] += 1 if present else -1
 
 
 @dataclass(slots=True, eq=False)
-class Watch:
+class QuotaWatch:
     """Counts the leases of a mount to which a quota applies.
 
     These are the leases from one path below the mount, from all paths with a prefix if ``suffix`` ends with ``*``, or
@@ -80,7 +80,7 @@ class Watch:
     mount: str
     suffix: str
     role: str
-    tally: Tally = field(default_factory=Tally)
+    tally: LabelCounter = field(default_factory=LabelCounter)
     counted: asyncio.Future[None] | None = None
 
     def covers(self, id_: str, role: str) -> bool:
@@ -129,19 +129,19 @@ class LeaseIndexes(dict[str, "LeaseIndex"]):
 
 
 class LeaseIndex:
-    """The lease ids of a namespace. ``mount_of`` returns the mount point of a lease id. ``role_of`` returns the role of
-    the login for a token's lease id, if it had one."""
+    """The lease ids of a namespace. ``lookup_mount`` returns the mount point of a lease id. ``role_of`` returns the
+    role of the login for a token's lease id, if it had one."""
 
     def __init__(self, store: Store, prefix: str) -> None:
         self._store = store
         self._root = f"{prefix}sys/lease/id/"
         self.mount_of: Callable[[str], str] = lambda id_: id_.partition("/")[0] + "/"
         self.role_of: Callable[[str], Awaitable[str]]
-        self._given_up = f"{prefix}sys/lease/irrevocable/"
+        self._irrevocable_prefix = f"{prefix}sys/lease/irrevocable/"
         self.irrevocable = 0
         self._counting = False  # whether counting has started
-        self._by_mount = Tally()
-        self.watches: dict[Hashable, Watch] = {}
+        self._by_mount = LabelCounter()
+        self.watches: dict[Hashable, QuotaWatch] = {}
 
     def key(self, id_: str) -> str:
         return self._root + id_
@@ -149,23 +149,23 @@ class LeaseIndex:
     def add(self, view: View, id_: str, record: bytes = b"", role: str = "") -> None:
         """Add an id. It is counted after the commit. ``role`` is described at ``role_of``."""
         view.put(self._root + id_, record, new=True)
-        self._note(view, id_, role, present=True)
+        self._count_on_commit(view, id_, role, present=True)
 
     def remove(self, view: View, id_: str, role: str = "") -> None:
         """Delete an id, which must exist in the transaction."""
         view.delete(self._root + id_)
-        self._note(view, id_, role, present=False)
+        self._count_on_commit(view, id_, role, present=False)
 
     async def children(self, prefix: str) -> list[str]:
         """List the names directly below a path. Folders end in a slash."""
         return await self._store.list(self._root + (f"{prefix}/" if prefix else ""))
 
-    async def below(self, prefix: str = "") -> AsyncIterator[str]:
+    async def walk(self, prefix: str = "") -> AsyncIterator[str]:
         """Yield all lease IDs below a path (empty, or ending in a slash) in byte order, reading them in pages."""
         folders = [(prefix, "")]
         while folders:
             folder, after = folders.pop()
-            names = await self._store.list(self._root + folder, after, PAGE)
+            names = await self._store.list(self._root + folder, after, PAGE_SIZE)
             for name in names:
                 if name.endswith("/"):
                     folders.append((folder, name))
@@ -173,7 +173,7 @@ class LeaseIndex:
                     break
                 yield folder + name
             else:
-                if len(names) == PAGE:
+                if len(names) == PAGE_SIZE:
                     folders.append((folder, names[-1]))
 
     # Counts
@@ -197,13 +197,14 @@ class LeaseIndex:
             return
         self._counting = True
         try:
-            self.irrevocable += len(await self._store.list(self._given_up))
-            await self._by_mount.count((id_, self.mount_of(id_)) async for id_ in self.below())
+            self.irrevocable += len(await self._store.list(self._irrevocable_prefix))
+            await self._by_mount.count((id_, self.mount_of(id_)) async for id_ in self.walk())
         except StoreError:
-            self._counting, self.irrevocable, self._by_mount = False, 0, Tally()  # so that they are counted again
+            # so that they are counted again
+            self._counting, self.irrevocable, self._by_mount = False, 0, LabelCounter()
             raise
 
-    def watched(self, quota: Hashable) -> int:
+    def watched_count(self, quota: Hashable) -> int:
         """Return the number of leases that ``watch`` has counted for a quota so far."""
         watch = self.watches.get(quota)
         return watch.tally.counts[""] if watch else 0
@@ -215,8 +216,8 @@ class LeaseIndex:
         """
         watch = self.watches.get(quota)
         if watch is None:
-            watch = self.watches[quota] = Watch(mount, suffix, role)
-            watch.counted = asyncio.ensure_future(watch.tally.count(self._covered(watch)))
+            watch = self.watches[quota] = QuotaWatch(mount, suffix, role)
+            watch.counted = asyncio.ensure_future(watch.tally.count(self._covered_ids(watch)))
         assert watch.counted is not None
         try:
             await asyncio.shield(watch.counted)
@@ -225,38 +226,38 @@ class LeaseIndex:
             raise
         return watch.tally.counts[""]
 
-    async def _covered(self, watch: Watch) -> AsyncIterator[tuple[str, str]]:
+    async def _covered_ids(self, watch: QuotaWatch) -> AsyncIterator[tuple[str, str]]:
         """Yield the stored lease IDs that ``watch`` covers, each with an empty label."""
-        async for id_ in self.below(watch.folder):
+        async for id_ in self.walk(watch.folder):
             if watch.covers(id_, await self.role_of(id_) if watch.role else ""):
                 yield id_, ""
 
-    def give_up(self, view: View, id_: str) -> None:
-        view.put(self._given_up + escape(id_), b"")
-        self._count_given_up(view, 1)
+    def mark_irrevocable(self, view: View, id_: str) -> None:
+        view.put(self._irrevocable_prefix + escape(id_), b"")
+        self._adjust_irrevocable_count(view, 1)
 
-    def resume(self, view: View, id_: str) -> None:
-        view.delete(self._given_up + escape(id_))
-        self._count_given_up(view, -1)
+    def unmark_irrevocable(self, view: View, id_: str) -> None:
+        view.delete(self._irrevocable_prefix + escape(id_))
+        self._adjust_irrevocable_count(view, -1)
 
-    async def given_up(self, limit: int = 0) -> list[str]:
+    async def list_irrevocable(self, limit: int = 0) -> list[str]:
         """Return up to ``limit`` IDs of irrevocable leases (0 for all)."""
-        return [unescape(name) for name in await self._store.list(self._given_up, limit=limit)]
+        return [unescape(name) for name in await self._store.list(self._irrevocable_prefix, limit=limit)]
 
-    def _count_given_up(self, view: View, change: int) -> None:
+    def _adjust_irrevocable_count(self, view: View, change: int) -> None:
         def count() -> None:
             if self._counting:
                 self.irrevocable += change
 
         on_commit(view, count)
 
-    def _note(self, view: View, id_: str, role: str, *, present: bool) -> None:
+    def _count_on_commit(self, view: View, id_: str, role: str, *, present: bool) -> None:
         """Update the mount and quota counts for an added or removed lease after the commit."""
 
         def count() -> None:
-            self._by_mount.changed(id_, self.mount_of(id_), present=present)
+            self._by_mount.record_change(id_, self.mount_of(id_), present=present)
             for watch in self.watches.values():
                 if watch.covers(id_, role):
-                    watch.tally.changed(id_, "", present=present)
+                    watch.tally.record_change(id_, "", present=present)
 
         on_commit(view, count)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import field
 
-from ...framework.limits import lesser
+from ...framework.limits import min_limit
 from ...framework.records import dataclass
 
 
@@ -16,7 +16,7 @@ class Lifetime:
     warnings: list[str] = field(default_factory=list)
 
 
-def grant(
+def calculate_ttl(
     *,
     wanted: int,
     default: int,
@@ -34,26 +34,26 @@ def grant(
     and only ``explicit_max`` limits its total lifetime.
     """
     warnings: list[str] = []
-    limit = lesser(system_max, max_ttl, explicit_max)
+    limit = min_limit(system_max, max_ttl, explicit_max)
     if period > 0:
         if period > limit:
-            warnings.append(_capped("period", "period value", period, limit))
+            warnings.append(_capped_warning("period", "period value", period, limit))
         ttl = min(period, limit)
-        remaining = _remaining(start, explicit_max, now) if explicit_max > 0 else ttl
+        remaining = _remaining_seconds(start, explicit_max, now) if explicit_max > 0 else ttl
     else:
         ttl = wanted or default
-        remaining = _remaining(start, limit, now)
+        remaining = _remaining_seconds(start, limit, now)
     if ttl > remaining:
-        warnings.append(_capped("TTL", "TTL value", ttl, remaining))
+        warnings.append(_capped_warning("TTL", "TTL value", ttl, remaining))
         ttl = remaining
     return Lifetime(ttl, warnings)
 
 
-def _remaining(start: float, limit: int, now: float) -> int:
+def _remaining_seconds(start: float, limit: int, now: float) -> int:
     return max(0, round(start + limit - now))
 
 
-def _capped(label: str, value: str, requested: int, limit: int) -> str:
+def _capped_warning(label: str, value: str, requested: int, limit: int) -> str:
     return (
         f'{label} of "{duration_text(requested)}" exceeded the effective max_ttl of "{duration_text(limit)}"; '
         f"{value} is capped accordingly"

@@ -12,18 +12,18 @@ from jwt.algorithms import get_default_algorithms
 from ...framework.errors import InvalidRequest, StoreError
 from ...framework.external_keys import Padding
 from ...storage.seals.azurekeyvault_client import KeyVault
-from .plugin import Host, KeySource, Settings, texts
+from .plugin import Host, KeySource, Settings, string_settings
 
-_OF_CONFIG = ("vault_name", "tenant_id", "client_id", "client_secret", "environment", "resource")
-_OF_KEY = ("key_name", "key_version")
-_NAME = re.compile(r"[A-Za-z0-9-]+")
-_SIGNATURES = {"": "ES", "pkcs1v15": "RS", "pss": "PS"}
+_CONFIG_SETTINGS = ("vault_name", "tenant_id", "client_id", "client_secret", "environment", "resource")
+_KEY_SETTINGS = ("key_name", "key_version")
+_VALID_NAME = re.compile(r"[A-Za-z0-9-]+")
+_SIGNATURE_SCHEMES = {"": "ES", "pkcs1v15": "RS", "pss": "PS"}
 
 
 class Plugin(KeySource):
     def __init__(self, settings: Settings, host: Host) -> None:
-        options = texts(settings, _OF_CONFIG, ["vault_name"])
-        if not _NAME.fullmatch(options["vault_name"]):
+        options = string_settings(settings, _CONFIG_SETTINGS, ["vault_name"])
+        if not _VALID_NAME.fullmatch(options["vault_name"]):
             raise InvalidRequest("vault_name has only letters, digits and hyphens")
         self._vault = KeyVault(
             host.transport, options["vault_name"], server_credentials=host.server_credentials,
@@ -32,8 +32,8 @@ class Plugin(KeySource):
         )  # fmt: skip
 
     def key(self, settings: Settings) -> AzureKey:
-        name, version = texts(settings, _OF_KEY, _OF_KEY).values()
-        if not _NAME.fullmatch(name) or not _NAME.fullmatch(version):
+        name, version = string_settings(settings, _KEY_SETTINGS, _KEY_SETTINGS).values()
+        if not _VALID_NAME.fullmatch(name) or not _VALID_NAME.fullmatch(version):
             raise InvalidRequest("key_name and key_version have only letters, digits and hyphens")
         return AzureKey(self._vault, f"{name}/{version}")
 
@@ -46,7 +46,7 @@ class AzureKey:
         self._vault, self._name = vault, name
 
     def public_key(self) -> bytes:
-        jwk: Any = self._vault.ask(self._name).get("key")
+        jwk: Any = self._vault.request(self._name).get("key")
         try:
             kind = jwk["kty"].removesuffix("-HSM")
             public: Any = get_default_algorithms()[{"RSA": "RS256", "EC": "ES256"}[kind]].from_jwk(jwk | {"kty": kind})
@@ -56,8 +56,8 @@ class AzureKey:
         return spki
 
     def sign(self, digest: bytes, hash_: str, padding: Padding) -> bytes:
-        algorithm = f"{_SIGNATURES[padding]}{hash_.removeprefix('sha')}"
-        signature = self._vault.use(self._name, "sign", algorithm, digest)
+        algorithm = f"{_SIGNATURE_SCHEMES[padding]}{hash_.removeprefix('sha')}"
+        signature = self._vault.run_operation(self._name, "sign", algorithm, digest)
         if padding:
             return signature
         half = len(signature) // 2
@@ -69,4 +69,4 @@ class AzureKey:
     decrypt = encrypt
 
     def decrypt_oaep(self, ciphertext: bytes) -> bytes:
-        return self._vault.use(self._name, "decrypt", "RSA-OAEP-256", ciphertext)
+        return self._vault.run_operation(self._name, "decrypt", "RSA-OAEP-256", ciphertext)

@@ -18,7 +18,7 @@ import orjson
 
 from ...framework.errors import InvalidRequest, StoreError
 from ...framework.external_keys import ExternalKey
-from ...framework.offload import outside
+from ...framework.offload import run_external
 from ...framework.records import dataclass
 from ...framework.storage import ReadView, View
 from ...framework.stored_record import from_stored, to_stored
@@ -26,10 +26,10 @@ from .plugin import Host, KeySource, Settings, load
 
 _log = logging.getLogger(__name__)
 
-_LONGEST = 16 << 10
+_MAX_SETTINGS_BYTES = 16 << 10
 """Maximum size of settings, in bytes."""
-_MOST = 64
-_LONG = 1.0
+_PLUGIN_CACHE_SIZE = 64
+_SLOW_FAILURE_SECONDS = 1.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +62,7 @@ class ExternalKeys:
             raise InvalidRequest(
                 f'failed to get external key: mount "{mount}" is missing grant for key "{reference[:256]}"'
             )
-        return cast(ExternalKey, _Reported(reference, (await self._plugin(config)).key(stored.settings)))
+        return cast(ExternalKey, _ErrorReportingKey(reference, (await self._plugin(config)).key(stored.settings)))
 
     async def configs(self, view: ReadView, after: str, limit: int) -> Sequence[str]:
         """List the names of the configurations."""
@@ -77,8 +77,8 @@ class ExternalKeys:
         if not settings.get("plugin"):
             raise InvalidRequest('missing required field "plugin"')
         if verify:
-            await _tried((await self._plugin(settings)).check)
-        view.put(self._configs + name, _dumped(settings))
+            await _verify((await self._plugin(settings)).check)
+        view.put(self._configs + name, _serialize(settings))
 
     async def delete_config(self, view: View, name: str) -> None:
         """Delete a configuration with its keys."""
@@ -100,8 +100,8 @@ class ExternalKeys:
         if settings is None:
             raise InvalidRequest(f'config "{config}" does not exist')
         if verify:
-            await _tried((await self._plugin(settings)).key(key.settings).public_key)
-        view.put(f"{self._keys}{config}/{name}", _dumped(key))
+            await _verify((await self._plugin(settings)).key(key.settings).public_key)
+        view.put(f"{self._keys}{config}/{name}", _serialize(key))
 
     def delete_key(self, view: View, config: str, name: str) -> None:
         view.delete(f"{self._keys}{config}/{name}")
@@ -113,13 +113,13 @@ class ExternalKeys:
         cache_key = orjson.dumps(config)
         if cache_key not in self._plugins:
             plugin = await asyncio.to_thread(load, config, self._host)
-            if len(self._plugins) >= _MOST:
+            if len(self._plugins) >= _PLUGIN_CACHE_SIZE:
                 self._plugins.clear()
             self._plugins.setdefault(cache_key, plugin)
         return self._plugins[cache_key]
 
 
-class _Reported:
+class _ErrorReportingKey:
     """Wraps an ``ExternalKey`` and converts its errors to InvalidRequest, so that clients see them.
 
     After a slow failure, later calls fail immediately, because a batch request may have many items.
@@ -130,9 +130,9 @@ class _Reported:
         self._problem = ""
 
     def __getattr__(self, name: str) -> Callable[..., bytes]:
-        return partial(self._use, getattr(self._key, name))
+        return partial(self._call, getattr(self._key, name))
 
-    def _use(self, operation: Callable[..., bytes], *args: Any) -> bytes:
+    def _call(self, operation: Callable[..., bytes], *args: Any) -> bytes:
         """Call a method of the key, converting StoreError to InvalidRequest."""
         if self._problem:
             raise InvalidRequest(self._problem)
@@ -142,22 +142,22 @@ class _Reported:
         except StoreError as error:
             problem = f'failed to use external key "{self._reference}": {error}'
             _log.warning("%s", problem)
-            if time.monotonic() - started > _LONG:
+            if time.monotonic() - started > _SLOW_FAILURE_SECONDS:
                 self._problem = problem
             raise InvalidRequest(problem) from None
 
 
-async def _tried(work: Callable[[], object]) -> None:
+async def _verify(work: Callable[[], object]) -> None:
     """Run a blocking check in a thread, converting StoreError to InvalidRequest."""
     try:
-        await outside(work)
+        await run_external(work)
     except StoreError as error:
         raise InvalidRequest(str(error)) from None
 
 
-def _dumped(value: Any) -> bytes:
+def _serialize(value: Any) -> bytes:
     """Serialize settings for storage. Raises InvalidRequest if they are too large."""
     raw = to_stored(value)
-    if len(raw) > _LONGEST:
-        raise InvalidRequest(f"the settings are too long: at most {_LONGEST} bytes")
+    if len(raw) > _MAX_SETTINGS_BYTES:
+        raise InvalidRequest(f"the settings are too long: at most {_MAX_SETTINGS_BYTES} bytes")
     return raw

@@ -11,27 +11,30 @@ from ...framework.errors import InvalidRequest, StoreError
 from ...framework.external_keys import Padding
 from ...storage.seals import rest
 from ...storage.seals.gcpckms_client import CloudKms
-from .plugin import Host, KeySource, Settings, encoded, texts
+from .plugin import Host, KeySource, Settings, string_settings, to_base64
 
-_OF_CONFIG, _OF_KEY = ("project", "region", "credentials", "endpoint"), ("key_ring", "crypto_key", "crypto_key_version")
-_NAME = re.compile(r"[\w:-][\w.:-]*", re.ASCII)
+_CONFIG_SETTINGS, _KEY_SETTINGS = (
+    ("project", "region", "credentials", "endpoint"),
+    ("key_ring", "crypto_key", "crypto_key_version"),
+)
+_VALID_NAME = re.compile(r"[\w:-][\w.:-]*", re.ASCII)
 
 
 class Plugin(KeySource):
     def __init__(self, settings: Settings, host: Host) -> None:
-        options = texts(settings, _OF_CONFIG, _OF_CONFIG[:2])
+        options = string_settings(settings, _CONFIG_SETTINGS, _CONFIG_SETTINGS[:2])
         if options["credentials"]:
             parse_key(options["credentials"])
         self._kms = CloudKms(
             host.transport, server_credentials=host.server_credentials, credentials=options["credentials"],
             endpoint=options["endpoint"],
         )  # fmt: skip
-        self._place = "projects/{}/locations/{}".format(*_names(options["project"], options["region"]))
+        self._location = "projects/{}/locations/{}".format(*_validate_names(options["project"], options["region"]))
 
     def key(self, settings: Settings) -> GoogleKey:
-        ring, key, version = texts(settings, _OF_KEY, _OF_KEY[:2]).values()
-        _names(ring, key, version or "1")
-        name = f"{self._place}/keyRings/{ring}/cryptoKeys/{key}/cryptoKeyVersions/{version or 1}"
+        ring, key, version = string_settings(settings, _KEY_SETTINGS, _KEY_SETTINGS[:2]).values()
+        _validate_names(ring, key, version or "1")
+        name = f"{self._location}/keyRings/{ring}/cryptoKeys/{key}/cryptoKeyVersions/{version or 1}"
         return GoogleKey(self._kms, name)
 
 
@@ -43,7 +46,7 @@ class GoogleKey:
         self._kms, self._name = kms, name
 
     def public_key(self) -> bytes:
-        pem = rest.text(self._kms.ask(self._name, "/publicKey"), "pem")
+        pem = rest.text_field(self._kms.request(self._name, "/publicKey"), "pem")
         try:
             return load_pem_public_key(pem.encode()).public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
         except ValueError:
@@ -51,8 +54,8 @@ class GoogleKey:
 
     def sign(self, digest: bytes, hash_: str, padding: Padding) -> bytes:
         """Sign with the padding that was chosen when the key was created."""
-        body = {"digest": {hash_: encoded(digest)}}
-        return rest.data(self._kms.ask(self._name, ":asymmetricSign", body), "signature")
+        body = {"digest": {hash_: to_base64(digest)}}
+        return rest.bytes_field(self._kms.request(self._name, ":asymmetricSign", body), "signature")
 
     def encrypt(self, plaintext: bytes, associated_data: bytes) -> bytes:
         raise InvalidRequest("the plugin gcpckms has no symmetric keys")
@@ -60,13 +63,13 @@ class GoogleKey:
     decrypt = encrypt
 
     def decrypt_oaep(self, ciphertext: bytes) -> bytes:
-        body = {"ciphertext": encoded(ciphertext)}
-        return rest.data(self._kms.ask(self._name, ":asymmetricDecrypt", body), "plaintext")
+        body = {"ciphertext": to_base64(ciphertext)}
+        return rest.bytes_field(self._kms.request(self._name, ":asymmetricDecrypt", body), "plaintext")
 
 
-def _names(*names: str) -> tuple[str, ...]:
+def _validate_names(*names: str) -> tuple[str, ...]:
     """Return ``names`` if they are valid segments of a resource name. Raises InvalidRequest otherwise."""
     for name in names:
-        if not _NAME.fullmatch(name):
+        if not _VALID_NAME.fullmatch(name):
             raise InvalidRequest(f"{name[:64]!r} is not a name in Google Cloud")
     return names

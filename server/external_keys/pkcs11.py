@@ -16,14 +16,14 @@ from ...framework.external_keys import Padding
 from ...storage.seals import pkcs11_gcm
 from ...storage.seals.pkcs11_key import HASHES
 from ...storage.seals.pkcs11_token import Pkcs11Token
-from .plugin import Host, KeySource, Settings, texts
+from .plugin import Host, KeySource, Settings, string_settings
 
-_OF_TOKEN, _OF_KEY = ("lib", "pin", "serial", "slot", "token_label"), ("id", "label")
+_TOKEN_SETTINGS, _KEY_SETTINGS = ("lib", "pin", "serial", "slot", "token_label"), ("id", "label")
 
 
 class Plugin(KeySource):
     def __init__(self, settings: Settings, host: Host) -> None:
-        options = texts(settings, _OF_TOKEN)
+        options = string_settings(settings, _TOKEN_SETTINGS)
         if (lib := options["lib"]) not in host.libraries:
             raise InvalidRequest(
                 f'lib must be the name of a kms_library "pkcs11" in the server\'s configuration: {lib!r}'
@@ -42,7 +42,7 @@ class Plugin(KeySource):
             pass
 
     def key(self, settings: Settings) -> Pkcs11Key:
-        options = texts(settings, _OF_KEY)
+        options = string_settings(settings, _KEY_SETTINGS)
         id_, label = options["id"], options["label"]
         if not id_ and not label:
             raise InvalidRequest("id or label is required")

@@ -22,16 +22,16 @@ T = TypeVar("T")
 
 Settings = Mapping[str, Any]
 
-NAMES = ("awskms", "azurekeyvault", "gcpckms", "pkcs11", "transit")
+PLUGIN_NAMES = ("awskms", "azurekeyvault", "gcpckms", "pkcs11", "transit")
 """The plugin names. Each is a module of this package that defines a class ``Plugin``."""
 
-_SENT_TO = {
+_SECRET_DESTINATIONS = {
     "awskms": ("endpoint", "secret_key"), "azurekeyvault": ("resource", "client_secret"),
     "gcpckms": ("endpoint", "credentials"), "transit": ("address", "token"),
 }  # fmt: skip
 """For each plugin, the setting that names a server and the setting with the secret that is sent to it."""
 
-SECONDS = 5.0
+TIMEOUT_SECONDS = 5.0
 """The timeout for connecting to a service and for its response. It is short because a client is waiting."""
 
 
@@ -54,13 +54,13 @@ class Host:
         """The transport through which worker threads send requests to services."""
         from ...storage.seals.rest import Transport  # imported only if such keys are used
 
-        return Transport(self._client, self._wait)
+        return Transport(self._client, self._run_blocking)
 
     def _client(self, trusted: str) -> HttpClient:
         """Return the shared HTTP client that trusts the CA certificates ``trusted``."""
         return self._clients.setdefault(trusted, HttpClient(trusted))
 
-    def _wait(self, request: Coroutine[Any, Any, T]) -> T:
+    def _run_blocking(self, request: Coroutine[Any, Any, T]) -> T:
         """Run a request on the event loop, which keeps connections open, and block the calling thread until it is
         done.
         """
@@ -96,7 +96,7 @@ def load(config: Settings, host: Host) -> KeySource:
     """Create the plugin that ``config`` names. This may take a second. Raises InvalidRequest."""
     settings = dict(config)
     name = settings.pop("plugin")
-    if name not in NAMES:
+    if name not in PLUGIN_NAMES:
         raise InvalidRequest(f"unknown plugin: {str(name)[:64]}")
     with extra(name, f"plugin={name}"):
         module = import_module(f".{name}", __package__)
@@ -104,19 +104,20 @@ def load(config: Settings, host: Host) -> KeySource:
     return plugin
 
 
-def check_moved(old: Settings, changes: Settings) -> None:
+def check_address_change(old: Settings, changes: Settings) -> None:
     """Raise InvalidRequest if a request changes where a stored secret is sent without supplying the secret again.
 
     Otherwise, anyone who can update the configuration could have the secret sent to their own server.
     """
-    for address, secret in _SENT_TO.values():  # all plugins: the plugin could be switched and then switched back
+    # all plugins: the plugin could be switched and then switched back
+    for address, secret in _SECRET_DESTINATIONS.values():
         if old.get(secret) and changes.get(address, old.get(address)) != old.get(address) and not changes.get(secret):
             raise InvalidRequest(
                 f"{address} has changed: the same request must also contain {secret}, which is sent there"
             )
 
 
-def texts(settings: Settings, allowed: Sequence[str], required: Sequence[str] = ()) -> dict[str, str]:
+def string_settings(settings: Settings, allowed: Sequence[str], required: Sequence[str] = ()) -> dict[str, str]:
     """Return all ``allowed`` settings as strings, with an empty string for each missing one.
 
     Raises InvalidRequest if a setting is unknown or a ``required`` one is missing.
@@ -129,10 +130,10 @@ def texts(settings: Settings, allowed: Sequence[str], required: Sequence[str] = 
     return values
 
 
-def encoded(raw: bytes) -> str:
+def to_base64(raw: bytes) -> str:
     return b64encode(raw).decode()
 
 
-def associated(data: bytes) -> dict[str, str]:
+def associated_data_field(data: bytes) -> dict[str, str]:
     """Return associated data as a named base64 field, as services expect it, or an empty mapping if there is none."""
-    return {"associated_data": encoded(data)} if data else {}
+    return {"associated_data": to_base64(data)} if data else {}

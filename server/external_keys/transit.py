@@ -13,17 +13,17 @@ from ...framework.external_keys import Padding
 from ...framework.trust import client_context
 from ...framework.wire import parse_bool
 from ...storage.seals.vault_client import VaultClient
-from .plugin import Host, KeySource, Settings, associated, encoded, texts
+from .plugin import Host, KeySource, Settings, associated_data_field, string_settings, to_base64
 
-_OF_CONFIG = (
+_CONFIG_SETTINGS = (
     "address", "token", "namespace", "mount_path", "tls_ca_cert_bytes", "tls_server_name", "tls_skip_verify",
 )  # fmt: skip
-_OF_KEY = ("name", "version")
+_KEY_SETTINGS = ("name", "version")
 
 
 class Plugin(KeySource):
     def __init__(self, settings: Settings, host: Host) -> None:
-        options = texts(settings, _OF_CONFIG, ["token", "address"])
+        options = string_settings(settings, _CONFIG_SETTINGS, ["token", "address"])
         context = None
         try:
             if options["address"].lower().startswith("https://"):
@@ -38,7 +38,7 @@ class Plugin(KeySource):
         )  # fmt: skip
 
     def key(self, settings: Settings) -> TransitKey:
-        name, version = texts(settings, _OF_KEY, _OF_KEY).values()
+        name, version = string_settings(settings, _KEY_SETTINGS, _KEY_SETTINGS).values()
         if not version.isdecimal():
             raise InvalidRequest("version must be a number")
         return TransitKey(self._server, self._mount, quote(name, safe=""), int(version))
@@ -51,7 +51,7 @@ class TransitKey:
         self._server, self._mount, self._name, self._version = server, mount, name, version
 
     def public_key(self) -> bytes:
-        response: Any = self._server.ask("GET", f"{self._mount}/keys/{self._name}")
+        response: Any = self._server.request("GET", f"{self._mount}/keys/{self._name}")
         try:
             key_version = response["data"]["keys"][str(self._version)]
             if isinstance(key_version, int):  # a symmetric key has only a creation time
@@ -64,24 +64,28 @@ class TransitKey:
     def sign(self, digest: bytes, hash_: str, padding: Padding) -> bytes:
         name = hash_ if hash_.startswith(("sha1", "sha3-")) else hash_.replace("sha", "sha2-")
         rsa_options = {"signature_algorithm": padding, "salt_length": "hash"} if padding else {}
-        return self._use("sign", "signature", input=encoded(digest), prehashed=True, hash_algorithm=name, **rsa_options)
+        return self._call(
+            "sign", "signature", input=to_base64(digest), prehashed=True, hash_algorithm=name, **rsa_options
+        )
 
     def encrypt(self, plaintext: bytes, associated_data: bytes) -> bytes:
-        return self._use("encrypt", "ciphertext", plaintext=encoded(plaintext), **associated(associated_data))
+        return self._call(
+            "encrypt", "ciphertext", plaintext=to_base64(plaintext), **associated_data_field(associated_data)
+        )
 
     def decrypt(self, ciphertext: bytes, associated_data: bytes) -> bytes:
-        sealed = f"vault:v{self._version}:{encoded(ciphertext)}"
-        return self._use("decrypt", "plaintext", ciphertext=sealed, **associated(associated_data))
+        sealed = f"vault:v{self._version}:{to_base64(ciphertext)}"
+        return self._call("decrypt", "plaintext", ciphertext=sealed, **associated_data_field(associated_data))
 
     def decrypt_oaep(self, ciphertext: bytes) -> bytes:
         return self.decrypt(ciphertext, b"")
 
-    def _use(self, operation: str, result: str, **body: Any) -> bytes:
+    def _call(self, operation: str, result: str, **body: Any) -> bytes:
         """Call a transit operation, and return the decoded response field ``result`` without its version prefix."""
         if operation != "decrypt":
             body["key_version"] = self._version
-        response: Any = self._server.ask("PUT", f"{self._mount}/{operation}/{self._name}", body)
+        response: Any = self._server.request("PUT", f"{self._mount}/{operation}/{self._name}", body)
         try:
-            return base64text.strict(response["data"][result].rpartition(":")[2])
+            return base64text.decode_strict(response["data"][result].rpartition(":")[2])
         except (AttributeError, LookupError, TypeError, ValueError):
             raise StoreError(f"the answer of the transit engine has no {result}") from None

@@ -11,10 +11,10 @@ from dataclasses import replace
 from typing import Any, Final
 
 from ...framework import Request
+from ...framework.cooperative_yield import CooperativeYield
 from ...framework.errors import InvalidRequest, NotFound, PermissionDenied
+from ...framework.kv_backend import KvBackend, noop_handler
 from ...framework.records import dataclass
-from ...framework.secret_keeper import SecretKeeper, nothing
-from ...framework.slices import Slices
 from ...storage.prefix import PrefixView
 from ..identity.directory import Directory
 from ..identity.records import Entity, Group
@@ -31,10 +31,10 @@ from ..policy.kv_grants import (
     MountGrants,
     endpoints_of,
     is_folder,
-    reduces,
+    reduces_access,
 )
-from ..requests.further import FurtherRequests
 from ..requests.request import CoreRequest
+from ..requests.subrequests import Subrequests
 
 MAX_GRANTS: Final = 1000  # of one entity or group
 _MAX_WARNINGS: Final = 20
@@ -83,7 +83,7 @@ async def find_holder(req: CoreRequest, kind: str, id_: str, name: str) -> Holde
     """Read an entity or group with a subrequest. Raises PermissionDenied and NotFound."""
     directory = directory_of(req, kind)
     path = f"identity/{kind}/name/{name}" if name else f"identity/{kind}/id/{id_}"
-    await FurtherRequests(req).ask("read", path, handler=nothing)
+    await Subrequests(req).ask("read", path, handler=noop_handler)
     record = await directory.find(req.root, id_, name)
     if record is None:
         raise NotFound(f'there is no {kind} "{(name or id_)[:128]}"')
@@ -92,30 +92,30 @@ async def find_holder(req: CoreRequest, kind: str, id_: str, name: str) -> Holde
 
 async def holders_in(req: CoreRequest, mount: Mount) -> AsyncIterator[Holder]:
     """Yield the entities and groups that have grants in a mount, regardless of the caller's permissions."""
-    yielder = Slices()
+    yielder = CooperativeYield()
     for directory in (directory_of(req, "entity"), directory_of(req, "group")):
         async for record in directory.with_grants(req.root, mount.entry.uuid):
-            await yielder.next()
+            await yielder.maybe_yield()
             yield Holder.by_id(directory, record)
 
 
 def may_see(req: CoreRequest, holder: Holder) -> bool:
     """Return whether the caller may read the holder and its grants."""
-    caller = FurtherRequests(req)
+    caller = Subrequests(req)
     return caller.may("read", holder.path) and caller.may("read", holder.policy_path)
 
 
 async def authorize_reading(req: CoreRequest, holder: Holder) -> None:
     """Raise PermissionDenied unless the caller may read the holder's grants."""
-    await FurtherRequests(req).ask("read", holder.policy_path, handler=nothing)
+    await Subrequests(req).ask("read", holder.policy_path, handler=noop_handler)
 
 
 def may_grant(req: CoreRequest, holder: Holder) -> bool:
     """Return whether ``authorize_granting`` would succeed, without making its requests."""
-    caller = FurtherRequests(req)
+    caller = Subrequests(req)
     decision = caller.decision("update", holder.policy_path)
     unrestricted = decision is not None and decision.allowed and not decision.conditional
-    return unrestricted and caller.may("update", holder.path, _attaching(holder))
+    return unrestricted and caller.may("update", holder.path, _attach_policy_body(holder))
 
 
 async def authorize_granting(req: CoreRequest, holder: Holder) -> None:
@@ -126,12 +126,12 @@ async def authorize_granting(req: CoreRequest, holder: Holder) -> None:
         if subrequest.decision is None or subrequest.decision.conditional:  # it may restrict the text of the policy
             raise PermissionDenied
 
-    caller = FurtherRequests(req)
+    caller = Subrequests(req)
     await caller.ask("update", holder.policy_path, {"policy": "# grants"}, check_unrestricted)
-    await caller.ask("update", holder.path, _attaching(holder), nothing)
+    await caller.ask("update", holder.path, _attach_policy_body(holder), noop_handler)
 
 
-def _attaching(holder: Holder) -> dict[str, Any]:
+def _attach_policy_body(holder: Holder) -> dict[str, Any]:
     """Return the request body that would attach the holder's grant policy."""
     return {"policies": [*holder.record.policies, holder.policy_name]}
 
@@ -148,7 +148,7 @@ def levels_by_path(req: CoreRequest, grants: Iterable[KvGrant]) -> dict[str, str
     )
 
 
-def locate(req: CoreRequest, path: str) -> tuple[Mount, str]:
+def split_kv_path(req: CoreRequest, path: str) -> tuple[Mount, str]:
     """Split a path into a KV mount and a literal path in it. Raises InvalidRequest."""
     match = req.tenant.router.match(path)
     if match is None or not endpoints_of(match[0]):
@@ -158,7 +158,7 @@ def locate(req: CoreRequest, path: str) -> tuple[Mount, str]:
     return match
 
 
-def changed_grants(req: CoreRequest, grants: Iterable[KvGrant], changes: Mapping[str, Any]) -> list[KvGrant]:
+def apply_grant_changes(req: CoreRequest, grants: Iterable[KvGrant], changes: Mapping[str, Any]) -> list[KvGrant]:
     """Return ``grants`` with ``changes`` (levels by path) applied. A level of None removes a grant. Raises
     InvalidRequest.
     """
@@ -166,7 +166,7 @@ def changed_grants(req: CoreRequest, grants: Iterable[KvGrant], changes: Mapping
         raise InvalidRequest(f"an entity or group can have at most {MAX_GRANTS} grants")
     result = {(grant.mount, grant.path): grant for grant in grants}
     for full_path, level in changes.items():
-        mount, path = locate(req, full_path)
+        mount, path = split_kv_path(req, full_path)
         if level is None:
             result.pop((mount.entry.uuid, path), None)
             continue
@@ -196,21 +196,21 @@ async def set_grants(
     if len(new) > MAX_GRANTS:
         raise InvalidRequest(f"an entity or group can have at most {MAX_GRANTS} grants")
     old, mounts = holder.record.grants, mounts_by_uuid(req)
-    warnings, yielder = list[str](), Slices()
+    warnings, yielder = list[str](), CooperativeYield()
     for uuid in sorted({grant.mount for grant in {*old} ^ {*new}} & mounts.keys()):
         mount = mounts[uuid]
         await req.tenant.mounts.stored_entry(req.root, mount)  # conflicts with a request that disables the mount
         before, after = MountGrants(old, uuid), MountGrants(new, uuid)
         for path in sorted({path for path, _ in before.levels.items() ^ after.levels.items()}):
-            await yielder.next()
-            if len(warnings) < _MAX_WARNINGS or reduces(before.level(path), after.level(path)):
-                warnings += await _warnings(req, holder, mount, path, before, after, detaches=bool(other_fields))
+            await yielder.maybe_yield()
+            if len(warnings) < _MAX_WARNINGS or reduces_access(before.level(path), after.level(path)):
+                warnings += await _change_warnings(req, holder, mount, path, before, after, detaches=bool(other_fields))
     if not dry_run and (new != old or other_fields):
         holder.save(req, grants=new, **other_fields)
     return warnings
 
 
-async def _warnings(
+async def _change_warnings(
     req: CoreRequest,
     holder: Holder,
     mount: Mount,
@@ -225,21 +225,21 @@ async def _warnings(
     if path not in after.levels:
         return [f"{holder.label} is now {new} of {full_path} through a grant for a parent folder."] if new else []
     warnings = []
-    if reduces(old, new):
+    if reduces_access(old, new):
         warnings.append(f"This reduces the access of {holder.label} to {full_path} from {old} to {new}.")
     engine = mount.engine
-    assert isinstance(engine, SecretKeeper)
+    assert isinstance(engine, KvBackend)
     if not is_folder(path) and await engine.children(PrefixView(req.root, mount.prefix), path + "/", "", 1):
         warnings.append(f"{full_path} names a single secret. To share the folder, use {full_path}/.")
     if not detaches:
-        warnings += await _other_access(req, holder, mount, path, new)
+        warnings += await _other_access_warnings(req, holder, mount, path, new)
     return warnings
 
 
 async def is_denied(req: CoreRequest, holder: Holder, grant: KvGrant, detached: Collection[str]) -> bool:
     """Return whether a ``deny`` rule would override a grant after the policies in ``detached`` were detached."""
     tenant, record, mount = req.tenant, holder.record, mounts_by_uuid(req)[grant.mount]
-    assert isinstance(mount.engine, SecretKeeper)
+    assert isinstance(mount.engine, KvBackend)
     profile = await tenant.identity.profile(req.root, record.id) if isinstance(record, Entity) else None
     names = [name for name in record.policies if name not in detached]
     if profile is not None:
@@ -254,10 +254,10 @@ def _denies(acl: ACL, api_path: str) -> bool:
     return any("deny" in capabilities for capabilities in acl.sources(acl.allow("read", api_path).path).values())
 
 
-async def _other_access(req: CoreRequest, holder: Holder, mount: Mount, path: str, level: str) -> list[str]:
+async def _other_access_warnings(req: CoreRequest, holder: Holder, mount: Mount, path: str, level: str) -> list[str]:
     """Warn if the holder's policies deny the path, or if they or the grants of groups allow more than ``level``."""
     tenant, record, engine = req.tenant, holder.record, mount.engine
-    assert isinstance(engine, SecretKeeper)
+    assert isinstance(engine, KvBackend)
     profile = await tenant.identity.profile(req.root, record.id) if isinstance(record, Entity) else None
     if profile is not None:  # without the grants that are being replaced
         profile = replace(profile, entity=replace(profile.entity, grants=()), compiled={})

@@ -8,13 +8,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from ...framework.secret_keeper import SecretKeeper
-from ...framework.slices import Slices
+from ...framework.cooperative_yield import CooperativeYield
+from ...framework.kv_backend import KvBackend
 from ...storage.prefix import PrefixView
 from ..mounts.mounts import Mount
-from ..policy.kv_grants import KvGrant, MountGrants, covers, is_folder, reduces
-from ..requests.further import FurtherRequests
+from ..policy.kv_grants import KvGrant, MountGrants, covers, is_folder, reduces_access
 from ..requests.request import CoreRequest
+from ..requests.subrequests import Subrequests
 from .holders import Holder, grant_path_problem, holders_in, may_grant, may_see
 
 _MAX_NAMED_HOLDERS: Final = 20
@@ -24,7 +24,7 @@ class Location(NamedTuple):
     """A secret or folder in a KV mount."""
 
     mount: Mount
-    engine: SecretKeeper
+    engine: KvBackend
     path: str
 
 
@@ -36,10 +36,10 @@ class GrantMove:
         self._source = source
         self._target = target
         self._moved = moved
-        self._arrived = frozenset(moved.values())
-        self._slices = Slices()
+        self._new_names = frozenset(moved.values())
+        self._yielder = CooperativeYield()
         self._complete: dict[str, bool] = {}  # by the old path of a folder
-        self.followed = 0
+        self.moved_count = 0
 
     async def run(self) -> list[str]:
         """Move the grants that can safely be moved, and return warnings about holders that lose access."""
@@ -49,7 +49,7 @@ class GrantMove:
             path = self._source.path
             if not (before.level(path) or (is_folder(path) and any(before.inside(path)))):
                 continue
-            grants = await self._follow(holder)
+            grants = await self._move_grants(holder)
             if await self._loses_access(before, MountGrants(grants, self._target.mount.entry.uuid)):
                 if len(named) < _MAX_NAMED_HOLDERS and may_see(self._req, holder):
                     named.append(holder.label)
@@ -63,25 +63,27 @@ class GrantMove:
             return []
         return [f"The move reduces or removes the access that grants gave to: {', '.join(named)}."]
 
-    async def _follow(self, holder: Holder) -> tuple[KvGrant, ...]:
+    async def _move_grants(self, holder: Holder) -> tuple[KvGrant, ...]:
         """Move the holder's eligible grants to the target, store them, and return all of its grants."""
         source, target = self._source, self._target
         grants = {(grant.mount, grant.path): grant for grant in holder.record.grants}
         for grant in holder.record.grants:
-            await self._slices.next()
+            await self._yielder.maybe_yield()
             if grant.mount != source.mount.entry.uuid or not covers(source.path, grant.path):
                 continue
             new = KvGrant(target.mount.entry.uuid, target.path + grant.path[len(source.path) :], grant.level)
-            if grants.get((new.mount, new.path), new) == new and await self._may_follow(holder, grant.path, new.path):
+            if grants.get((new.mount, new.path), new) == new and await self._may_move_grant(
+                holder, grant.path, new.path
+            ):
                 del grants[grant.mount, grant.path]
                 grants[new.mount, new.path] = new
-                self.followed += 1
+                self.moved_count += 1
         result = tuple(grants[key] for key in sorted(grants))
         if result != holder.record.grants:
             holder.save(self._req, grants=result)
         return result
 
-    async def _may_follow(self, holder: Holder, old: str, new: str) -> bool:
+    async def _may_move_grant(self, holder: Holder, old: str, new: str) -> bool:
         """Return whether a grant can move from path ``old`` to ``new`` without exposing secrets or escalating
         privileges.
         """
@@ -93,7 +95,9 @@ class GrantMove:
                 return False
         # A grant also covers what is stored later. So a user who may only write to the target must not bring a grant
         # there, and a user whom a narrow grant restricts must not move that grant out of the way.
-        return may_grant(self._req, holder) or (self._controls(self._source, old) and self._controls(self._target, new))
+        return may_grant(self._req, holder) or (
+            self._has_full_access(self._source, old) and self._has_full_access(self._target, new)
+        )
 
     async def _moved_completely(self, old: str, new: str) -> bool:
         """Return whether the old folder is empty now, and the new one contains only secrets that were just moved."""
@@ -104,30 +108,30 @@ class GrantMove:
 
     async def _has_only_moved_secrets(self, folder: str) -> bool:
         async for name in self._target.engine.names(self._storage(self._target), folder):
-            await self._slices.next()
-            if name not in self._arrived:
+            await self._yielder.maybe_yield()
+            if name not in self._new_names:
                 return False
         return True
 
     def _storage(self, location: Location) -> PrefixView:
         return PrefixView(self._req.root, location.mount.prefix)
 
-    def _controls(self, location: Location, path: str) -> bool:
+    def _has_full_access(self, location: Location, path: str) -> bool:
         """Return whether the caller can read and change a secret, or every secret that a folder could contain."""
         req, api_path = self._req, location.mount.point + location.engine.data_path(path)
         if req.permissions.expires_at is not None:  # a grant never expires, so it would outlive these permissions
             return False
         if is_folder(path):
-            if not req.permissions.is_uniform(req.tenant.below(req.caller, api_path)):
+            if not req.permissions.is_uniform(req.tenant.acl_path(req.caller, api_path)):
                 return False
             api_path += "any"
-        decisions = [FurtherRequests(req).decision(op, api_path) for op in ("read", "create", "update", "delete")]
+        decisions = [Subrequests(req).decision(op, api_path) for op in ("read", "create", "update", "delete")]
         return all(decision is not None and decision.allowed and not decision.conditional for decision in decisions)
 
     async def _loses_access(self, before: MountGrants, after: MountGrants) -> bool:
         """Return whether any moved secret has a lower access level after the move than before."""
         for old, new in self._moved.items():
-            await self._slices.next()
-            if reduces(before.level(old), after.level(new)):
+            await self._yielder.maybe_yield()
+            if reduces_access(before.level(old), after.level(new)):
                 return True
         return False

@@ -16,10 +16,10 @@ from multidict import CIMultiDictProxy
 
 from ...framework.library_parts import needs
 
-_NAME = "aiohttp"
+_PACKAGE_NAME = "aiohttp"
 
 
-class _Package(ModuleType):
+class _LazyPackage(ModuleType):
     """A lazy stand-in for the ``aiohttp`` package. Submodules are imported separately; any other attribute loads it
     all.
 
@@ -29,22 +29,22 @@ class _Package(ModuleType):
 
     def __getattr__(self, name: str) -> Any:
         if name == "__version__":
-            return version(_NAME)
+            return version(_PACKAGE_NAME)
         if name.startswith("__"):
             raise AttributeError(name)
-        if importlib.util.find_spec(f"{_NAME}.{name}") is not None:
-            return import_module(f"{_NAME}.{name}")
+        if importlib.util.find_spec(f"{_PACKAGE_NAME}.{name}") is not None:
+            return import_module(f"{_PACKAGE_NAME}.{name}")
         self.__class__ = ModuleType  # type: ignore[assignment]
         self.__spec__.loader.exec_module(self)  # type: ignore[union-attr]
         return getattr(self, name)
 
 
-with needs(_NAME, "the HTTP parser"):
-    if _NAME not in sys.modules:
-        _spec = importlib.util.find_spec(_NAME)
+with needs(_PACKAGE_NAME, "the HTTP parser"):
+    if _PACKAGE_NAME not in sys.modules:
+        _spec = importlib.util.find_spec(_PACKAGE_NAME)
         assert _spec is not None
-        sys.modules[_NAME] = importlib.util.module_from_spec(_spec)
-        sys.modules[_NAME].__class__ = _Package
+        sys.modules[_PACKAGE_NAME] = importlib.util.module_from_spec(_spec)
+        sys.modules[_PACKAGE_NAME].__class__ = _LazyPackage
     from aiohttp.http_exceptions import HttpProcessingError, LineTooLong
     from aiohttp.http_parser import HttpRequestParser
 
@@ -72,7 +72,7 @@ class HeadParser:
     __slots__ = ("_parser",)
 
     def __init__(self, max_line_bytes: int, max_headers: int) -> None:
-        unused: Any = _NAME  # stands in for the connection and event loop, which only bodies need
+        unused: Any = _PACKAGE_NAME  # stands in for the connection and event loop, which only bodies need
         self._parser = HttpRequestParser(
             unused,
             unused,
@@ -98,7 +98,7 @@ class HeadParser:
         return Head(message.path, message.version, message.headers, message.should_close)
 
 
-def _try_parser() -> None:
+def _self_test() -> None:
     """Check that aiohttp's parser behaves as ``HeadParser`` expects, and raise an exception if it does not."""
     parser = HeadParser(64, 2)
     if parser.feed(b"POST /a?b HTTP/1.1\r\nHost: c\r\n") is not None:
@@ -120,5 +120,5 @@ def _try_parser() -> None:
         raise ValueError(f"it accepts {invalid_head!r}")
 
 
-with needs(_NAME, "the HTTP parser"):
-    _try_parser()
+with needs(_PACKAGE_NAME, "the HTTP parser"):
+    _self_test()

@@ -17,19 +17,19 @@ from ...framework.machine import system_memory
 from ...framework.records import dataclass
 from ..config import ServerConfig
 
-_PAUSE = 0.25  # between progress checks, while bodies are waiting
-_STEP = 64 << 10  # a body is slow if less than this has arrived since it last made progress
-_PATIENCE = 120  # then a request stops waiting for other clients' bodies
-_SILENCE = 20  # then a slow body is aborted
-_CLIENTS = 4  # one client can use at most this fraction (1/n) of the budget
-_TURN = 5.0  # how long a large request waits for other large ones to finish
-_LARGE = 1 << 20
-_DEFAULT = min(system_memory() // 8, 512 << 20)
+_CHECK_INTERVAL_SECONDS = 0.25  # between progress checks, while bodies are waiting
+_MIN_PROGRESS_BYTES = 64 << 10  # a body is slow if less than this has arrived since it last made progress
+_MAX_WAIT_CHECKS = 120  # then a request stops waiting for other clients' bodies
+_MAX_SLOW_CHECKS = 20  # then a slow body is aborted
+_CLIENT_QUOTA_DIVISOR = 4  # one client can use at most this fraction (1/n) of the budget
+_LARGE_BODY_LOCK_TIMEOUT_SECONDS = 5.0  # how long a large request waits for other large ones to finish
+_LARGE_BODY_BYTES = 1 << 20
+_DEFAULT_BUDGET_BYTES = min(system_memory() // 8, 512 << 20)
 """The default budget for all bodies. A request needs several times the size of its body, for the parsed values, the
 stored data and the response."""
 
 
-class Busy(Unavailable):
+class BodyBudgetExhausted(Unavailable):
     """Too many large request bodies are arriving concurrently."""
 
     def __init__(self, message: str = "the server has no memory left for this request body; try again later") -> None:
@@ -42,19 +42,19 @@ class Pool:
 
     size: int
     used: int = 0
-    bodies: dict[Share, None] = field(default_factory=dict)
+    bodies: dict[BodyReservation, None] = field(default_factory=dict)
 
-    def has_room(self, share: Share) -> bool:
+    def has_room(self, share: BodyReservation) -> bool:
         """Return whether the pool can grant the bytes that a body is waiting for.
 
         The oldest body is always granted, even if it exceeds the pool. Otherwise, partly received bodies could fill the
         pool and deadlock.
         """
-        return self.used + share.needs <= self.size or next(iter(self.bodies)) is share
+        return self.used + share.requested <= self.size or next(iter(self.bodies)) is share
 
 
 @dataclass(slots=True, eq=False)
-class Share:
+class BodyReservation:
     """The memory reserved for one request body.
 
     ``size`` is the number of bytes reserved, ``requested`` how many more it is waiting for, and ``received`` how many
@@ -67,15 +67,15 @@ class Share:
     stop: Callable[[Exception], None]
     delayed: Callable[[], None]
     size: int = 0
-    needs: int = 0
+    requested: int = 0
     received: int = 0
-    room: asyncio.Future[None] | None = None
-    arrives: bool = False  # whether the client is free to send
+    granted: asyncio.Future[None] | None = None
+    is_receiving: bool = False  # whether the client is free to send
     checks: int = 0  # number of checks for which the body has waited or been slow
-    marked: int = 0  # bytes received before those checks
-    _turn: asyncio.Lock | None = None
+    progress_mark: int = 0  # bytes received before those checks
+    _held_lock: asyncio.Lock | None = None
 
-    async def hold(self, received: int) -> None:
+    async def record_received(self, received: int) -> None:
         """Record that ``received`` bytes have arrived, and wait for more memory if they exceed the reservation.
 
         Raises BodyBudgetExhausted if the wait times out.
@@ -90,38 +90,41 @@ class Share:
         Very large bodies are processed one at a time. This takes no longer in total, needs much less memory, and lets
         other requests run after each step of one body instead of after a step of every body.
         """
-        self.arrives = False
-        self._budget.give_back(self, self.size - self.received)
-        if self.size > _LARGE:
+        self.is_receiving = False
+        self._budget.shrink(self, self.size - self.received)
+        if self.size > _LARGE_BODY_BYTES:
             with suppress(TimeoutError):  # the lock holder is waiting for something outside this process
-                async with asyncio.timeout(_TURN):
-                    await self._budget.turn.acquire()
-                    self._turn = self._budget.turn
+                async with asyncio.timeout(_LARGE_BODY_LOCK_TIMEOUT_SECONDS):
+                    await self._budget.large_body_lock.acquire()
+                    self._held_lock = self._budget.large_body_lock
 
-    def end(self) -> None:
+    def release(self) -> None:
         """Release the reservation, and the lock for large bodies if it is held."""
         self._budget.remove(self)
-        if self._turn is not None:
-            self._turn.release()
-            self._turn = None
+        if self._held_lock is not None:
+            self._held_lock.release()
+            self._held_lock = None
 
 
 class BodyBudget:
     """Grants memory for request bodies in order of arrival. Connections are not read while they wait."""
 
     def __init__(self, size: int) -> None:
-        self._all = Pool(size)
+        self._global_pool = Pool(size)
         self._clients: dict[str, Pool] = {}
         self._waiting = 0  # number of bodies
         self._timer: asyncio.TimerHandle | None = None
-        self.turn = asyncio.Lock()
+        self.large_body_lock = asyncio.Lock()
 
-    async def share(
+    async def acquire(
         self, client: str, size: int, stop: Callable[[Exception], None], delayed: Callable[[], None] = lambda: None
-    ) -> Share:
+    ) -> BodyReservation:
         """Reserve ``size`` bytes for a new body of ``client``. Raises BodyBudgetExhausted if the wait times out."""
-        share = Share(self, client, stop, delayed)
-        for pool in self._all, self._clients.setdefault(client, Pool(self._all.size // _CLIENTS)):
+        share = BodyReservation(self, client, stop, delayed)
+        for pool in (
+            self._global_pool,
+            self._clients.setdefault(client, Pool(self._global_pool.size // _CLIENT_QUOTA_DIVISOR)),
+        ):
             pool.bodies[share] = None
         try:
             await self.reserve(share, size)
@@ -130,100 +133,108 @@ class BodyBudget:
             raise
         return share
 
-    async def reserve(self, share: Share, size: int) -> None:
+    async def reserve(self, share: BodyReservation, size: int) -> None:
         """Wait for ``size`` more bytes for a body. Raises BodyBudgetExhausted if the wait times out."""
-        share.needs = size
-        if not self._waiting and self._lacks(share) is None:
+        share.requested = size
+        if not self._waiting and self._blocking_pool(share) is None:
             self._grant(share)
             return
         loop = asyncio.get_running_loop()
-        share.room, share.arrives, share.checks = loop.create_future(), False, 0
+        share.granted, share.is_receiving, share.checks = loop.create_future(), False, 0
         self._waiting += 1
-        self._serve()  # the other waiters may be blocked only by their own client's quota
+        self._grant_waiters()  # the other waiters may be blocked only by their own client's quota
         if self._timer is None:
-            self._timer = loop.call_later(_PAUSE, self._check)
+            self._timer = loop.call_later(_CHECK_INTERVAL_SECONDS, self._check_progress)
         try:
-            await share.room
+            await share.granted
         finally:
             self._waiting -= 1
-            share.room = None
+            share.granted = None
 
-    def give_back(self, share: Share, size: int) -> None:
+    def shrink(self, share: BodyReservation, size: int) -> None:
         """Return ``size`` bytes of a reservation to the budget, and wake the waiters that now fit."""
-        self._move(share, -size)
-        self._serve()
+        self._adjust_usage(share, -size)
+        self._grant_waiters()
 
-    def remove(self, share: Share) -> None:
+    def remove(self, share: BodyReservation) -> None:
         """Release all memory of a body. This is idempotent."""
-        if share in self._all.bodies:
-            self._move(share, -share.size)
+        if share in self._global_pool.bodies:
+            self._adjust_usage(share, -share.size)
             client = self._clients[share.client]
-            del self._all.bodies[share], client.bodies[share]
+            del self._global_pool.bodies[share], client.bodies[share]
             if not client.bodies:
                 del self._clients[share.client]
-            self._serve()
+            self._grant_waiters()
 
-    def _move(self, share: Share, size: int) -> None:
+    def _adjust_usage(self, share: BodyReservation, size: int) -> None:
         """Add ``size`` bytes, which may be negative, to a reservation and to the usage of both its pools."""
         share.size += size
-        self._all.used += size
+        self._global_pool.used += size
         self._clients[share.client].used += size
 
-    def _lacks(self, share: Share) -> Pool | None:
+    def _blocking_pool(self, share: BodyReservation) -> Pool | None:
         """Return the pool (the client's or the global one) that cannot grant a body's request, or None if both can."""
         client = self._clients[share.client]
         if not client.has_room(share):
             return client
-        return None if self._all.has_room(share) else self._all
+        return None if self._global_pool.has_room(share) else self._global_pool
 
-    def _grant(self, share: Share) -> None:
+    def _grant(self, share: BodyReservation) -> None:
         """Add the requested bytes to a reservation, and reset its progress tracking."""
-        self._move(share, share.needs)
-        share.needs, share.arrives, share.checks, share.marked = 0, True, 0, share.received
+        self._adjust_usage(share, share.requested)
+        share.requested, share.is_receiving, share.checks, share.progress_mark = 0, True, 0, share.received
 
-    def _queue(self) -> list[tuple[Share, asyncio.Future[None]]]:
+    def _waiters(self) -> list[tuple[BodyReservation, asyncio.Future[None]]]:
         """Return the reservations that are waiting for memory, with their futures, oldest first."""
-        return [(share, share.room) for share in self._all.bodies if share.room is not None and not share.room.done()]
+        return [
+            (share, share.granted)
+            for share in self._global_pool.bodies
+            if share.granted is not None and not share.granted.done()
+        ]
 
-    def _serve(self) -> None:
+    def _grant_waiters(self) -> None:
         """Grant memory to the waiters in order. A waiter that is blocked only by its own client's quota is skipped."""
-        for share, granted in self._queue() if self._waiting else ():
-            blocking_pool = self._lacks(share)
-            if blocking_pool is self._all:
+        for share, granted in self._waiters() if self._waiting else ():
+            blocking_pool = self._blocking_pool(share)
+            if blocking_pool is self._global_pool:
                 return
             if blocking_pool is None:
                 self._grant(share)
                 granted.set_result(None)
 
-    def _check(self) -> None:
+    def _check_progress(self) -> None:
         """Fail waiters that have timed out, and reclaim memory from slow bodies. Runs periodically while any body
         waits.
         """
         self._timer = None
         full_pools = set()
-        for share, granted in self._queue():
+        for share, granted in self._waiters():
             share.delayed()
-            full_pools.add(blocking_pool := self._lacks(share))
-            share.checks += blocking_pool is self._all  # waiting for the same client's bodies does not time out
-            if share.checks > _PATIENCE:
-                granted.set_exception(Busy())
-        for share in self._all.bodies:
-            if share.arrives and (self._all in full_pools or self._clients[share.client] in full_pools):
+            full_pools.add(blocking_pool := self._blocking_pool(share))
+            share.checks += blocking_pool is self._global_pool  # waiting for the same client's bodies does not time out
+            if share.checks > _MAX_WAIT_CHECKS:
+                granted.set_exception(BodyBudgetExhausted())
+        for share in self._global_pool.bodies:
+            if share.is_receiving and (self._global_pool in full_pools or self._clients[share.client] in full_pools):
                 self._shrink_if_slow(share)
-        self._serve()
+        self._grant_waiters()
         if self._waiting:
-            self._timer = asyncio.get_running_loop().call_later(_PAUSE, self._check)
+            self._timer = asyncio.get_running_loop().call_later(_CHECK_INTERVAL_SECONDS, self._check_progress)
 
-    def _shrink_if_slow(self, share: Share) -> None:
+    def _shrink_if_slow(self, share: BodyReservation) -> None:
         """Shrink a slow body's reservation to what has arrived, and abort the request if it stays slow."""
-        if share.received - share.marked >= _STEP:
-            share.checks, share.marked = 0, share.received
+        if share.received - share.progress_mark >= _MIN_PROGRESS_BYTES:
+            share.checks, share.progress_mark = 0, share.received
             return
-        self._move(share, share.received - share.size)
+        self._adjust_usage(share, share.received - share.size)
         share.checks += 1
-        if share.checks > _SILENCE:
-            share.arrives = False
-            share.stop(Busy("this request body arrived slowly while others waited for its memory; try again later"))
+        if share.checks > _MAX_SLOW_CHECKS:
+            share.is_receiving = False
+            share.stop(
+                BodyBudgetExhausted(
+                    "this request body arrived slowly while others waited for its memory; try again later"
+                )
+            )
 
 
 class BodyBudgets:
@@ -234,14 +245,14 @@ class BodyBudgets:
     """
 
     def __init__(self, config: ServerConfig) -> None:
-        size = config.max_total_request_size or _DEFAULT
+        size = config.max_total_request_size or _DEFAULT_BUDGET_BYTES
         size //= 1 + config.worker_processes
         self._unauthenticated = BodyBudget(size // 8)
         self._small = BodyBudget(size // 8)
         self._large = BodyBudget(size - 2 * (size // 8))
 
-    def of(self, size: float, *, authenticated: bool) -> BodyBudget:
+    def for_body(self, size: float, *, authenticated: bool) -> BodyBudget:
         """Return the budget for a body of ``size`` bytes."""
         if not authenticated:
             return self._unauthenticated
-        return self._large if size > _LARGE else self._small
+        return self._large if size > _LARGE_BODY_BYTES else self._small

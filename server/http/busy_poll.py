@@ -11,14 +11,14 @@ import asyncio
 import os
 from time import perf_counter
 
-from ...framework.machine import processors
+from ...framework.machine import available_cpus
 
-_SOON = 200e-6
+_POLL_WINDOW_SECONDS = 200e-6
 """How long after a response to poll for the next request, if the previous one arrived within this time."""
-_WAKING = 300e-6
+_WAKEUP_LATENCY_SECONDS = 300e-6
 """The additional delay of a request that can be explained by the CPUs on both sides waking up."""
-_TRY = 8  # one in this many requests with such a delay is treated as if the client were fast
-_AMONG = 0.1
+_PROBE_EVERY = 8  # one in this many requests with such a delay is treated as if the client were fast
+_SOLE_CLIENT_SECONDS = 0.1
 """After this many seconds without another client, a client counts as the only one."""
 
 
@@ -29,41 +29,41 @@ class BusyPoll:
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
-        self._until = 0.0  # the next request is late after this time
-        self._soon = self._looking = False
-        self._leaves = processors() < 2  # the client needs the only CPU
-        self._woken = 0  # requests whose delay could be explained by CPU wake-up
+        self._poll_until = 0.0  # the next request is late after this time
+        self._client_is_fast = self._polling = False
+        self._disabled = available_cpus() < 2  # the client needs the only CPU
+        self._wakeup_count = 0  # requests whose delay could be explained by CPU wake-up
         self._client, self._since = 0, 0.0  # the last client, and since when it has been the only one
 
-    def came(self, client: object) -> None:
+    def on_request(self, client: object) -> None:
         """Record that a request arrived from ``client``, and whether it followed the last response quickly."""
         now = perf_counter()
-        self._soon = now < self._until
-        if not self._soon and now < self._until + _WAKING:
-            self._woken += 1
-            self._soon = self._woken % _TRY == 0
-        self._until = 0.0
+        self._client_is_fast = now < self._poll_until
+        if not self._client_is_fast and now < self._poll_until + _WAKEUP_LATENCY_SECONDS:
+            self._wakeup_count += 1
+            self._client_is_fast = self._wakeup_count % _PROBE_EVERY == 0
+        self._poll_until = 0.0
         if id(client) != self._client:
             self._client, self._since = id(client), now
 
     @property
-    def crowded(self) -> bool:
+    def has_multiple_clients(self) -> bool:
         """Whether there was more than one client recently, so that one may have to wait for another."""
-        return perf_counter() - self._since < _AMONG
+        return perf_counter() - self._since < _SOLE_CLIENT_SECONDS
 
-    def answered(self) -> None:
+    def on_response(self) -> None:
         """Open the polling window after a response, and start polling if the last request came quickly."""
-        if self._leaves:
+        if self._disabled:
             return
-        self._until = perf_counter() + _SOON
-        if self._soon and not self._looking:
-            self._looking = True
-            self._loop.call_soon(self._look)
+        self._poll_until = perf_counter() + _POLL_WINDOW_SECONDS
+        if self._client_is_fast and not self._polling:
+            self._polling = True
+            self._loop.call_soon(self._poll)
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         """Yield the CPU and reschedule this callback until the window closes, so that the event loop does not sleep."""
-        if perf_counter() < self._until:
+        if perf_counter() < self._poll_until:
             os.sched_yield()
-            self._loop.call_soon(self._look)
+            self._loop.call_soon(self._poll)
         else:
-            self._looking = False
+            self._polling = False

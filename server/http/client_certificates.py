@@ -20,9 +20,9 @@ from . import key_exchange
 
 T = TypeVar("T")
 
-_AT_A_TIME = 32 << 10  # larger buffers are slower to allocate
-_HEADER, _LONGEST_RECORD = 5, 16 << 10  # the maximum applies to the record's content
-_PROTOCOL = b"http/1.1"
+_BIO_READ_BYTES = 32 << 10  # larger buffers are slower to allocate
+_RECORD_HEADER_BYTES, _MAX_RECORD_BYTES = 5, 16 << 10  # the maximum applies to the record's content
+_ALPN_PROTOCOL = b"http/1.1"
 _OPTIONS = SSL.OP_NO_RENEGOTIATION | SSL.OP_NO_COMPRESSION | SSL.OP_CIPHER_SERVER_PREFERENCE
 _OPTIONS |= SSL.OP_NO_TICKET  # a session that is resumed from a ticket lacks the client's CAs
 
@@ -30,11 +30,17 @@ _OPTIONS |= SSL.OP_NO_TICKET  # a session that is resumed from a ticket lacks th
 class ClientCertificateContext(ssl.SSLContext):
     """An ``ssl.SSLContext`` stand-in whose connections use pyOpenSSL and request client certificates."""
 
-    own: SSL.Context
+    openssl_context: SSL.Context
 
     @classmethod
     def create(
-        cls, template: ssl.SSLContext, certificates: bytes, key: bytes, groups: Sequence[str] = (), *, asks: bool = True
+        cls,
+        template: ssl.SSLContext,
+        certificates: bytes,
+        key: bytes,
+        groups: Sequence[str] = (),
+        *,
+        request_certificate: bool = True,
     ) -> ClientCertificateContext:
         """Create a context with the protocol versions and ciphers of ``template``.
 
@@ -42,7 +48,7 @@ class ClientCertificateContext(ssl.SSLContext):
         exchange. If ``request_certificate`` is false, that restriction is the context's only purpose.
         """
         openssl_context = SSL.Context(SSL.TLS_SERVER_METHOD)
-        if groups and not key_exchange.offer(openssl_context, groups):
+        if groups and not key_exchange.set_groups(openssl_context, groups):
             raise ValueError(f"OpenSSL does not support {', '.join(groups)}")
         openssl_context.set_min_proto_version(template.minimum_version)
         openssl_context.set_max_proto_version(template.maximum_version)
@@ -52,7 +58,7 @@ class ClientCertificateContext(ssl.SSLContext):
         if tls12_ciphers := [name for name in names if not name.startswith("TLS_")]:
             openssl_context.set_cipher_list(":".join(tls12_ciphers).encode())
         openssl_context.set_alpn_select_callback(
-            lambda _, offered: _PROTOCOL if _PROTOCOL in offered else SSL.NO_OVERLAPPING_PROTOCOLS
+            lambda _, offered: _ALPN_PROTOCOL if _ALPN_PROTOCOL in offered else SSL.NO_OVERLAPPING_PROTOCOLS
         )
         leaf, *chain = x509.load_pem_x509_certificates(certificates)
         openssl_context.use_certificate(leaf)
@@ -60,10 +66,10 @@ class ClientCertificateContext(ssl.SSLContext):
             openssl_context.add_extra_chain_cert(certificate)
         openssl_context.use_privatekey(crypto.load_privatekey(crypto.FILETYPE_PEM, key).to_cryptography_key())  # type: ignore[arg-type]
         openssl_context.check_privatekey()
-        if asks:
+        if request_certificate:
             openssl_context.set_verify(SSL.VERIFY_PEER, lambda *_: True)
         context = cls(ssl.PROTOCOL_TLS_SERVER)
-        context.own = openssl_context
+        context.openssl_context = openssl_context
         return context
 
     def wrap_bio(self, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO, *_: Any, **__: Any) -> Any:
@@ -80,8 +86,8 @@ class ClientCertificateConnection:
     def __init__(self, context: ClientCertificateContext, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO) -> None:
         self.context = context
         self._incoming, self._outgoing = incoming, outgoing
-        self._records, self._place = b"", 0  # received data, and the offset of the next record
-        self._tls = SSL.Connection(context.own)
+        self._records, self._offset = b"", 0  # received data, and the offset of the next record
+        self._tls = SSL.Connection(context.openssl_context)
         self._tls.set_accept_state()
 
     def certificates(self) -> Sequence[bytes]:
@@ -97,33 +103,37 @@ class ClientCertificateConnection:
 
     def do_handshake(self) -> None:
         try:
-            self._run(self._tls.do_handshake)
+            self._call_openssl(self._tls.do_handshake)
         finally:
-            self._send()
+            self._flush_output()
 
     def read(self, length: int = 1024, buffer: Any = None) -> Any:
-        length = min(length, _LONGEST_RECORD)
-        if not (self._tls.pending() or self._feed()):
+        length = min(length, _MAX_RECORD_BYTES)
+        if not (self._tls.pending() or self._feed_record()):
             raise ssl.SSLWantReadError
-        return self._run(self._tls.recv, length) if buffer is None else self._run(self._tls.recv_into, buffer, length)
+        return (
+            self._call_openssl(self._tls.recv, length)
+            if buffer is None
+            else self._call_openssl(self._tls.recv_into, buffer, length)
+        )
 
     def write(self, data: bytes) -> int:
-        written = self._run(self._tls.send, data)
-        self._send()
+        written = self._call_openssl(self._tls.send, data)
+        self._flush_output()
         return written
 
     def pending(self) -> int:
         """Return a positive number if there is data to read, and otherwise 0."""
-        return self._tls.pending() or int(self._end_of_next() > 0)
+        return self._tls.pending() or int(self._next_record_end() > 0)
 
     def unwrap(self) -> None:
         """Perform the TLS shutdown. Raises SSLWantReadError until the peer's close_notify has arrived."""
-        complete = self._run(self._tls.shutdown)
-        self._send()
+        complete = self._call_openssl(self._tls.shutdown)
+        self._flush_output()
         while not complete:
-            if not self._feed():
+            if not self._feed_record():
                 raise ssl.SSLWantReadError
-            complete = self._run(self._tls.shutdown)
+            complete = self._call_openssl(self._tls.shutdown)
 
     def getpeercert(self, binary_form: bool = False) -> None:
         """Return None, because the event loop does not need the certificate. Use ``certificates`` instead."""
@@ -134,7 +144,7 @@ class ClientCertificateConnection:
 
     def compression(self) -> None: ...
 
-    def _run(self, method: Callable[..., T], *arguments: Any) -> T:
+    def _call_openssl(self, method: Callable[..., T], *arguments: Any) -> T:
         """Call a pyOpenSSL method, feeding it more records as needed, and translate its exceptions to those of
         ``ssl``.
         """
@@ -142,38 +152,38 @@ class ClientCertificateConnection:
             try:
                 return method(*arguments)
             except SSL.WantReadError:
-                if not self._feed():
+                if not self._feed_record():
                     raise ssl.SSLWantReadError from None
             except SSL.ZeroReturnError:
                 raise ssl.SSLZeroReturnError from None
             except SSL.SysCallError:
                 raise ssl.SSLEOFError(ssl.SSL_ERROR_EOF, "the connection was closed") from None
             except SSL.Error as error:
-                self._send()  # an alert
+                self._flush_output()  # an alert
                 reasons = [str(entry[-1]) for entry in error.args[0]] if error.args else []
                 raise ssl.SSLError(ssl.SSL_ERROR_SSL, "; ".join(reasons) or "unknown") from None
 
-    def _feed(self) -> bool:
+    def _feed_record(self) -> bool:
         """Give OpenSSL the next record. Returns False if there is no complete one."""
         if self._incoming.pending:
-            self._records, self._place = self._records[self._place :] + self._incoming.read(), 0
-        end = self._end_of_next()
+            self._records, self._offset = self._records[self._offset :] + self._incoming.read(), 0
+        end = self._next_record_end()
         if end:
-            self._tls.bio_write(self._records[self._place : end])
-            self._place = end
+            self._tls.bio_write(self._records[self._offset : end])
+            self._offset = end
         return end > 0
 
-    def _end_of_next(self) -> int:
+    def _next_record_end(self) -> int:
         """Return the offset at which the next buffered record ends, or 0 if it is incomplete."""
-        start, size = self._place, len(self._records)
-        if size < start + _HEADER:
+        start, size = self._offset, len(self._records)
+        if size < start + _RECORD_HEADER_BYTES:
             return 0
-        end = start + _HEADER + int.from_bytes(self._records[start + 3 : start + _HEADER])
+        end = start + _RECORD_HEADER_BYTES + int.from_bytes(self._records[start + 3 : start + _RECORD_HEADER_BYTES])
         return end if end <= size else 0
 
-    def _send(self) -> None:
+    def _flush_output(self) -> None:
         """Move OpenSSL's pending output to the event loop's outgoing buffer."""
         with suppress(SSL.WantReadError):
-            while len(data := self._tls.bio_read(_AT_A_TIME)) == _AT_A_TIME:
+            while len(data := self._tls.bio_read(_BIO_READ_BYTES)) == _BIO_READ_BYTES:
                 self._outgoing.write(data)
             self._outgoing.write(data)

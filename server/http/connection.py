@@ -15,8 +15,7 @@ from contextlib import suppress
 from multidict import CIMultiDict, CIMultiDictProxy
 
 from ..config import ListenerConfig
-from ..requests.request import UnderWay
-from .answer import Answer, errors
+from ..requests.request import InFlightRequest
 from .busy_poll import BusyPoll
 from .head_cache import HeadCache
 from .http_request import HTTP_1_1, HttpRequest
@@ -24,15 +23,16 @@ from .outbox import Outbox
 from .parsing import BadHttp
 from .receiving import RequestReceiver
 from .request_body import NO_BODY
+from .response import HttpResponse, build_error_response
 
 _log = logging.getLogger("caveau.server.connection")
 
-Handler = Callable[[HttpRequest], Awaitable[Answer]]
+Handler = Callable[[HttpRequest], Awaitable[HttpResponse]]
 
 _NO_HEADERS: CIMultiDictProxy[str] = CIMultiDictProxy(CIMultiDict())
-_REMEMBERED = 60.0
+_HEAD_CACHE_TTL_SECONDS = 60.0
 """Seconds after which cached headers are discarded, because they contain tokens."""
-_PATIENCE = 0.1  # how long cancelled requests get to finish
+_CANCEL_TIMEOUT_SECONDS = 0.1  # how long cancelled requests get to finish
 
 
 class Connection(RequestReceiver):
@@ -46,8 +46,20 @@ class Connection(RequestReceiver):
     """
 
     __slots__ = (
-        "_idle_since", "_request", "_server", "_started", "_task", "closes_next", "forwarded", "half_closed",
-        "has_no_limit", "on_disconnect", "on_idle", "outbox", "overdue", "request_id",
+        "_idle_since",
+        "_request",
+        "_server",
+        "_started",
+        "_task",
+        "closes_next",
+        "exceeded_timeout",
+        "forwarded",
+        "half_closed",
+        "has_no_limit",
+        "on_disconnect",
+        "on_idle",
+        "outbox",
+        "request_id",
     )  # fmt: skip
 
     def __init__(self, server: Server, behind_proxy: tuple[str, int] | None = None) -> None:
@@ -59,7 +71,7 @@ class Connection(RequestReceiver):
         self._started = 0.0  # when the current request was started
         self._idle_since = 0.0  # when the last response was sent
         self.half_closed = False
-        self.overdue = 0.0
+        self.exceeded_timeout = 0.0
         self.has_no_limit = False
         self.on_disconnect: Callable[[], object] | None = None
         self.on_idle: Callable[[Connection], object] | None = None
@@ -80,7 +92,7 @@ class Connection(RequestReceiver):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
-        self._task = self.loop.create_task(self._answer_all())
+        self._task = self.loop.create_task(self._serve())
         self._server.connections.add(self)
         if len(self._server.connections) > self._server.limit:
             _log.warning("connection refused: the listener has reached its limit of %d connections", self._server.limit)
@@ -96,19 +108,19 @@ class Connection(RequestReceiver):
     def eof_received(self) -> bool:
         """Handle EOF from the client, and return whether to keep the connection open for outstanding responses."""
         self.outbox.flush()  # it may hold a response
-        awaits_response = self._parser.between and (self.next_request is not None or self.answering)
-        self.half_closed = awaits_response and not (self._discards or self.file < 0 or self.on_disconnect)
+        awaits_response = self._parser.between_requests and (self.next_request is not None or self.is_handling)
+        self.half_closed = awaits_response and not (self._discarding or self.file < 0 or self.on_disconnect)
         return self.half_closed
 
     # Request handling
 
-    async def _answer_all(self) -> None:
+    async def _serve(self) -> None:
         """Handle the requests on this connection sequentially, then close it."""
         try:
             while self.transport is not None:
                 if self.next_request is None:
-                    await self.wait()
-                elif not await self._answer_next():
+                    await self.wait_for_request()
+                elif not await self._serve_next():
                     break
             self.outbox.flush()  # it may hold the last response
             if not self.half_closed:
@@ -120,43 +132,43 @@ class Connection(RequestReceiver):
             if self.transport is not None:
                 self.transport.close()
 
-    async def _answer_next(self) -> bool:
+    async def _serve_next(self) -> bool:
         """Handle the next request and send its response. Returns whether the connection stays open."""
         request, self.next_request = self.next_request, None
         if type(request) is BadHttp:
             await self._send_error(request)
             return False
         assert isinstance(request, HttpRequest)
-        self.answering, self._started, self._request = True, self.loop.time(), request
+        self.is_handling, self._started, self._request = True, self.loop.time(), request
         try:
             try:
                 response = await self._server.handler(request)
             except Exception as error:
-                response = self._failed(request, error)
+                response = self._internal_error_response(request, error)
             finally:
                 self._request = None
             if (
-                self._discards
+                self._discarding
                 or self.closes_next
                 or self._server.closing
-                or (request.waits and not request.content.is_eof())
+                or (request.expects_continue and not request.content.is_eof())
             ):
                 response.force_close()
-            if not response.post(request):
+            if not response.try_enqueue(request):
                 await response.send(request)
         except ConnectionError:
             return False
         finally:
-            self.answering, self.overdue, self.has_no_limit = False, 0.0, False
-        if not response.keep_alive or not (self._body.is_eof() or await self.body_ends()):
+            self.is_handling, self.exceeded_timeout, self.has_no_limit = False, 0.0, False
+        if not response.keep_alive or not (self._body.is_eof() or await self.discard_body()):
             return False
         self._idle_since = self.loop.time()
         if self.on_idle is not None:
             self.loop.call_soon(self.on_idle, self)
-        self.read_on()
+        self.process_buffered()
         return not self.half_closed or self.next_request is not None
 
-    def _failed(self, request: HttpRequest, error: Exception) -> Answer:
+    def _internal_error_response(self, request: HttpRequest, error: Exception) -> HttpResponse:
         """Log a handler's exception and build a 500 response.
 
         Raises ConnectionError if the client has disconnected, or if part of a response was already sent.
@@ -164,15 +176,15 @@ class Connection(RequestReceiver):
         if isinstance(error, ConnectionError) and self.transport is None:  # the client has disconnected
             raise error
         _log.error("a request was not handled", exc_info=error)
-        if request.begun:
+        if request.response_started:
             raise ConnectionError("the response has begun") from None
-        response = errors(500, ["internal error"])
+        response = build_error_response(500, ["internal error"])
         response.force_close()
         return response
 
     async def _send_error(self, error: BadHttp) -> None:
         """Send the error response for a malformed request, with ``Connection: close``."""
-        response = errors(error.status, error.messages)
+        response = build_error_response(error.status, error.messages)
         response.force_close()
         with suppress(ConnectionError):
             await response.send(HttpRequest("", "", _NO_HEADERS, HTTP_1_1, False, NO_BODY, self))
@@ -194,19 +206,19 @@ class Connection(RequestReceiver):
         transport = self.transport
         if transport is None or self.file < 0 or self.proxied or not self.idle:
             return -1
-        if self.outbox.waits or transport.get_write_buffer_size():
+        if self.outbox.has_pending or transport.get_write_buffer_size():
             return -1
         file = os.dup(self.file)
         self.close()
         return file
 
-    def under_way(self, now: float) -> UnderWay | None:
+    def in_flight_request(self, now: float) -> InFlightRequest | None:
         """Describe the request being handled, or return None if there is none. ``now`` is in seconds since the
         epoch.
         """
         if (request := self._request) is None:
             return None
-        return UnderWay(
+        return InFlightRequest(
             self.request_id,
             now - (self.loop.time() - self._started),
             "{}:{}".format(*self.peername[:2]) if isinstance(self.peername, tuple) else "",
@@ -214,21 +226,21 @@ class Connection(RequestReceiver):
             request.method,
         )
 
-    def still_arriving(self) -> None:
+    def reset_timeouts(self) -> None:
         """Restart all timeouts, because part of a long body has arrived."""
         self._started = self.loop.time()
         if self._arriving_since:
             self._arriving_since = self._started
 
-    def expire(self, now: float, limits: ListenerConfig) -> None:
+    def check_timeouts(self, now: float, limits: ListenerConfig) -> None:
         """Check the timeouts, and close the connection or cancel its request if one is exceeded."""
         max_duration = limits.max_request_duration
-        is_cancellable = self._request is not None and not (self.overdue or self.has_no_limit)
+        is_cancellable = self._request is not None and not (self.exceeded_timeout or self.has_no_limit)
         if is_cancellable and max_duration and now - self._started > max_duration and self._task is not None:
-            self.overdue = max_duration
+            self.exceeded_timeout = max_duration
             self._task.cancel()
         if self._arriving_since:
-            self.check_arrival(now, limits)
+            self.check_read_timeout(now, limits)
         elif self.writing_paused and 0 < limits.http_write_timeout < now - self._slow_since:
             _log.debug("closed a connection whose client did not read its response")
             if self.transport is not None:
@@ -256,8 +268,8 @@ class Server:
         self.on_lost: Callable[[], None] = lambda: None
         self.closing = False
         self._sweeper: asyncio.TimerHandle | None = None
-        self._period = _period(config)
-        self._forgot = self.loop.time()
+        self._sweep_interval = _sweep_interval_for(config)
+        self._cache_cleared_at = self.loop.time()
 
     def __call__(self, client: tuple[str, int] | None = None) -> Connection:
         """Create a connection. ``client`` is the real client's address if the peer is a proxy."""
@@ -268,23 +280,23 @@ class Server:
         task.add_done_callback(lambda _: self.connections.discard(connection))
         self.on_lost()
 
-    def use(self, handler: Handler, config: ListenerConfig) -> None:
+    def reconfigure(self, handler: Handler, config: ListenerConfig) -> None:
         """Switch to a new handler and listener configuration for all future requests."""
-        self.head_cache.forget()
-        self.handler, self.config, self._period = handler, config, _period(config)
+        self.head_cache.clear()
+        self.handler, self.config, self._sweep_interval = handler, config, _sweep_interval_for(config)
 
     def start(self) -> None:
         """Schedule the next timeout sweep."""
-        self._sweeper = self.loop.call_later(self._period, self._sweep)
+        self._sweeper = self.loop.call_later(self._sweep_interval, self._sweep)
 
     def _sweep(self) -> None:
         """Enforce the timeouts of all connections, clear the head cache if it is due, and schedule the next sweep."""
         now = self.loop.time()
         for connection in tuple(self.connections):
-            connection.expire(now, self.config)
-        if now - self._forgot > _REMEMBERED:
-            self.head_cache.forget()
-            self._forgot = now
+            connection.check_timeouts(now, self.config)
+        if now - self._cache_cleared_at > _HEAD_CACHE_TTL_SECONDS:
+            self.head_cache.clear()
+            self._cache_cleared_at = now
         self.start()
 
     async def drain(self, seconds: float) -> None:
@@ -303,10 +315,10 @@ class Server:
             self._sweeper.cancel()
         tasks = [task for connection in tuple(self.connections) if (task := connection.cancel())]
         if tasks:
-            await asyncio.wait(tasks, timeout=_PATIENCE)
+            await asyncio.wait(tasks, timeout=_CANCEL_TIMEOUT_SECONDS)
 
 
-def _period(config: ListenerConfig) -> float:
+def _sweep_interval_for(config: ListenerConfig) -> float:
     """Return the sweep interval: a quarter of the shortest timeout, but at most one second."""
     limits = [
         config.http_read_header_timeout,

@@ -25,7 +25,7 @@ class Cors(StoredRecord):
     def allows(self, origin: str) -> bool:
         return self.enabled and ("*" in self.allowed_origins or origin in self.allowed_origins)
 
-    def answer_headers(self, origin: str) -> dict[str, str]:
+    def response_headers(self, origin: str) -> dict[str, str]:
         """Return the CORS headers for a response to an allowed origin."""
         headers = {"Access-Control-Allow-Origin": origin, "Vary": "Origin"}
         if self.allow_credentials:

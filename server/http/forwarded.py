@@ -19,8 +19,8 @@ from ..config import ListenerConfig
 from ..config.values import Network
 from .http_request import HttpRequest
 
-_MAX_CERTIFICATES = 64 << 10
-_SEQUENCE = b"0"  # the tag with which a certificate begins in DER
+_MAX_CERTIFICATE_BYTES = 64 << 10
+_DER_SEQUENCE_TAG = b"0"  # the tag with which a certificate begins in DER
 
 
 def client_address(request: HttpRequest, listener: ListenerConfig) -> str:
@@ -36,7 +36,7 @@ def client_address(request: HttpRequest, listener: ListenerConfig) -> str:
         if listener.x_forwarded_for_reject_not_present:
             raise InvalidRequest("missing x-forwarded-for header and configured to reject when not present")
         return peer
-    if not is_within(peer, listener.x_forwarded_for_authorized_addrs):
+    if not is_in_networks(peer, listener.x_forwarded_for_authorized_addrs):
         if listener.x_forwarded_for_reject_not_authorized:
             raise InvalidRequest(
                 "client address not authorized for x-forwarded-for and configured to reject connection"
@@ -61,17 +61,19 @@ def client_certificates(request: HttpRequest, listener: ListenerConfig) -> tuple
     if not name:
         return request.protocol.certificates
     text, *duplicates = request.headers.getall(name, [""])
-    if not (text or duplicates) or not is_within(request.protocol.client, listener.x_forwarded_for_authorized_addrs):
+    if not (text or duplicates) or not is_in_networks(
+        request.protocol.client, listener.x_forwarded_for_authorized_addrs
+    ):
         return ()
     if duplicates:  # the proxy has added its header to the client's
         raise InvalidRequest(f"header {name} was sent more than once")
     try:
-        return _decoded(text, listener.x_forwarded_for_client_cert_decoders)
+        return _decode_certificates(text, listener.x_forwarded_for_client_cert_decoders)
     except (ValueError, binascii.Error):
         raise InvalidRequest(f"header {name} has no certificate in the configured encoding") from None
 
 
-def normal(address: str | bytes) -> str:
+def normalize_ip(address: str | bytes) -> str:
     """Return the canonical form of an IP address. Raises ValueError if it is invalid.
 
     IPv4-mapped addresses such as ``::ffff:192.0.2.1``, which dual-stack proxies report, are converted to IPv4.
@@ -80,7 +82,7 @@ def normal(address: str | bytes) -> str:
     return str((ip.version == 6 and ip.ipv4_mapped) or ip)
 
 
-def is_within(peer: str, networks: Iterable[Network]) -> bool:
+def is_in_networks(peer: str, networks: Iterable[Network]) -> bool:
     """Return whether ``peer`` is an IP address in one of the networks."""
     try:
         address = ipaddress.ip_address(peer)
@@ -97,7 +99,7 @@ def _hop_address(hop: str) -> str:
     match = _WITH_PORT.fullmatch(hop)
     text = (match["six"] or match["four"]) if match else hop
     try:
-        return normal(text)
+        return normalize_ip(text)
     except ValueError:
         raise InvalidRequest("malformed x-forwarded-for header: a hop is not an IP address") from None
 
@@ -130,7 +132,7 @@ def _envoy_certificate(header: bytes) -> bytes:
     return certificate
 
 
-def _decoded(text: str, decoders: tuple[str, ...]) -> tuple[bytes, ...]:
+def _decode_certificates(text: str, decoders: tuple[str, ...]) -> tuple[bytes, ...]:
     """Apply ``decoders`` to a header and return its certificates (DER). Raises ValueError if there are none.
 
     Some proxies append CA certificates, separated by commas.
@@ -153,12 +155,12 @@ def _decoded(text: str, decoders: tuple[str, ...]) -> tuple[bytes, ...]:
                 values = [ssl.PEM_cert_to_DER_cert(part) for part in certificates_in(text)]
     certificates: list[bytes] = []
     for value in values:
-        is_der = value.startswith(_SEQUENCE)
+        is_der = value.startswith(_DER_SEQUENCE_TAG)
         certificates += [value] if is_der else [base64.b64decode(part, validate=True) for part in value.split(b",")]
     if (
         not certificates
-        or not all(part.startswith(_SEQUENCE) for part in certificates)
-        or sum(map(len, certificates)) > _MAX_CERTIFICATES
+        or not all(part.startswith(_DER_SEQUENCE_TAG) for part in certificates)
+        or sum(map(len, certificates)) > _MAX_CERTIFICATE_BYTES
     ):
         raise ValueError("no certificate")
     return tuple(certificates)

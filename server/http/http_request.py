@@ -16,7 +16,7 @@ from .request_body import RequestBody
 from .request_headers import RequestHeaders
 
 if TYPE_CHECKING:
-    from .body_budget import Share
+    from .body_budget import BodyReservation
 
 
 HTTP_1_0, HTTP_1_1 = (1, 0), (1, 1)
@@ -31,7 +31,7 @@ class Target(NamedTuple):
 
 
 @dataclass(slots=True, weakref_slot=True, eq=False)
-class Headers:
+class CachedHeaders:
     """A head cache entry: the headers of requests whose body has ``length`` bytes.
 
     ``parsed`` caches the edge's parse of them. ``heads`` maps each raw request line seen with these headers to its
@@ -41,16 +41,16 @@ class Headers:
     fields: CIMultiDictProxy[str]
     length: int
     parsed: RequestHeaders | None = None
-    heads: dict[bytes, Head] = field(default_factory=dict)
+    heads: dict[bytes, CachedHead] = field(default_factory=dict)
 
 
 @dataclass(slots=True, eq=False)
-class Head:
+class CachedHead:
     """A cached request line with its headers. ``target`` caches the edge's parse of the line."""
 
     method: str
     path: str
-    headers: Headers
+    headers: CachedHeaders
     target: Target | None = None
 
 
@@ -78,15 +78,15 @@ class RequestConnection(Protocol):
     on_disconnect: Callable[[], object] | None
 
     async def drained(self) -> None: ...
-    def switch(self, receiver: Callable[[bytes], object]) -> None: ...
+    def switch_protocol(self, receiver: Callable[[bytes], object]) -> None: ...
 
     # The current request and its timeout
     request_id: str
     forwarded: int
-    overdue: float
+    exceeded_timeout: float
     has_no_limit: bool
 
-    def still_arriving(self) -> None: ...
+    def reset_timeouts(self) -> None: ...
 
 
 @dataclass(slots=True, eq=False)
@@ -106,20 +106,20 @@ class HttpRequest:
     keep_alive: bool
     content: RequestBody
     protocol: RequestConnection
-    whole: bytes | None = None
-    known: Head | None = None
-    begun: bool = False
-    waits: bool = False
+    inline_body: bytes | None = None
+    cached_head: CachedHead | None = None
+    response_started: bool = False
+    expects_continue: bool = False
     body: bytes = b""
-    share: Share | None = None
+    reservation: BodyReservation | None = None
 
-    def invite_body(self) -> None:
+    def send_continue(self) -> None:
         """Send ``100 Continue`` if the client is waiting for it (RFC 9110 section 10.1.1).
 
         If the request is rejected before this call, the client never has to send the body.
         """
-        if self.waits and self.protocol.transport is not None:
-            self.waits = False
+        if self.expects_continue and self.protocol.transport is not None:
+            self.expects_continue = False
             if not self.content.total_bytes:
                 self.protocol.outbox.flush()  # the response to the previous request
                 self.protocol.transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")

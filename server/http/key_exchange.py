@@ -46,7 +46,7 @@ def restrict(context: ssl.SSLContext, listener: ListenerConfig) -> tuple[str, ..
     groups = []
     for name in listener.tls_key_exchange_preferences:
         group = _GROUPS.get(name.lower().removeprefix("curve").replace("-", ""))
-        if group is None or not offer(SSL.Context(SSL.TLS_SERVER_METHOD), [group]):
+        if group is None or not set_groups(SSL.Context(SSL.TLS_SERVER_METHOD), [group]):
             warn(f": {name[:64]} is not supported, and is not offered")
         elif group not in groups:
             groups.append(group)
@@ -70,7 +70,7 @@ def _restrict_to_one(context: ssl.SSLContext, groups: Sequence[str]) -> str | No
     return None
 
 
-def offer(context: SSL.Context, groups: Sequence[str]) -> bool:
+def set_groups(context: SSL.Context, groups: Sequence[str]) -> bool:
     """Make ``context`` offer exactly these groups, in this order. Returns whether OpenSSL supports them."""
     from cryptography.hazmat.bindings.openssl.binding import Binding
 

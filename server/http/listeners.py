@@ -22,22 +22,22 @@ from pathlib import Path
 
 from ...framework import tasks
 from ..config import ConfigError, ListenerConfig, join_address
-from ..config.directives import reloaded_settings
-from ..requests.request import UnderWay
+from ..config.directives import reloadable_settings
+from ..requests.request import InFlightRequest
 from .client_socket import address_of
 from .connection import Handler, Server
 from .listening_sockets import BACKLOG, tcp_socket, unix_socket
-from .proxy_protocol import client_of_proxy
-from .tls import Files, ServerContext, check_dates, files_of, server_context
+from .proxy_protocol import read_proxy_header
+from .tls import FileStats, ServerContext, check_dates, server_context, stat_tls_files
 
 _log = logging.getLogger("caveau.server.listeners")
 
 _RESERVED_FILES = 64  # file descriptors kept free for storage, logs and audit files
 _TLS_HANDSHAKE = 0x16  # the first byte of a TLS record with a handshake
-_ACME = b"\x0aacme-tls/1"  # ALPN wire encoding
-_LONGEST_RECORD = 5 + (16 << 10)  # including the header
-_LOOKS = 100
-_NOT_TLS = (
+_ACME_ALPN = b"\x0aacme-tls/1"  # ALPN wire encoding
+_MAX_RECORD_BYTES = 5 + (16 << 10)  # including the header
+_MAX_PEEK_ATTEMPTS = 100
+_PLAIN_HTTP_RESPONSE = (
     b"HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain; charset=utf-8\r\nConnection: close\r\n\r\n"
     b"Client sent an HTTP request to an HTTPS server.\n"
 )
@@ -51,7 +51,7 @@ class Listener:
         self.address = config.address  # after bind, with the actual port if it is configured as 0
         self._socket: socket.socket | None = None
         self._tls: ServerContext | None = None
-        self._files: Files = []  # the files from which the certificates were read
+        self._files: FileStats = []  # the files from which the certificates were read
         self._server: Server | None = None
         self._accepting: asyncio.AbstractServer | asyncio.Task[None] | None = None
         self._reloads = self._reloaded = 0  # sequence numbers of the last reload started and applied
@@ -59,11 +59,11 @@ class Listener:
         self._handshakes = tasks.Group()
         self._unix_inode = 0
         # whether the PROXY protocol is enabled
-        self._has_headers = config.type == "tcp" and bool(config.proxy_protocol_behavior)
-        self._asks = bool(config.tls_client_ca_file)  # whether client certificates are requested
-        self.offer: Callable[[socket.socket], bool] | None = None
+        self._uses_proxy_protocol = config.type == "tcp" and bool(config.proxy_protocol_behavior)
+        self._requests_client_certs = bool(config.tls_client_ca_file)  # whether client certificates are requested
+        self.try_hand_off: Callable[[socket.socket], bool] | None = None
         """Offers a new connection to a worker process, and returns whether it was taken. Set this before ``serve``."""
-        self.proof: ssl.SSLContext | None = None
+        self.acme_challenge_context: ssl.SSLContext | None = None
         """The TLS context for clients that request tls-alpn-01 validation (RFC 8737)."""
         self.on_lost: Callable[[], None] = lambda: None
         """Called when a connection is closed. Set this before ``start_handling``."""
@@ -78,34 +78,34 @@ class Listener:
             self._socket = unix_socket(self.config)
             self._unix_inode = Path(self.address).stat().st_ino
         else:
-            self.load()
+            self.load_certificates()
             self._socket = tcp_socket(self.config)
             host, port, *_ = self._socket.getsockname()
             self.address = join_address(host, port)
         self._socket.setblocking(False)
 
-    def load(self) -> None:
+    def load_certificates(self) -> None:
         """Load the TLS certificates, if the listener uses TLS. Raises ConfigError if they are unusable."""
         if self.config.scheme == "https":
-            self._files = files_of(self.config)
+            self._files = stat_tls_files(self.config)
             self._tls = server_context(self.config)
             check_dates(self.config)
 
-    def answer(self, handler: Handler) -> None:
+    def start_handling(self, handler: Handler) -> None:
         """Start serving the connections passed to ``add_connection``, without accepting any. ``handler`` must not
         raise.
         """
-        self._server = Server(handler, self.config, self.config.max_connections or _file_limit())
+        self._server = Server(handler, self.config, self.config.max_connections or _default_connection_limit())
         self._server.on_lost = self.on_lost
         self._server.start()
 
     async def serve(self, handler: Handler) -> None:
         """Start accepting connections on the bound address, and serve them with ``handler``, which must not raise."""
         assert self._socket is not None
-        self.answer(handler)
+        self.start_handling(handler)
         loop, server = asyncio.get_running_loop(), self._server
         assert server is not None
-        if self._tls is not None or self.offer is not None or self._has_headers:
+        if self._tls is not None or self.try_hand_off is not None or self._uses_proxy_protocol:
             self._accepting = loop.create_task(self._accept(self._socket, server), name=f"accept {self.url}")
         elif self.config.type == "unix":
             self._accepting = await loop.create_unix_server(server, sock=self._socket, backlog=BACKLOG)
@@ -118,26 +118,26 @@ class Listener:
         return 0 if self._server is None else len(self._handshakes) + len(self._server.connections)
 
     @property
-    def crowded(self) -> bool:
+    def has_multiple_clients(self) -> bool:
         """Whether more than one client has sent requests recently."""
-        return self._server is not None and self._server.busy_poll.crowded
+        return self._server is not None and self._server.busy_poll.has_multiple_clients
 
-    def change(self, new: ListenerConfig) -> None:
+    def update_config(self, new: ListenerConfig) -> None:
         """Apply the settings that SIGHUP can change, except for TLS (see ``reload``). Call ``set_handler``
         afterwards.
         """
-        settings = reloaded_settings(new)
+        settings = reloadable_settings(new)
         self.config = replace(self.config, **{name: settings[name] for name in settings if not name.startswith("tls_")})
 
-    def use(self, handler: Handler) -> None:
+    def set_handler(self, handler: Handler) -> None:
         """Handle all future requests with ``handler``, including those on open connections."""
         assert self._server is not None
-        self._server.use(handler, self.config)
+        self._server.reconfigure(handler, self.config)
 
-    def under_way(self, now: float) -> Iterator[UnderWay]:
+    def in_flight_requests(self, now: float) -> Iterator[InFlightRequest]:
         """Yield the requests that are being handled. ``now`` is in seconds since the epoch."""
         for connection in () if self._server is None else self._server.connections:
-            if request := connection.under_way(now):
+            if request := connection.in_flight_request(now):
                 yield request
 
     async def reload(self, changed: ListenerConfig | None = None) -> None:
@@ -151,7 +151,7 @@ class Listener:
         self._reloads += 1
         number = self._reloads
         old, new = self.config, changed or self._pending_config or self.config
-        settings = {name: value for name, value in reloaded_settings(new).items() if name.startswith("tls_")}
+        settings = {name: value for name, value in reloadable_settings(new).items() if name.startswith("tls_")}
         if old.tls_acme_domains and new.tls_acme_domains:
             settings |= {"tls_cert_file": old.tls_cert_file, "tls_key_file": old.tls_key_file}
         config = replace(old, **settings)
@@ -171,31 +171,31 @@ class Listener:
         OpenSSL reads the certificate and its key in two steps, even from one file. If a renewal replaces the file in
         between, they do not match although no file was ever wrong, so the files are read once more.
         """
-        files = self._files = await asyncio.to_thread(files_of, config)
+        files = self._files = await asyncio.to_thread(stat_tls_files, config)
         try:
             return await asyncio.to_thread(server_context, config)
         except ConfigError:
-            current_files = self._files = await asyncio.to_thread(files_of, config)
+            current_files = self._files = await asyncio.to_thread(stat_tls_files, config)
             if current_files == files:
                 raise
         return await asyncio.to_thread(server_context, config)
 
     def has_new_files(self) -> bool:
         """Return whether the certificate files have changed since they were loaded."""
-        return self._tls is not None and self._files != files_of(self.config)
+        return self._tls is not None and self._files != stat_tls_files(self.config)
 
-    def ask_for_certificates(self) -> None:
+    def request_client_certificates(self) -> None:
         """Request a certificate from TLS clients from now on, because an auth method can use it.
 
         Open connections are closed after their next response, because no certificate was requested from their clients.
         """
-        if self._asks or self.config.scheme != "https":
+        if self._requests_client_certs or self.config.scheme != "https":
             return
-        self._asks = True
+        self._requests_client_certs = True
         for connection in () if self._server is None else self._server.connections:
             connection.closes_next = True
 
-    def retire(self) -> None:
+    def disable_keep_alive(self) -> None:
         """Close each connection after its next response."""
         if self._server is not None:
             self._server.closing = True
@@ -203,10 +203,10 @@ class Listener:
     async def stop(self, seconds: float = 10.0) -> None:
         """Stop accepting connections, let current requests finish within ``seconds``, and close everything."""
         if isinstance(self._accepting, asyncio.Task):
-            await tasks.end(self._accepting)
+            await tasks.cancel_and_wait(self._accepting)
         elif self._accepting is not None:
             self._accepting.close()
-        await tasks.end(*self._handshakes)
+        await tasks.cancel_and_wait(*self._handshakes)
         if self._server is not None:
             await self._server.drain(seconds)
         await asyncio.to_thread(self.close)
@@ -234,51 +234,51 @@ class Listener:
                     _log.error("cannot accept connections on %s: %s", self.url, error.strerror)
                     await asyncio.sleep(0.5)  # wait for closing connections to free descriptors
                 continue
-            if self.offer is not None and self.proof is None and self.offer(connection):
+            if self.try_hand_off is not None and self.acme_challenge_context is None and self.try_hand_off(connection):
                 connection.close()
             elif self.connections >= server.limit:
                 _log.warning("connection refused: the listener has reached its limit of %d connections", server.limit)
                 connection.close()
             else:
-                self.take(connection)
+                self.add_connection(connection)
 
-    def take(self, connection: socket.socket) -> None:
+    def add_connection(self, connection: socket.socket) -> None:
         """Start serving an accepted socket, beginning with its handshake."""
         assert self._server is not None
-        self._handshakes.begin(self._begin(connection, self._server))
+        self._handshakes.spawn(self._handshake(connection, self._server))
 
-    async def _begin(self, connection: socket.socket, server: Server) -> None:
+    async def _handshake(self, connection: socket.socket, server: Server) -> None:
         """Read the PROXY header and perform the TLS handshake as configured, then pass the connection to ``server``."""
         loop = asyncio.get_running_loop()
-        if self._tls is None and not self._has_headers:
+        if self._tls is None and not self._uses_proxy_protocol:
             await loop.connect_accepted_socket(server, connection)
             return
         timeout = self.config.http_read_header_timeout or self.config.http_read_timeout or None
-        client = _peer(connection)  # later, the connection may be closed
+        client = _peer_address(connection)  # later, the connection may be closed
         protocol_factory: Callable[[], asyncio.BaseProtocol] = server
         handed_over = False
         try:
             connection.setblocking(False)
             async with asyncio.timeout(timeout):
-                first = await first_byte(connection)
-                if self._has_headers:
-                    protocol_factory = partial(server, await client_of_proxy(connection, client, self.config))
-                    first = await first_byte(connection)
+                first = await peek_first_byte(connection)
+                if self._uses_proxy_protocol:
+                    protocol_factory = partial(server, await read_proxy_header(connection, client, self.config))
+                    first = await peek_first_byte(connection)
                 if self._tls is None:
                     handed_over = True
                     await loop.connect_accepted_socket(protocol_factory, connection)
                 elif first == _TLS_HANDSHAKE:
                     context: ssl.SSLContext = self._tls
-                    if self.proof is not None and _ACME in await client_hello(connection):
-                        context = self.proof
-                    elif self._asks:
+                    if self.acme_challenge_context is not None and _ACME_ALPN in await peek_client_hello(connection):
+                        context = self.acme_challenge_context
+                    elif self._requests_client_certs:
                         context = await _with_client_certificates(self._tls)
                     handed_over = True  # from now on, the transport closes the connection
                     await loop.connect_accepted_socket(
                         protocol_factory, connection, ssl=context, ssl_handshake_timeout=timeout
                     )
                 elif chr(first).isupper():
-                    await tell_plain_client(connection)
+                    await reject_plain_http(connection)
         except (OSError, TimeoutError, EOFError) as error:  # ssl.SSLError is an OSError
             reason = "it took too long" if isinstance(error, TimeoutError) else "the client has closed the connection"
             stage = "connection" if self._tls is None else "TLS handshake"
@@ -299,7 +299,7 @@ async def _with_client_certificates(context: ServerContext) -> ssl.SSLContext:
     return context.with_client_certificates or context
 
 
-def _peer(connection: socket.socket) -> str:
+def _peer_address(connection: socket.socket) -> str:
     """Return the peer's address for log messages."""
     try:
         return address_of(connection.getpeername())
@@ -307,13 +307,13 @@ def _peer(connection: socket.socket) -> str:
         return "a client"
 
 
-def _file_limit() -> int:
+def _default_connection_limit() -> int:
     """Return the default connection limit, derived from the process's limit on open files."""
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     return max(soft - _RESERVED_FILES, 16) if soft != resource.RLIM_INFINITY else 1 << 20
 
 
-async def first_byte(connection: socket.socket) -> int:
+async def peek_first_byte(connection: socket.socket) -> int:
     """Wait for the client's first byte and return it without consuming it. Raises EOFError if the client
     disconnects.
     """
@@ -331,19 +331,19 @@ async def first_byte(connection: socket.socket) -> int:
         loop.remove_reader(connection)
 
 
-async def client_hello(connection: socket.socket) -> bytes:
+async def peek_client_hello(connection: socket.socket) -> bytes:
     """Return the client's first TLS record, or as much of it as arrives within a second, without consuming it."""
     record = b""
-    for _ in range(_LOOKS):
-        record = connection.recv(_LONGEST_RECORD, socket.MSG_PEEK)
+    for _ in range(_MAX_PEEK_ATTEMPTS):
+        record = connection.recv(_MAX_RECORD_BYTES, socket.MSG_PEEK)
         if len(record) >= 5 + int.from_bytes(record[3:5]):
             break
         await asyncio.sleep(0.01)
     return record
 
 
-async def tell_plain_client(connection: socket.socket) -> None:
+async def reject_plain_http(connection: socket.socket) -> None:
     """Send a 400 response to a client that uses plain HTTP on a TLS port."""
     connection.recv(64 << 10)  # closing with unread data would reset the connection and lose the response
-    await asyncio.get_running_loop().sock_sendall(connection, _NOT_TLS)
+    await asyncio.get_running_loop().sock_sendall(connection, _PLAIN_HTTP_RESPONSE)
     connection.shutdown(socket.SHUT_WR)

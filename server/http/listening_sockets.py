@@ -59,7 +59,7 @@ def unix_socket(config: ListenerConfig) -> socket.socket:
             listening.bind(str(path))
         finally:
             os.umask(mask)
-        _give_to(path, config)
+        _set_owner(path, config)
         path.chmod(config.socket_mode)
         listening.listen(BACKLOG)
     except (OSError, KeyError) as error:
@@ -86,7 +86,7 @@ def _remove_stale(path: Path) -> None:
     path.unlink()
 
 
-def _give_to(path: Path, config: ListenerConfig) -> None:
+def _set_owner(path: Path, config: ListenerConfig) -> None:
     """Change the socket's owner to the configured ``socket_user`` and ``socket_group``, if they are set."""
     user, group = config.socket_user, config.socket_group
     if not user and not group:

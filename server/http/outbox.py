@@ -16,25 +16,25 @@ class Outbox:
 
     def __init__(self, loop: asyncio.AbstractEventLoop, busy_poll: BusyPoll) -> None:
         self._loop = loop
-        self._awake = busy_poll
-        self._waiting: list[tuple[asyncio.Transport, bytes]] = []
+        self._busy_poll = busy_poll
+        self._pending: list[tuple[asyncio.Transport, bytes]] = []
 
-    def post(self, transport: asyncio.Transport, data: bytes) -> None:
+    def enqueue(self, transport: asyncio.Transport, data: bytes) -> None:
         """Queue ``data`` to be written to ``transport`` at the end of this event loop iteration."""
-        if not self._waiting:
+        if not self._pending:
             self._loop.call_soon(self.flush)
-        self._waiting.append((transport, data))
+        self._pending.append((transport, data))
 
     @property
-    def waits(self) -> bool:
+    def has_pending(self) -> bool:
         """Whether any responses are queued."""
-        return bool(self._waiting)
+        return bool(self._pending)
 
     def flush(self) -> None:
         """Write all queued responses. If there is only one, busy polling may start for its client's next request."""
-        pending, self._waiting = self._waiting, []
+        pending, self._pending = self._pending, []
         for transport, data in pending:
             if not transport.is_closing():
                 transport.write(data)
         if len(pending) == 1:
-            self._awake.answered()
+            self._busy_poll.on_response()

@@ -15,17 +15,17 @@ from .framing import Framing
 from .http_request import HTTP_1_1, HttpRequest, RequestConnection
 from .request_body import NO_BODY, RequestBody
 
-MAX_LINE = 32 << 10
+MAX_LINE_BYTES = 32 << 10
 """Maximum length of the request line and of each header, in bytes. The longest ones have tokens and JWTs."""
 MAX_HEADERS = 128
-_WHEN_FORWARDED = 256 << 10, MAX_HEADERS + 8
+_FORWARDED_LIMITS = 256 << 10, MAX_HEADERS + 8
 """The same limits for requests from another process. It adds headers, one of them with the client's certificates."""
 _HOST = re.compile(r"[\w.~!$&'()*+,;=:%\[\]-]*", re.ASCII)  # RFC 3986, section 3.2.2, with a port
 _VERBS = {f"{verb} ".encode(): verb for verb in ("GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS")}
-_OTHER_VERB = b"POST "
+_SUBSTITUTE_VERB = b"POST "
 """The method that is passed to llhttp in place of nonstandard ones. It does not know some of them, including ``LIST``
 and ``SCAN``, and treats ``CONNECT`` specially."""
-_LONGEST_VERB = 32
+_MAX_VERB_LENGTH = 32
 _VERB = re.compile(rb"[-!#$%&'*+.^`|~\w]+ ?", re.ASCII)  # RFC 9110, section 5.6.2
 _VERSION = re.compile(rb"HTTP/\d\.\d\r\n")
 _TAIL_BYTES = len(b"HTTP/1.1\r")  # kept between packets, to check the version and to find the end of the head
@@ -48,17 +48,27 @@ class RequestParser:
     ``between_requests`` is true if the next byte starts a new request. ``body`` is the body that is currently arriving.
     """
 
-    __slots__ = ("_end", "_framing", "_head_parser", "_lines", "_size", "_start", "_verb", "between", "body")
+    __slots__ = (
+        "_framing",
+        "_head_parser",
+        "_lines",
+        "_partial_verb",
+        "_size",
+        "_tail",
+        "_verb",
+        "between_requests",
+        "body",
+    )
 
     def __init__(self) -> None:
-        self.between = True
+        self.between_requests = True
         self.body: RequestBody | None = None
         self._framing: Framing
-        self._start = b""  # an incomplete method
+        self._partial_verb = b""  # an incomplete method
         self._verb = ""
         self._head_parser: HeadParser | None = None  # set while a head is arriving
         self._size = self._lines = 0  # bytes and lines of the head so far
-        self._end = b""  # the last bytes of the head so far
+        self._tail = b""  # the last bytes of the head so far
 
     def feed(self, data: bytes, connection: RequestConnection) -> tuple[HttpRequest | None, bytes]:
         """Parse more data. Returns the request if its head has just completed, and any data beyond the end of the
@@ -72,33 +82,33 @@ class RequestParser:
             if self.body is None:
                 return request, data
         try:
-            content, size = self._framing.take(data)
+            content, size = self._framing.feed(data)
         except ValueError:
             raise BadHttp(400) from None
         self.body.feed(content, ended=self._framing.ended)
         if self._framing.ended:
-            self.between, self.body = True, None
+            self.between_requests, self.body = True, None
         return request, data[size:]
 
     def _read_head(self, data: bytes, connection: RequestConnection) -> tuple[HttpRequest | None, bytes]:
         """Parse more of a head. Returns the request if the head ends in ``data``, and the data after the head."""
         if self._head_parser is None:
-            data = (self._start + data).lstrip(b"\r\n")  # RFC 9112, section 2.2
-            self.between, self._start = not data, b""
+            data = (self._partial_verb + data).lstrip(b"\r\n")  # RFC 9112, section 2.2
+            self.between_requests, self._partial_verb = not data, b""
             if not data or (split := _split_verb(data)) is None:
-                self._start = data
+                self._partial_verb = data
                 return None, b""
             self._verb, data = split
-            limits = _WHEN_FORWARDED if connection.listener.forwarded else (MAX_LINE, MAX_HEADERS)
+            limits = _FORWARDED_LIMITS if connection.listener.forwarded else (MAX_LINE_BYTES, MAX_HEADERS)
             self._head_parser = HeadParser(*limits)
-        window = self._end + data
+        window = self._tail + data
         end = window.find(b"\r\n\r\n") + 4
         complete = end > 3
-        end = end - len(self._end) if complete else len(data)
+        end = end - len(self._tail) if complete else len(data)
         try:
             head = self._head_parser.feed(data[:end])
         except BadHead as error:
-            raise self._problem(error, data) from None
+            raise self._to_http_error(error, data) from None
         if not self._lines and b"\n" in window and not _VERSION.match(window, window.index(b"\n") - _TAIL_BYTES):
             raise BadHttp(400)  # llhttp also accepts RTSP, and reports only the version number
         if (head is None) == complete:
@@ -106,22 +116,22 @@ class RequestParser:
         if head is None:
             self._size += len(data)
             self._lines += data.count(b"\n")
-            self._end = window[-_TAIL_BYTES:]
+            self._tail = window[-_TAIL_BYTES:]
             return None, b""
-        self._head_parser, self._size, self._lines, self._end = None, 0, 0, b""
-        return self._request(head, connection), data[end:]
+        self._head_parser, self._size, self._lines, self._tail = None, 0, 0, b""
+        return self._build_request(head, connection), data[end:]
 
-    def _problem(self, error: BadHead, data: bytes) -> BadHttp:
+    def _to_http_error(self, error: BadHead, data: bytes) -> BadHttp:
         """Map a head parser error to a 414, 431 or 400 error."""
         if error.long_line:
-            if self._lines or 0 <= data.find(b"\n") <= MAX_LINE - self._size:
+            if self._lines or 0 <= data.find(b"\n") <= MAX_LINE_BYTES - self._size:
                 return BadHttp(431, "a header is too long")
             return BadHttp(414, "the request line is too long")
         if self._lines + data.count(b"\n") > MAX_HEADERS:
             return BadHttp(431, f"there are more than {MAX_HEADERS} headers")
         return BadHttp(400)
 
-    def _request(self, head: Head, connection: RequestConnection) -> HttpRequest:
+    def _build_request(self, head: Head, connection: RequestConnection) -> HttpRequest:
         """Validate a parsed head, set up the body framing, and build the request. Raises BadHttp if the head is
         unacceptable.
         """
@@ -141,7 +151,7 @@ class RequestParser:
             raise BadHttp(417, "the only supported expectation is 100-continue")
         length = int(headers.get("Content-Length", 0))  # the parser has checked it
         if coding is None and not length:
-            self.between, body = True, NO_BODY
+            self.between_requests, body = True, NO_BODY
         else:
             self._framing = Framing(length if coding is None else None)
             self.body = body = RequestBody(connection.transport)
@@ -149,7 +159,7 @@ class RequestParser:
         if not target.startswith("/") and target != "*":  # the absolute form (section 3.2.2)
             target = "/" + _AUTHORITY.sub("", target, count=1).removeprefix("/")
         request = HttpRequest(self._verb, target, headers, version, keep_alive, body, connection)
-        request.waits = expected is not None
+        request.expects_continue = expected is not None
         return request
 
 
@@ -159,12 +169,12 @@ def _split_verb(data: bytes) -> tuple[str, bytes] | None:
     Returns None if more data is needed. Data that does not start with a method is returned unchanged, so that the
     parser rejects it.
     """
-    match = _VERB.match(data, 0, _LONGEST_VERB)
+    match = _VERB.match(data, 0, _MAX_VERB_LENGTH)
     if match is None:
         return "", data
     verb = match[0]
     if standard_method := _VERBS.get(verb):
         return standard_method, data
     if verb.endswith(b" "):
-        return verb[:-1].decode(), _OTHER_VERB + data[len(verb) :]
-    return None if len(verb) == len(data) < _LONGEST_VERB else ("", data)
+        return verb[:-1].decode(), _SUBSTITUTE_VERB + data[len(verb) :]
+    return None if len(verb) == len(data) < _MAX_VERB_LENGTH else ("", data)

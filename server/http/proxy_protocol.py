@@ -11,15 +11,15 @@ import socket
 from typing import Final
 
 from ..config import ListenerConfig
-from .forwarded import is_within, normal
+from .forwarded import is_in_networks, normalize_ip
 
-_TEXT: Final = b"PROXY "
-_BINARY: Final = b"\r\n\r\n\0\r\nQUIT\n"
-_LONGEST_TEXT = 107  # section 2.1
+_V1_SIGNATURE: Final = b"PROXY "
+_V2_SIGNATURE: Final = b"\r\n\r\n\0\r\nQUIT\n"
+_MAX_V1_HEADER_BYTES = 107  # section 2.1
 _ADDRESS_LENGTHS = {0x11: 4, 0x21: 16}  # bytes, by family and transport: TCP over IPv4 and over IPv6
-_WAIT = 0.01  # while a header is incomplete
+_POLL_INTERVAL_SECONDS = 0.01  # while a header is incomplete
 
-Client = tuple[str, int]
+ClientAddress = tuple[str, int]
 """An IP address and a port."""
 
 
@@ -27,53 +27,53 @@ class BadProxy(OSError):
     """The PROXY header is invalid or its sender is not authorized, so the connection must be closed."""
 
 
-async def client_of_proxy(connection: socket.socket, peer: str, listener: ListenerConfig) -> Client | None:
+async def read_proxy_header(connection: socket.socket, peer: str, listener: ListenerConfig) -> ClientAddress | None:
     """Consume the PROXY header, if any, of a connection whose first data has arrived.
 
     Returns the client address from the header, or None if ``peer`` itself counts as the client. Raises BadProxy if the
     header is invalid or the peer is denied.
     """
-    authorized = listener.proxy_protocol_behavior == "use_always" or is_within(
+    authorized = listener.proxy_protocol_behavior == "use_always" or is_in_networks(
         peer, listener.proxy_protocol_authorized_addrs
     )
     if not authorized and listener.proxy_protocol_behavior == "deny_unauthorized":
         raise BadProxy("proxy_protocol_authorized_addrs does not contain this address")
-    match await _signature(connection):
+    match await _peek_signature(connection):
         case b"":
             client = None
-        case signature if signature == _TEXT:
-            client = _from_text(await _line(connection))
+        case signature if signature == _V1_SIGNATURE:
+            client = _parse_v1(await _read_v1_line(connection))
         case _:
-            client = await _from_binary(connection)
+            client = await _read_v2(connection)
     return client if authorized else None
 
 
-async def _signature(connection: socket.socket) -> bytes:
+async def _peek_signature(connection: socket.socket) -> bytes:
     """Return the signature of a version 1 or 2 header without consuming it, or empty bytes if there is no header."""
     while True:
-        peeked = connection.recv(len(_BINARY), socket.MSG_PEEK)
-        for signature in (_TEXT, _BINARY):
+        peeked = connection.recv(len(_V2_SIGNATURE), socket.MSG_PEEK)
+        for signature in (_V1_SIGNATURE, _V2_SIGNATURE):
             if peeked.startswith(signature):
                 return signature
-        if not peeked or not (_TEXT.startswith(peeked) or _BINARY.startswith(peeked)):
+        if not peeked or not (_V1_SIGNATURE.startswith(peeked) or _V2_SIGNATURE.startswith(peeked)):
             return b""
-        await asyncio.sleep(_WAIT)
+        await asyncio.sleep(_POLL_INTERVAL_SECONDS)
 
 
-async def _line(connection: socket.socket) -> bytes:
+async def _read_v1_line(connection: socket.socket) -> bytes:
     """Read a version 1 header, and return it without the line ending."""
     while True:
-        peeked = connection.recv(_LONGEST_TEXT, socket.MSG_PEEK)
+        peeked = connection.recv(_MAX_V1_HEADER_BYTES, socket.MSG_PEEK)
         line, end, _ = peeked.partition(b"\r\n")
         if end:
             connection.recv(len(line + end))
             return line
-        if len(peeked) == _LONGEST_TEXT:
+        if len(peeked) == _MAX_V1_HEADER_BYTES:
             raise BadProxy("the PROXY header has no end")
-        await asyncio.sleep(_WAIT)
+        await asyncio.sleep(_POLL_INTERVAL_SECONDS)
 
 
-def _from_text(line: bytes) -> Client | None:
+def _parse_v1(line: bytes) -> ClientAddress | None:
     """Parse a version 1 header (section 2.1): ``PROXY TCP4 CLIENT SERVER CLIENT-PORT SERVER-PORT`` or ``PROXY
     UNKNOWN``.
     """
@@ -84,25 +84,25 @@ def _from_text(line: bytes) -> Client | None:
         client, _, port, _ = rest
         if family not in ("TCP4", "TCP6"):
             raise ValueError(family)
-        return normal(client), int(port)
+        return normalize_ip(client), int(port)
     except ValueError:
         raise BadProxy("the PROXY header is invalid") from None
 
 
-async def _from_binary(connection: socket.socket) -> Client | None:
+async def _read_v2(connection: socket.socket) -> ClientAddress | None:
     """Read and parse a version 2 header (section 2.2). Returns None if it does not name a TCP client."""
-    head = await _exactly(connection, len(_BINARY) + 4)
+    head = await _read_exactly(connection, len(_V2_SIGNATURE) + 4)
     command, family = head[12], head[13]
-    rest = await _exactly(connection, int.from_bytes(head[14:]))
+    rest = await _read_exactly(connection, int.from_bytes(head[14:]))
     length = _ADDRESS_LENGTHS.get(family)
     if command == 0x20 or (command == 0x21 and length is None):  # a health check of the proxy, or no TCP connection
         return None
     if command != 0x21 or length is None or len(rest) < 2 * length + 4:
         raise BadProxy("the PROXY header is invalid")
-    return normal(rest[:length]), int.from_bytes(rest[2 * length : 2 * length + 2])
+    return normalize_ip(rest[:length]), int.from_bytes(rest[2 * length : 2 * length + 2])
 
 
-async def _exactly(connection: socket.socket, length: int) -> bytes:
+async def _read_exactly(connection: socket.socket, length: int) -> bytes:
     """Read exactly ``length`` bytes. Raises BadProxy if the connection closes first."""
     loop, data = asyncio.get_running_loop(), b""
     while len(data) < length:

@@ -17,9 +17,9 @@ if TYPE_CHECKING:
     from .busy_poll import BusyPoll
     from .head_cache import HeadCache
 
-_LINGER = 10.0
+_LINGER_SECONDS = 10.0
 """How long the rest of a request is read and discarded, so that the client receives its last response."""
-_LONGEST_LINGER = 60.0  # the overall limit if data keeps arriving
+_MAX_LINGER_SECONDS = 60.0  # the overall limit if data keeps arriving
 
 
 class RequestReceiver(ClientSocket):
@@ -30,8 +30,8 @@ class RequestReceiver(ClientSocket):
     """
 
     __slots__ = (
-        "_arriving_since", "_body", "_busy_poll", "_discards", "_head_cache", "_parser", "_switched_to", "_unread",
-        "_waiter", "answering", "next_request",
+        "_arriving_since", "_body", "_busy_poll", "_discarding", "_head_cache", "_parser", "_switched_to", "_unread",
+        "_waiter", "is_handling", "next_request",
     )  # fmt: skip
 
     def __init__(
@@ -44,13 +44,13 @@ class RequestReceiver(ClientSocket):
         super().__init__(loop, behind_proxy)
         self._head_cache = head_cache
         self._busy_poll = busy_poll
-        self.answering = False
+        self.is_handling = False
         self.next_request: HttpRequest | BadHttp | None = None
         self._parser = RequestParser()
         self._unread = b""  # data that arrived after the next request
         self._arriving_since = 0.0  # when the current request started to arrive, or 0
         self._body: RequestBody = NO_BODY  # the body of the last request
-        self._discards = False  # whether further data is ignored, because no more requests will be handled
+        self._discarding = False  # whether further data is ignored, because no more requests will be handled
         self._switched_to: Callable[[bytes], object] | None = None
         self._waiter: asyncio.Future[None] | None = None
 
@@ -66,82 +66,79 @@ class RequestReceiver(ClientSocket):
         self._wake()
 
     def data_received(self, data: bytes) -> None:
-        self._busy_poll.came(self)
-        if (
-            self.idle
-            and (cached_request := self._head_cache.request(data, cast("RequestConnection", self))) is not None
-        ):
+        self._busy_poll.on_request(self)
+        if self.idle and (cached_request := self._head_cache.lookup(data, cast("RequestConnection", self))) is not None:
             self._arriving_since = 0.0
-            self.offer(cached_request)
+            self.set_next_request(cached_request)
         elif self._switched_to is not None:
             self._switched_to(data)
-        elif not self._discards:
+        elif not self._discarding:
             try:
                 self._parse(data)
             except BadHttp as error:
-                self._refuse(error)
+                self._reject(error)
 
     def _parse(self, data: bytes) -> None:
         """Parse at most one request, and buffer any data after it until it has been handled. Raises BadHttp if it is
         malformed.
         """
         parser = self._parser
-        first = parser.between
-        if first and (self.next_request is not None or self.answering):
-            self._keep(data)
+        first = parser.between_requests
+        if first and (self.next_request is not None or self.is_handling):
+            self._buffer_unread(data)
             return
         request, rest = parser.feed(data, cast("RequestConnection", self))
-        if parser.between:
+        if parser.between_requests:
             self._arriving_since = 0.0
         elif not self._arriving_since:
             self._arriving_since = self.loop.time()
         if rest:
-            self._keep(rest)
+            self._buffer_unread(rest)
         if request is not None:
             self._body = request.content
-            if first and parser.between and not rest:
-                self._head_cache.learn(data, request)
-            self.offer(request)
+            if first and parser.between_requests and not rest:
+                self._head_cache.store(data, request)
+            self.set_next_request(request)
 
-    def _keep(self, data: bytes) -> None:
+    def _buffer_unread(self, data: bytes) -> None:
         """Buffer pipelined data, and pause reading until it is processed."""
         self._unread += data
         if self.transport is not None:
             self.transport.pause_reading()
 
-    def read_on(self) -> None:
+    def process_buffered(self) -> None:
         """Resume reading after a response, starting with any buffered data."""
         if self._unread and self.transport is not None:
             rest, self._unread = self._unread, b""
             self.transport.resume_reading()
             self.data_received(rest)
 
-    def switch(self, receiver: Callable[[bytes], object]) -> None:
+    def switch_protocol(self, receiver: Callable[[bytes], object]) -> None:
         """Pass all further data to ``receiver``, because the connection was upgraded from HTTP.
 
         When the client disconnects, ``receiver`` is called with empty bytes.
         """
         self._switched_to = receiver
-        self.read_on()
+        self.process_buffered()
 
-    def _refuse(self, error: BadHttp) -> None:
+    def _reject(self, error: BadHttp) -> None:
         """Ignore all further data and report ``error``: as the next response, or to the reader of an incomplete
         body.
         """
-        self._discards, self._arriving_since = True, 0.0
+        self._discarding, self._arriving_since = True, 0.0
         if self._body.is_eof():
-            self.offer(error)
+            self.set_next_request(error)
         else:
             self._body.set_exception(error)
 
     # Waiting for requests
 
-    def offer(self, request: HttpRequest | BadHttp) -> None:
+    def set_next_request(self, request: HttpRequest | BadHttp) -> None:
         """Make a request, or a parse error, the next one to handle, and wake the connection's task."""
         self.next_request = request
         self._wake()
 
-    def wait(self) -> asyncio.Future[None]:
+    def wait_for_request(self) -> asyncio.Future[None]:
         """Return a future that resolves when the next request arrives or the client disconnects."""
         self._waiter = self.loop.create_future()
         return self._waiter
@@ -155,14 +152,14 @@ class RequestReceiver(ClientSocket):
     @property
     def idle(self) -> bool:
         """Whether the connection is waiting for a request, and none of it has arrived."""
-        return self._waiter is not None and self._parser.between and not self._discards
+        return self._waiter is not None and self._parser.between_requests and not self._discarding
 
     @property
     def busy(self) -> bool:
         """Whether a request is arriving, queued or being handled."""
-        return self.answering or self.next_request is not None or not self._parser.between
+        return self.is_handling or self.next_request is not None or not self._parser.between_requests
 
-    def check_arrival(self, now: float, limits: ListenerConfig) -> None:
+    def check_read_timeout(self, now: float, limits: ListenerConfig) -> None:
         """Enforce the read timeouts: close a connection that has sent nothing, or respond with 408 to a partial
         request.
         """
@@ -170,22 +167,22 @@ class RequestReceiver(ClientSocket):
         if self._parser.body is None:
             limit = limits.http_read_header_timeout or limit
         if self._arriving_since and limit and now - self._arriving_since > limit:
-            if self._parser.between:
+            if self._parser.between_requests:
                 self.close()  # the client has sent nothing
             else:
-                self._refuse(BadHttp(408, f"the request took more than {limit:g} seconds to arrive"))
+                self._reject(BadHttp(408, f"the request took more than {limit:g} seconds to arrive"))
 
     # After the last request
 
-    async def body_ends(self) -> bool:
+    async def discard_body(self) -> bool:
         """Read and discard the rest of the last request's body. Returns whether it arrived completely in time."""
         body, time = self._body, self.loop.time
-        deadline = time() + _LONGEST_LINGER
+        deadline = time() + _MAX_LINGER_SECONDS
         try:
-            async with asyncio.timeout(_LINGER) as limit:
+            async with asyncio.timeout(_LINGER_SECONDS) as limit:
                 while not body.is_eof():
                     await body.readany()
-                    limit.reschedule(min(time() + _LINGER, deadline))
+                    limit.reschedule(min(time() + _LINGER_SECONDS, deadline))
         except Exception:  # a timeout or an invalid body
             self._arriving_since = 0.0
         return body.is_eof()
@@ -197,12 +194,12 @@ class RequestReceiver(ClientSocket):
         this itself.
         """
         transport = self.transport
-        still_sending = self._discards or self._unread or self._arriving_since
+        still_sending = self._discarding or self._unread or self._arriving_since
         if transport is None or not still_sending or not transport.can_write_eof():
             return
-        self._discards, self._arriving_since = True, 0.0
+        self._discarding, self._arriving_since = True, 0.0
         transport.write_eof()
         transport.resume_reading()
         with suppress(TimeoutError):
-            async with asyncio.timeout(_LINGER):
-                await self.wait()
+            async with asyncio.timeout(_LINGER_SECONDS):
+                await self.wait_for_request()

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 from typing import Self
 
-_MOST = 64 << 10
+_MAX_BUFFER_BYTES = 64 << 10
 """Reading from the client pauses while more than this many bytes are buffered."""
-_PIECE = 64  # Python's memory overhead per chunk
+_CHUNK_OVERHEAD_BYTES = 64  # Python's memory overhead per chunk
 
 
 class RequestBody:
@@ -15,13 +15,13 @@ class RequestBody:
     bytes.
     """
 
-    __slots__ = ("_ended", "_error", "_paused", "_pieces", "_transport", "_waiter", "_waiting", "total_bytes")
+    __slots__ = ("_buffered_bytes", "_ended", "_error", "_paused", "_pieces", "_transport", "_waiter", "total_bytes")
 
     def __init__(self, transport: asyncio.Transport | None) -> None:
         """Create a body that arrives over ``transport``, or an empty one if that is None."""
         self._transport = transport
         self._pieces: list[bytes] = []
-        self._waiting = 0  # size of the buffered chunks, including overhead
+        self._buffered_bytes = 0  # size of the buffered chunks, including overhead
         self._ended = transport is None
         self._paused = False
         self._error: Exception | None = None
@@ -32,10 +32,10 @@ class RequestBody:
         """Append received data, pausing the transport if the buffer is full. ``ended`` marks the last part."""
         if data:
             self._pieces.append(data)
-            self._waiting += len(data) + _PIECE
+            self._buffered_bytes += len(data) + _CHUNK_OVERHEAD_BYTES
             self.total_bytes += len(data)
         self._ended = ended
-        if not ended and self._waiting > _MOST and self._transport is not None:
+        if not ended and self._buffered_bytes > _MAX_BUFFER_BYTES and self._transport is not None:
             self._paused = True
             self._transport.pause_reading()
         self._wake()
@@ -58,7 +58,7 @@ class RequestBody:
         """Return and clear the buffered data, and resume reading if it was paused."""
         data = self._pieces[0] if len(self._pieces) == 1 else b"".join(self._pieces)
         self._pieces.clear()
-        self._waiting = 0
+        self._buffered_bytes = 0
         if self._paused and self._transport is not None:
             self._paused = False
             self._transport.resume_reading()
@@ -67,19 +67,19 @@ class RequestBody:
     async def readany(self) -> bytes:
         """Wait for data and return it. Returns empty bytes at the end of the body."""
         while not (self._pieces or self._ended or self._error):
-            await self._change()
+            await self._wait_for_data()
         if self._error is not None:
             raise self._error
         return self.read_nowait()
 
-    async def arrive(self) -> None:
+    async def wait_until_buffered(self) -> None:
         """Wait until the whole body has arrived or the buffer is full, without consuming anything."""
         while not (self._paused or self._ended or self._error):
-            await self._change()
+            await self._wait_for_data()
         if self._error is not None:
             raise self._error
 
-    async def _change(self) -> None:
+    async def _wait_for_data(self) -> None:
         """Wait until data, the end of the body or an error arrives."""
         self._waiter = asyncio.get_running_loop().create_future()
         try:

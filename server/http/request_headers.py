@@ -33,18 +33,18 @@ class RequestHeaders(NamedTuple):
         wrap_ttl = headers.get("X-Vault-Wrap-TTL")
         return cls(
             token.strip() if token else "",
-            _namespace(headers.get("X-Vault-Namespace", "")),
-            None if wrap_ttl is None else _wrap_seconds(wrap_ttl),
+            _normalize_namespace(headers.get("X-Vault-Namespace", "")),
+            None if wrap_ttl is None else _parse_wrap_ttl(wrap_ttl),
             headers.get("Content-Type", "").partition(";")[0].strip().lower(),
         )
 
 
-def _namespace(header: str) -> str:
+def _normalize_namespace(header: str) -> str:
     path = header.strip().strip("/")
     return "" if path in ("", "root") else f"{path}/"
 
 
-def _wrap_seconds(text: str) -> float:
+def _parse_wrap_ttl(text: str) -> float:
     try:
         seconds = parse_duration(text)
     except ValueError as error:

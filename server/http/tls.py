@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from ...framework.trust import pem_mistake
+from ...framework.trust import diagnose_pem_file
 from ..config import ConfigError, ListenerConfig
 from . import key_exchange
 
@@ -21,9 +21,9 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("caveau.server.tls")
 
-Files = list[tuple[str, int, int, int]]
+FileStats = list[tuple[str, int, int, int]]
 """The path, inode, size and modification time of each file."""
-_LONGEST_CHAIN = 8
+_MAX_CHAIN_LENGTH = 8
 _VERSIONS = {"tls12": ssl.TLSVersion.TLSv1_2, "tls13": ssl.TLSVersion.TLSv1_3}
 
 # Go's names, which Vault's configuration uses, to OpenSSL's. TLS 1.3 suites are always enabled, as in Go.
@@ -82,9 +82,9 @@ class ServerContext(ssl.SSLContext):
         self.files = None
 
 
-def files_of(listener: ListenerConfig) -> Files:
+def stat_tls_files(listener: ListenerConfig) -> FileStats:
     """Return the path, inode, size and modification time of a listener's TLS files, for detecting changes."""
-    stats = Files()
+    stats = FileStats()
     for path in filter(None, (listener.tls_cert_file, listener.tls_key_file, listener.tls_client_ca_file)):
         with suppress(OSError):  # the file is being replaced
             status = os.stat(path)
@@ -94,9 +94,9 @@ def files_of(listener: ListenerConfig) -> Files:
 
 def server_context(listener: ListenerConfig) -> ServerContext:
     """Create a TLS context from the listener's files. Raises ConfigError, which names the file and the fix."""
-    context = without_files(listener)
+    context = base_context(listener)
     _load_chain(context, listener)
-    _check_clients(context, listener)
+    _configure_client_auth(context, listener)
     if listener.tls_key_exchange_preferences:
         _restrict_key_exchange(context, listener)
     return context
@@ -112,7 +112,9 @@ def _restrict_key_exchange(context: ServerContext, listener: ListenerConfig) -> 
     if context.groups and not listener.tls_require_and_verify_client_cert:
         files = Path(listener.tls_cert_file).read_bytes(), Path(listener.tls_key_file).read_bytes()
         try:
-            context.with_all_groups = ClientCertificateContext.create(context, *files, context.groups, asks=False)
+            context.with_all_groups = ClientCertificateContext.create(
+                context, *files, context.groups, request_certificate=False
+            )
         except (Error, ValueError) as error:
             _log.warning("%s: tls_key_exchange_preferences may not be enforced: %s", listener.origin, error)
 
@@ -133,7 +135,7 @@ def check_dates(listener: ListenerConfig) -> None:
         _log.warning("clients refuse the certificate in %s: it is valid from %s. Check the clock", path, not_before)
 
 
-def without_files(listener: ListenerConfig) -> ServerContext:
+def base_context(listener: ListenerConfig) -> ServerContext:
     """Create a TLS context with the listener's versions and cipher suites, but no certificates. Raises ConfigError."""
     context = ServerContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = _VERSIONS.get(listener.tls_min_version, ssl.TLSVersion.TLSv1_2)  # no older ones
@@ -148,7 +150,7 @@ def without_files(listener: ListenerConfig) -> ServerContext:
 def sent_certificates(tls: ssl.SSLObject) -> tuple[bytes, ...]:
     """Return the certificates that the client sent (DER), leaf first. A resumed session has only the leaf."""
     if (get_certificates := getattr(tls, "certificates", None)) is not None:
-        return tuple(get_certificates()[:_LONGEST_CHAIN])
+        return tuple(get_certificates()[:_MAX_CHAIN_LENGTH])
     leaf = tls.getpeercert(binary_form=True)
     if leaf is None:
         return ()
@@ -157,21 +159,21 @@ def sent_certificates(tls: ssl.SSLObject) -> tuple[bytes, ...]:
     else:  # the same method, before it became public
         raw_chain = tls._sslobj.get_unverified_chain()  # type: ignore[attr-defined]
         chain = [ssl.PEM_cert_to_DER_cert(certificate.public_bytes()) for certificate in raw_chain or ()]
-    return (leaf, *chain[1:_LONGEST_CHAIN])
+    return (leaf, *chain[1:_MAX_CHAIN_LENGTH])
 
 
-def _wrong(listener: ListenerConfig, message: str) -> ConfigError:
+def _config_error(listener: ListenerConfig, message: str) -> ConfigError:
     """Build a ConfigError whose message starts with the listener's location in the configuration."""
     return ConfigError(f"{listener.origin}: {message}" if listener.origin else message)
 
 
-def _readable(listener: ListenerConfig, name: str) -> str:
+def _readable_path(listener: ListenerConfig, name: str) -> str:
     """Return the path in the listener setting ``name``. Raises ConfigError if the file cannot be read."""
     path: str = getattr(listener, name)
     try:
         Path(path).read_bytes()
     except OSError as error:
-        raise _wrong(listener, f"{name}: {path} cannot be read: {error.strerror}") from None
+        raise _config_error(listener, f"{name}: {path} cannot be read: {error.strerror}") from None
     return path
 
 
@@ -179,10 +181,10 @@ def _load_chain(context: ssl.SSLContext, listener: ListenerConfig) -> None:
     """Load the listener's certificate chain and key. Raises ConfigError if they are unreadable, encrypted or
     mismatched.
     """
-    certificate, key = _readable(listener, "tls_cert_file"), _readable(listener, "tls_key_file")
+    certificate, key = _readable_path(listener, "tls_cert_file"), _readable_path(listener, "tls_key_file")
 
     def reject_encrypted_key() -> NoReturn:
-        raise _wrong(
+        raise _config_error(
             listener, f"tls_key_file: {key} is encrypted; give a key without a passphrase, readable by the server only"
         )
 
@@ -193,24 +195,24 @@ def _load_chain(context: ssl.SSLContext, listener: ListenerConfig) -> None:
             message = f"tls_key_file: {key} is not the key of the certificate in {certificate}"
         else:
             files = f"tls_cert_file {certificate} with tls_key_file {key}"
-            reason = pem_mistake(certificate, "CERTIFICATE") or pem_mistake(key, "PRIVATE KEY") or "damaged"
+            reason = diagnose_pem_file(certificate, "CERTIFICATE") or diagnose_pem_file(key, "PRIVATE KEY") or "damaged"
             message = f"{files}: not a PEM certificate with its key ({reason})"
-        raise _wrong(listener, message) from None
+        raise _config_error(listener, message) from None
 
 
-def _check_clients(context: ServerContext, listener: ListenerConfig) -> None:
+def _configure_client_auth(context: ServerContext, listener: ListenerConfig) -> None:
     """Configure whether client certificates are required, may be requested, or are disabled.
 
     As in Vault, ``tls_client_ca_file`` matters only if they are required.
     """
     trusted = "" if listener.tls_disable_client_certs else listener.tls_client_ca_file
     if trusted:
-        path = _readable(listener, "tls_client_ca_file")
+        path = _readable_path(listener, "tls_client_ca_file")
         try:
             context.load_verify_locations(path)
         except ssl.SSLError:
-            reason = f" ({pem_error})" if (pem_error := pem_mistake(path)) else ""
-            raise _wrong(listener, f"tls_client_ca_file: {path} holds no PEM certificates{reason}") from None
+            reason = f" ({pem_error})" if (pem_error := diagnose_pem_file(path)) else ""
+            raise _config_error(listener, f"tls_client_ca_file: {path} holds no PEM certificates{reason}") from None
     if listener.tls_require_and_verify_client_cert:
         if not trusted:
             context.load_default_certs(ssl.Purpose.CLIENT_AUTH)
@@ -230,12 +232,12 @@ def _set_ciphers(context: ssl.SSLContext, listener: ListenerConfig) -> None:
     names = [name for name in configured if not _INSECURE.search(name)]
     if len(names) < len(configured):
         if not names:
-            raise _wrong(listener, "tls_cipher_suites: all of these are insecure and not offered")
+            raise _config_error(listener, "tls_cipher_suites: all of these are insecure and not offered")
         prefix = f"{listener.origin}: " if listener.origin else ""
         _log.warning("%stls_cipher_suites: suites with RC4 and 3DES are insecure and not offered", prefix)
     if unknown := [name for name in names if name not in _SUITES and name not in _TLS13]:
         supported = ", ".join(sorted((*_TLS13, *_SUITES)))
-        raise _wrong(listener, f"tls_cipher_suites: {unknown[0][:64]} is not one of {supported}")
+        raise _config_error(listener, f"tls_cipher_suites: {unknown[0][:64]} is not one of {supported}")
     openssl_names = [_SUITES[name] for name in names if name in _SUITES]
     if not openssl_names and listener.tls_min_version != "tls13":
         context.minimum_version = ssl.TLSVersion.TLSv1_3  # no suites for TLS 1.2 remain

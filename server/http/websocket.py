@@ -9,15 +9,15 @@ import hashlib
 from collections.abc import AsyncIterator, Mapping
 from typing import TYPE_CHECKING, Final
 
-from .answer import Stream
 from .http_request import HTTP_1_1, HttpRequest
+from .response import StreamingResponse
 
 if TYPE_CHECKING:
     from websockets.protocol import Protocol
 
-_KEY: Final = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"  # section 1.3
+_HANDSHAKE_GUID: Final = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"  # section 1.3
 _GOING_AWAY: Final = 1001  # section 7.4.1
-_LONGEST: Final = 4096  # clients are not expected to send messages
+_MAX_MESSAGE_BYTES: Final = 4096  # clients are not expected to send messages
 _PING_SECONDS: Final = 30.0  # proxies close connections that are idle for longer
 
 
@@ -38,10 +38,10 @@ def accept(request: HttpRequest) -> str:
             return ""
     except ValueError:
         return ""
-    return base64.b64encode(hashlib.sha1(key + _KEY, usedforsecurity=False).digest()).decode()
+    return base64.b64encode(hashlib.sha1(key + _HANDSHAKE_GUID, usedforsecurity=False).digest()).decode()
 
 
-class WebSocket(Stream):
+class WebSocket(StreamingResponse):
     """A response that upgrades the connection to a WebSocket, and sends each of ``pieces`` as a text message."""
 
     __slots__ = ()
@@ -53,8 +53,8 @@ class WebSocket(Stream):
         """Complete the upgrade, then send messages and keep-alive pings until the stream ends or the client
         disconnects.
         """
-        websocket = await asyncio.to_thread(_open)
-        transport, connection = self._transport(request), request.protocol
+        websocket = await asyncio.to_thread(_create_protocol)
+        transport, connection = self._require_transport(request), request.protocol
 
         def transmit() -> None:
             for data in websocket.data_to_send():
@@ -73,9 +73,9 @@ class WebSocket(Stream):
 
         connection.outbox.flush()
         self.keep_alive = True  # the head must not say that the connection closes
-        transport.write(self._head(request, ""))
+        transport.write(self._serialize_head(request, ""))
         self.keep_alive = False
-        connection.switch(receive)
+        connection.switch_protocol(receive)
         last_sent_at = connection.loop.time()
         async with contextlib.aclosing(self._pieces) as pieces:  # type: ignore[type-var]  # as in Stream
             async for piece in pieces:
@@ -90,14 +90,14 @@ class WebSocket(Stream):
                 last_sent_at = connection.loop.time()
                 transmit()
                 if connection.writing_paused:
-                    await self._drained(request, transport)
+                    await self._wait_for_drain(request, transport)
         if not transport.is_closing():
             websocket.send_close(_GOING_AWAY)
             transmit()
 
 
-def _open() -> Protocol:
+def _create_protocol() -> Protocol:
     """Create the server side of a sans-I/O WebSocket protocol."""
     from websockets.protocol import Protocol, Side  # slow to import, and few servers need it
 
-    return Protocol(Side.SERVER, max_size=_LONGEST)
+    return Protocol(Side.SERVER, max_size=_MAX_MESSAGE_BYTES)

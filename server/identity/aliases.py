@@ -11,9 +11,9 @@ from typing import Annotated, Any
 from ...framework import Engine, Field, NoParams, Params, Response, delete, list_, read, update
 from ...framework.errors import InvalidRequest, existing
 from ..requests.request import CoreRequest
-from .base import METADATA, Mounts, check_metadata
+from .base import METADATA, AliasFormatter, check_metadata
 from .directory import Directory, T
-from .entities import listing
+from .entities import list_response
 from .records import EXTERNAL, Alias, Entity, Group, new_id
 
 
@@ -61,10 +61,10 @@ class AliasRoutes(Engine):
             owner = await identity.entities.by_alias(view, p.mount_accessor, p.name)
             alias = None if owner is None else owner.alias_on(p.mount_accessor)
         if p.mount_accessor:
-            Mounts(req).require(p.mount_accessor)
+            AliasFormatter(req).require_mount(p.mount_accessor)
         if owner is None or alias is None:
             return await self._create_alias(req, p, custom_metadata or {})
-        return await self._change_alias(req, p, owner, alias, custom_metadata)
+        return await self._update_alias(req, p, owner, alias, custom_metadata)
 
     async def _create_alias(
         self, req: CoreRequest, p: AliasParams, custom_metadata: Mapping[str, str]
@@ -76,12 +76,12 @@ class AliasRoutes(Engine):
             raise InvalidRequest("invalid canonical ID")
         if old is not None and old.alias_on(p.mount_accessor) is not None:
             raise InvalidRequest("Alias already exists for requested entity and mount accessor")
-        owner = old or Entity(new_id(), await entities.free_name(view), now, now)
+        owner = old or Entity(new_id(), await entities.generate_name(view), now, now)
         alias = Alias(new_id(), p.name, p.mount_accessor, now, now, custom_metadata=custom_metadata)
-        entities.save(view, owner.holding(alias), old)
+        entities.save(view, owner.with_alias(alias), old)
         return {"canonical_id": owner.id, "id": alias.id}
 
-    async def _change_alias(
+    async def _update_alias(
         self, req: CoreRequest, p: AliasParams, owner: Entity, old: Alias, custom_metadata: Mapping[str, str] | None
     ) -> dict[str, Any] | None:
         """Update an alias, and move it to another entity if ``canonical_id`` differs. Returns None if nothing
@@ -111,8 +111,8 @@ class AliasRoutes(Engine):
             raise InvalidRequest("alias with combination of mount accessor and name already exists")
         alias = replace(alias, last_update_time=self.clock.time())
         if target.id != owner.id:
-            entities.save(view, owner.without(old.id), owner)
-        entities.save(view, target.holding(alias), target)
+            entities.save(view, owner.without_alias(old.id), owner)
+        entities.save(view, target.with_alias(alias), target)
         return {"canonical_id": target.id, "id": alias.id}
 
     @read("entity-alias/id/{id}", "alias/id/{id}", "persona/id/{id}")
@@ -120,7 +120,7 @@ class AliasRoutes(Engine):
         """Read an entity alias."""
         owner = existing(await req.tenant.identity.entities.by_alias_id(req.root, p.id))
         alias = existing(owner.alias(p.id))
-        return Mounts(req).alias(alias, owner.id) | {"namespace_id": req.tenant.namespace.id}
+        return AliasFormatter(req).format_alias(alias, owner.id) | {"namespace_id": req.tenant.namespace.id}
 
     @delete("entity-alias/id/{id}", loses="details")
     @delete("alias/id/{id}", "persona/id/{id}")
@@ -128,12 +128,12 @@ class AliasRoutes(Engine):
         """Delete an alias. The next login with its name creates a new entity."""
         entities = req.tenant.identity.entities
         if (owner := await entities.by_alias_id(req.root, p.id)) is not None:
-            entities.save(req.root, owner.without(p.id), owner)
+            entities.save(req.root, owner.without_alias(p.id), owner)
 
     @list_("entity-alias/id", "alias/id", "persona/id")
     async def list_aliases(self, req: CoreRequest, p: NoParams) -> Response:
         """List the IDs of all entity aliases, with details."""
-        return await _listed(req, req.tenant.identity.entities)
+        return await _list_aliases(req, req.tenant.identity.entities)
 
     # Group aliases
 
@@ -155,7 +155,7 @@ class AliasRoutes(Engine):
             raise InvalidRequest("missing alias name")
         if not p.mount_accessor:
             raise InvalidRequest("missing mount_accessor")
-        Mounts(req).require(p.mount_accessor)
+        AliasFormatter(req).require_mount(p.mount_accessor)
         target = owner
         if p.canonical_id:
             target = await groups.get(view, p.canonical_id)
@@ -178,7 +178,7 @@ class AliasRoutes(Engine):
         )
         if owner is not None and target is not None and owner.id != target.id:
             groups.save(view, _with_alias(owner, None, now), owner)
-        group = target or Group(new_id(), await groups.free_name(view), now, now, EXTERNAL)
+        group = target or Group(new_id(), await groups.generate_name(view), now, now, EXTERNAL)
         groups.save(view, _with_alias(group, alias, now), target)
         return {"canonical_id": group.id, "id": alias.id}
 
@@ -186,7 +186,7 @@ class AliasRoutes(Engine):
     async def read_group_alias(self, req: CoreRequest, p: AliasId) -> dict[str, Any]:
         """Read a group alias."""
         group = existing(await req.tenant.identity.groups.by_alias_id(req.root, p.id))
-        data = Mounts(req).alias(existing(group.alias), group.id)
+        data = AliasFormatter(req).format_alias(existing(group.alias), group.id)
         return data | {"custom_metadata": None, "namespace_id": req.tenant.namespace.id}
 
     @delete("group-alias/id/{id}", loses="details")
@@ -199,14 +199,14 @@ class AliasRoutes(Engine):
     @list_("group-alias/id")
     async def list_group_aliases(self, req: CoreRequest, p: NoParams) -> Response:
         """List the IDs of all group aliases, with details."""
-        return await _listed(req, req.tenant.identity.groups)
+        return await _list_aliases(req, req.tenant.identity.groups)
 
 
-async def _listed(req: CoreRequest, owners: Directory[T]) -> Response:
+async def _list_aliases(req: CoreRequest, owners: Directory[T]) -> Response:
     """Return a list response with the aliases of all entities or groups in ``owners``, sorted by ID."""
-    mounts, records = Mounts(req), owners.items(req.root)
-    info = {alias.id: mounts.listed(alias, id_) async for id_, owner in records for alias in owner.aliases}
-    return listing(dict(sorted(info.items())))
+    mounts, records = AliasFormatter(req), owners.items(req.root)
+    info = {alias.id: mounts.format_list_entry(alias, id_) async for id_, owner in records for alias in owner.aliases}
+    return list_response(dict(sorted(info.items())))
 
 
 def _with_alias(group: Group, alias: Alias | None, now: float) -> Group:

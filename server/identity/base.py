@@ -12,23 +12,23 @@ from ...framework.errors import InvalidRequest, MultipleErrors
 from ...framework.storage import ReadView
 from ...framework.wire import ANY_CASE, PAIRS
 from ..mounts.mounts import Mount
-from ..policy.policies import normalise
+from ..policy.policies import normalize_policy_names
 from ..requests.request import CoreRequest
 from .directory import Directory, T
 from .records import Alias
 
-_MAX_PAIRS, _MAX_KEY, _MAX_VALUE = 64, 128, 512
-_KEY = re.compile(r"[\x20-\x7e]*")
+_MAX_METADATA_PAIRS, _MAX_KEY_LENGTH, _MAX_VALUE_LENGTH = 64, 128, 512
+_KEY_PATTERN = re.compile(r"[\x20-\x7e]*")
 METADATA = Field("Up to 64 text pairs of your choice; shown in answers and audit logs.", PAIRS)
 
 
-class Mounts:
+class AliasFormatter:
     """A snapshot of the mounts by accessor, used to format all aliases in a response."""
 
     def __init__(self, req: CoreRequest) -> None:
         self._mounts: dict[str, Mount] = {mount.entry.accessor: mount for mount in req.tenant.router}
 
-    def describe(self, alias: Alias) -> dict[str, str]:
+    def describe_mount(self, alias: Alias) -> dict[str, str]:
         """Return the accessor, path and type of an alias's mount. The path and type are empty if the mount no longer
         exists.
         """
@@ -39,19 +39,19 @@ class Mounts:
             "mount_type": "" if mount is None else mount.entry.type,
         }
 
-    def brief(self, alias: Alias) -> dict[str, str]:
+    def format_summary(self, alias: Alias) -> dict[str, str]:
         """Format an alias for a list of entities or groups."""
-        return {"id": alias.id, "name": alias.name, **self.describe(alias)}
+        return {"id": alias.id, "name": alias.name, **self.describe_mount(alias)}
 
-    def require(self, accessor: str) -> None:
+    def require_mount(self, accessor: str) -> None:
         """Raise InvalidRequest if no mount has this accessor."""
         if accessor not in self._mounts:
             raise InvalidRequest(f'invalid mount accessor "{accessor[:128]}"')
 
-    def alias(self, alias: Alias, owner_id: str) -> dict[str, Any]:
+    def format_alias(self, alias: Alias, owner_id: str) -> dict[str, Any]:
         """Format an alias for a read response. ``owner_id`` is the ID of its entity or group."""
         return {
-            **self.describe(alias),
+            **self.describe_mount(alias),
             "canonical_id": owner_id,
             "creation_time": rfc3339(alias.creation_time),
             "custom_metadata": alias.custom_metadata,
@@ -63,9 +63,9 @@ class Mounts:
             "name": alias.name,
         }
 
-    def listed(self, alias: Alias, owner_id: str) -> dict[str, Any]:
+    def format_list_entry(self, alias: Alias, owner_id: str) -> dict[str, Any]:
         """Format an alias for a list of aliases."""
-        data = self.alias(alias, owner_id)
+        data = self.format_alias(alias, owner_id)
         for name in ("creation_time", "id", "last_update_time", "merged_from_canonical_ids"):
             del data[name]
         return data | {"custom_metadata": alias.custom_metadata or None}
@@ -75,29 +75,31 @@ def check_metadata(pairs: Mapping[str, str], label: str) -> Mapping[str, str]:
     """Return ``pairs``, or raise InvalidRequest if they exceed Vault's metadata limits. ``label`` names the field in
     errors.
     """
-    if len(pairs) > _MAX_PAIRS:
-        raise MultipleErrors(f"invalid {label}: metadata cannot contain more than {_MAX_PAIRS} key/value pairs")
+    if len(pairs) > _MAX_METADATA_PAIRS:
+        raise MultipleErrors(
+            f"invalid {label}: metadata cannot contain more than {_MAX_METADATA_PAIRS} key/value pairs"
+        )
     for key, value in pairs.items():
         if not key:
             problem = "key cannot be blank"
-        elif not _KEY.fullmatch(key):
+        elif not _KEY_PATTERN.fullmatch(key):
             problem = "key contains invalid characters"
-        elif len(key) > _MAX_KEY:
-            problem = f"key is too long (limit: {_MAX_KEY} characters)"
-        elif len(value) > _MAX_VALUE:
-            problem = f"value is too long (limit: {_MAX_VALUE} characters)"
+        elif len(key) > _MAX_KEY_LENGTH:
+            problem = f"key is too long (limit: {_MAX_KEY_LENGTH} characters)"
+        elif len(value) > _MAX_VALUE_LENGTH:
+            problem = f"value is too long (limit: {_MAX_VALUE_LENGTH} characters)"
         else:
             continue
-        raise MultipleErrors(f'invalid {label}: failed to load metadata pair "{key[:_MAX_KEY]}": {problem}')
+        raise MultipleErrors(f'invalid {label}: failed to load metadata pair "{key[:_MAX_KEY_LENGTH]}": {problem}')
     return pairs
 
 
-def given_policies(names: Iterable[str]) -> dict[str, tuple[str, ...]]:
+def policy_fields(names: Iterable[str]) -> dict[str, tuple[str, ...]]:
     """Return the policy fields of an entity or group record for these policy names.
 
     Raises InvalidRequest for the root policy, which cannot be assigned through identity.
     """
-    policies = normalise(names, default=False)
+    policies = normalize_policy_names(names, default=False)
     if "root" in policies:
         raise InvalidRequest("policies cannot contain root")
     written = tuple(sorted({name.strip() for name in names} - {""}))
@@ -116,7 +118,7 @@ class EntityOrGroupParams(Protocol):
     def given(self) -> Collection[str]: ...
 
 
-async def to_change(
+async def find_update_target(
     req: CoreRequest, directory: Directory[T], p: EntityOrGroupParams, not_found_message: str
 ) -> T | None:
     """Return the entity or group that a write request identifies by ID or name, or None if the request creates one.
@@ -138,14 +140,14 @@ async def to_change(
     return by_id or by_name
 
 
-def given_fields(p: EntityOrGroupParams, kind: str) -> dict[str, Any]:
+def requested_fields(p: EntityOrGroupParams, kind: str) -> dict[str, Any]:
     """Return the record fields that a request sets on an entity or group. Raises InvalidRequest for invalid metadata or
     policies.
     """
     fields: dict[str, Any] = {"name": p.name} if p.name else {}
     if "metadata" in p.given:
         fields["metadata"] = check_metadata(p.metadata, f"{kind} metadata")
-    return fields | (given_policies(p.policies) if "policies" in p.given else {})
+    return fields | (policy_fields(p.policies) if "policies" in p.given else {})
 
 
 class IdOrName(Params):

@@ -11,14 +11,14 @@ from typing import TypeVar
 
 import orjson
 
+from ...framework.cooperative_yield import CooperativeYield
 from ...framework.folder import Folder
-from ...framework.slices import Slices
 from ...framework.storage import ReadView, View
-from ...storage.store import ATTEMPTS, Store, Transaction
+from ...storage.store import MAX_ATTEMPTS, Store, Transaction
 from .records import Entity, Group, name_key
 
 T = TypeVar("T", bound=Entity | Group)
-_STEP = 100  # members or grant records that are removed per transaction
+_BATCH_SIZE = 100  # members or grant records that are removed per transaction
 
 
 class Directory(Folder[T]):
@@ -39,21 +39,21 @@ class Directory(Folder[T]):
         return await (self.by_name(view, name) if name else self.get(view, id_))
 
     async def by_name(self, view: ReadView, name: str) -> T | None:
-        return await self._follow(view, self._names + name_key(name))
+        return await self._get_by_index(view, self._names + name_key(name))
 
     async def by_alias(self, view: ReadView, accessor: str, name: str) -> T | None:
         """Return the record that has the alias ``name`` on the mount with this accessor, or None."""
-        return await self._follow(view, f"{self._alias_names}{accessor}/{name_key(name)}")
+        return await self._get_by_index(view, f"{self._alias_names}{accessor}/{name_key(name)}")
 
     async def by_alias_id(self, view: ReadView, id_: str) -> T | None:
-        return await self._follow(view, self._aliases + id_)
+        return await self._get_by_index(view, self._aliases + id_)
 
-    async def _follow(self, view: ReadView, index_key: str) -> T | None:
+    async def _get_by_index(self, view: ReadView, index_key: str) -> T | None:
         """Return the record whose ID is stored under ``index_key``, or None."""
         raw = await view.get(index_key)
         return None if raw is None else await self.get(view, raw.decode())
 
-    async def free_name(self, view: ReadView) -> str:
+    async def generate_name(self, view: ReadView) -> str:
         """Generate a random name that is not in use."""
         while True:
             name = f"{self.kind}_{secrets.token_hex(4)}"
@@ -63,7 +63,7 @@ class Directory(Folder[T]):
     def save(self, view: View, new: T, old: T | None = None) -> None:
         """Store an entity or group and update its index entries. ``old`` is the previous version."""
         self.put(view, new.id, new)
-        before, after = set() if old is None else self._pointers(old), self._pointers(new)
+        before, after = set() if old is None else self._index_keys(old), self._index_keys(new)
         for index_key in before - after:
             view.delete(index_key)
         for index_key in after - before:
@@ -72,7 +72,7 @@ class Directory(Folder[T]):
     def remove(self, view: View, record: T) -> None:
         """Delete an entity or group and its index entries."""
         self.delete(view, record.id)
-        for index_key in self._pointers(record):
+        for index_key in self._index_keys(record):
             view.delete(index_key)
 
     async def with_grants(self, view: ReadView, mount: str) -> AsyncIterator[T]:
@@ -88,7 +88,7 @@ class Directory(Folder[T]):
         prefix = f"{self._grants}{mount}/"
 
         async def delete_batch(txn: Transaction) -> bool:
-            ids = await txn.list(prefix, limit=_STEP)
+            ids = await txn.list(prefix, limit=_BATCH_SIZE)
             for id_ in ids:
                 if (record := await self.get(txn, id_)) is not None:
                     remaining = tuple(grant for grant in record.grants if grant.mount != mount)
@@ -99,7 +99,7 @@ class Directory(Folder[T]):
         while await store.run(delete_batch):
             pass
 
-    def _pointers(self, record: T) -> set[str]:
+    def _index_keys(self, record: T) -> set[str]:
         """Return the keys of all index entries that point to a record."""
         keys = {self._names + name_key(record.name), *(self._merged + id_ for id_ in record.merged)}
         keys |= {f"{self._grants}{grant.mount}/{record.id}" for grant in record.grants}
@@ -115,7 +115,7 @@ class GroupStore(Directory[Group]):
         super().__init__(prefix, "group", "group-alias", Group)
         self._groups_of, self._members = f"{prefix}entity-groups/", f"{prefix}group-member/"
 
-    async def of_entity(self, view: ReadView, entity_id: str) -> list[str]:
+    async def direct_group_ids(self, view: ReadView, entity_id: str) -> list[str]:
         """Return the IDs of the groups of which an entity is a direct member."""
         raw = await view.get(self._groups_of + entity_id)
         ids: list[str] = [] if raw is None else orjson.loads(raw)
@@ -125,21 +125,21 @@ class GroupStore(Directory[Group]):
         """Return the IDs of the entities that are direct members of a group."""
         return list(await view.list(f"{self._members}{group_id}/"))
 
-    async def join(self, view: View, group_id: str, entity_id: str) -> None:
-        ids = await self.of_entity(view, entity_id)
+    async def add_member(self, view: View, group_id: str, entity_id: str) -> None:
+        ids = await self.direct_group_ids(view, entity_id)
         if group_id not in ids:
             view.put(self._groups_of + entity_id, orjson.dumps(sorted([*ids, group_id])))
             view.put(f"{self._members}{group_id}/{entity_id}", b"")
 
-    async def leave(self, view: View, group_id: str, entity_id: str) -> None:
-        remaining = [id_ for id_ in await self.of_entity(view, entity_id) if id_ != group_id]
+    async def retire(self, view: View, group_id: str, entity_id: str) -> None:
+        remaining = [id_ for id_ in await self.direct_group_ids(view, entity_id) if id_ != group_id]
         if remaining:
             view.put(self._groups_of + entity_id, orjson.dumps(remaining))
         else:
             view.delete(self._groups_of + entity_id)
         view.delete(f"{self._members}{group_id}/{entity_id}")
 
-    async def end_memberships(self, store: Store, accessor: str) -> None:
+    async def remove_mount_memberships(self, store: Store, accessor: str) -> None:
         """Remove all members from the external groups of a deleted mount, in transactions of limited size."""
         prefix = f"{self._alias_names}{accessor}/"
 
@@ -148,25 +148,25 @@ class GroupStore(Directory[Group]):
             if raw_id is None:  # the group has a new alias
                 return False
             group_id = raw_id.decode()
-            members = await txn.list(f"{self._members}{group_id}/", limit=_STEP)
+            members = await txn.list(f"{self._members}{group_id}/", limit=_BATCH_SIZE)
             for id_ in members:
-                await self.leave(txn, group_id, id_)
+                await self.retire(txn, group_id, id_)
             return bool(members)
 
         for name in await store.list(prefix):
-            while await store.run(remove_batch, ATTEMPTS, name):
+            while await store.run(remove_batch, MAX_ATTEMPTS, name):
                 pass
 
-    async def fill(self, view: View, group_id: str, entity_ids: set[str]) -> None:
+    async def set_members(self, view: View, group_id: str, entity_ids: set[str]) -> None:
         """Replace the members of a group. All of ``entity_ids`` must exist."""
-        current_ids, yielder = set(await self.members(view, group_id)), Slices()
+        current_ids, yielder = set(await self.members(view, group_id)), CooperativeYield()
         for id_ in sorted(current_ids ^ entity_ids):
-            await yielder.next()
-            await (self.join if id_ in entity_ids else self.leave)(view, group_id, id_)
+            await yielder.maybe_yield()
+            await (self.add_member if id_ in entity_ids else self.retire)(view, group_id, id_)
 
-    async def dissolve(self, view: View, group: Group) -> None:
+    async def delete_group(self, view: View, group: Group) -> None:
         """Delete a group, and remove it from its members, member groups and parent groups."""
-        await self.fill(view, group.id, set())
+        await self.set_members(view, group.id, set())
         for id_ in group.member_groups:
             if (child := await self.get(view, id_)) is not None:
                 self.save(view, replace(child, parents=_without(child.parents, group.id)), child)
@@ -175,7 +175,7 @@ class GroupStore(Directory[Group]):
                 self.save(view, replace(parent, member_groups=_without(parent.member_groups, group.id)), parent)
         self.remove(view, group)
 
-    async def nest(self, view: View, group: Group, member_groups: tuple[str, ...]) -> Group:
+    async def set_member_groups(self, view: View, group: Group, member_groups: tuple[str, ...]) -> Group:
         """Update the ``parents`` of added and removed member groups, and return ``group`` with its new member groups.
 
         The caller must save the result. The member groups must exist, and must not contain ``group`` themselves.

@@ -10,8 +10,8 @@ from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, existing
 from ...framework.wire import ANY_CASE
 from ..requests.request import CoreRequest
-from .base import METADATA, IdOrName, LookupParams, Mounts, given_fields, look_up, to_change
-from .records import Entity, new_id, shown_policies
+from .base import METADATA, AliasFormatter, IdOrName, LookupParams, find_update_target, look_up, requested_fields
+from .records import Entity, display_policies, new_id
 
 
 class EntityParams(Params):
@@ -36,9 +36,9 @@ class EntityRoutes(Engine):
     async def write_entity(self, req: CoreRequest, p: EntityParams) -> dict[str, Any] | Response:
         """Create an entity, or update the one with the given ID or name. Omitted parameters keep their values."""
         entities, view, now = req.tenant.identity.entities, req.root, self.clock.time()
-        old = await to_change(req, entities, p, "entity not found from id")
-        entity = old or Entity(new_id(), p.name or await entities.free_name(view), now, now)
-        entity = replace(entity, **given_fields(p, "entity"), last_update_time=now)
+        old = await find_update_target(req, entities, p, "entity not found from id")
+        entity = old or Entity(new_id(), p.name or await entities.generate_name(view), now, now)
+        entity = replace(entity, **requested_fields(p, "entity"), last_update_time=now)
         if "disabled" in p.given:
             entity = replace(entity, disabled=p.disabled)
         entities.save(view, entity, old)
@@ -54,7 +54,7 @@ class EntityRoutes(Engine):
     @read("entity/id/{id}", "entity/name/{name:some}")
     async def read_entity(self, req: CoreRequest, p: IdOrName) -> dict[str, Any]:
         """Read an entity, including its aliases and groups."""
-        return await shown(req, await req.tenant.identity.entities.find(req.root, p.id, p.name))
+        return await format_entity(req, await req.tenant.identity.entities.find(req.root, p.id, p.name))
 
     @delete("entity/id/{id}", "entity/name/{name:some}", loses="details")
     async def delete_entity(self, req: CoreRequest, p: IdOrName) -> None:
@@ -75,13 +75,13 @@ class EntityRoutes(Engine):
     @list_("entity/id")
     async def list_entities(self, req: CoreRequest, p: NoParams) -> Response:
         """List the IDs of all entities, with their names and aliases."""
-        mounts = Mounts(req)
+        mounts = AliasFormatter(req)
         info: dict[str, Any] = {}
         async for _, entity in req.tenant.identity.entities.items(req.root):
             info[entity.id] = {"name": entity.name}
             if entity.aliases:
-                info[entity.id]["aliases"] = [mounts.brief(alias) for alias in entity.aliases]
-        return listing(info)
+                info[entity.id]["aliases"] = [mounts.format_summary(alias) for alias in entity.aliases]
+        return list_response(info)
 
     @list_("entity/name")
     async def list_entity_names(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
@@ -92,22 +92,22 @@ class EntityRoutes(Engine):
     async def lookup_entity(self, req: CoreRequest, p: LookupParams) -> dict[str, Any] | None:
         """Look up an entity by ID, name or alias."""
         entity = await look_up(req.tenant.identity.entities, req.root, p)
-        return None if entity is None else await shown(req, entity)
+        return None if entity is None else await format_entity(req, entity)
 
 
-def listing(info: dict[str, Any]) -> Response:
+def list_response(info: dict[str, Any]) -> Response:
     """Return a list response with ``keys`` and ``key_info``. Raises NotFound if ``info`` is empty."""
     return Response(data={"keys": list(existing(info)), "key_info": info})
 
 
-async def shown(req: CoreRequest, entity: Entity | None) -> dict[str, Any]:
+async def format_entity(req: CoreRequest, entity: Entity | None) -> dict[str, Any]:
     """Format an entity for a read response. Raises NotFound if ``entity`` is None."""
     entity = existing(entity)
-    mounts = Mounts(req)
+    mounts = AliasFormatter(req)
     profile = existing(await req.tenant.identity.profile(req.root, entity.id))
     direct, inherited = ([group.id for group in groups] for groups in (profile.direct, profile.inherited))
     return {
-        "aliases": [mounts.alias(alias, entity.id) for alias in entity.aliases],
+        "aliases": [mounts.format_alias(alias, entity.id) for alias in entity.aliases],
         "creation_time": rfc3339(entity.creation_time),
         "direct_group_ids": direct,
         "disabled": entity.disabled,
@@ -119,5 +119,5 @@ async def shown(req: CoreRequest, entity: Entity | None) -> dict[str, Any]:
         "metadata": entity.metadata or None,
         "name": entity.name,
         "namespace_id": req.tenant.namespace.id,
-        "policies": shown_policies(entity),
+        "policies": display_policies(entity),
     }

@@ -10,9 +10,9 @@ from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, MultipleErrors, existing
 from ...framework.wire import ANY_CASE
 from ..requests.request import CoreRequest
-from .base import METADATA, IdOrName, LookupParams, Mounts, given_fields, look_up, to_change
-from .entities import listing
-from .records import EXTERNAL, INTERNAL, Group, new_id, shown_policies
+from .base import METADATA, AliasFormatter, IdOrName, LookupParams, find_update_target, look_up, requested_fields
+from .entities import list_response
+from .records import EXTERNAL, INTERNAL, Group, display_policies, new_id
 
 
 class GroupParams(Params):
@@ -34,33 +34,35 @@ class GroupRoutes(Engine):
     async def write_group(self, req: CoreRequest, p: GroupParams) -> dict[str, Any] | None:
         """Create a group, or update the one with the given ID or name. Omitted parameters keep their values."""
         groups, view, now = req.tenant.identity.groups, req.root, self.clock.time()
-        old = await to_change(req, groups, p, "invalid group ID")
-        kind = _kind(p, old)
-        group = old or Group(new_id(), p.name or await groups.free_name(view), now, now, kind)
-        group = replace(group, **given_fields(p, "group"), last_update_time=now, modify_index=group.modify_index + 1)
+        old = await find_update_target(req, groups, p, "invalid group ID")
+        kind = _group_type(p, old)
+        group = old or Group(new_id(), p.name or await groups.generate_name(view), now, now, kind)
+        group = replace(
+            group, **requested_fields(p, "group"), last_update_time=now, modify_index=group.modify_index + 1
+        )
         if "member_group_ids" in p.given:
-            group = await _nest(req, group, tuple(sorted(set(p.member_group_ids))))
+            group = await _set_member_groups(req, group, tuple(sorted(set(p.member_group_ids))))
         if "member_entity_ids" in p.given and kind == INTERNAL:  # logins determine the members of external groups
-            await _fill(req, group, set(p.member_entity_ids))
+            await _set_member_entities(req, group, set(p.member_entity_ids))
         groups.save(view, group, old)
         return None if old is not None else {"id": group.id, "name": group.name}
 
     @read("group/id/{id}", "group/name/{name:some}")
     async def read_group(self, req: CoreRequest, p: IdOrName) -> dict[str, Any]:
         """Read a group, including its members."""
-        return await shown(req, await req.tenant.identity.groups.find(req.root, p.id, p.name))
+        return await format_group(req, await req.tenant.identity.groups.find(req.root, p.id, p.name))
 
     @delete("group/id/{id}", "group/name/{name:some}", loses="details")
     async def delete_group(self, req: CoreRequest, p: IdOrName) -> None:
         """Delete a group. Its members lose its policies immediately."""
         groups = req.tenant.identity.groups
         if (group := await groups.find(req.root, p.id, p.name)) is not None:
-            await groups.dissolve(req.root, group)
+            await groups.delete_group(req.root, group)
 
     @list_("group/id")
     async def list_groups(self, req: CoreRequest, p: NoParams) -> Response:
         """List the IDs of all groups, with their names, aliases and member counts."""
-        groups, mounts = req.tenant.identity.groups, Mounts(req)
+        groups, mounts = req.tenant.identity.groups, AliasFormatter(req)
         info: dict[str, Any] = {}
         async for _, group in groups.items(req.root):
             info[group.id] = {
@@ -69,8 +71,8 @@ class GroupRoutes(Engine):
                 "num_parent_groups": len(group.parents),
             }
             if group.alias is not None:
-                info[group.id]["alias"] = mounts.brief(group.alias)
-        return listing(info)
+                info[group.id]["alias"] = mounts.format_summary(group.alias)
+        return list_response(info)
 
     @list_("group/name")
     async def list_group_names(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
@@ -81,10 +83,10 @@ class GroupRoutes(Engine):
     async def lookup_group(self, req: CoreRequest, p: LookupParams) -> dict[str, Any] | None:
         """Look up a group by ID, name or alias."""
         group = await look_up(req.tenant.identity.groups, req.root, p)
-        return None if group is None else await shown(req, group)
+        return None if group is None else await format_group(req, group)
 
 
-def _kind(p: GroupParams, old: Group | None) -> str:
+def _group_type(p: GroupParams, old: Group | None) -> str:
     """Return the group type, ``internal`` or ``external``. Raises InvalidRequest if the type is invalid, would change,
     or conflicts with other parameters.
     """
@@ -100,16 +102,16 @@ def _kind(p: GroupParams, old: Group | None) -> str:
     return kind
 
 
-async def _fill(req: CoreRequest, group: Group, entity_ids: set[str]) -> None:
+async def _set_member_entities(req: CoreRequest, group: Group, entity_ids: set[str]) -> None:
     """Replace the member entities of a group. Raises InvalidRequest if a new member does not exist."""
     identity, view = req.tenant.identity, req.root
     for id_ in sorted(entity_ids.difference(await identity.groups.members(view, group.id))):
         if await identity.entities.get(view, id_) is None:
             raise MultipleErrors(f'invalid entity ID "{id_[:64]}"')
-    await identity.groups.fill(view, group.id, entity_ids)
+    await identity.groups.set_members(view, group.id, entity_ids)
 
 
-async def _nest(req: CoreRequest, group: Group, member_groups: tuple[str, ...]) -> Group:
+async def _set_member_groups(req: CoreRequest, group: Group, member_groups: tuple[str, ...]) -> Group:
     """Replace the member groups of a group. Raises InvalidRequest if one does not exist or would create a cycle."""
     groups, view = req.tenant.identity.groups, req.root
     ancestors = await groups.with_parents(view, group.parents)
@@ -120,15 +122,15 @@ async def _nest(req: CoreRequest, group: Group, member_groups: tuple[str, ...]) 
             raise MultipleErrors(f'invalid member group ID "{id_[:64]}"')
         if id_ in ancestors:
             raise InvalidRequest(f'cyclic relationship detected for member group ID "{id_}"')
-    return await groups.nest(view, group, member_groups)
+    return await groups.set_member_groups(view, group, member_groups)
 
 
-async def shown(req: CoreRequest, group: Group | None) -> dict[str, Any]:
+async def format_group(req: CoreRequest, group: Group | None) -> dict[str, Any]:
     """Format a group for a read response. Raises NotFound if ``group`` is None."""
     group = existing(group)
     alias: dict[str, Any] = {}
     if group.alias is not None:
-        alias = Mounts(req).alias(group.alias, group.id)
+        alias = AliasFormatter(req).format_alias(group.alias, group.id)
         del alias["custom_metadata"], alias["local"]
     return {
         "alias": alias,
@@ -142,6 +144,6 @@ async def shown(req: CoreRequest, group: Group | None) -> dict[str, Any]:
         "name": group.name,
         "namespace_id": req.tenant.namespace.id,
         "parent_group_ids": group.parents or None,
-        "policies": shown_policies(group) or None,
+        "policies": display_policies(group) or None,
         "type": group.type,
     }

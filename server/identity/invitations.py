@@ -22,8 +22,8 @@ from .records import Invitation
 from .sessions import EntityId, password_logins
 
 _LIFETIME_SECONDS: Final = 7 * 86_400
-_ENTITY_ID_LENGTH: Final = 128  # migrated entities may have IDs that are not UUIDs
-_INVALID: Final = "this invitation is not valid: it was used or withdrawn, or has expired"
+_MAX_ENTITY_ID_LENGTH: Final = 128  # migrated entities may have IDs that are not UUIDs
+_INVALID_MESSAGE: Final = "this invitation is not valid: it was used or withdrawn, or has expired"
 
 
 class InvitationParams(Params):
@@ -38,13 +38,13 @@ class InvitationRoutes(Engine):
     @update("invitation/lookup", auth=False, writes=False)
     async def lookup_invitation(self, req: CoreRequest, p: InvitationParams) -> dict[str, Any]:
         """Read the account to which an invitation belongs, without consuming the invitation."""
-        _, invitation, mount = await _pending(req, p.token)
-        return _account(req, invitation, mount)
+        _, invitation, mount = await _validate_invitation(req, p.token)
+        return _format_account(req, invitation, mount)
 
     @update("invitation/accept", auth=False)
     async def accept_invitation(self, req: CoreRequest, p: AcceptParams) -> dict[str, Any]:
         """Set the password of an invited user. This issues no token: the user logs in as usual afterwards."""
-        entity_id, invitation, mount = await _pending(req, p.token)
+        entity_id, invitation, mount = await _validate_invitation(req, p.token)
         path, storage = f"users/{invitation.username}/change-password", PrefixView(req.root, mount.prefix)
         # The sessions were revoked when the invitation was created.
         data = {"password": invitation.password, "new_password": p.password, "keep_sessions": True}
@@ -55,7 +55,7 @@ class InvitationRoutes(Engine):
                 "this invitation cannot be used: the account has changed since, or may not log in from your address"
             ) from None
         req.tenant.identity.invitations.delete(req.root, entity_id)
-        return _account(req, invitation, mount)
+        return _format_account(req, invitation, mount)
 
     @delete("entity/id/{id}/invitation", loses="details")
     async def withdraw_invitation(self, req: CoreRequest, p: EntityId) -> None:
@@ -74,24 +74,24 @@ def invite(req: CoreRequest, entity_id: str, mount: Mount, username: str, passwo
     return {"expire_time": rfc3339(expire_time), "token": token}
 
 
-async def _pending(req: CoreRequest, token: str) -> tuple[str, Invitation, Mount]:
+async def _validate_invitation(req: CoreRequest, token: str) -> tuple[str, Invitation, Mount]:
     """Return the entity ID, the invitation and the auth mount for a token. Raises InvalidRequest if the token is
     invalid or has expired.
     """
     identity, entity_id = req.tenant.identity, token.rpartition(".")[0]
-    well_formed = token.isascii() and entity_id.replace("-", "").isalnum() and len(entity_id) <= _ENTITY_ID_LENGTH
+    well_formed = token.isascii() and entity_id.replace("-", "").isalnum() and len(entity_id) <= _MAX_ENTITY_ID_LENGTH
     invitation = await identity.invitations.get(req.root, entity_id) if well_formed else None
     if invitation is None or not hmac.compare_digest(invitation.token_hash, _hash(token)):
-        raise InvalidRequest(_INVALID)
+        raise InvalidRequest(_INVALID_MESSAGE)
     entity = await identity.entities.get(req.root, entity_id)
     if entity is not None and not entity.disabled and req.tenant.clock.time() < invitation.expire_time:
         for mount, alias in password_logins(req, entity):
             if (alias.mount_accessor, alias.name.lower()) == (invitation.mount_accessor, invitation.username):
                 return entity_id, invitation, mount
-    raise InvalidRequest(_INVALID)
+    raise InvalidRequest(_INVALID_MESSAGE)
 
 
-def _account(req: CoreRequest, invitation: Invitation, mount: Mount) -> dict[str, Any]:
+def _format_account(req: CoreRequest, invitation: Invitation, mount: Mount) -> dict[str, Any]:
     return {
         "expire_time": rfc3339(invitation.expire_time),
         "mount": mount.entry.path,

@@ -5,13 +5,13 @@ from __future__ import annotations
 from typing import Any, Final
 
 from ...framework import Engine, update
-from ..requests.further import FurtherRequests
 from ..requests.request import CoreRequest
+from ..requests.subrequests import Subrequests
 from .mfa.status import enrollable_at_login
 from .records import Entity
 from .sessions import EntityId, entity_by_id, other_sessions, revoke_as_caller
 
-_TOTP: Final = "identity/mfa/method/totp"
+_TOTP_PATH: Final = "identity/mfa/method/totp"
 
 
 class LostPhoneRoutes(Engine):
@@ -22,21 +22,23 @@ class LostPhoneRoutes(Engine):
         If a login enforcement requires a code even from users without a key, the response contains a new key. The
         caller must also be allowed to use admin-destroy, admin-generate for a new key, and auth/token/revoke-accessor.
         """
-        entity, subrequests = await entity_by_id(req, p.id), FurtherRequests(req)
+        entity, subrequests = await entity_by_id(req, p.id), Subrequests(req)
         methods = [
             method.id
-            for _, store in req.tenant.namespaces.mfa.above(req.tenant.namespace)
+            for _, store in req.tenant.namespaces.mfa.ancestor_stores(req.tenant.namespace)
             async for _, method in store.methods.items(req.root)
             if method.kind == "totp"
         ]
         sessions = await other_sessions(req, entity)
         await revoke_as_caller(req, sessions)
         for method_id in methods:
-            await subrequests.ask("update", f"{_TOTP}/admin-destroy", {"method_id": method_id, "entity_id": entity.id})
+            await subrequests.ask(
+                "update", f"{_TOTP_PATH}/admin-destroy", {"method_id": method_id, "entity_id": entity.id}
+            )
         new_keys = []
         for method_id in await _required_methods(req, entity, set(methods)):
             data = {"method_id": method_id, "entity_id": entity.id}
-            new_keys.append((await subrequests.ask("update", f"{_TOTP}/admin-generate", data)).data)
+            new_keys.append((await subrequests.ask("update", f"{_TOTP_PATH}/admin-generate", data)).data)
         return {"new_keys": new_keys, "revoked_sessions": len(sessions)}
 
 
@@ -47,7 +49,9 @@ async def _required_methods(req: CoreRequest, entity: Entity, totp_methods: set[
     required, can_enroll = list[str](), True
     for mount in [mount for mount in tenant.router if entity.alias_on(mount.entry.accessor)]:
         enrollable = await enrollable_at_login(tenant, req.root, mount, profile)
-        for enforcement in await tenant.namespaces.mfa.needed(req.root, tenant.namespace, mount, profile):
+        for enforcement in await tenant.namespaces.mfa.required_enforcements(
+            req.root, tenant.namespace, mount, profile
+        ):
             methods = enforcement.mfa_method_ids
             can_enroll = can_enroll and not enrollable.keys().isdisjoint(methods)
             if totp_methods.issuperset(methods) and set(required).isdisjoint(methods):

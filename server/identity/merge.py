@@ -10,7 +10,7 @@ from typing import Annotated, Any
 from ...framework import Engine, Field, Params, Response, update
 from ...framework.errors import InvalidRequest, MultipleErrors
 from ..requests.request import CoreRequest
-from .base import Mounts
+from .base import AliasFormatter
 from .records import Alias, Entity
 
 
@@ -54,13 +54,15 @@ class MergeRoutes(Engine):
                     f"mount accessor {accessor} found in multiple fromEntities, merge should be done with one "
                     "fromEntity at a time"
                 )
-        conflicts = _clashes(target, sources)
+        conflicts = _find_conflicts(target, sources)
         if conflicts and not p.conflicting_alias_ids_to_keep:
-            return _refusal(req, target, conflicts)
+            return _conflict_response(req, target, conflicts)
         if conflicts and len(sources) > 1:
             raise InvalidRequest("to choose between aliases, merge one entity at a time")
         keep_ids = frozenset(p.conflicting_alias_ids_to_keep)
-        drop_ids = {_loser(target_alias, source_alias, keep_ids).id for target_alias, _, source_alias in conflicts}
+        drop_ids = {
+            _alias_to_drop(target_alias, source_alias, keep_ids).id for target_alias, _, source_alias in conflicts
+        }
         merged = replace(target, aliases=tuple(alias for alias in target.aliases if alias.id not in drop_ids))
         identity.entities.save(view, merged, target)
         for source in sources:
@@ -68,11 +70,11 @@ class MergeRoutes(Engine):
         return None
 
 
-Clash = tuple[Alias, Entity, Alias]
+AliasConflict = tuple[Alias, Entity, Alias]
 """An alias of the target entity, a source entity, and the source's alias on the same mount."""
 
 
-def _clashes(target: Entity, sources: Iterable[Entity]) -> list[Clash]:
+def _find_conflicts(target: Entity, sources: Iterable[Entity]) -> list[AliasConflict]:
     """Return the pairs of aliases that the target and a source entity have on the same mount."""
     by_mount = {alias.mount_accessor: alias for alias in target.aliases}
     return [
@@ -83,7 +85,7 @@ def _clashes(target: Entity, sources: Iterable[Entity]) -> list[Clash]:
     ]
 
 
-def _loser(target_alias: Alias, source_alias: Alias, keep_ids: frozenset[str]) -> Alias:
+def _alias_to_drop(target_alias: Alias, source_alias: Alias, keep_ids: frozenset[str]) -> Alias:
     """Return the conflicting alias that is not in ``keep_ids``. Raises InvalidRequest unless exactly one of the two is
     kept.
     """
@@ -97,9 +99,9 @@ def _loser(target_alias: Alias, source_alias: Alias, keep_ids: frozenset[str]) -
     return source_alias if target_alias.id in keep_ids else target_alias
 
 
-def _refusal(req: CoreRequest, target: Entity, conflicts: list[Clash]) -> Response:
+def _conflict_response(req: CoreRequest, target: Entity, conflicts: list[AliasConflict]) -> Response:
     """Build the 400 response that lists the conflicting aliases."""
-    mounts = Mounts(req)
+    mounts = AliasFormatter(req)
     lines = [
         "toEntity and at least one fromEntity have aliases with the same mount accessor, repeat the merge request "
         "specifying exactly one fromEntity, clashes: "
@@ -111,7 +113,7 @@ def _refusal(req: CoreRequest, target: Entity, conflicts: list[Clash]) -> Respon
             f"conflicting toEntity alias ID: {target_alias.id}, conflicting fromEntity alias ID: {source_alias.id}"
         )
         for alias, entity in ((target_alias, target), (source_alias, source)):
-            mount = mounts.describe(alias)
+            mount = mounts.describe_mount(alias)
             details[alias.id] = {"alias": alias.name, "entity": entity.name, "entity_id": entity.id,
                               "mount": mount["mount_type"], "mount_path": mount["mount_path"]}  # fmt: skip
     error = MultipleErrors(*lines)

@@ -14,6 +14,7 @@ from functools import partial
 from typing import Any, Final
 
 from ...framework import Response, update
+from ...framework.cooperative_yield import CooperativeYield
 from ...framework.errors import (
     CaveauError,
     InvalidRequest,
@@ -23,10 +24,9 @@ from ...framework.errors import (
     UnsupportedPath,
     existing,
 )
-from ...framework.secret_keeper import nothing
-from ...framework.slices import Slices
-from ..requests.further import FurtherRequests, transactional
+from ...framework.kv_backend import noop_handler
 from ..requests.request import CoreRequest
+from ..requests.subrequests import Subrequests, transactional
 from ..tokens.entry import TokenEntry
 from .oidc.assignments import AssignmentRoutes
 from .records import Entity
@@ -44,7 +44,7 @@ _MAX_SECRETS: Final = 1000
 _MAX_LEASES: Final = 1000  # The response waits for at most this many leases to be revoked.
 _LEASE_WAIT_SECONDS: Final = 20.0  # well below the timeout of clients
 _CONCURRENT_REVOCATIONS: Final = 8
-_STILL_PENDING: Final = "its revocation has not finished yet, and continues in the background"
+_PENDING_REASON: Final = "its revocation has not finished yet, and continues in the background"
 
 Remaining = list[dict[str, str]]
 """The items that were not revoked, each with a ``kind``, a ``name`` (empty if the caller may not see it) and a
@@ -59,20 +59,20 @@ class OffboardingRoutes(AssignmentRoutes):
         The response lists what could not be revoked, and the secrets that the entity could read. The caller must also
         be allowed to delete the entity, and to use auth/token/revoke-accessor.
         """
-        entity, subrequests = await entity_by_id(req, p.id), FurtherRequests(req)
+        entity, subrequests = await entity_by_id(req, p.id), Subrequests(req)
         entity_path = f"identity/entity/id/{entity.id}"
         tokens = await tokens_of(req, entity)
         lineage = await caller_lineage(req)
         if req.caller.entity_id in (entity.id, *entity.merged) or any(token.key in lineage for token in tokens):
             raise InvalidRequest("you cannot offboard yourself, or the entity whose token has created yours")
-        await subrequests.ask("delete", entity_path, handler=nothing)  # fail before the expensive steps
+        await subrequests.ask("delete", entity_path, handler=noop_handler)  # fail before the expensive steps
 
         secrets, warnings = await _readable_secrets(req, entity)
-        leases, complete = await _leases(req, tokens)
-        remaining = await self._applications(req, entity) + await _delete_logins(req, entity)
+        leases, complete = await _collect_leases(req, tokens)
+        remaining = await self._oidc_client_sessions(req, entity) + await _delete_logins(req, entity)
         if not complete:
             remaining.append(
-                _item("lease", "", f"there are more than {_MAX_LEASES}; they are revoked in the background")
+                _report_item("lease", "", f"there are more than {_MAX_LEASES}; they are revoked in the background")
             )
         webhooks = await _disable_webhooks(req, entity, remaining)
         sessions = await other_sessions(req, entity)
@@ -80,7 +80,7 @@ class OffboardingRoutes(AssignmentRoutes):
         await subrequests.ask("delete", entity_path)
 
         # Each lease is reported as pending until it is gone. A wrapped response is stored before that.
-        pending = {lease: _item("lease", _lease_name(req, *lease), _STILL_PENDING) for lease in leases}
+        pending = {lease: _report_item("lease", _lease_name(req, *lease), _PENDING_REASON) for lease in leases}
         report: dict[str, Any] = {
             "disabled_webhooks": webhooks,
             "name": entity.name,
@@ -92,23 +92,23 @@ class OffboardingRoutes(AssignmentRoutes):
         req.after_commit.append(partial(_revoke_leases, req, pending, remaining, report))
         return Response(report, warnings=warnings)
 
-    async def _applications(self, req: CoreRequest, entity: Entity) -> Remaining:
+    async def _oidc_client_sessions(self, req: CoreRequest, entity: Entity) -> Remaining:
         """Report the OIDC clients that may still hold their own session for the entity.
 
         Authorization codes and access tokens need no separate step, because they are only accepted while their entity
         exists.
         """
         profile = existing(await req.tenant.identity.profile(req.root, entity.id))
-        subrequests = FurtherRequests(req)
+        subrequests = Subrequests(req)
         reason = "the application may have its own session, and ID tokens stay valid until they expire"
         return [
-            _item("oidc_client", name if subrequests.may("read", f"identity/oidc/client/{name}") else "", reason)
+            _report_item("oidc_client", name if subrequests.may("read", f"identity/oidc/client/{name}") else "", reason)
             async for name, client in self.oidc.clients.items(req.storage)
             if await self.is_assigned(req.storage, client, profile)
         ]
 
 
-def _item(kind: str, name: str, reason: str) -> dict[str, str]:
+def _report_item(kind: str, name: str, reason: str) -> dict[str, str]:
     return {"kind": kind, "name": name, "reason": reason}
 
 
@@ -118,7 +118,7 @@ async def _readable_secrets(req: CoreRequest, entity: Entity) -> tuple[list[str]
     non_txn_req = replace(req, root=req.tenant.store, after_commit=None)  # type: ignore[arg-type]
     try:
         query = {"readable_by": entity.id, "limit": _MAX_SECRETS}
-        response = await FurtherRequests(non_txn_req).ask("read", "sys/search", query)
+        response = await Subrequests(non_txn_req).ask("read", "sys/search", query)
     except PermissionDenied:
         permissions = "read and sudo for sys/internal/acl/who-can, and read for the entity and for sys/search"
         return [], [f"The secrets that this user could read are not listed. That needs {permissions}."]
@@ -127,7 +127,7 @@ async def _readable_secrets(req: CoreRequest, entity: Entity) -> tuple[list[str]
 
 async def _delete_logins(req: CoreRequest, entity: Entity) -> Remaining:
     """Delete the entity's userpass users. Returns the logins that remain, and the mounts that issued batch tokens."""
-    subrequests, remaining = FurtherRequests(req), Remaining()
+    subrequests, remaining = Subrequests(req), Remaining()
     with_password = {alias.id for _, alias in password_logins(req, entity)}
     for mount in req.tenant.router:
         if (alias := entity.alias_on(mount.entry.accessor)) is None:
@@ -138,18 +138,18 @@ async def _delete_logins(req: CoreRequest, entity: Entity) -> Remaining:
         token_type = mount.entry.config.token_type or ""
         if alias.id not in with_password:
             reason = "remove the account where it is managed, or it can log in again as a new entity"
-            remaining.append(_item("login", name, reason))
+            remaining.append(_report_item("login", name, reason))
         elif "/" not in alias.name:  # otherwise there can be no such user
             try:
-                token_type += (await mount.ask(req.root, "read", f"users/{alias.name}")).data["token_type"]
+                token_type += (await mount.call_engine(req.root, "read", f"users/{alias.name}")).data["token_type"]
                 await subrequests.ask("delete", path)
             except (NotFound, UnsupportedPath):
                 pass
             except PermissionDenied:
-                remaining.append(_item("login", name, "you may not delete this user, so it can still log in"))
+                remaining.append(_report_item("login", name, "you may not delete this user, so it can still log in"))
         if "batch" in token_type:
             reason = "its batch tokens are rejected from now on, but their leases last until they expire"
-            remaining.append(_item("batch_tokens", name, reason))
+            remaining.append(_report_item("batch_tokens", name, reason))
     return remaining
 
 
@@ -159,20 +159,20 @@ async def _disable_webhooks(req: CoreRequest, entity: Entity, remaining: Remaini
     for full_path in tenant.hooks.webhooks_owned_by(tenant.namespace, {entity.id, *entity.merged}):
         path = full_path.removeprefix(tenant.namespace.path)
         try:
-            await FurtherRequests(req).ask("update", path, {"enabled": False}, transactional("write_webhook"))
+            await Subrequests(req).ask("update", path, {"enabled": False}, transactional("write_webhook"))
             disabled.append(path)
         except (PermissionDenied, NotFound, Unavailable):  # a locked child namespace must not prevent the offboarding
-            remaining.append(_item("webhook", "", "you could not disable it, but it receives no new events"))
+            remaining.append(_report_item("webhook", "", "you could not disable it, but it receives no new events"))
     return disabled
 
 
-async def _leases(req: CoreRequest, tokens: Sequence[TokenEntry]) -> tuple[list[tuple[str, str]], bool]:
+async def _collect_leases(req: CoreRequest, tokens: Sequence[TokenEntry]) -> tuple[list[tuple[str, str]], bool]:
     """Return the (namespace ID, lease ID) pairs of the leases of these tokens and their descendants, and whether the
     list is complete.
 
     Descendants can belong to other entities and namespaces.
     """
-    tenant, yielder = req.tenant, Slices()
+    tenant, yielder = req.tenant, CooperativeYield()
     keys = [token.key for token in tokens]
     seen, leases = set(keys), list[tuple[str, str]]()
     while keys and len(leases) <= _MAX_LEASES:
@@ -181,7 +181,7 @@ async def _leases(req: CoreRequest, tokens: Sequence[TokenEntry]) -> tuple[list[
         children = set(await req.root.list(tenant.tokens.children(key))) - seen
         seen |= children
         keys += children
-        await yielder.next()
+        await yielder.maybe_yield()
     return leases[:_MAX_LEASES], len(leases) <= _MAX_LEASES
 
 
@@ -196,7 +196,7 @@ def _lease_name(req: CoreRequest, namespace_id: str, lease_id: str) -> str:
     relative_path, prefix = namespace.path.removeprefix(current.path), lease_id.rpartition("/")[0]
     return (
         relative_path + lease_id
-        if FurtherRequests(req).may("list", f"sys/leases/lookup/{prefix}/", below=relative_path)
+        if Subrequests(req).may("list", f"sys/leases/lookup/{prefix}/", below=relative_path)
         else ""
     )
 
@@ -223,7 +223,7 @@ async def _revoke_leases(
     if queue:
         # The tasks are not cancelled at the timeout, because that would interrupt a call to another system.
         workers = [
-            tenant.begin(worker(), "revoke leases of an offboarded user") for _ in range(_CONCURRENT_REVOCATIONS)
+            tenant.start_task(worker(), "revoke leases of an offboarded user") for _ in range(_CONCURRENT_REVOCATIONS)
         ]
         await asyncio.wait(workers, timeout=_LEASE_WAIT_SECONDS)
     report.update(not_revoked=[*remaining, *pending.values()], revoked_leases=len(leases) - len(pending))

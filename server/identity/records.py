@@ -31,7 +31,7 @@ def name_key(name: str) -> str:
     return hashlib.blake2b(name.lower().encode("utf-8", "surrogatepass"), digest_size=20).hexdigest()
 
 
-def _stored_values(raw: bytes) -> dict[str, Any]:
+def _decode_fields(raw: bytes) -> dict[str, Any]:
     """Decode the fields of an entity or group, including its grants."""
     values = tuples(orjson.loads(raw))
     if "grants?" in values:
@@ -39,7 +39,7 @@ def _stored_values(raw: bytes) -> dict[str, Any]:
     return values
 
 
-def shown_policies(record: Entity | Group) -> tuple[str, ...]:
+def display_policies(record: Entity | Group) -> tuple[str, ...]:
     """Return the policy names of a record as the client wrote them. Terraform would otherwise report a perpetual diff
     for uppercase names.
     """
@@ -83,11 +83,11 @@ class Entity(StoredRecord):
         """Return the entity's alias on the mount with this accessor, or None."""
         return next((alias for alias in self.aliases if alias.mount_accessor == accessor), None)
 
-    def without(self, id_: str) -> Entity:
+    def without_alias(self, id_: str) -> Entity:
         """Return a copy of the entity without the alias with this ID."""
         return replace(self, aliases=tuple(alias for alias in self.aliases if alias.id != id_))
 
-    def holding(self, alias: Alias) -> Entity:
+    def with_alias(self, alias: Alias) -> Entity:
         """Return a copy of the entity with ``alias`` added, or replacing the one with the same ID."""
         if self.alias(alias.id) is None:
             return replace(self, aliases=(*self.aliases, alias))
@@ -95,7 +95,7 @@ class Entity(StoredRecord):
 
     @classmethod
     def load(cls, raw: bytes) -> Self:
-        values = _stored_values(raw)
+        values = _decode_fields(raw)
         aliases = tuple(from_stored(Alias, tuples(alias)) for alias in values["aliases"])
         return from_stored(cls, values | {"aliases": aliases})
 
@@ -126,7 +126,7 @@ class Group(StoredRecord):
 
     @classmethod
     def load(cls, raw: bytes) -> Self:
-        values = _stored_values(raw)
+        values = _decode_fields(raw)
         return from_stored(cls, values | {"alias": values["alias"] and from_stored(Alias, tuples(values["alias"]))})
 
 

@@ -12,17 +12,17 @@ from typing import Annotated, Any, Final
 
 from ...framework import Engine, Field, NoParams, Params, Response, read, update
 from ...framework.clock import rfc3339
+from ...framework.cooperative_yield import CooperativeYield
 from ...framework.errors import InvalidRequest, PermissionDenied, existing
-from ...framework.slices import Slices
 from ...framework.storage import View
-from ...storage.store import ATTEMPTS
+from ...storage.store import MAX_ATTEMPTS
 from ..mounts.mounts import Mount
-from ..requests.further import FurtherRequests, answering
 from ..requests.request import CoreRequest
+from ..requests.subrequests import Subrequests, constant_handler
 from ..tokens.entry import TokenEntry
 from .records import Alias, Entity
 
-_MAX_LISTED: Final = 1000
+_MAX_LISTED_SESSIONS: Final = 1000
 _BATCH_SIZE: Final = 100  # sessions that one transaction revokes
 
 
@@ -43,14 +43,14 @@ class SessionRoutes(Engine):
     @read("self/sessions", any_token=True, node="active")
     async def list_own_sessions(self, req: CoreRequest, p: NoParams) -> Response:
         """List the sessions of the caller's entity, newest first."""
-        entity = await _own_entity(req, "list", "sys/leases/lookup/{login}/")
-        return await _listing(req, await sessions_of(req, entity))
+        entity = await _authorize_own_sessions(req, "list", "sys/leases/lookup/{login}/")
+        return await _sessions_response(req, await sessions_of(req, entity))
 
     @update("self/sessions/revoke", any_token=True)
     async def revoke_own_sessions(self, req: CoreRequest, p: RevokeParams) -> dict[str, Any]:
         """Revoke one session of the caller's entity, or all others, with their child tokens and leases."""
-        entity = await _own_entity(req, "update", "sys/leases/revoke/{login}/session")
-        sessions = await _selected(req, entity, p)
+        entity = await _authorize_own_sessions(req, "update", "sys/leases/revoke/{login}/session")
+        sessions = await _select_sessions(req, entity, p)
         await _revoke(req, sessions)
         return {"revoked_sessions": len(sessions)}
 
@@ -61,13 +61,15 @@ class SessionRoutes(Engine):
         The caller must also be allowed to list auth/token/accessors and to use auth/token/lookup-accessor.
         """
         sessions = await sessions_of(req, await entity_by_id(req, p.id))
-        subrequests, accessors = FurtherRequests(req), [session.accessor for session in sessions]
-        listed = await subrequests.ask("list", "auth/token/accessors/", handler=answering({"keys": accessors}))
+        subrequests, accessors = Subrequests(req), [session.accessor for session in sessions]
+        listed = await subrequests.ask("list", "auth/token/accessors/", handler=constant_handler({"keys": accessors}))
         visible = set(listed.data["keys"])
         sessions = [session for session in sessions if session.accessor in visible]
-        for session in sessions[:_MAX_LISTED]:
-            await subrequests.ask("update", "auth/token/lookup-accessor", {"accessor": session.accessor}, answering({}))
-        return await _listing(req, sessions)
+        for session in sessions[:_MAX_LISTED_SESSIONS]:
+            await subrequests.ask(
+                "update", "auth/token/lookup-accessor", {"accessor": session.accessor}, constant_handler({})
+            )
+        return await _sessions_response(req, sessions)
 
     @update("entity/id/{id}/sessions/revoke")
     async def revoke_entity_sessions(self, req: CoreRequest, p: EntityRevokeParams) -> dict[str, Any]:
@@ -75,7 +77,7 @@ class SessionRoutes(Engine):
 
         The caller must also be allowed to use auth/token/revoke-accessor.
         """
-        sessions = await _selected(req, await entity_by_id(req, p.id), p)
+        sessions = await _select_sessions(req, await entity_by_id(req, p.id), p)
         await revoke_as_caller(req, sessions)
         return {"revoked_sessions": len(sessions)}
 
@@ -93,12 +95,12 @@ def password_logins(req: CoreRequest, entity: Entity) -> list[tuple[Mount, Alias
 
 async def tokens_of(req: CoreRequest, entity: Entity) -> list[TokenEntry]:
     """Return all stored tokens of an entity and of those that were merged into it, even expired ones."""
-    tenant, tokens, yielder = req.tenant, list[TokenEntry](), Slices()
+    tenant, tokens, yielder = req.tenant, list[TokenEntry](), CooperativeYield()
     ids = (entity.id, *entity.merged)
     for key in await tenant.tokens.by_entity.keys(tenant.store, req.root, tenant.namespace.prefix, ids):
         if (token := await tenant.tokens.by_key(req.root, key)) is not None:
             tokens.append(token)
-        await yielder.next()
+        await yielder.maybe_yield()
     return tokens
 
 
@@ -122,9 +124,11 @@ async def other_sessions(req: CoreRequest, entity: Entity) -> list[TokenEntry]:
 
 async def revoke_as_caller(req: CoreRequest, sessions: Sequence[TokenEntry]) -> None:
     """Revoke sessions if the caller may revoke each by its accessor. Raises PermissionDenied otherwise."""
-    subrequests = FurtherRequests(req)
+    subrequests = Subrequests(req)
     for session in sessions:
-        await subrequests.ask("update", "auth/token/revoke-accessor", {"accessor": session.accessor}, answering({}))
+        await subrequests.ask(
+            "update", "auth/token/revoke-accessor", {"accessor": session.accessor}, constant_handler({})
+        )
     await _revoke(req, sessions)
 
 
@@ -147,9 +151,9 @@ async def _revoke(req: CoreRequest, sessions: Sequence[TokenEntry]) -> None:
 
     async def finish() -> None:
         for start in range(_BATCH_SIZE, len(sessions), _BATCH_SIZE):
-            await req.tenant.store.run(revoke_batch, ATTEMPTS, start)
+            await req.tenant.store.run(revoke_batch, MAX_ATTEMPTS, start)
         for session in sessions:
-            await trees.ended(session.key)
+            await trees.wait_until_revoked(session.key)
 
     await revoke_batch(req.root, 0)
     req.after_commit.append(finish)
@@ -157,15 +161,15 @@ async def _revoke(req: CoreRequest, sessions: Sequence[TokenEntry]) -> None:
 
 async def caller_lineage(req: CoreRequest) -> set[str]:
     """Return the keys of the caller's token and its ancestors. Revoking any of them would revoke the caller."""
-    keys, token, yielder = {req.caller.key}, req.token, Slices()
+    keys, token, yielder = {req.caller.key}, req.token, CooperativeYield()
     while token is not None and token.parent:
         keys.add(token.parent)
         token = await req.tenant.tokens.by_key(req.root, token.parent)
-        await yielder.next()
+        await yielder.maybe_yield()
     return keys
 
 
-async def _selected(req: CoreRequest, entity: Entity, p: RevokeParams) -> list[TokenEntry]:
+async def _select_sessions(req: CoreRequest, entity: Entity, p: RevokeParams) -> list[TokenEntry]:
     """Return the sessions that a revoke request selects. Raises InvalidRequest unless it has either a valid accessor or
     ``all``.
     """
@@ -179,7 +183,7 @@ async def _selected(req: CoreRequest, entity: Entity, p: RevokeParams) -> list[T
     return sessions
 
 
-async def _own_entity(req: CoreRequest, lease_op: str, lease_path: str) -> Entity:
+async def _authorize_own_sessions(req: CoreRequest, lease_op: str, lease_path: str) -> Entity:
     """Return the caller's entity if the caller may manage its sessions.
 
     Many machines can share an entity, so having one is not enough. The caller needs a policy rule for the request's
@@ -189,17 +193,17 @@ async def _own_entity(req: CoreRequest, lease_op: str, lease_path: str) -> Entit
     tenant, caller = req.tenant, req.caller
     if not caller.entity_id or caller.namespace != tenant.namespace.token_id:
         raise InvalidRequest("this token has no entity in this namespace")
-    entity = (await tenant.enabled(caller.entity_id, req.root)).entity
+    entity = (await tenant.enabled_profile(caller.entity_id, req.root)).entity
     if req.decision is not None and req.decision.path:
         return entity
-    subrequests = FurtherRequests(req)
+    subrequests = Subrequests(req)
     for mount, alias in password_logins(req, entity):
         if subrequests.may(lease_op, lease_path.replace("{login}", f"{mount.point}login/{alias.name}")):
             return entity
     raise PermissionDenied(hint=f"this needs the capability {req.op} for {req.incoming.path}")
 
 
-async def _listing(req: CoreRequest, sessions: Sequence[TokenEntry]) -> Response:
+async def _sessions_response(req: CoreRequest, sessions: Sequence[TokenEntry]) -> Response:
     """Build the response that lists sessions, marking the caller's as current."""
     current = await caller_lineage(req)
     entries = [
@@ -212,7 +216,9 @@ async def _listing(req: CoreRequest, sessions: Sequence[TokenEntry]) -> Response
             "issue_time": rfc3339(session.creation_time),
             "path": session.path,
         }
-        for session in sessions[:_MAX_LISTED]
+        for session in sessions[:_MAX_LISTED_SESSIONS]
     ]
-    warnings = [f"Only the newest {_MAX_LISTED} sessions are listed."] if len(sessions) > _MAX_LISTED else []
+    warnings = (
+        [f"Only the newest {_MAX_LISTED_SESSIONS} sessions are listed."] if len(sessions) > _MAX_LISTED_SESSIONS else []
+    )
     return Response({"sessions": entries, "total": len(sessions)}, warnings=warnings)

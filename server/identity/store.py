@@ -36,14 +36,14 @@ from .directory import Directory, GroupStore
 from .mfa.store import MfaStore
 from .records import EXTERNAL, Alias, Entity, Invitation, Profile, new_id
 
-_REMEMBERED = 2000  # number of cached profiles; each also caches part of its tokens' ACLs
+_PROFILE_CACHE_SIZE = 2000  # number of cached profiles; each also caches part of its tokens' ACLs
 
-Known = tuple[Profile, list[tuple[str, bytes | None]], Watch]
+CachedProfile = tuple[Profile, list[tuple[str, bytes | None]], Watch]
 """A profile, the storage entries that it was built from, and the watches that detect changes to them. The list of
 watches is empty if the entries were read in a transaction."""
 
 
-class _Recorded:
+class _RecordingView:
     """A view that records every entry that is read through it."""
 
     def __init__(self, view: ReadView) -> None:
@@ -73,7 +73,7 @@ class IdentityStore:
         self._merged = f"{prefix}merged/"
         self._clock = clock
         self._on_creation = on_creation
-        self._profiles: dict[str, Known] = {}
+        self._profiles: dict[str, CachedProfile] = {}
 
     # Lookups for requests and logins
 
@@ -96,26 +96,28 @@ class IdentityStore:
                     self._profiles[entity_id] = profile, stored, watch
                 if unchanged(watch):
                     return profile
-        resolved, stored = await self._resolve(view, entity_id)
+        resolved, stored = await self._load_profile(view, entity_id)
         if resolved is None:
             self._profiles.pop(entity_id, None)
             return None
         if cached is not None and stored == cached[1]:
             resolved = cached[0]  # unchanged, but its entries had been evicted from the storage cache
-        elif cached is None and len(self._profiles) >= _REMEMBERED:
+        elif cached is None and len(self._profiles) >= _PROFILE_CACHE_SIZE:
             del self._profiles[next(iter(self._profiles))]
         self._profiles[entity_id] = resolved, stored, [] if store is None else store.watch(stored)
         return resolved
 
-    async def _resolve(self, view: ReadView, entity_id: str) -> tuple[Profile | None, list[tuple[str, bytes | None]]]:
+    async def _load_profile(
+        self, view: ReadView, entity_id: str
+    ) -> tuple[Profile | None, list[tuple[str, bytes | None]]]:
         """Read an entity's profile from storage, and return it with the entries that were read."""
-        recorder = _Recorded(view)
+        recorder = _RecordingView(view)
         entity = await self.entities.get(recorder, entity_id)
         if entity is None and (target_id := await recorder.get(self._merged + entity_id)) is not None:
             entity = await self.entities.get(recorder, target_id.decode())
         if entity is None:
             return None, recorder.entries
-        direct = await self.groups.of_entity(recorder, entity.id)
+        direct = await self.groups.direct_group_ids(recorder, entity.id)
         groups = await self.groups.with_parents(recorder, direct)
         return Profile.of(entity, groups, direct), recorder.entries
 
@@ -134,11 +136,11 @@ class IdentityStore:
         Updates the alias metadata and, unless ``group_aliases`` is None, the entity's external groups for this mount.
         Writes nothing if nothing has changed. Raises PermissionDenied if the entity is disabled.
         """
-        profile = await self.owner(txn, mount.accessor, alias_name)
+        profile = await self.profile_by_alias(txn, mount.accessor, alias_name)
         now = self._clock.time()
         if profile is None:
             alias = Alias(new_id(), alias_name, mount.accessor, now, now, dict(alias_meta), dict(custom_metadata))
-            entity = Entity(new_id(), await self.entities.free_name(txn), now, now, aliases=(alias,))
+            entity = Entity(new_id(), await self.entities.generate_name(txn), now, now, aliases=(alias,))
             self.entities.save(txn, entity)
             on_commit(txn, lambda: self._on_creation(mount))
         else:
@@ -148,11 +150,11 @@ class IdentityStore:
             # No login can confirm a membership in an external group whose alias was deleted.
             stale_groups = [group.id for group in profile.direct if group.type == EXTERNAL and group.alias is None]
             for id_ in stale_groups:
-                await self.groups.leave(txn, id_, entity.id)
+                await self.groups.retire(txn, id_, entity.id)
             stored_alias = profile.aliases.get(mount.accessor)
             if stored_alias is not None and stored_alias.metadata != alias_meta:
                 stored_alias = replace(stored_alias, metadata=dict(alias_meta), last_update_time=now)
-                self.entities.save(txn, entity.holding(stored_alias), entity)
+                self.entities.save(txn, entity.with_alias(stored_alias), entity)
             elif group_aliases is None and not stale_groups:
                 return profile
         if group_aliases is not None:
@@ -161,30 +163,30 @@ class IdentityStore:
         assert profile is not None
         return profile
 
-    async def owner(self, view: ReadView, accessor: str, name: str) -> Profile | None:
+    async def profile_by_alias(self, view: ReadView, accessor: str, name: str) -> Profile | None:
         """Return the profile of the entity that has the alias ``name`` on an auth mount, or None."""
         entity = await self.entities.by_alias(view, accessor, name)
         return None if entity is None else await self.profile(view, entity.id)
 
     async def refresh_groups(self, txn: View, mount: MountEntry, entity_id: str, group_aliases: Iterable[str]) -> None:
         """Set an entity's external groups for this mount to those whose aliases are named in ``group_aliases``."""
-        current_ids = await self.groups.of_entity(txn, entity_id)
+        current_ids = await self.groups.direct_group_ids(txn, entity_id)
         groups = [await self.groups.by_alias(txn, mount.accessor, name) for name in group_aliases]
         desired_ids = {group.id for group in groups if group is not None}
         for id_ in current_ids:
             group = await self.groups.get(txn, id_)
             if id_ not in desired_ids and group and group.alias and group.alias.mount_accessor == mount.accessor:
-                await self.groups.leave(txn, id_, entity_id)
+                await self.groups.retire(txn, id_, entity_id)
         for id_ in desired_ids.difference(current_ids):
-            await self.groups.join(txn, id_, entity_id)
+            await self.groups.add_member(txn, id_, entity_id)
 
     # Deleting and merging
 
     async def delete(self, view: View, entity: Entity) -> None:
         """Delete an entity with its aliases and its memberships. Its tokens become invalid."""
         await self.mfa.move_secrets(view, entity.id)
-        for id_ in await self.groups.of_entity(view, entity.id):
-            await self.groups.leave(view, id_, entity.id)
+        for id_ in await self.groups.direct_group_ids(view, entity.id):
+            await self.groups.retire(view, id_, entity.id)
         self.invitations.delete(view, entity.id)
         self.entities.remove(view, entity)
 
@@ -194,12 +196,12 @@ class IdentityStore:
         The target also receives the source's groups and tokens, and its TOTP keys for the methods for which the target
         has none.
         """
-        groups = await self.groups.of_entity(view, source.id)
+        groups = await self.groups.direct_group_ids(view, source.id)
         await self.mfa.move_secrets(view, source.id, target.id)
         await self.delete(view, source)
         moved = (replace(alias, merged_from=(*alias.merged_from, source.id)) for alias in aliases)
         merged = (*target.merged, source.id, *source.merged)
         self.entities.save(view, new := replace(target, aliases=(*target.aliases, *moved), merged=merged), target)
         for id_ in groups:
-            await self.groups.join(view, id_, target.id)
+            await self.groups.add_member(view, id_, target.id)
         return new

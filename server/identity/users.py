@@ -9,17 +9,17 @@ from typing import Annotated, Any, Final
 
 from ...framework import Engine, Field, Params, Response, update
 from ...framework.errors import InvalidRequest, NotFound, PermissionDenied
-from ...framework.secret_keeper import nothing
+from ...framework.kv_backend import noop_handler
 from ..mounts.mounts import Mount
-from ..requests.further import FurtherRequests, transactional
 from ..requests.request import CoreRequest
+from ..requests.subrequests import Subrequests, transactional
 from ..tokens.tokens import random_id
 from .invitations import invite
 from .mfa import self_service
-from .records import shown_policies
+from .records import display_policies
 from .sessions import EntityId, entity_by_id, other_sessions, password_logins, revoke_as_caller
 
-_USERNAME: Final = re.compile(r"\w(?:[\w.@-]{0,126}\w)?", re.ASCII)
+_USERNAME_PATTERN: Final = re.compile(r"\w(?:[\w.@-]{0,126}\w)?", re.ASCII)
 _LITERAL_MOUNT_PATH: Final = re.compile(r"[\w./@ -]+")  # none of these characters has a meaning in a policy
 _MAX_GROUPS: Final = 100
 _MAX_POLICY_NAME_ATTEMPTS: Final = 100
@@ -51,14 +51,14 @@ class UserRoutes(Engine):
 
         The caller must also be allowed to create each of these objects, and to update the groups.
         """
-        if not _USERNAME.fullmatch(p.name):
+        if not _USERNAME_PATTERN.fullmatch(p.name):
             raise InvalidRequest(
                 "name must have 1 to 128 letters, digits, dots, hyphens or @, and begin and end with a letter or digit"
             )
         if len(p.group_ids) > _MAX_GROUPS:
             raise InvalidRequest(f"group_ids must not have more than {_MAX_GROUPS} entries")
         mount = _choose_mount([mount for mount in req.tenant.router if mount.entry.type == "userpass"], p.mount)
-        subrequests, username = FurtherRequests(req), p.name.lower()
+        subrequests, username = Subrequests(req), p.name.lower()
         if await _read(subrequests, f"{mount.point}users/{username}") is not None:
             raise InvalidRequest(f"there is already a user called {username} at {mount.point}")
         if await _read(subrequests, f"identity/entity/name/{p.name}") is not None:
@@ -90,15 +90,15 @@ class UserRoutes(Engine):
 
         The caller must also be allowed to update the user, and to use auth/token/revoke-accessor.
         """
-        entity, subrequests = await entity_by_id(req, p.id), FurtherRequests(req)
+        entity, subrequests = await entity_by_id(req, p.id), Subrequests(req)
         logins = password_logins(req, entity)
         mount = _choose_mount([mount for mount, _ in logins], p.mount)
         username = next(alias.name.lower() for candidate, alias in logins if candidate is mount)
-        if not _USERNAME.fullmatch(username):  # an alias can have any name, and this one becomes part of paths
+        if not _USERNAME_PATTERN.fullmatch(username):  # an alias can have any name, and this one becomes part of paths
             raise InvalidRequest(f"the entity's alias at {mount.point} is not a valid user name")
         policy = await _own_account_policy(subrequests, mount)
         if policy not in entity.policies:
-            policies = [*shown_policies(entity), policy]
+            policies = [*display_policies(entity), policy]
             await subrequests.ask("update", f"identity/entity/id/{entity.id}", {"policies": policies})
         result = await _set_password(req, entity.id, mount, username, p.password)
         sessions = await other_sessions(req, entity)
@@ -107,7 +107,7 @@ class UserRoutes(Engine):
         # Most users have tried several passwords, and may be locked out, before they request a new one.
         try:
             unlock = f"sys/locked-users/{mount.entry.accessor}/unlock/{username}"
-            await subrequests.ask("update", unlock, handler=nothing)
+            await subrequests.ask("update", unlock, handler=noop_handler)
         except PermissionDenied:
             response.warnings = ["You may not unlock users. If this user is locked out, they have to wait."]
         else:
@@ -132,7 +132,7 @@ async def _set_password(req: CoreRequest, entity_id: str, mount: Mount, username
     """
     password = chosen or random_id()
     data = {"password": password, "must_change_password": bool(chosen)}
-    await FurtherRequests(req).ask("update", f"{mount.point}users/{username}", data)
+    await Subrequests(req).ask("update", f"{mount.point}users/{username}", data)
     req.tenant.identity.invitations.delete(req.root, entity_id)
     return {
         "entity_id": entity_id,
@@ -143,7 +143,7 @@ async def _set_password(req: CoreRequest, entity_id: str, mount: Mount, username
     }
 
 
-async def _own_account_policy(subrequests: FurtherRequests, mount: Mount) -> str:
+async def _own_account_policy(subrequests: Subrequests, mount: Mount) -> str:
     """Return the name of the policy with which a mount's users manage their own accounts, and create it if necessary.
 
     The name and the text are exactly those that the UI of earlier releases wrote, so that its policy is reused.
@@ -170,7 +170,7 @@ async def _own_account_policy(subrequests: FurtherRequests, mount: Mount) -> str
     raise InvalidRequest(f"there are too many policies whose names begin with {base}")
 
 
-async def _read(subrequests: FurtherRequests, path: str) -> Any:
+async def _read(subrequests: Subrequests, path: str) -> Any:
     """Return the data at a path, or None if there is none."""
     try:
         return (await subrequests.ask("read", path)).data

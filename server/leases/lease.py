@@ -10,14 +10,14 @@ from ...framework import Lease
 from ...framework.clock import rfc3339
 from ...framework.records import dataclass
 from ...framework.stored_record import StoredRecord
-from ..expiry.ttl import Lifetime, grant
+from ..expiry.ttl import Lifetime, calculate_ttl
 
-ATTEMPTS = 6
+MAX_REVOKE_ATTEMPTS = 6
 """After this many failed revocations, a lease becomes irrevocable. It is then retried only once a day."""
-DAY = 86_400.0
+DAY_SECONDS = 86_400.0
 _RETRY_SECONDS = 10
-ERROR_LENGTH = 300
-EXTERNAL_SECONDS = 60.0
+MAX_ERROR_LENGTH = 300
+EXTERNAL_TIMEOUT_SECONDS = 60.0
 """Timeout for calls of an engine that wait for another system."""
 
 
@@ -48,14 +48,14 @@ class LeaseEntry(StoredRecord):
     def irrevocable(self) -> bool:
         return bool(self.error)
 
-    def lease(self) -> Lease:
+    def to_lease(self) -> Lease:
         """Convert the entry to the ``Lease`` that engines receive."""
         return Lease(
             self.kind, self.ttl, self.max_ttl, self.renewable, self.internal, id=self.id, issue_time=self.issue_time
         )
 
 
-def described(
+def format_lease(
     id_: str, path: str, issue: float, expire: float, renewal: float, renewable: bool, now: float
 ) -> dict[str, Any]:
     """Format a lease, or a token's lease, for the API. An ``expire`` of 0 means that it does not expire."""
@@ -70,13 +70,13 @@ def described(
     }
 
 
-def lifetime(lease: Lease, ttls: tuple[int, int], increment: int, now: float, bound: float = 0.0) -> Lifetime:
+def lease_lifetime(lease: Lease, ttls: tuple[int, int], increment: int, now: float, bound: float = 0.0) -> Lifetime:
     """Calculate a lease's TTL from ``now``, when it is issued or renewed.
 
     ``ttls`` holds the mount's default and maximum TTL. ``bound`` is a time that the lease cannot outlive (0 for none).
     """
     default, maximum = ttls
-    granted = grant(
+    granted = calculate_ttl(
         wanted=increment or lease.ttl,
         default=default,
         system_max=maximum,
@@ -98,8 +98,8 @@ def retry_delay(failures: int, jitter: float) -> float:
     return float(_RETRY_SECONDS * 2 ** (failures - 1) * (0.75 + jitter / 2))
 
 
-def reason(error: Exception) -> str:
+def failure_message(error: Exception) -> str:
     """Return the error message for a failed engine call."""
     if isinstance(error, TimeoutError):
-        return f"no answer within {EXTERNAL_SECONDS:.0f} seconds"
+        return f"no answer within {EXTERNAL_TIMEOUT_SECONDS:.0f} seconds"
     return str(error) or type(error).__name__

@@ -18,20 +18,20 @@ from ...framework.clock import Clock
 from ...framework.errors import CaveauError, InvalidRequest
 from ...framework.storage import ReadView, View
 from ...storage.prefix import PrefixView
-from ...storage.store import ATTEMPTS as RERUNS
+from ...storage.store import MAX_ATTEMPTS as RERUNS
 from ...storage.store import Store, Transaction
 from ..expiry.expiry import Expiry
 from ..expiry.lease_index import LeaseIndex, escape, unescape
 from ..expiry.ttl import Lifetime
-from ..mounts.layout import Namespace, prefix_of
+from ..mounts.layout import Namespace, token_namespace_prefix
 from ..mounts.mounts import Mount, Router
-from ..tokens.tokens import TokenEntry, TokenStore, key_of_lease, random_id
-from .lease import LeaseEntry, described, lifetime
+from ..tokens.tokens import TokenEntry, TokenStore, random_id, token_key_of_lease
+from .lease import LeaseEntry, format_lease, lease_lifetime
 
 _log = logging.getLogger("caveau.server.leases")
-LEASE = "lease"
+LEASE_KIND = "lease"
 """The kind of lease entries in the expiry index."""
-_ONE_USE = "Secret cannot be returned; token had one use left, so leased credentials were immediately revoked."
+_LAST_USE_MESSAGE = "Secret cannot be returned; token had one use left, so leased credentials were immediately revoked."
 
 
 class Renewal(NamedTuple):
@@ -71,8 +71,8 @@ class Leases:
         self._clock = clock
         self._ttls = ttls
         self.index = index
-        self.index.mount_of = self._point
-        self.index.role_of = self._role
+        self.index.mount_of = self._mount_point_of
+        self.index.role_of = self._login_role_of
         self.changed = changed
 
     # Lookups
@@ -82,7 +82,7 @@ class Leases:
         raw = await view.get(self.index.key(id_))
         if raw is None:
             return None
-        key = key_of_lease(id_, raw)
+        key = token_key_of_lease(id_, raw)
         return await self._tokens.by_key(view, key) if key else LeaseEntry.load(raw)
 
     async def describe(self, view: ReadView, id_: str) -> dict[str, Any] | None:
@@ -95,25 +95,25 @@ class Leases:
         else:
             issued, extra = entry.issue_time, {"revoke_error": entry.error}
         now = self._clock.time()
-        data = described(id_, entry.path, issued, entry.expire_time, entry.last_renewal, entry.renewable, now)
+        data = format_lease(id_, entry.path, issued, entry.expire_time, entry.last_renewal, entry.renewable, now)
         return data | {name: text for name, text in extra.items() if text}
 
     async def owned_by(self, view: ReadView, token_key: str, limit: int) -> list[tuple[str, str]]:
         """Return the namespace ID and the lease ID of up to ``limit`` leases of a token."""
-        pointers = (name.partition(".") for name in await view.list(of_token(token_key), limit=limit))
+        pointers = (name.partition(".") for name in await view.list(token_leases_prefix(token_key), limit=limit))
         return [(namespace_id, unescape(name)) for namespace_id, _, name in pointers]
 
-    async def irrevocable(self, limit: int = 0) -> list[LeaseEntry]:
+    async def list_irrevocable(self, limit: int = 0) -> list[LeaseEntry]:
         """Return up to ``limit`` irrevocable leases (0 for all)."""
-        entries = [await self.get(self._store, id_) for id_ in await self.index.given_up(limit)]
+        entries = [await self.get(self._store, id_) for id_ in await self.index.list_irrevocable(limit)]
         return [entry for entry in entries if isinstance(entry, LeaseEntry)]
 
-    def accessor(self, id_: str) -> str:
+    def mount_accessor(self, id_: str) -> str:
         """Return the accessor of the mount to which a lease ID belongs."""
         match = self._router.match(id_)
         return match[0].entry.accessor if match else "mount-accessor-not-found"
 
-    def _point(self, id_: str) -> str:
+    def _mount_point_of(self, id_: str) -> str:
         """Return the mount point under which a lease ID is counted."""
         match = self._router.match(id_)
         if match:
@@ -122,7 +122,7 @@ class Leases:
         counted = [point for point in self.index.counts if id_.startswith(point)]
         return max(counted, key=len, default=id_.partition("/")[0] + "/")
 
-    async def _role(self, id_: str) -> str:
+    async def _login_role_of(self, id_: str) -> str:
         """Return the login role if this is a token's lease, otherwise an empty string."""
         entry = await self.get(self._store, id_)
         return entry.login_role if isinstance(entry, TokenEntry) else ""
@@ -131,19 +131,19 @@ class Leases:
 
     def lifetime(self, point: str, lease: Lease, increment: int = 0, bound: float = 0.0) -> Lifetime:
         """Calculate the TTL of a lease of the mount at ``point``, if it is issued or renewed now."""
-        return lifetime(lease, self._ttls(point), increment, self._clock.time(), bound)
+        return lease_lifetime(lease, self._ttls(point), increment, self._clock.time(), bound)
 
-    def identify(self, mount: Mount, path: str, lease: Lease) -> None:
+    def assign_id(self, mount: Mount, path: str, lease: Lease) -> None:
         """Assign a random ID to a new lease. ``path`` is the request path, relative to the mount."""
         lease.id = f"{mount.point}{path}".rstrip("/") + "/" + random_id()
 
-    async def give(self, view: View, mount: Mount, lease: Lease, token: TokenEntry | None) -> Lifetime:
+    async def issue(self, view: View, mount: Mount, lease: Lease, token: TokenEntry | None) -> Lifetime:
         """Store a new lease, which is revoked together with ``token`` at the latest. Raises InvalidRequest.
 
         Batch tokens are not stored, so their leases are revoked when the token expires or its parent is revoked.
         """
         if token is not None and token.num_uses < 0:
-            raise InvalidRequest(_ONE_USE)
+            raise InvalidRequest(_LAST_USE_MESSAGE)
         batch = token is not None and token.type == "batch"
         bound = token.expire_time if token is not None and batch else 0.0
         granted = self.lifetime(mount.point, lease, bound=bound)
@@ -169,13 +169,13 @@ class Leases:
         """Store a lease record with its token pointer and index entries."""
         self.index.add(view, entry.id, entry.dump())
         if entry.token:
-            view.put(self._pointer(entry), b"", new=True)
+            view.put(self._token_pointer_key(entry), b"", new=True)
         if entry.due:
-            self._expiry.add(view, entry.due, LEASE, escape(entry.id))
+            self._expiry.add(view, entry.due, LEASE_KIND, escape(entry.id))
         if entry.irrevocable:
-            self.index.give_up(view, entry.id)
+            self.index.mark_irrevocable(view, entry.id)
 
-    async def give_back(self, mount: Mount, lease: Lease) -> None:
+    async def roll_back(self, mount: Mount, lease: Lease) -> None:
         """Schedule the revocation of a lease whose request failed after the engine created something in an external
         system.
         """
@@ -214,8 +214,8 @@ class Leases:
             raise InvalidRequest("lease expired")
         if not entry.renewable:
             raise InvalidRequest("lease is not renewable")
-        mount, request = self.request(txn, entry, "renew")
-        lease = await mount.engine.renew(request, entry.lease(), increment)
+        mount, request = self.build_request(txn, entry, "renew")
+        lease = await mount.engine.renew(request, entry.to_lease(), increment)
         granted = self.lifetime(mount.point, lease, increment, entry.bound)
         if granted.ttl <= 0:
             raise InvalidRequest("past the max TTL, cannot renew")
@@ -223,20 +223,20 @@ class Leases:
         renewal = Renewal(granted.ttl, [*response.warnings, *granted.warnings], response.data)
         end = now + granted.ttl
         txn.on_commit(partial(self.changed, "renew", id_))
-        return self.change(txn, entry, expire_time=end, due=end, ttl=lease.ttl, max_ttl=lease.max_ttl,
+        return self.update(txn, entry, expire_time=end, due=end, ttl=lease.ttl, max_ttl=lease.max_ttl,
                            last_renewal=now, renewable=lease.renewable, internal=lease.internal), renewal  # fmt: skip
 
     # Shared by issuing, renewal and revocation
 
     def is_external(self, entry: LeaseEntry) -> bool:
         """Return whether the lease is for a secret in an external system."""
-        match = self._router.owner(entry.id)
+        match = self._router.match_lease(entry.id)
         kind = match[0].engine.lease_kinds.get(entry.kind) if match else None
         return kind is not None and kind.external
 
-    def request(self, txn: Transaction, entry: LeaseEntry, op: str) -> tuple[Mount, Request]:
+    def build_request(self, txn: Transaction, entry: LeaseEntry, op: str) -> tuple[Mount, Request]:
         """Build the engine request to renew or revoke a lease. Raises InvalidRequest if its mount no longer exists."""
-        match = self._router.owner(entry.id)
+        match = self._router.match_lease(entry.id)
         if match is None:
             raise InvalidRequest(f"there is no engine at {entry.path}")
         mount, rest = match
@@ -244,36 +244,36 @@ class Leases:
             op, rest.rpartition("/")[0], PrefixView(txn, mount.prefix), id=entry.id, mount_point=mount.point
         )
 
-    def change(self, txn: Transaction, entry: LeaseEntry, **changes: Any) -> LeaseEntry:
+    def update(self, txn: Transaction, entry: LeaseEntry, **changes: Any) -> LeaseEntry:
         """Store a lease with some fields changed, and update its entries for expiry and irrevocable leases."""
         self._unschedule(txn, entry)
         changed = replace(entry, **changes)
         txn.put(self.index.key(changed.id), changed.dump())
         if changed.due:
-            self._expiry.add(txn, changed.due, LEASE, escape(changed.id))
+            self._expiry.add(txn, changed.due, LEASE_KIND, escape(changed.id))
         if changed.irrevocable:
-            self.index.give_up(txn, changed.id)
+            self.index.mark_irrevocable(txn, changed.id)
         return changed
 
-    def forget(self, txn: Transaction, entry: LeaseEntry) -> None:
+    def delete(self, txn: Transaction, entry: LeaseEntry) -> None:
         """Delete a lease with its index entries and token pointer, without calling its engine."""
         self.index.remove(txn, entry.id)
         self._unschedule(txn, entry)
         if entry.token:
-            txn.delete(self._pointer(entry))
+            txn.delete(self._token_pointer_key(entry))
 
-    def _pointer(self, entry: LeaseEntry) -> str:
+    def _token_pointer_key(self, entry: LeaseEntry) -> str:
         """Return the storage key of the pointer from a lease's token to the lease."""
-        return f"{of_token(entry.token)}{self._namespace.id}.{escape(entry.id)}"
+        return f"{token_leases_prefix(entry.token)}{self._namespace.id}.{escape(entry.id)}"
 
     def _unschedule(self, txn: Transaction, entry: LeaseEntry) -> None:
         """Remove a lease from the expiry index and from the index of irrevocable leases."""
         if entry.due:
-            self._expiry.remove(txn, entry.due, LEASE, escape(entry.id))
+            self._expiry.remove(txn, entry.due, LEASE_KIND, escape(entry.id))
         if entry.irrevocable:
-            self.index.resume(txn, entry.id)
+            self.index.unmark_irrevocable(txn, entry.id)
 
 
-def of_token(token_key: str) -> str:
+def token_leases_prefix(token_key: str) -> str:
     """Return the storage prefix of a token's lease pointers, each named ``<namespace id>.<lease id>``."""
-    return f"{prefix_of(token_key)}sys/lease/token/{token_key}/"
+    return f"{token_namespace_prefix(token_key)}sys/lease/token/{token_key}/"

@@ -16,28 +16,36 @@ from time import perf_counter
 from typing import Any
 
 from ...framework.clock import Clock
+from ...framework.cooperative_yield import CooperativeYield
 from ...framework.errors import CaveauError, Conflict, InvalidRequest, Sealed, StoreError, Unavailable
 from ...framework.metrics import Timing
-from ...framework.slices import Slices
 from ...framework.storage import View
 from ...framework.tasks import NamedLocks
-from ...storage.store import ATTEMPTS as RERUNS
+from ...storage.store import MAX_ATTEMPTS as RERUNS
 from ...storage.store import Store, Transaction
 from ...storage.transaction import on_commit
-from ..expiry.expiry import Due, Expiry, Lane
-from ..expiry.expiry_index import ExpiryIndex, is_over
-from ..expiry.lease_index import PAGE, escape, unescape
-from ..mounts.layout import Namespace, prefix_of
+from ..expiry.expiry import DueEntry, Expiry, Lane
+from ..expiry.expiry_index import ExpiryIndex, is_due
+from ..expiry.lease_index import PAGE_SIZE, escape, unescape
+from ..mounts.layout import Namespace, token_namespace_prefix
 from ..mounts.mounts import Router
-from ..tokens.tokens import TokenEntry, TokenStore, key_of_lease
-from .lease import ATTEMPTS, DAY, ERROR_LENGTH, EXTERNAL_SECONDS, LeaseEntry, reason, retry_delay
-from .leases import LEASE, Leases, of_token
+from ..tokens.tokens import TokenEntry, TokenStore, token_key_of_lease
+from .lease import (
+    DAY_SECONDS,
+    EXTERNAL_TIMEOUT_SECONDS,
+    MAX_ERROR_LENGTH,
+    MAX_REVOKE_ATTEMPTS,
+    LeaseEntry,
+    failure_message,
+    retry_delay,
+)
+from .leases import LEASE_KIND, Leases, token_leases_prefix
 
 _log = logging.getLogger("caveau.server.revocations")
-_OF_TOKEN, _UNDER_PREFIX = "leases-of", "leases-under"  # kinds of entries in the expiry index
-_AT_ONCE = 500  # tokens of a disabled mount that are deleted before the response is sent
-_SIDE_BY_SIDE = 8  # per request
-_REMEMBERED = 10_000  # bounded, because a million revoked leases may be waiting for a database
+_TOKEN_LEASES_KIND, _PREFIX_LEASES_KIND = "leases-of", "leases-under"  # kinds of entries in the expiry index
+_MAX_SYNC_REVOCATIONS = 500  # tokens of a disabled mount that are deleted before the response is sent
+_MAX_CONCURRENT_REVOCATIONS = 8  # per request
+_MAX_TRACKED_EARLY_REVOCATIONS = 10_000  # bounded, because a million revoked leases may be waiting for a database
 
 
 class RevocationFailed(InvalidRequest):
@@ -73,17 +81,17 @@ class Revocations:
         self._others = others
         self._timing = timing
         self._locks = NamedLocks()  # by id
-        self._cut_short = OrderedDict[str, None]()  # leases revoked before their expiry, until revocation completes
-        self.luck: Callable[[], float] = secrets.SystemRandom().random
+        self._revoked_early = OrderedDict[str, None]()  # leases revoked before their expiry, until revocation completes
+        self.jitter: Callable[[], float] = secrets.SystemRandom().random
         expiry.register(
-            LEASE,
-            end=self._end,
+            LEASE_KIND,
+            end=self._expire_in_txn,
             job=self._expire,
             record_key=lambda name: leases.index.key(unescape(name)),
             lane=self._lane,
         )
-        expiry.register(_OF_TOKEN, job=self._expire_of_token)
-        expiry.register(_UNDER_PREFIX, job=self._expire_under_prefix)
+        expiry.register(_TOKEN_LEASES_KIND, job=self._expire_token_leases)
+        expiry.register(_PREFIX_LEASES_KIND, job=self._expire_under_prefix)
 
     # On request
 
@@ -97,9 +105,9 @@ class Revocations:
             entry = await self._leases.get(self._store, id_)
             external = isinstance(entry, LeaseEntry) and self._leases.is_external(entry)
             try:
-                await self._store.run(partial(self._take_back, id_=id_, force=force), 1 if external else RERUNS)
+                await self._store.run(partial(self._revoke_entry, id_=id_, force=force), 1 if external else RERUNS)
                 if isinstance(entry, TokenEntry):
-                    await self._tokens.trees.ended(entry.key)
+                    await self._tokens.trees.wait_until_revoked(entry.key)
             except Unavailable as error:
                 if not external or isinstance(error, Sealed):
                     raise
@@ -108,7 +116,7 @@ class Revocations:
             finally:
                 self._timing.observe(perf_counter() - began)
 
-    async def _take_back(self, txn: Transaction, id_: str, force: bool) -> None:
+    async def _revoke_entry(self, txn: Transaction, id_: str, force: bool) -> None:
         """Revoke a lease or token within ``txn``. Raises RevocationFailed if the engine fails, unless ``force`` is
         set.
         """
@@ -120,16 +128,16 @@ class Revocations:
                 self._leases.index.remove(txn, id_)
         else:
             try:
-                mount, request = self._leases.request(txn, entry, "revoke")
-                async with asyncio.timeout(EXTERNAL_SECONDS if self._leases.is_external(entry) else None):
-                    await mount.engine.revoke(request, entry.lease())
+                mount, request = self._leases.build_request(txn, entry, "revoke")
+                async with asyncio.timeout(EXTERNAL_TIMEOUT_SECONDS if self._leases.is_external(entry) else None):
+                    await mount.engine.revoke(request, entry.to_lease())
             except (Conflict, Sealed, StoreError):
                 raise
             except Exception as error:
                 if not force:
-                    raise RevocationFailed(f"failed to revoke entry: {reason(error)}") from error
-                _log.warning("lease %s was deleted, but its secret may remain valid: %s", id_, reason(error))
-            self._forget(txn, entry)
+                    raise RevocationFailed(f"failed to revoke entry: {failure_message(error)}") from error
+                _log.warning("lease %s was deleted, but its secret may remain valid: %s", id_, failure_message(error))
+            self._delete_lease(txn, entry)
 
     async def revoke_later(self, id_: str) -> None:
         """Make a lease due now, as if it had expired. An irrevocable lease is tried again."""
@@ -141,30 +149,30 @@ class Revocations:
         if isinstance(entry, TokenEntry):
             await self._tokens.trees.revoke(txn, entry.key)
         elif entry is not None:
-            self._end_now(txn, entry, due=self._clock.time(), failures=0, error="")
+            self._mark_expired(txn, entry, due=self._clock.time(), failures=0, error="")
 
-    def _end_now(self, txn: Transaction, entry: LeaseEntry, **changes: Any) -> None:
+    def _mark_expired(self, txn: Transaction, entry: LeaseEntry, **changes: Any) -> None:
         """Mark a lease as expired now, and store it with ``changes``, pending its revocation."""
         now = self._clock.time()
-        if not is_over(entry.expire_time, now):
-            txn.on_commit(partial(self._remember, entry.id))
-        self._leases.change(txn, entry, expire_time=min(entry.expire_time, now), **changes)
+        if not is_due(entry.expire_time, now):
+            txn.on_commit(partial(self._track_early_revocation, entry.id))
+        self._leases.update(txn, entry, expire_time=min(entry.expire_time, now), **changes)
 
-    def _remember(self, id_: str) -> None:
+    def _track_early_revocation(self, id_: str) -> None:
         """Record that a lease was revoked before its expiry. Evicted leases are reported as expired in events."""
-        self._cut_short[id_] = None
-        if len(self._cut_short) > _REMEMBERED:
-            self._cut_short.popitem(last=False)
+        self._revoked_early[id_] = None
+        if len(self._revoked_early) > _MAX_TRACKED_EARLY_REVOCATIONS:
+            self._revoked_early.popitem(last=False)
 
-    def _forget(self, txn: Transaction, entry: LeaseEntry) -> None:
+    def _delete_lease(self, txn: Transaction, entry: LeaseEntry) -> None:
         """Delete a lease, and publish its event after the commit."""
-        self._leases.forget(txn, entry)
-        txn.on_commit(partial(self._ended, entry.id, over=is_over(entry.expire_time, self._clock.time())))
+        self._leases.delete(txn, entry)
+        txn.on_commit(partial(self._notify_deleted, entry.id, was_due=is_due(entry.expire_time, self._clock.time())))
 
-    def _ended(self, id_: str, *, over: bool) -> None:
+    def _notify_deleted(self, id_: str, *, was_due: bool) -> None:
         """Report a deleted lease as expired or revoked."""
-        expired = over and id_ not in self._cut_short
-        self._cut_short.pop(id_, None)
+        expired = was_due and id_ not in self._revoked_early
+        self._revoked_early.pop(id_, None)
         self._leases.changed("expire" if expired else "revoke", id_)
 
     async def revoke_prefix(
@@ -182,7 +190,7 @@ class Revocations:
             nonlocal attempted
             if failures and not persist:
                 return
-            if not tokens and key_of_lease(id_, await self._store.get(self._leases.index.key(id_)) or b""):
+            if not tokens and token_key_of_lease(id_, await self._store.get(self._leases.index.key(id_)) or b""):
                 return
             attempted += 1
             try:
@@ -193,7 +201,7 @@ class Revocations:
         if prefix and await self._store.get(self._leases.index.key(prefix)) is not None:
             await revoke_one(prefix)
         else:
-            await _side_by_side(self._leases.index.below(_folder(prefix)), revoke_one)
+            await _run_concurrently(self._leases.index.walk(_with_trailing_slash(prefix)), revoke_one)
         if failures:
             id_, error = failures[0]
             raise RevocationFailed(f'failed to revoke "{id_}" ({len(failures)} / {attempted}): {error}')
@@ -202,7 +210,7 @@ class Revocations:
         """Revoke all current leases under a path in the background."""
 
         async def schedule(txn: Transaction) -> None:
-            self.end_prefix(txn, prefix)
+            self.schedule_prefix_revocation(txn, prefix)
 
         if prefix and await self._store.get(self._leases.index.key(prefix)) is not None:
             await self.revoke_later(prefix)
@@ -210,7 +218,7 @@ class Revocations:
             await self._store.run(schedule)
             self._expiry.wake()
 
-    def end_tokens(self, view: View, point: str) -> Callable[[], Awaitable[bool]]:
+    def revoke_mount_tokens(self, view: View, point: str) -> Callable[[], Awaitable[bool]]:
         """Revoke all tokens that the auth mount at ``point`` has issued.
 
         The tokens are rejected from the commit on. Then call the returned function: it deletes them if there are few,
@@ -218,13 +226,13 @@ class Revocations:
         """
         tokens = self._tokens
         until = tokens.disabled.add(view, self._namespace, point, self._clock.time())
-        delete = self.end_prefix(view, point.rstrip("/"), until)
+        delete = self.schedule_prefix_revocation(view, point.rstrip("/"), until)
 
         async def finish() -> bool:
             count = 0
-            async for _ in self._leases.index.below(point):
+            async for _ in self._leases.index.walk(point):
                 count += 1
-                if count > _AT_ONCE:
+                if count > _MAX_SYNC_REVOCATIONS:
                     self._expiry.wake()
                     return False
             await delete()
@@ -232,66 +240,66 @@ class Revocations:
 
         return finish
 
-    def end_prefix(self, view: View, prefix: str, until: float = 0.0) -> Callable[[], Awaitable[None]]:
+    def schedule_prefix_revocation(self, view: View, prefix: str, until: float = 0.0) -> Callable[[], Awaitable[None]]:
         """Schedule the background revocation of all leases under a path that were issued up to ``until`` (0 for now).
 
         Returns a function that runs the revocation immediately.
         """
         now, name = until or self._clock.time(), escape(prefix)
-        self._expiry.add(view, now, _UNDER_PREFIX, name)
-        due = Due(self._expiry.key(now, _UNDER_PREFIX, name), _UNDER_PREFIX, name, now)
+        self._expiry.add(view, now, _PREFIX_LEASES_KIND, name)
+        due = DueEntry(self._expiry.key(now, _PREFIX_LEASES_KIND, name), _PREFIX_LEASES_KIND, name, now)
         return partial(self._expire_under_prefix, due)
 
     # Expiry handlers
 
-    def _lane(self, due: Due) -> Lane:
+    def _lane(self, due: DueEntry) -> Lane:
         """Return the expiry lane of a lease's mount. The lane is shared if the mount uses no external system."""
-        match = self._router.owner(unescape(due.id))
+        match = self._router.match_lease(unescape(due.id))
         if match is None:
-            return Lane(LEASE, shared=False)
+            return Lane(LEASE_KIND, shared=False)
         kinds = match[0].engine.lease_kinds
         return Lane(match[0].point, not any(kind.external for kind in kinds.values()))
 
-    async def _end(self, txn: Transaction, name: str) -> None:
+    async def _expire_in_txn(self, txn: Transaction, name: str) -> None:
         """Revoke a due lease that exists only in storage, within ``txn``."""
         entry = await self._leases.get(txn, unescape(name))
-        if isinstance(entry, LeaseEntry) and entry.due and is_over(entry.due, self._clock.time()):
-            mount, request = self._leases.request(txn, entry, "revoke")
-            await mount.engine.revoke(request, entry.lease())
-            self._forget(txn, entry)
+        if isinstance(entry, LeaseEntry) and entry.due and is_due(entry.due, self._clock.time()):
+            mount, request = self._leases.build_request(txn, entry, "revoke")
+            await mount.engine.revoke(request, entry.to_lease())
+            self._delete_lease(txn, entry)
 
-    async def _expire(self, due: Due) -> None:
+    async def _expire(self, due: DueEntry) -> None:
         """Revoke the lease of a due index entry, or delete the entry if it is stale."""
         id_ = unescape(due.id)
         entry = await self._leases.get(self._store, id_)
-        if isinstance(entry, LeaseEntry) and self._expiry.key(entry.due, LEASE, due.id) == due.key:
-            await self._try(id_)
+        if isinstance(entry, LeaseEntry) and self._expiry.key(entry.due, LEASE_KIND, due.id) == due.key:
+            await self._revoke_or_reschedule(id_)
         else:  # the lease was deleted or renewed
             await self._store.remove(due.key)
 
-    async def _expire_of_token(self, due: Due) -> None:
+    async def _expire_token_leases(self, due: DueEntry) -> None:
         """Revoke all leases of a revoked token, and then delete the index entry."""
-        await _side_by_side(self._of_token(due.id), partial(self._try_anywhere, token=due.id))
+        await _run_concurrently(self._token_lease_pointers(due.id), partial(self._revoke_by_pointer, token=due.id))
         await self._store.remove(due.key)
 
-    async def _of_token(self, key: str) -> AsyncIterator[str]:
+    async def _token_lease_pointers(self, key: str) -> AsyncIterator[str]:
         """Yield the names of a token's lease pointers."""
         after = ""
-        while names := await self._store.list(of_token(key), after, PAGE):
+        while names := await self._store.list(token_leases_prefix(key), after, PAGE_SIZE):
             for name in names:
                 yield name
             after = names[-1]
 
-    async def _try_anywhere(self, name: str, token: str) -> None:
+    async def _revoke_by_pointer(self, name: str, token: str) -> None:
         """Revoke a lease, given the name of its pointer from a token. The lease can belong to a child namespace."""
         namespace, _, id_ = name.partition(".")
         revocations = self if namespace == self._namespace.id else await self._others(namespace)
         if revocations is None:  # the namespace was deleted with everything in it
-            await self._store.remove(of_token(token) + name)
+            await self._store.remove(token_leases_prefix(token) + name)
         else:
-            await revocations._try(unescape(id_))
+            await revocations._revoke_or_reschedule(unescape(id_))
 
-    async def _expire_under_prefix(self, due: Due) -> None:
+    async def _expire_under_prefix(self, due: DueEntry) -> None:
         """Revoke the leases under a prefix that were issued up to the entry's time, and then delete the entry."""
 
         async def revoke_one(id_: str) -> None:
@@ -300,38 +308,38 @@ class Revocations:
                 0.0 if entry is None else entry.issue_time if isinstance(entry, LeaseEntry) else entry.creation_time
             )
             if int(issued_at * 1000) <= round(due.when * 1000):
-                await self._try(id_)
+                await self._revoke_or_reschedule(id_)
 
         async def finish(txn: Transaction) -> None:
             txn.delete(due.key)
             await self._tokens.disabled.remove(txn, self._namespace, folder, due.when)
 
-        folder = _folder(unescape(due.id))
-        await _side_by_side(self._leases.index.below(folder), revoke_one)
+        folder = _with_trailing_slash(unescape(due.id))
+        await _run_concurrently(self._leases.index.walk(folder), revoke_one)
         await self._store.run(finish)
 
-    async def _try(self, id_: str) -> None:
+    async def _revoke_or_reschedule(self, id_: str) -> None:
         """Revoke a lease. If that fails, schedule a retry, and eventually mark the lease as irrevocable."""
         try:
             await self.revoke(id_)
         except RevocationFailed as error:
-            await self._store.run(partial(self._note_failure, id_=id_, error=str(error)))
+            await self._store.run(partial(self._record_failure, id_=id_, error=str(error)))
 
-    async def _note_failure(self, txn: Transaction, id_: str, error: str) -> None:
+    async def _record_failure(self, txn: Transaction, id_: str, error: str) -> None:
         """Record a failed revocation and schedule a retry. After too many failures, mark the lease as irrevocable."""
         entry, now = await self._leases.get(txn, id_), self._clock.time()
         if not isinstance(entry, LeaseEntry):
             return
         failures = entry.failures + 1
-        if failures < ATTEMPTS and not entry.irrevocable:
-            delay = retry_delay(failures, self.luck())
+        if failures < MAX_REVOKE_ATTEMPTS and not entry.irrevocable:
+            delay = retry_delay(failures, self.jitter())
             _log.warning("revoking lease %s failed, attempt %d of %d; next attempt in %.0f s: %s",
-                         id_, failures, ATTEMPTS, delay, error[:ERROR_LENGTH])  # fmt: skip
-            self._end_now(txn, entry, due=now + delay, failures=failures)
+                         id_, failures, MAX_REVOKE_ATTEMPTS, delay, error[:MAX_ERROR_LENGTH])  # fmt: skip
+            self._mark_expired(txn, entry, due=now + delay, failures=failures)
             return
-        _log.error("lease %s is irrevocable, and will be retried once a day: %s", id_, error[:ERROR_LENGTH])
-        error = f"out of retries: {error}"[:ERROR_LENGTH]
-        self._end_now(txn, entry, due=now + DAY, failures=failures, error=error)
+        _log.error("lease %s is irrevocable, and will be retried once a day: %s", id_, error[:MAX_ERROR_LENGTH])
+        error = f"out of retries: {error}"[:MAX_ERROR_LENGTH]
+        self._mark_expired(txn, entry, due=now + DAY_SECONDS, failures=failures, error=error)
 
     # Repairs
 
@@ -341,11 +349,11 @@ class Revocations:
         Leases whose token no longer exists become due, and the lease IDs of deleted tokens are deleted.
         """
         repaired = 0
-        async for id_ in self._leases.index.below():
+        async for id_ in self._leases.index.walk():
             raw = await self._store.get(self._leases.index.key(id_))
             if raw is None:
                 continue
-            own_token_key = key_of_lease(id_, raw)
+            own_token_key = token_key_of_lease(id_, raw)
             token = own_token_key or LeaseEntry.load(raw).token
             if token and await self._tokens.by_key(self._store, token) is None:
                 repaired += 1
@@ -353,24 +361,26 @@ class Revocations:
         return repaired
 
 
-async def end_with_tokens(view: View, tokens: Sequence[TokenEntry], expiry_index: ExpiryIndex, now: float) -> None:
+async def schedule_token_lease_revocation(
+    view: View, tokens: Sequence[TokenEntry], expiry_index: ExpiryIndex, now: float
+) -> None:
     """Make the leases of tokens due, in the transaction that revokes the tokens."""
-    owners, yielder = list[str](), Slices()
+    owners, yielder = list[str](), CooperativeYield()
     for token in tokens:
-        if await view.list(of_token(token.key), limit=1):
+        if await view.list(token_leases_prefix(token.key), limit=1):
             owners.append(token.key)
-        await yielder.next()
+        await yielder.maybe_yield()
     for key in owners:
-        expiry_index.add(view, prefix_of(key), now, _OF_TOKEN, key)
+        expiry_index.add(view, token_namespace_prefix(key), now, _TOKEN_LEASES_KIND, key)
     if owners:
-        on_commit(view, expiry_index.soon.set)
+        on_commit(view, expiry_index.wakeup.set)
 
 
-def _folder(prefix: str) -> str:
+def _with_trailing_slash(prefix: str) -> str:
     return prefix and prefix.rstrip("/") + "/"
 
 
-async def _side_by_side(ids: AsyncIterator[str], work: Callable[[str], Awaitable[None]]) -> None:
+async def _run_concurrently(ids: AsyncIterator[str], work: Callable[[str], Awaitable[None]]) -> None:
     """Call ``work`` for all IDs with bounded concurrency. Stop at the first exception and raise it."""
     lock = asyncio.Lock()  # only one worker at a time can use the iterator
 
@@ -384,7 +394,7 @@ async def _side_by_side(ids: AsyncIterator[str], work: Callable[[str], Awaitable
 
     try:
         async with asyncio.TaskGroup() as workers:
-            for _ in range(_SIDE_BY_SIDE):
+            for _ in range(_MAX_CONCURRENT_REVOCATIONS):
                 workers.create_task(worker())
     except ExceptionGroup as group:
         raise group.exceptions[0] from None

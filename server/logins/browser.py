@@ -22,16 +22,16 @@ _SYSTEMS = {
     "Macintosh": "Mac",
     "Linux": "Linux",
 }
-_LONGEST = 500
+_MAX_USER_AGENT_LENGTH = 500
 
 
-def named(user_agent: str) -> str:
+def describe_browser(user_agent: str) -> str:
     """Return a description such as "Firefox on Android", or an empty string for clients that are not browsers.
 
     The result contains only fixed names, never text from the client.
     """
     if not user_agent.startswith("Mozilla/"):
         return ""
-    text = user_agent[:_LONGEST]
+    text = user_agent[:_MAX_USER_AGENT_LENGTH]
     names = (next((name for marker, name in table.items() if marker in text), "") for table in (_BROWSERS, _SYSTEMS))
     return " on ".join(filter(None, names))

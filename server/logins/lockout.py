@@ -28,8 +28,9 @@ from ..mounts.layout import Namespace
 from ..mounts.mounts import Mount, Router
 
 _log = logging.getLogger("caveau.server.lockout")
-_KNOWN, _UNKNOWN = 100_000, 10_000  # maximum number of names; the least recent ones are discarded first
-_LONGEST = 256  # bytes; longer names are hashed
+# maximum number of names; the least recent ones are discarded first
+_MAX_KNOWN_NAMES, _MAX_UNKNOWN_NAMES = 100_000, 10_000
+_MAX_NAME_BYTES = 256  # bytes; longer names are hashed
 
 
 class _Tenant(Protocol):
@@ -64,15 +65,15 @@ class Lockout:
         """Raise PermissionDenied if ``name`` is locked out."""
         key = mount.entry.accessor, lockout_name(name)
         failures = self._known.get(key) or self._unknown.get(key)
-        if failures is not None and self._locks(failures, self._rules(mount)):
+        if failures is not None and self._is_locked(failures, self._rules(mount)):
             raise PermissionDenied
 
-    async def failed(self, tenant: _Tenant, mount: Mount, name: str, *, known: bool) -> None:
+    async def record_failure(self, tenant: _Tenant, mount: Mount, name: str, *, known: bool) -> None:
         """Count a failed login, and store the lockout if it causes one. ``known`` is whether the user exists."""
         rules, key, now = self._rules(mount), (mount.entry.accessor, lockout_name(name)), self._clock.time()
         if rules.disable_lockout:
             return
-        table, limit = (self._known, _KNOWN) if known else (self._unknown, _UNKNOWN)
+        table, limit = (self._known, _MAX_KNOWN_NAMES) if known else (self._unknown, _MAX_UNKNOWN_NAMES)
         failures = table.setdefault(key, _Failures(tenant))
         table.move_to_end(key)
         changes: dict[str, bytes | None] = {table.popitem(last=False)[1].key: None} if len(table) > limit else {}
@@ -80,29 +81,29 @@ class Lockout:
             failures.count = 0  # the counter reset interval has passed, or a lockout has expired
         failures.count += 1
         failures.last = now
-        if self._locks(failures, rules):
+        if self._is_locked(failures, rules):
             if known:
                 _log.warning("%r of %s is locked out after %d failed logins", name, mount.point, failures.count)
-            failures.key, record = _record(tenant.namespace, *key, failures.count, now, known=known)
+            failures.key, record = _build_record(tenant.namespace, *key, failures.count, now, known=known)
             changes[failures.key] = record
-        await _store(tenant.store, changes)
+        await _persist(tenant.store, changes)
 
-    async def lock(self, tenant: _Tenant, mount: Mount, name: str, last: float) -> None:
+    async def import_lockout(self, tenant: _Tenant, mount: Mount, name: str, last: float) -> None:
         """Store a lockout migrated from another server. It applies the next time that the namespace is opened.
 
         ``last`` is the time of the last failed login.
         """
         count = max(1, self._rules(mount).lockout_threshold)
-        key, record = _record(tenant.namespace, mount.entry.accessor, lockout_name(name), count, last, known=True)
-        await _store(tenant.store, {key: record})
+        key, record = _build_record(tenant.namespace, mount.entry.accessor, lockout_name(name), count, last, known=True)
+        await _persist(tenant.store, {key: record})
 
-    async def succeeded(self, tenant: _Tenant, mount: Mount, name: str) -> None:
+    async def record_success(self, tenant: _Tenant, mount: Mount, name: str) -> None:
         """Reset a user's failure count after a successful login."""
         failures = self._known.pop((mount.entry.accessor, lockout_name(name)), None)
         if failures is not None:
-            await _store(tenant.store, {failures.key: None})
+            await _persist(tenant.store, {failures.key: None})
 
-    def created(self, view: View, mount: Mount, name: str) -> None:
+    def on_user_created(self, view: View, mount: Mount, name: str) -> None:
         """Clear the failures counted for a name before its user was created in the transaction of ``view``."""
         key = mount.entry.accessor, lockout_name(name)
         if (failures := self._unknown.get(key)) is not None:
@@ -114,7 +115,7 @@ class Lockout:
         """Load the lockouts of a namespace that is being opened, and delete expired ones."""
         mounts = {mount.entry.accessor: mount for mount in tenant.router}
         expired: dict[str, bytes | None] = {}
-        folder = _folder(tenant.namespace)
+        folder = _lockout_prefix(tenant.namespace)
         for accessor in await tenant.store.list(folder):
             for name in await tenant.store.list(folder + accessor):
                 key = folder + accessor + name
@@ -122,23 +123,23 @@ class Lockout:
                 if raw is not None and mount is not None:
                     record = orjson.loads(raw)
                     failures = _Failures(tenant, record["count"], record["last"], key)
-                    if self._locks(failures, self._rules(mount)):
+                    if self._is_locked(failures, self._rules(mount)):
                         table = self._known if record["known"] else self._unknown
                         table.setdefault((mount.entry.accessor, record["name"]), failures)
                         continue
                 expired[key] = None
-        await _store(tenant.store, expired)
+        await _persist(tenant.store, expired)
 
-    def forget(self, tenant: _Tenant) -> None:
+    def drop_namespace(self, tenant: _Tenant) -> None:
         """Drop the failure counts of a deleted namespace."""
         for table in (self._known, self._unknown):
             for key in [key for key, failures in table.items() if failures.tenant is tenant]:
                 del table[key]
 
-    def locked(self, namespace: Namespace, accessor: str = "") -> list[tuple[Namespace, dict[str, list[str]]]]:
+    def list_locked(self, namespace: Namespace, accessor: str = "") -> list[tuple[Namespace, dict[str, list[str]]]]:
         """Return the locked-out names by mount accessor, for this namespace and each descendant."""
         by_path: dict[str, tuple[Namespace, dict[str, list[str]]]] = {}
-        for (mount_accessor, name), user_namespace in sorted(self._locked(), key=lambda item: item[0]):
+        for (mount_accessor, name), user_namespace in sorted(self._active_lockouts(), key=lambda item: item[0]):
             if accessor in ("", mount_accessor) and user_namespace.path.startswith(namespace.path):
                 by_path.setdefault(user_namespace.path, (user_namespace, {}))[1].setdefault(mount_accessor, []).append(
                     name
@@ -148,16 +149,16 @@ class Lockout:
     @property
     def count(self) -> int:
         """The number of locked names in all loaded namespaces."""
-        return len(self._locked())
+        return len(self._active_lockouts())
 
-    def _locked(self) -> list[tuple[tuple[str, str], Namespace]]:
+    def _active_lockouts(self) -> list[tuple[tuple[str, str], Namespace]]:
         """Return the (accessor, name) key and the namespace of each lockout, under the mount's current settings."""
         tenants = {failures.tenant for failures in self._known.values()}
         mounts = {mount.entry.accessor: mount for tenant in tenants for mount in tenant.router}
         return [
             (key, failures.tenant.namespace)
             for key, failures in self._known.items()
-            if (mount := mounts.get(key[0])) is not None and self._locks(failures, self._rules(mount))
+            if (mount := mounts.get(key[0])) is not None and self._is_locked(failures, self._rules(mount))
         ]
 
     def namespaces_of(self, accessor: str, name: str) -> set[str]:
@@ -174,14 +175,14 @@ class Lockout:
             if failures is not None and failures.tenant.namespace.path.startswith(tenant.namespace.path):
                 del table[key]
                 deletions[failures.key] = None
-        await _store(tenant.store, deletions)
+        await _persist(tenant.store, deletions)
 
-    async def end_all(self) -> None:
+    async def unlock_all(self) -> None:
         """Unlock all existing users and reset their failure counts."""
         for (accessor, name), failures in list(self._known.items()):
             await self.unlock(failures.tenant, accessor, name)
 
-    def _locks(self, failures: _Failures, rules: UserLockoutConfig) -> bool:
+    def _is_locked(self, failures: _Failures, rules: UserLockoutConfig) -> bool:
         """Return whether ``failures`` currently amounts to a lockout under ``rules``."""
         return (
             not rules.disable_lockout
@@ -212,12 +213,12 @@ def lockout_name(name: str) -> str:
     ignored.
     """
     name = " ".join(name.split())
-    if len(name) > _LONGEST:  # no user has such a name, and normalizing it takes quadratic time
+    if len(name) > _MAX_NAME_BYTES:  # no user has such a name, and normalizing it takes quadratic time
         return _hashed(name)
     if not name.isascii():
         name = "".join(char for char in unicodedata.normalize("NFKD", name) if unicodedata.category(char)[0] != "M")
     name = " ".join(name.casefold().split())
-    return name if len(_encoded(name)) <= _LONGEST and name.isprintable() else _hashed(name)
+    return name if len(_encoded(name)) <= _MAX_NAME_BYTES and name.isprintable() else _hashed(name)
 
 
 def _hashed(name: str) -> str:
@@ -228,19 +229,19 @@ def _encoded(name: str) -> bytes:
     return name.encode("utf-8", "surrogatepass")
 
 
-def _folder(namespace: Namespace) -> str:
+def _lockout_prefix(namespace: Namespace) -> str:
     return f"{namespace.prefix}sys/lockout/"
 
 
-def _record(
+def _build_record(
     namespace: Namespace, accessor: str, name: str, count: int, last: float, *, known: bool
 ) -> tuple[str, bytes]:
     """Return the storage key and the serialized record of a lockout."""
     record = {"name": name, "count": count, "last": last, "known": known}
-    return f"{_folder(namespace)}{accessor}/{_hashed(name)}", orjson.dumps(record)
+    return f"{_lockout_prefix(namespace)}{accessor}/{_hashed(name)}", orjson.dumps(record)
 
 
-async def _store(store: Store, changes: Mapping[str, bytes | None]) -> None:
+async def _persist(store: Store, changes: Mapping[str, bytes | None]) -> None:
     """Store lockout records, or delete those that are None. Empty keys (failures without a lockout) are skipped.
 
     Storage errors are only logged, because the lockouts in memory still apply.
@@ -252,6 +253,6 @@ async def _store(store: Store, changes: Mapping[str, bytes | None]) -> None:
         _log.error("lockouts could not be stored, and may be lost after a restart: %s", error)
 
 
-async def stored(view: ReadView, namespaces: Iterable[Namespace]) -> list[Namespace]:
+async def namespaces_with_lockouts(view: ReadView, namespaces: Iterable[Namespace]) -> list[Namespace]:
     """Return the namespaces that have stored lockouts, which may have expired."""
-    return [namespace for namespace in namespaces if await view.list(_folder(namespace), limit=1)]
+    return [namespace for namespace in namespaces if await view.list(_lockout_prefix(namespace), limit=1)]

@@ -10,23 +10,23 @@ from typing import TYPE_CHECKING, Any
 
 from ...framework import Auth, Params, Response
 from ...framework.errors import CaveauError, InvalidCredentials, InvalidRequest, MultipleErrors
-from ...framework.limits import lesser
+from ...framework.limits import min_limit
 from ...framework.messages import NOTHING
 from ...framework.metrics import Counter
 from ...storage.prefix import PrefixView
-from ..expiry.ttl import Lifetime, grant
-from ..policy.policies import RESERVED, normalise
-from ..requests.limiting import admit_lease
+from ..expiry.ttl import Lifetime, calculate_ttl
+from ..policy.policies import RESERVED_POLICIES, normalize_policy_names
+from ..requests.quota_enforcement import enforce_lease_quota
 from ..requests.request import CoreRequest
 from ..tokens.entry import BROWSER, TokenEntry
-from .browser import named
+from .browser import describe_browser
 
 if TYPE_CHECKING:
     from ..identity.records import Profile
 
-_BUCKETS = {60: "1m", 600: "10m", 1200: "20m", 3600: "1h", 7200: "2h", 86400: "1d", 172800: "2d", 604800: "7d",
+_TTL_BUCKETS = {60: "1m", 600: "10m", 1200: "20m", 3600: "1h", 7200: "2h", 86400: "1d", 172800: "2d", 604800: "7d",
             2592000: "30d", math.inf: "+Inf"}  # fmt: skip
-_LIMITS, _NAMES = tuple(_BUCKETS), tuple(_BUCKETS.values())
+_TTL_BUCKET_LIMITS, _TTL_BUCKET_NAMES = tuple(_TTL_BUCKETS), tuple(_TTL_BUCKETS.values())
 
 
 async def log_in(req: CoreRequest, response: Response) -> None:
@@ -42,20 +42,22 @@ async def log_in(req: CoreRequest, response: Response) -> None:
         response.auth = None
         return
     auth: Auth = response.auth
-    role = await admit_lease(req, login=True) if req.tenant.current.quotas.limits_leases else ""
+    role = await enforce_lease_quota(req, login=True) if req.tenant.current.quotas.limits_leases else ""
     profile = None
     if auth.alias_name:
         profile = await req.tenant.identity.login(
             req.root, req.mount.entry, auth.alias_name, auth.alias_meta, auth.group_aliases, auth.new_alias_custom
         )
     mfa, namespace = req.tenant.namespaces.mfa, req.tenant.namespace
-    if req.tenant.enforced and (needed := await mfa.needed(req.root, namespace, req.mount, profile)):
+    if req.tenant.mfa_enforcements and (
+        needed := await mfa.required_enforcements(req.root, namespace, req.mount, profile)
+    ):
         await mfa.logins.begin(req, response, auth, profile, role, needed)
     else:
-        await issue(req, response, auth, profile, role, req.incoming.path)
+        await issue_login_token(req, response, auth, profile, role, req.incoming.path)
 
 
-async def issue(
+async def issue_login_token(
     req: CoreRequest, response: Response, auth: Auth, profile: Profile | None, role: str, path: str
 ) -> None:
     """Create the token for a login through ``path``, and add it to the response. Raises InvalidRequest.
@@ -63,18 +65,18 @@ async def issue(
     ``role`` is the role of the login, if a quota needs it.
     """
     tenant, mount, now = req.tenant, req.mount, req.tenant.clock.time()
-    policies = normalise(auth.policies, default=not auth.no_default_policy)
+    policies = normalize_policy_names(auth.policies, default=not auth.no_default_policy)
     if "root" in policies:
         raise InvalidRequest("auth methods cannot create root tokens")
-    for name in RESERVED:
+    for name in RESERVED_POLICIES:
         if name in policies:
             raise InvalidRequest(f'cannot assign policy "{name}"')
     # Batch tokens are not stored, so their uses cannot be counted.
     kind = "service" if auth.num_uses else token_type(mount.entry.config.token_type, auth.token_type)
     default, maximum = tenant.ttls(mount.point)
-    granted = grant(wanted=auth.ttl, default=default, system_max=maximum, max_ttl=auth.max_ttl,
+    granted = calculate_ttl(wanted=auth.ttl, default=default, system_max=maximum, max_ttl=auth.max_ttl,
                  explicit_max=auth.explicit_max_ttl, period=auth.period, start=now, now=now)  # fmt: skip
-    browser = named(req.incoming.headers.get("User-Agent", "")) if kind == "service" else ""
+    browser = describe_browser(req.incoming.headers.get("User-Agent", "")) if kind == "service" else ""
     entry = TokenEntry(
         namespace=tenant.namespace.token_id,
         path=path,
@@ -95,14 +97,15 @@ async def issue(
         later={BROWSER: browser} if browser else NOTHING,
     )
     entry, text = await tenant.tokens.create(req.root, entry)
-    token_created(req, entry)
-    response.auth = auth_wire(req, entry, text, () if profile is None else profile.policies)
+    count_token_creation(req, entry)
+    response.auth = build_auth_response(req, entry, text, () if profile is None else profile.policies)
     if granted.warnings:
         response.warnings = [*response.warnings, *granted.warnings]
 
 
-async def attempt(req: CoreRequest, name: str, handler: Callable[[CoreRequest, Params], Awaitable[Any]], params: Params
-                  ) -> Any:  # fmt: skip
+async def attempt_login(
+    req: CoreRequest, name: str, handler: Callable[[CoreRequest, Params], Awaitable[Any]], params: Params
+) -> Any:
     """Run the login handler for ``name``, and count failures for its lockout. Raises PermissionDenied."""
     lockout, mount = req.tenant.current.lockout, req.mount
     lockout.check(mount, name)
@@ -111,10 +114,10 @@ async def attempt(req: CoreRequest, name: str, handler: Callable[[CoreRequest, P
     except InvalidCredentials as error:
         lockout.check(mount, name)
         if error.counts:
-            await lockout.failed(req.tenant, mount, name, known=error.known)
+            await lockout.record_failure(req.tenant, mount, name, known=error.known)
         raise
     lockout.check(mount, name)  # concurrent guesses must not bypass the lockout, even if one is correct
-    await lockout.succeeded(req.tenant, mount, name)
+    await lockout.record_success(req.tenant, mount, name)
     return result
 
 
@@ -130,12 +133,14 @@ def token_type(required: str | None, chosen: str) -> str:
     return "batch" if required == "default-batch" else "service"
 
 
-async def renewal(req: CoreRequest, entry: TokenEntry, increment: int, now: float) -> tuple[TokenEntry, Lifetime]:
+async def renew_with_auth_method(
+    req: CoreRequest, entry: TokenEntry, increment: int, now: float
+) -> tuple[TokenEntry, Lifetime]:
     """Call a token's auth method to renew it, and return the updated entry with its new TTL.
 
     ``now`` is in seconds since the epoch. Raises InvalidRequest if the token cannot be renewed.
     """
-    token_tenant = await req.tenant.home(entry)
+    token_tenant = await req.tenant.token_tenant(entry)
     match = token_tenant.router.match(entry.path)
     if match is None:
         raise InvalidRequest("the auth method of this token no longer exists, so it cannot be renewed")
@@ -163,13 +168,13 @@ async def renewal(req: CoreRequest, entry: TokenEntry, increment: int, now: floa
         if profile is not None:
             await token_tenant.identity.refresh_groups(req.root, mount.entry, profile.id, auth.group_aliases)
     default, maximum = token_tenant.ttls(mount.point)
-    granted = grant(wanted=increment, default=auth.ttl or default, system_max=maximum, max_ttl=auth.max_ttl,
-                 explicit_max=lesser(entry.explicit_max_ttl, auth.explicit_max_ttl), period=auth.period,
+    granted = calculate_ttl(wanted=increment, default=auth.ttl or default, system_max=maximum, max_ttl=auth.max_ttl,
+                 explicit_max=min_limit(entry.explicit_max_ttl, auth.explicit_max_ttl), period=auth.period,
                  start=entry.creation_time, now=now)  # fmt: skip
     return entry._replace(period=auth.period), granted
 
 
-def auth_wire(
+def build_auth_response(
     req: CoreRequest, entry: TokenEntry, text: str, extra_policies: tuple[str, ...], ttl: int | None = None
 ) -> dict[str, Any]:
     """Build the ``auth`` object of a response with a new or renewed token.
@@ -177,7 +182,7 @@ def auth_wire(
     ``text`` is the client token, and ``extra_policies`` are the policies of its entity and groups.
     """
     if req.incoming.outcome.audit is not None:
-        req.incoming.outcome.audit.given = entry
+        req.incoming.outcome.audit.issued_token = entry
     auth: dict[str, Any] = {
         "client_token": text,
         "accessor": entry.accessor,
@@ -201,14 +206,15 @@ async def identity_policies(req: CoreRequest, entry: TokenEntry) -> tuple[str, .
     """Return the policies that a token gets from its entity and groups, which belong to the token's namespace."""
     if not entry.entity_id:
         return ()
-    tenant = req.tenant if entry.namespace == req.tenant.namespace.token_id else await req.tenant.home(entry)
+    tenant = req.tenant if entry.namespace == req.tenant.namespace.token_id else await req.tenant.token_tenant(entry)
     profile = await tenant.identity.profile(req.root, entry.entity_id)
     return () if profile is None else profile.policies
 
 
-def token_created(req: CoreRequest, entry: TokenEntry) -> None:
+def count_token_creation(req: CoreRequest, entry: TokenEntry) -> None:
     """Count a new token once the request that creates it is committed."""
-    bucket = _NAMES[bisect_left(_LIMITS, entry.creation_ttl or math.inf)]  # Vault's label for a range of TTLs
+    # Vault's label for a range of TTLs
+    bucket = _TTL_BUCKET_NAMES[bisect_left(_TTL_BUCKET_LIMITS, entry.creation_ttl or math.inf)]
     counters = req.mount.tokens
     counter = counters.get((entry.type, bucket))
     if counter is None:

@@ -7,34 +7,44 @@ from time import perf_counter
 from typing import Annotated, Any
 
 from ...framework import Field, NoParams, Params, Response, list_, read, update
-from ...framework.cidr import shown_cidrs
+from ...framework.cidr import format_cidrs
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, MultipleErrors, PermissionDenied, existing
-from ...framework.limits import lesser
+from ...framework.limits import min_limit
 from ...framework.messages import tidying
 from ...framework.wire import SECONDS, Wire
-from ..expiry.ttl import grant
-from ..requests.further import may_below
+from ..expiry.ttl import calculate_ttl
 from ..requests.handler_checks import uses_sudo
 from ..requests.request import CoreRequest
+from ..requests.subrequests import is_allowed_in_namespace
 from ..tokens import adopted
 from ..tokens.tokens import BATCH_PREFIX, ROOT_PATH, TokenEntry
-from .logins import auth_wire, identity_policies, renewal
+from .logins import build_auth_response, identity_policies, renew_with_auth_method
 from .token_creation import TokenCreation
 from .token_roles import ROLES
 
-_SHOWN = ("accessor", "creation_ttl", "display_name", "entity_id", "explicit_max_ttl", "num_uses", "path", "policies",
-          "renewable", "type")  # fmt: skip
+_LOOKUP_FIELDS = (
+    "accessor",
+    "creation_ttl",
+    "display_name",
+    "entity_id",
+    "explicit_max_ttl",
+    "num_uses",
+    "path",
+    "policies",
+    "renewable",
+    "type",
+)
 _INCREMENT = Field("Requested lifetime from now; 0 for the same lifetime as last time.", SECONDS)
 
 
-def _token_text(raw: Any) -> str:
+def _parse_token(raw: Any) -> str:
     if not isinstance(raw, str):
         raise PermissionDenied("invalid token")
     return raw
 
 
-_TOKEN = Wire("string", {"type": "string"}, _token_text, partial(_token_text, None))
+_TOKEN = Wire("string", {"type": "string"}, _parse_token, partial(_parse_token, None))
 
 
 class TokenParams(Params):
@@ -63,7 +73,7 @@ class TokenAuth(TokenCreation):
     async def lookup(self, req: CoreRequest, p: TokenParams) -> dict[str, Any]:
         """Look up a token and its properties."""
         text = p.token or req.incoming.token
-        entry = req.token if text == req.incoming.token else await _held(req, text)
+        entry = req.token if text == req.incoming.token else await _lookup_token(req, text)
         if entry is None:
             raise PermissionDenied("bad token")
         return await self._describe(req, entry, text)
@@ -77,7 +87,7 @@ class TokenAuth(TokenCreation):
     @update("lookup-accessor", writes=False)
     async def lookup_accessor(self, req: CoreRequest, p: AccessorParams) -> dict[str, Any]:
         """Look up a token by its accessor. The response does not contain the token itself."""
-        return await self._describe(req, await by_accessor(req, p.accessor), "")
+        return await self._describe(req, await token_by_accessor(req, p.accessor), "")
 
     @list_("accessors", sudo=True)
     async def list_accessors(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
@@ -87,7 +97,7 @@ class TokenAuth(TokenCreation):
     async def _describe(self, req: CoreRequest, entry: TokenEntry, text: str) -> dict[str, Any]:
         """Build the lookup response for a token. ``text`` is the client token, or empty if it must not be disclosed."""
         now = self.clock.time()
-        data: dict[str, Any] = {name: getattr(entry, name) for name in _SHOWN} | {
+        data: dict[str, Any] = {name: getattr(entry, name) for name in _LOOKUP_FIELDS} | {
             "creation_time": int(entry.creation_time),
             "expire_time": rfc3339(entry.expire_time) if entry.expire_time else None,
             "id": text,
@@ -107,7 +117,7 @@ class TokenAuth(TokenCreation):
         if entry.namespace:
             data["namespace_path"] = req.tenant.namespaces.of_token(entry).path
         if entry.bound_cidrs:
-            data["bound_cidrs"] = shown_cidrs(entry.bound_cidrs)
+            data["bound_cidrs"] = format_cidrs(entry.bound_cidrs)
         if extra_policies := await identity_policies(req, entry):
             data |= {"identity_policies": extra_policies, "external_namespace_policies": {}}
         return data
@@ -119,7 +129,7 @@ class TokenAuth(TokenCreation):
         """Renew a token, which extends its lifetime."""
         if not p.token:
             raise InvalidRequest("missing token ID")
-        return await self._renew(req, await _held(req, p.token), p.token, p.increment)
+        return await self._renew(req, await _lookup_token(req, p.token), p.token, p.increment)
 
     @update("renew-self")
     async def renew_self(self, req: CoreRequest, p: RenewParams) -> Response:
@@ -133,7 +143,7 @@ class TokenAuth(TokenCreation):
     @update("renew-accessor")
     async def renew_accessor(self, req: CoreRequest, p: RenewAccessorParams) -> Response:
         """Renew a token by its accessor."""
-        return await self._renew(req, await by_accessor(req, p.accessor), "", p.increment)
+        return await self._renew(req, await token_by_accessor(req, p.accessor), "", p.increment)
 
     async def _renew(self, req: CoreRequest, entry: TokenEntry | None, text: str, increment: int) -> Response:
         """Renew a token within the limits of its role, mount and auth method. Raises InvalidRequest."""
@@ -144,25 +154,25 @@ class TokenAuth(TokenCreation):
         if not entry.renewable:
             raise InvalidRequest("lease is not renewable")
         period, explicit_max = entry.period, entry.explicit_max_ttl
-        token_tenant = await req.tenant.home(entry)
+        token_tenant = await req.tenant.token_tenant(entry)
         if entry.role:
             role = await ROLES.get(token_tenant.storage(req.root, "auth/token/"), entry.role)
             if role is None:
                 raise InvalidRequest(f'original token role "{entry.role}" could not be found, not renewing')
-            period = lesser(period, role.token_period)
-            explicit_max = lesser(explicit_max, role.token_explicit_max_ttl)
+            period = min_limit(period, role.token_period)
+            explicit_max = min_limit(explicit_max, role.token_explicit_max_ttl)
         now, began = self.clock.time(), perf_counter()
         if not entry.path.startswith("auth/token/"):
-            entry, granted = await renewal(req, entry, increment, now)
+            entry, granted = await renew_with_auth_method(req, entry, increment, now)
         else:
             _, maximum = token_tenant.ttls("auth/token/")
-            granted = grant(wanted=increment, default=entry.granted, system_max=maximum,
+            granted = calculate_ttl(wanted=increment, default=entry.granted_ttl, system_max=maximum,
                          explicit_max=explicit_max, period=period, start=entry.creation_time, now=now)  # fmt: skip
         if granted.ttl <= 0:
             raise InvalidRequest("past the max TTL, cannot renew")
         entry = req.tenant.tokens.extend(req.root, entry, granted.ttl, now)
         req.tenant.metrics.observe("expire.renew-token", perf_counter() - began)
-        auth = auth_wire(req, entry, text, await identity_policies(req, entry), granted.ttl)
+        auth = build_auth_response(req, entry, text, await identity_policies(req, entry), granted.ttl)
         return Response(auth=auth, warnings=granted.warnings)
 
     # Revocation
@@ -172,14 +182,14 @@ class TokenAuth(TokenCreation):
         """Revoke a token and all its children."""
         if not p.token:
             raise InvalidRequest("missing token ID")
-        _refuse_batch(p.token)
-        if (entry := await _held(req, p.token, live=False)) is not None:
+        _reject_batch_token(p.token)
+        if (entry := await _lookup_token(req, p.token, live=False)) is not None:
             await _revoke(req, entry)
 
     @update("revoke-self")
     async def revoke_self(self, req: CoreRequest, p: NoParams) -> None:
         """Revoke the calling token and all its children."""
-        _refuse_batch(req.incoming.token)
+        _reject_batch_token(req.incoming.token)
         await _revoke(req, req.caller)
 
     @update("revoke-accessor")
@@ -187,7 +197,7 @@ class TokenAuth(TokenCreation):
         """Revoke a token and all its children, by its accessor."""
         if not p.accessor:
             raise InvalidRequest(MultipleErrors("missing accessor").args[0])
-        entry = _reached(req, await req.tenant.tokens.by_accessor(req.root, p.accessor))
+        entry = _accessible_token(req, await req.tenant.tokens.by_accessor(req.root, p.accessor))
         if entry is None:
             return Response(warnings=["No token found with this accessor"])
         await _revoke(req, entry)
@@ -200,8 +210,8 @@ class TokenAuth(TokenCreation):
             raise PermissionDenied
         if not p.token:
             raise InvalidRequest("missing token ID")
-        _refuse_batch(p.token)
-        entry = await _held(req, p.token, live=False)
+        _reject_batch_token(p.token)
+        entry = await _lookup_token(req, p.token, live=False)
         if entry is None or not await _revoke(req, entry, spare_children=True):
             raise InvalidRequest("token to revoke not found")
 
@@ -211,37 +221,39 @@ class TokenAuth(TokenCreation):
         return tidying(req.tenant.tidy("tokens"))
 
 
-async def by_accessor(req: CoreRequest, accessor: str) -> TokenEntry:
+async def token_by_accessor(req: CoreRequest, accessor: str) -> TokenEntry:
     """Return the valid token with this accessor, if the caller may access it.
 
     Raises InvalidRequest or PermissionDenied.
     """
     if not accessor:
         raise MultipleErrors("missing accessor")
-    entry = _reached(req, await req.tenant.tokens.by_accessor(req.root, accessor))
+    entry = _accessible_token(req, await req.tenant.tokens.by_accessor(req.root, accessor))
     if entry is None:
         raise MultipleErrors("invalid accessor")
     return entry
 
 
-async def _held(req: CoreRequest, text: str, *, live: bool = True) -> TokenEntry | None:
+async def _lookup_token(req: CoreRequest, text: str, *, live: bool = True) -> TokenEntry | None:
     """Look up a token by its value, if the caller may access it. With ``live``, return only valid tokens.
 
     Raises PermissionDenied.
     """
     tokens = req.tenant.tokens
-    return _reached(req, await (tokens.lookup(req.root, text) if live else tokens.by_key(req.root, tokens.hash(text))))
+    return _accessible_token(
+        req, await (tokens.lookup(req.root, text) if live else tokens.by_key(req.root, tokens.hash(text)))
+    )
 
 
-def _reached(req: CoreRequest, entry: TokenEntry | None) -> TokenEntry | None:
+def _accessible_token(req: CoreRequest, entry: TokenEntry | None) -> TokenEntry | None:
     """Return ``entry`` if it belongs to the request's namespace or a descendant, otherwise None.
 
     Raises PermissionDenied if the caller's policies do not allow the same request in the token's namespace.
     """
-    if entry is None or not req.tenant.holds(entry):
+    if entry is None or not req.tenant.contains_token(entry):
         return None
     namespace = req.tenant.namespaces.of_token(entry).path
-    if not may_below(req, namespace):
+    if not is_allowed_in_namespace(req, namespace):
         raise PermissionDenied(hint=f"the token belongs to {namespace}, where your policies do not allow this")
     return entry
 
@@ -252,10 +264,10 @@ async def _revoke(req: CoreRequest, entry: TokenEntry, *, spare_children: bool =
     If its descendants do not all fit in the request's transaction, the response waits for the rest to be revoked.
     """
     tokens = req.tenant.tokens
-    req.after_commit.append(partial(tokens.trees.ended, entry.key))
-    return await tokens.trees.revoke(req.root, entry.key, spare_children=spare_children)
+    req.after_commit.append(partial(tokens.trees.wait_until_revoked, entry.key))
+    return await tokens.trees.revoke(req.root, entry.key, orphan_children=spare_children)
 
 
-def _refuse_batch(text: str) -> None:
+def _reject_batch_token(text: str) -> None:
     if text.startswith((BATCH_PREFIX, adopted.BATCH_PREFIX)):
         raise InvalidRequest("batch tokens cannot be revoked")

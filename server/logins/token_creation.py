@@ -10,18 +10,18 @@ from typing import Annotated, NamedTuple, TypeAlias
 
 from ...framework import Field, Params, Response, update
 from ...framework.errors import InvalidRequest, PermissionDenied
-from ...framework.limits import lesser
+from ...framework.limits import min_limit
 from ...framework.messages import NOTHING
 from ...framework.wire import PAIRS, STRINGS, parse_duration
-from ..expiry.ttl import Lifetime, grant
+from ..expiry.ttl import Lifetime, calculate_ttl
 from ..mounts.layout import Namespace
-from ..policy.policies import RESERVED, normalise
+from ..policy.policies import RESERVED_POLICIES, normalize_policy_names
 from ..requests.handler_checks import uses_sudo
-from ..requests.limiting import admit_lease
+from ..requests.quota_enforcement import enforce_lease_quota
 from ..requests.request import CoreRequest
 from ..tokens.entry import CREATOR
 from ..tokens.tokens import BATCH_PREFIX, SERVICE_PREFIX, TokenEntry
-from .logins import auth_wire, identity_policies, token_created, token_type
+from .logins import build_auth_response, count_token_creation, identity_policies, token_type
 from .token_roles import ROLES, Role, TokenRoles, matches
 
 Sudo: TypeAlias = Callable[[], bool]
@@ -82,8 +82,10 @@ class TokenCreation(TokenRoles):
         if p.num_uses < 0:
             raise InvalidRequest("number of uses cannot be negative")
         if p.id:
-            _check_id(p.id, sudo, in_root_namespace=not namespace.token_id)
-        effective_parent = parent if parent.namespace == namespace.token_id else _from_above(parent, p, sudo)
+            _check_custom_id(p.id, sudo, in_root_namespace=not namespace.token_id)
+        effective_parent = (
+            parent if parent.namespace == namespace.token_id else _inheritable_from_parent_namespace(parent, p, sudo)
+        )
         if p.no_parent and role is None:  # roles define whether their tokens are orphans
             if not sudo():
                 raise InvalidRequest("root or sudo privileges required to create orphan token")
@@ -96,15 +98,15 @@ class TokenCreation(TokenRoles):
             raise InvalidRequest("invalid 'token_type' value")
         kind = token_type(role.token_type if role else None, p.type)
         requested = _requested_limits(p, kind, sudo)
-        limits, warnings = (requested, list[str]()) if role is None else _with_role(requested, role)
-        policies = _policies(p, role, effective_parent, sudo)
+        limits, warnings = (requested, list[str]()) if role is None else _apply_role_limits(requested, role)
+        policies = _resolve_policies(p, role, effective_parent, sudo)
         if kind == "batch":
             if "root" in policies:
                 raise InvalidRequest("batch tokens cannot be root tokens")
-            _check_batch(num_uses=limits.num_uses)  # uses of batch tokens are not counted
+            _check_batch_limits(num_uses=limits.num_uses)  # uses of batch tokens are not counted
             if requested.period:
                 warnings.append("Batch tokens cannot be renewed: the period is the whole lifetime of the token")
-            limits = limits._replace(ttl=lesser(limits.ttl, limits.period), period=0)
+            limits = limits._replace(ttl=min_limit(limits.ttl, limits.period), period=0)
         granted = _lifetime(req, limits, policies, now)
         # A role can set other CIDRs. Otherwise, only an orphan does not inherit those of its creator.
         cidrs = (role.token_bound_cidrs if role else ()) or (() if orphan else parent.bound_cidrs)
@@ -128,14 +130,16 @@ class TokenCreation(TokenRoles):
             later={CREATOR: creator} if creator else NOTHING,
         )
         if req.tenant.current.quotas.limits_leases and "root" not in policies:
-            await admit_lease(req)
+            await enforce_lease_quota(req)
         entry, text = await req.tenant.tokens.create(req.root, entry, p.id)
-        token_created(req, entry)
+        count_token_creation(req, entry)
         warnings += granted.warnings
         for name in policies:
             if await req.tenant.policies.get(req.root, name) is None:
                 warnings.append(f'Policy "{name}" does not exist')
-        return Response(auth=auth_wire(req, entry, text, await identity_policies(req, entry)), warnings=warnings)
+        return Response(
+            auth=build_auth_response(req, entry, text, await identity_policies(req, entry)), warnings=warnings
+        )
 
 
 class Limits(NamedTuple):
@@ -149,19 +153,19 @@ class Limits(NamedTuple):
 
 def _requested_limits(p: CreateParams, kind: str, sudo: Sudo) -> Limits:
     """Parse and validate the limits in the request. Raises InvalidRequest."""
-    period, explicit_max, ttl = (_seconds(p, name) for name in ("period", "explicit_max_ttl", "ttl"))
-    ttl = ttl or _seconds(p, "lease")
+    period, explicit_max, ttl = (_parse_seconds(p, name) for name in ("period", "explicit_max_ttl", "ttl"))
+    ttl = ttl or _parse_seconds(p, "lease")
     if period and not sudo():
         raise InvalidRequest("root or sudo privileges required to create periodic token")
     if kind == "batch":
-        _check_batch(num_uses=p.num_uses, explicit_max_ttl=explicit_max)
+        _check_batch_limits(num_uses=p.num_uses, explicit_max_ttl=explicit_max)
     return Limits(ttl, explicit_max, period, p.num_uses)
 
 
-def _with_role(requested: Limits, role: Role) -> tuple[Limits, list[str]]:
+def _apply_role_limits(requested: Limits, role: Role) -> tuple[Limits, list[str]]:
     """Return the stricter of the requested and the role's limits, with warnings for those that both set."""
-    explicit_max = lesser(requested.explicit_max, role.token_explicit_max_ttl)
-    period = lesser(requested.period, role.token_period)
+    explicit_max = min_limit(requested.explicit_max, role.token_explicit_max_ttl)
+    period = min_limit(requested.period, role.token_period)
     warnings = [
         f"{name} specified both during creation call and in role; using the lesser value of {used} seconds"
         for name, used, both in (
@@ -170,7 +174,7 @@ def _with_role(requested: Limits, role: Role) -> tuple[Limits, list[str]]:
         )
         if both
     ]
-    return Limits(requested.ttl, explicit_max, period, lesser(requested.num_uses, role.token_num_uses)), warnings
+    return Limits(requested.ttl, explicit_max, period, min_limit(requested.num_uses, role.token_num_uses)), warnings
 
 
 def _lifetime(req: CoreRequest, limits: Limits, policies: Sequence[str], now: float) -> Lifetime:
@@ -180,7 +184,7 @@ def _lifetime(req: CoreRequest, limits: Limits, policies: Sequence[str], now: fl
             raise InvalidRequest("expiring root tokens cannot create non-expiring root tokens")
         return Lifetime(ttl=0)
     default, maximum = req.tenant.ttls("auth/token/")
-    return grant(
+    return calculate_ttl(
         wanted=limits.ttl,
         default=default,
         system_max=maximum,
@@ -191,14 +195,14 @@ def _lifetime(req: CoreRequest, limits: Limits, policies: Sequence[str], now: fl
     )
 
 
-def _from_above(parent: TokenEntry, p: CreateParams, sudo: Sudo) -> TokenEntry:
+def _inheritable_from_parent_namespace(parent: TokenEntry, p: CreateParams, sudo: Sudo) -> TokenEntry:
     """Return a parent namespace's token, reduced to what a child token in this namespace can inherit.
 
     Raises InvalidRequest without sudo, or if the root policy is requested.
     """
     if not sudo():
         raise InvalidRequest("root or sudo privileges required to directly generate a token in a child namespace")
-    if "root" in normalise(p.policies, default=False):
+    if "root" in normalize_policy_names(p.policies, default=False):
         raise InvalidRequest("root tokens may not be created from a parent namespace")
     # other policy names mean something else in this namespace
     return parent._replace(policies=("default",), entity_id="")
@@ -211,7 +215,7 @@ def _creator(parent: TokenEntry, namespace: Namespace) -> tuple[str, str] | None
     return parent.creator
 
 
-def _seconds(p: CreateParams, name: str) -> int:
+def _parse_seconds(p: CreateParams, name: str) -> int:
     """Parse the duration parameter ``name`` as seconds, or 0 if it is unset. Raises InvalidRequest."""
     text = getattr(p, name)
     if not text:
@@ -225,7 +229,7 @@ def _seconds(p: CreateParams, name: str) -> int:
     return int(seconds)
 
 
-def _check_id(text: str, sudo: Sudo, *, in_root_namespace: bool) -> None:
+def _check_custom_id(text: str, sudo: Sudo, *, in_root_namespace: bool) -> None:
     """Raise InvalidRequest unless the caller may create a token with this custom ID."""
     if not sudo():
         raise InvalidRequest("root or sudo privileges required to specify token id")
@@ -252,17 +256,17 @@ async def _entity_of(req: CoreRequest, alias: str, role: Role | None) -> str:
         raise PermissionDenied("entity from given entity alias is disabled") from None
 
 
-def _check_batch(**limits: int) -> None:
+def _check_batch_limits(**limits: int) -> None:
     """Raise InvalidRequest if any of these limits, which batch tokens do not support, is set."""
     for name, value in limits.items():
         if value:
             raise InvalidRequest(f'batch tokens cannot have "{name}" set')
 
 
-def _policies(p: CreateParams, role: Role | None, parent: TokenEntry, sudo: Sudo) -> tuple[str, ...]:
+def _resolve_policies(p: CreateParams, role: Role | None, parent: TokenEntry, sudo: Sudo) -> tuple[str, ...]:
     """Return the policies of a new token. Raises InvalidRequest if its creator may not assign them."""
     default = not p.no_default_policy and not (role and role.token_no_default_policy)
-    if role is not None and role.restricts:
+    if role is not None and role.restricts_policies:
         chosen = _role_policies(p, role, parent, default)
         if p.no_default_policy:
             chosen = tuple(name for name in chosen if name != "default")
@@ -271,12 +275,12 @@ def _policies(p: CreateParams, role: Role | None, parent: TokenEntry, sudo: Sudo
         if not default:
             requested = tuple(name for name in requested if name.strip().lower() != "default")
         add_default = default and ("default" in parent.policies or (bool(p.policies) and sudo()))
-        chosen = normalise(requested, default=add_default)
+        chosen = normalize_policy_names(requested, default=add_default)
         if not set(chosen) <= set(parent.policies) and not sudo():
             raise InvalidRequest("child policies must be subset of parent")
     if "root" in chosen and not parent.is_root:
         raise InvalidRequest("root tokens may not be created without parent token being root")
-    for name in RESERVED:
+    for name in RESERVED_POLICIES:
         if name in chosen:
             raise InvalidRequest(f'cannot assign policy "{name}"')
     return chosen
@@ -286,20 +290,20 @@ def _role_policies(p: CreateParams, role: Role, parent: TokenEntry, default: boo
     """Return a new token's policies under a role's allowed and disallowed lists. Raises InvalidRequest."""
     default = default and not matches("default", role.disallowed_policies, role.disallowed_policies_glob)
     if role.allowed_policies or role.allowed_policies_glob:
-        allowed = normalise(role.allowed_policies, default=default)
-        chosen = normalise(p.policies, default=default) if p.policies else allowed
+        allowed = normalize_policy_names(role.allowed_policies, default=default)
+        chosen = normalize_policy_names(p.policies, default=default) if p.policies else allowed
         if p.policies and not all(matches(name, allowed, role.allowed_policies_glob) for name in chosen):
             raise InvalidRequest(
-                f"token policies ({_quoted(chosen)}) must be subset of the role's allowed policies "
-                f"({_quoted(allowed)}) or glob policies ({_quoted(role.allowed_policies_glob)})"
+                f"token policies ({_format_quoted_list(chosen)}) must be subset of the role's allowed policies "
+                f"({_format_quoted_list(allowed)}) or glob policies ({_format_quoted_list(role.allowed_policies_glob)})"
             )
     else:
-        chosen = normalise(p.policies or parent.policies, default=default)
+        chosen = normalize_policy_names(p.policies or parent.policies, default=default)
     for name in chosen:
         if matches(name, role.disallowed_policies, role.disallowed_policies_glob):
             raise InvalidRequest(f'token policy "{name}" is disallowed by this role')
     return chosen
 
 
-def _quoted(names: Sequence[str]) -> str:
+def _format_quoted_list(names: Sequence[str]) -> str:
     return "[" + " ".join(f'"{name}"' for name in names) + "]"

@@ -8,17 +8,17 @@ from dataclasses import replace
 from typing import Annotated, Any
 
 from ...framework import Engine, Field, NoParams, Params, Response, delete, list_, read, update
-from ...framework.cidr import check_cidrs, shown_cidrs
+from ...framework.cidr import check_cidrs, format_cidrs
 from ...framework.errors import InvalidRequest, existing
 from ...framework.folder import Folder
 from ...framework.globs import matches as fits
 from ...framework.records import dataclass
 from ...framework.settings import Settings
 from ...framework.wire import COMMA_STRINGS, LIMITS, SECONDS
-from ..policy.policies import normalise
+from ..policy.policies import normalize_policy_names
 from ..requests.request import CoreRequest
 
-_OLD_NAMES = ("bound_cidrs", "explicit_max_ttl", "period")
+_DEPRECATED_FIELDS = ("bound_cidrs", "explicit_max_ttl", "period")
 TOKEN_TYPES = ("", "service", "batch", "default-service", "default-batch")
 _SUFFIX = re.compile(r"\w[\w.-]+\w", re.ASCII)
 
@@ -60,7 +60,7 @@ class Role(Settings):
     def wire(self) -> dict[str, Any]:
         """Return the role in the format of the API, including deprecated field names that were used to set it."""
         data = {"name": self.name, **Settings.wire(self), "period": 0, "explicit_max_ttl": 0}
-        data["token_bound_cidrs"] = shown_cidrs(self.token_bound_cidrs)
+        data["token_bound_cidrs"] = format_cidrs(self.token_bound_cidrs)
         data |= {name: data[f"token_{name}"] for name in self.old_names}
         for name in ("bound_cidrs", "token_bound_cidrs", "token_num_uses"):
             if not data.get(name):
@@ -68,7 +68,7 @@ class Role(Settings):
         return data
 
     @property
-    def restricts(self) -> bool:
+    def restricts_policies(self) -> bool:
         """Whether the role has lists of allowed or disallowed policies."""
         return bool(
             self.allowed_policies
@@ -125,14 +125,14 @@ class TokenRoles(Engine):
             name: _canonical(name, value) if isinstance(value := getattr(p, name), tuple) else value
             for name in p.given - {"role_name"}
         }
-        old = {name for name in _OLD_NAMES if f"token_{name}" not in p.given and name in role.old_names}
-        old |= {name for name in _OLD_NAMES if name in req.data and f"token_{name}" not in req.data}
+        old = {name for name in _DEPRECATED_FIELDS if f"token_{name}" not in p.given and name in role.old_names}
+        old |= {name for name in _DEPRECATED_FIELDS if name in req.data and f"token_{name}" not in req.data}
         role = replace(role, **changes, old_names=tuple(sorted(old)))
         role.check()
         ROLES.put(req.storage, p.role_name, role)
         warnings = [
             f"Both 'token_{name}' and deprecated '{name}' value supplied, ignoring the deprecated value"
-            for name in _OLD_NAMES
+            for name in _DEPRECATED_FIELDS
             if name in req.data and f"token_{name}" in req.data
         ]
         return Response(warnings=warnings) if warnings else None
@@ -156,5 +156,5 @@ def _canonical(name: str, values: tuple[str, ...]) -> tuple[str, ...]:
     if name == "token_bound_cidrs":
         return values
     if name == "allowed_policies":
-        return normalise(values, default=False)
+        return normalize_policy_names(values, default=False)
     return tuple(sorted({value.lower() for value in values}))

@@ -13,14 +13,19 @@ from typing import Final
 TRACE: Final = 5
 LEVELS: Final = {"trace": TRACE, "debug": logging.DEBUG, "info": logging.INFO, "warn": logging.WARNING,
                  "error": logging.ERROR}  # fmt: skip
-SHOWN: Final = {number: name for name, number in LEVELS.items()} | {logging.CRITICAL: "error"}
-_ALSO = {"": "info", "notice": "info", "warning": "warn", "err": "error"}
+LEVEL_NAMES: Final = {number: name for name, number in LEVELS.items()} | {logging.CRITICAL: "error"}
+_LEVEL_SYNONYMS = {"": "info", "notice": "info", "warning": "warn", "err": "error"}
 _ROOT = logging.getLogger("caveau")
 _PREFIXES = ("caveau.server.", "caveau.")
 _ALIASES: Final = {
+    "engines.accounts.changes": "engines.accounts.rotation",
     "engines.pki.status": "engines.pki.crl_store",
     "engines.pki.verifier": "engines.pki.csr_parser",
     "plugins.guest": "plugins.instance",
+    "server.certificates.keeper": "server.certificates.renewer",
+    "server.cluster.following": "server.cluster.standby_reloader",
+    "server.workers.team": "server.workers.pool",
+    "storage.checkpoint": "storage.checkpoint_scheduler",
     "storage.raft.durable": "storage.raft.node_storage",
     "storage.raft.machine": "storage.raft.state_machine.sqlite",
     "storage.raft.tls": "storage.raft.transport.tls",
@@ -29,9 +34,9 @@ _ALIASES: Final = {
 }
 """Logger names of earlier releases, which operators' scripts may still use, and the modules that replaced them."""
 
-_base = [logging.INFO]
-_single: dict[str, int] = {}  # by Python logger name
-_watched: list[int] = []
+_server_level = [logging.INFO]
+_overrides: dict[str, int] = {}  # by Python logger name
+_watcher_levels: list[int] = []
 
 Levels = tuple[int, dict[str, int], list[int]]
 """All levels, for transfer to another process."""
@@ -44,108 +49,112 @@ def parse(text: str) -> int:
     """Return the numeric level for a level name. Raises ValueError if the name is unknown."""
     name = text.strip().lower()
     try:
-        return LEVELS[_ALSO.get(name, name)]
+        return LEVELS[_LEVEL_SYNONYMS.get(name, name)]
     except KeyError:
         raise ValueError(f"unknown log level: {text[:64]}") from None
 
 
-def shown_name(name: str) -> str:
+def display_name(name: str) -> str:
     """Return a logger's name as it appears in log lines, without the ``caveau.server.`` prefix."""
     return name.removeprefix("caveau.").removeprefix("server.")
 
 
-def of_server() -> int:
+def server_level() -> int:
     """Return the server's log level."""
-    return _base[0]
+    return _server_level[0]
 
 
-def set_server(level: int) -> None:
+def set_server_level(level: int) -> None:
     """Set the server's level. It applies to all loggers without their own level."""
-    _base[0] = level
+    _server_level[0] = level
     _apply()
 
 
-def set_all(level: int | None) -> None:
+def set_all_levels(level: int | None) -> None:
     """Override the level of all loggers. With None, they use the server's level again."""
-    _single.clear()
+    _overrides.clear()
     if level is not None:
-        _single[_ROOT.name] = level
+        _overrides[_ROOT.name] = level
     _apply()
 
 
-def set_one(name: str, level: int | None) -> None:
+def set_logger_level(name: str, level: int | None) -> None:
     """Override the level of a logger and its children, or remove the override if ``level`` is None.
 
     Raises KeyError if no logger has this display name.
     """
-    logger_name = _find(name)
+    logger_name = _find_logger_name(name)
     if level is None:
-        _single.pop(logger_name, None)
+        _overrides.pop(logger_name, None)
     else:
-        _single[logger_name] = level
+        _overrides[logger_name] = level
     _apply()
 
 
-def each() -> dict[str, int]:
+def logger_levels() -> dict[str, int]:
     """Return the effective level of every logger, by display name."""
-    return {shown_name(name): level_of(name) for name in sorted(_names())}
+    return {display_name(name): effective_level(name) for name in sorted(_logger_names())}
 
 
-def one(name: str) -> int | None:
+def logger_level(name: str) -> int | None:
     """Return the effective level of the logger with this display name, or None if it does not exist."""
     try:
-        return level_of(_find(name))
+        return effective_level(_find_logger_name(name))
     except KeyError:
         return None
 
 
-def level_of(name: str) -> int:
+def effective_level(name: str) -> int:
     """Return the effective level for a Python logger name: its override, its nearest parent's, or the server's
     level.
     """
-    while _single and name:
-        if (level := _single.get(name)) is not None:
+    while _overrides and name:
+        if (level := _overrides.get(name)) is not None:
             return level
         name = name.rpartition(".")[0]
-    return _base[0]
+    return _server_level[0]
 
 
 def watch(level: int) -> None:
     """Make loggers emit records at ``level`` and above, for an additional handler. Undo this with ``unwatch``."""
-    _watched.append(level)
+    _watcher_levels.append(level)
     _apply()
 
 
 def unwatch(level: int) -> None:
-    _watched.remove(level)
+    _watcher_levels.remove(level)
     _apply()
 
 
-def current() -> Levels:
+def snapshot() -> Levels:
     """Return all level settings, for ``restore`` in another process."""
-    return _base[0], _single, _watched
+    return _server_level[0], _overrides, _watcher_levels
 
 
-def take_over(levels: Levels) -> None:
+def restore(levels: Levels) -> None:
     """Replace all level settings with those that ``snapshot`` returned in another process."""
-    _single.clear()
-    _base[0], overrides, _watched[:] = levels
-    _single.update(overrides)
+    _overrides.clear()
+    _server_level[0], overrides, _watcher_levels[:] = levels
+    _overrides.update(overrides)
     _apply()
 
 
-class OfServer(logging.Filter):
+class ServerLogFilter(logging.Filter):
     """Drops the records that were emitted only for a watcher or another logger's override from the server log."""
 
     def filter(self, record: logging.LogRecord) -> bool:
-        return not (_watched or _single) or record.levelno >= level_of(record.name) or not _is_ours(record.name)
+        return (
+            not (_watcher_levels or _overrides)
+            or record.levelno >= effective_level(record.name)
+            or not _is_caveau_logger(record.name)
+        )
 
 
-def _is_ours(name: str) -> bool:
+def _is_caveau_logger(name: str) -> bool:
     return name == _ROOT.name or name.startswith(_PREFIXES)
 
 
-def _names() -> list[str]:
+def _logger_names() -> list[str]:
     """Return the Python names of all of Caveau's loggers."""
     loggers = _ROOT.manager.loggerDict
     return [
@@ -153,15 +162,15 @@ def _names() -> list[str]:
     ]
 
 
-def _find(name: str) -> str:
+def _find_logger_name(name: str) -> str:
     """Return the Python name of the logger with this display name or alias. Raises KeyError if there is none."""
     if name in _ALIASES:
         return f"{_ROOT.name}.{_ALIASES[name]}"
-    return {shown_name(logger_name): logger_name for logger_name in _names()}[name]
+    return {display_name(logger_name): logger_name for logger_name in _logger_names()}[name]
 
 
 def _apply() -> None:
     """Set Caveau's root logger to the lowest level in use, and call the ``on_change`` callbacks."""
-    _ROOT.setLevel(min([_base[0], *_single.values(), *_watched]))
+    _ROOT.setLevel(min([_server_level[0], *_overrides.values(), *_watcher_levels]))
     for callback in on_change:
-        callback(current())
+        callback(snapshot())

@@ -22,7 +22,7 @@ from typing import Any, Final
 import orjson
 
 from . import log_levels
-from .log_levels import LEVELS, SHOWN, shown_name
+from .log_levels import LEVEL_NAMES, LEVELS, display_name
 
 _log = logging.getLogger(__name__)
 
@@ -34,15 +34,15 @@ def values(**pairs: Any) -> Mapping[str, Mapping[str, Any]]:
     return {"values": pairs}
 
 
-def _level(record: logging.LogRecord) -> str:
-    return SHOWN.get(record.levelno) or record.levelname.lower()
+def _level_name(record: logging.LogRecord) -> str:
+    return LEVEL_NAMES.get(record.levelno) or record.levelname.lower()
 
 
-def _time(record: logging.LogRecord) -> str:
+def _format_time(record: logging.LogRecord) -> str:
     return datetime.fromtimestamp(record.created, UTC).isoformat(timespec="milliseconds").removesuffix("+00:00") + "Z"
 
 
-def _masked(text: str) -> str:
+def _mask_tokens(text: str) -> str:
     """Mask the Vault tokens in ``text``."""
     return _TOKEN.sub(r"\1(masked)", text)
 
@@ -58,17 +58,17 @@ class StandardFormat(logging.Formatter):
     """Formats records like ``2026-01-31T12:00:00.000Z [INFO] core: unsealed: shares=1``, escaping line breaks."""
 
     def format(self, record: logging.LogRecord) -> str:
-        level = f"[{_level(record).upper()}]"
-        text = f"{_time(record)} {level:<7} {shown_name(record.name)}: {record.getMessage()}"
+        level = f"[{_level_name(record).upper()}]"
+        text = f"{_format_time(record)} {level:<7} {display_name(record.name)}: {record.getMessage()}"
         if pairs := list(_pairs(record)):
-            text += ": " + " ".join(f"{name}={_quoted(value)}" for name, value in pairs)
-        text = _masked(text).replace("\r", "\\r").replace("\n", "\\n")
+            text += ": " + " ".join(f"{name}={_format_value(value)}" for name, value in pairs)
+        text = _mask_tokens(text).replace("\r", "\\r").replace("\n", "\\n")
         if record.exc_info:
-            text += "\n" + _masked("".join(traceback.format_exception(*record.exc_info)).rstrip())
+            text += "\n" + _mask_tokens("".join(traceback.format_exception(*record.exc_info)).rstrip())
         return text
 
 
-def _quoted(value: Any) -> str:
+def _format_value(value: Any) -> str:
     """Format a value for a ``key=value`` pair, quoting it if it is empty or contains whitespace or special
     characters.
     """
@@ -88,15 +88,15 @@ class JsonFormat(logging.Formatter):
 
     def format(self, record: logging.LogRecord) -> str:
         entry: dict[str, Any] = {
-            "@level": _level(record),
+            "@level": _level_name(record),
             "@message": record.getMessage(),
-            "@module": shown_name(record.name),
-            "@timestamp": _time(record),
+            "@module": display_name(record.name),
+            "@timestamp": _format_time(record),
         }
         entry.update(_pairs(record))
         if record.exc_info:
             entry["stacktrace"] = "".join(traceback.format_exception(*record.exc_info))
-        return _masked(_json(entry))
+        return _mask_tokens(_json(entry))
 
 
 FORMATS: Final[Mapping[str, type[logging.Formatter]]] = {"standard": StandardFormat, "json": JsonFormat}
@@ -111,7 +111,7 @@ class RotatingFile(logging.FileHandler):
 
     def __init__(self, path: Path, *, max_bytes: int = 0, max_seconds: float = 0, keep: int = 0) -> None:
         self.max_bytes, self.max_seconds, self.keep = max_bytes, max_seconds, keep
-        self._problem = ""  # the reason why the last rotation failed
+        self._last_error = ""  # the reason why the last rotation failed
         super().__init__(path, "a", encoding="utf-8", errors="backslashreplace", delay=False)
 
     def _open(self) -> Any:
@@ -121,16 +121,16 @@ class RotatingFile(logging.FileHandler):
 
     def emit(self, record: logging.LogRecord) -> None:
         try:
-            if self.is_full(record):
-                self.set_aside()
+            if self.needs_rotation(record):
+                self.rotate_file()
         except Exception as error:  # for example, the directory is not writable; keep using the same file
             problem = getattr(error, "strerror", None) or str(error)
-            if problem != self._problem:
-                self._problem = problem  # set before logging the warning, which re-enters this method
+            if problem != self._last_error:
+                self._last_error = problem  # set before logging the warning, which re-enters this method
                 _log.warning("the log file %s grows, because it cannot be rotated: %s", self.baseFilename, problem)
         super().emit(record)
 
-    def is_full(self, record: logging.LogRecord) -> bool:
+    def needs_rotation(self, record: logging.LogRecord) -> bool:
         """Return whether the file must be rotated, because of its age or size, before ``record`` is written."""
         if not os.path.isfile(self.baseFilename):  # a pipe, such as /dev/stdout
             return False
@@ -139,22 +139,22 @@ class RotatingFile(logging.FileHandler):
         size = self.stream.tell() if self.stream else 0
         return bool(self.max_bytes and size and size + len(self.format(record)) >= self.max_bytes)
 
-    def set_aside(self) -> None:
+    def rotate_file(self) -> None:
         """Rename the file with a timestamp suffix, open a new one, and delete the rotated files beyond ``keep``."""
         path = Path(self.baseFilename).resolve()  # do not rename a symbolic link
         rotated = path.with_name(f"{path.stem}-{time.time_ns()}{path.suffix}")
         path.rename(rotated)
         try:
-            self._open_again()
+            self._reopen_stream()
         except OSError:
             rotated.rename(path)  # otherwise rotation would never be retried
             raise
-        self._problem = ""
+        self._last_error = ""
         if self.keep:
-            for old in archives(path)[: -self.keep if self.keep > 0 else None]:
+            for old in rotated_files(path)[: -self.keep if self.keep > 0 else None]:
                 old.unlink(missing_ok=True)
 
-    def _open_again(self) -> None:
+    def _reopen_stream(self) -> None:
         old, self.stream = self.stream, self._open()  # if this fails, the old one stays in use
         if old:
             old.close()
@@ -163,10 +163,10 @@ class RotatingFile(logging.FileHandler):
         """Reopen the file under its configured name, after a tool such as logrotate has moved it."""
         assert self.lock is not None
         with self.lock:
-            self._open_again()
+            self._reopen_stream()
 
 
-def archives(path: Path) -> list[Path]:
+def rotated_files(path: Path) -> list[Path]:
     """Return the rotated files of ``path``, oldest first."""
     pattern = re.compile(rf"{re.escape(path.stem)}-(\d+){re.escape(path.suffix)}")
     rotated = [(int(match[1]), file) for file in path.parent.iterdir() if (match := pattern.fullmatch(file.name))]
@@ -205,7 +205,7 @@ def configure(
             old.close()
     for handler in handlers:
         handler.setFormatter(formatter)
-        handler.addFilter(log_levels.OfServer())
+        handler.addFilter(log_levels.ServerLogFilter())
         handler.ours = True  # type: ignore[attr-defined]
         root.addHandler(handler)
     logging.raiseExceptions = False  # if the disk is full, do not also fill standard error
@@ -214,12 +214,12 @@ def configure(
 
 def set_level(level: str) -> None:
     """Change the server's log level. Third-party libraries stay at the warning level."""
-    log_levels.set_server(LEVELS[level])
+    log_levels.set_server_level(LEVELS[level])
 
 
 def level() -> str:
     """Return the name of the server's log level."""
-    return SHOWN.get(log_levels.of_server(), "info")
+    return LEVEL_NAMES.get(log_levels.server_level(), "info")
 
 
 def reopen() -> None:

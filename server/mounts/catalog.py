@@ -19,14 +19,14 @@ from ...framework.records import dataclass
 from ...framework.storage import ReadView
 from ...framework.stored_record import from_stored, to_stored, tuples
 from ...plugins import Kind
-from .plugin_versions import order
+from .plugin_versions import version_sort_key
 
 KINDS: tuple[Kind, ...] = ("auth", "database", "secret")  # older clients send their numbers, from 1
-_FOLDER = "core/plugins/"
+_PREFIX = "core/plugins/"
 
 
 @dataclass(frozen=True, slots=True)
-class Registered:
+class PluginRegistration:
     """One version of a plugin. ``command`` is a path in the plugin directory.
 
     ``environment`` holds ``NAME=value`` strings, which the API never returns.
@@ -39,7 +39,7 @@ class Registered:
 
 
 @dataclass(frozen=True, slots=True)
-class Listed:
+class CatalogEntry:
     """A plugin in the catalog. The empty key in ``versions`` is the unversioned plugin.
 
     If ``pinned`` is not None, all mounts use that version.
@@ -47,10 +47,10 @@ class Listed:
 
     kind: Kind
     name: str
-    versions: Mapping[str, Registered] = field(default_factory=dict)
+    versions: Mapping[str, PluginRegistration] = field(default_factory=dict)
     pinned: str | None = None
 
-    def choose(self, version: str = "") -> str:
+    def select_version(self, version: str = "") -> str:
         """Select the version for a new mount that requests ``version``. Raises InvalidRequest.
 
         Without a requested version, the unversioned plugin is preferred, then the latest version.
@@ -69,9 +69,9 @@ class Listed:
 
     def latest(self) -> str:
         """Return the default version: empty if an unversioned plugin is registered, otherwise the latest."""
-        return "" if "" in self.versions else max(self.versions, key=order)
+        return "" if "" in self.versions else max(self.versions, key=version_sort_key)
 
-    def registration(self, version: str) -> Registered:
+    def registration(self, version: str) -> PluginRegistration:
         registration = self.versions.get(version)
         if registration is None:
             raise not_found(self.name, version)
@@ -83,24 +83,26 @@ def not_found(name: str, version: str = "") -> InvalidRequest:
     return InvalidRequest(f"plugin not found in the catalog: {name[:128]}{suffix}")
 
 
-async def find(view: ReadView, kind: Kind, name: str) -> Listed | None:
+async def find(view: ReadView, kind: Kind, name: str) -> CatalogEntry | None:
     """Return the catalog entry with this name, or None. ``view`` must cover the whole store."""
     raw = await view.get(_key(kind, name))
     if raw is None:
         return None
     stored: dict[str, Any] = orjson.loads(raw)
-    versions = {version: from_stored(Registered, tuples(record)) for version, record in stored["versions"].items()}
-    return Listed(kind, name, versions, stored["pinned"])
+    versions = {
+        version: from_stored(PluginRegistration, tuples(record)) for version, record in stored["versions"].items()
+    }
+    return CatalogEntry(kind, name, versions, stored["pinned"])
 
 
-async def everything(view: ReadView) -> list[Listed]:
-    names = [(kind, unquote(key)) for kind in KINDS for key in await view.list(f"{_FOLDER}{kind}/")]
+async def list_all(view: ReadView) -> list[CatalogEntry]:
+    names = [(kind, unquote(key)) for kind in KINDS for key in await view.list(f"{_PREFIX}{kind}/")]
     entries = [await find(view, kind, name) for kind, name in sorted(names)]
     return [entry for entry in entries if entry is not None]
 
 
-async def register(view: View, kind: Kind, name: str, version: str, registration: Registered) -> None:
-    plugin = await find(view, kind, name) or Listed(kind, name)
+async def register(view: View, kind: Kind, name: str, version: str, registration: PluginRegistration) -> None:
+    plugin = await find(view, kind, name) or CatalogEntry(kind, name)
     _store(view, replace(plugin, versions={**plugin.versions, version: registration}))
 
 
@@ -131,10 +133,10 @@ async def pin(view: View, kind: Kind, name: str, version: str | None) -> None:
 
 
 def _key(kind: Kind, name: str) -> str:
-    return f"{_FOLDER}{kind}/{quote(name, safe='')}"
+    return f"{_PREFIX}{kind}/{quote(name, safe='')}"
 
 
-def _store(view: View, plugin: Listed) -> None:
+def _store(view: View, plugin: CatalogEntry) -> None:
     """Store a catalog entry, or delete it if it has no versions left."""
     key = _key(plugin.kind, plugin.name)
     if plugin.versions:

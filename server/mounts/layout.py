@@ -9,8 +9,8 @@ core/clients/seen/<id>                    in which months a client was here, see
 core/clients/months/<month>               how many clients there were
 core/namespaces/<id>                      all namespaces except the root namespace
 core/no-namespaces                        exists as long as no namespace has ever been created
-core/applied/<hash>                         since when a watched folder lacks objects, see server/apply/missing.py
-core/webhooks/config/<namespace>/<name>   webhooks, by the id of their namespace
+core/applied/<hash>                         since when a watched folder lacks objects, see
+server/apply/pending_deletions.py core/webhooks/config/<namespace>/<name>   webhooks, by the id of their namespace
 core/webhooks/events/<id>/...             events that a webhook still has to post
 core/deletions/<id>                       data of removed mounts and namespaces that is still being deleted
 namespaces/<id>/core/mounts/<uuid>        mount table, with one entry per mount
@@ -83,7 +83,7 @@ class Namespace(StoredRecord):
     def name(self) -> str:
         return self.path.removeprefix(self.parent)
 
-    def holds(self, other: Namespace) -> bool:
+    def contains(self, other: Namespace) -> bool:
         """Return whether ``other`` is this namespace or one of its descendants."""
         return other.path.startswith(self.path)
 
@@ -102,21 +102,21 @@ def hash_unlock_key(key: str) -> str:
     return hashlib.sha256(key.encode("utf-8", "surrogatepass")).hexdigest()
 
 
-def prefix_of(token_key: str) -> str:
+def token_namespace_prefix(token_key: str) -> str:
     """Return the storage prefix of a token's namespace, given the token's key."""
     return f"namespaces/{token_key.partition('.')[2] or ROOT_NAMESPACE_ID}/"
 
 
-def visits(token_key: str) -> str:
+def visited_namespaces_prefix(token_key: str) -> str:
     """Return the storage prefix that lists the IDs of other namespaces in which a token has a cubbyhole."""
-    return f"{prefix_of(token_key)}sys/token/visited/{token_key}/"
+    return f"{token_namespace_prefix(token_key)}sys/token/visited/{token_key}/"
 
 
-def cubbyholes(namespace: Namespace) -> str:
+def cubbyholes_prefix(namespace: Namespace) -> str:
     """Return the storage prefix of all cubbyholes in a namespace. Each is stored under its token's key."""
     return f"{namespace.prefix}sys/cubbyhole/"
 
 
-def cubbyhole(token_key: str) -> str:
+def token_cubbyhole_prefix(token_key: str) -> str:
     """Return the storage prefix of a token's cubbyhole in its own namespace."""
-    return f"{prefix_of(token_key)}sys/cubbyhole/{token_key}/"
+    return f"{token_namespace_prefix(token_key)}sys/cubbyhole/{token_key}/"

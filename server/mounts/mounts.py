@@ -25,13 +25,13 @@ from ...storage.prefix import PrefixView
 SINGLETONS = ("sys/", "cubbyhole/", "identity/")
 """Mounts that exist once in every namespace. They cannot be moved, disabled or replaced."""
 
-_REGISTERED = "registered "
+_CATALOG_TYPE_MARKER = "registered "
 _LOCKOUT_UNSET = {
     "lockout_counter_reset_duration": 0, "lockout_disable": False, "lockout_duration": 0, "lockout_threshold": 0,
 }  # fmt: skip
 
 
-def _ttl(raw: Any) -> int | None:
+def _parse_ttl(raw: Any) -> int | None:
     """Parse a mount TTL as seconds. 0, -1 and ``system`` mean the server's default.
 
     Returns None for an empty string, which clients send for a setting that they do not change.
@@ -48,7 +48,7 @@ def _ttl(raw: Any) -> int | None:
     return int(seconds)
 
 
-_TTL = Wire("duration (sec)", {"type": "string"}, _ttl, lambda: None)
+_TTL = Wire("duration (sec)", {"type": "string"}, _parse_ttl, lambda: None)
 _Names: TypeAlias = "tuple[str, ...] | None"
 _LIST = COMMA_STRINGS
 
@@ -129,7 +129,7 @@ class MountEntry:
         return cls(path=path, type=type_, table=table, accessor=f"{kind}_{secrets.token_hex(4)}", **rest)
 
     @property
-    def shown_type(self) -> str:
+    def display_type(self) -> str:
         """The type as the client specified it.
 
         If Terraform read a different one, it would replace the mount and delete its data.
@@ -162,14 +162,16 @@ class MountEntry:
         """Serialize the entry. Catalog plugin types get a marker, so that older servers do not load a built-in
         engine.
         """
-        return to_stored(replace(self, type=_REGISTERED + self.type, registered=False) if self.registered else self)
+        return to_stored(
+            replace(self, type=_CATALOG_TYPE_MARKER + self.type, registered=False) if self.registered else self
+        )
 
     @classmethod
     @lru_cache(4096)  # every change of the mount table reads all entries
     def load(cls, raw: bytes) -> MountEntry:
         values: dict[str, Any] = orjson.loads(raw)
-        if values["type"].startswith(_REGISTERED):
-            values |= {"type": values["type"].removeprefix(_REGISTERED), "registered": True}
+        if values["type"].startswith(_CATALOG_TYPE_MARKER):
+            values |= {"type": values["type"].removeprefix(_CATALOG_TYPE_MARKER), "registered": True}
         return from_stored(cls, {**values, "config": from_stored(MountConfig, tuples(values["config"]))})
 
     def tuned(self, **changes: Any) -> MountEntry:
@@ -204,13 +206,13 @@ class Mount:
     def __post_init__(self) -> None:
         self.point = self.entry.point
 
-    async def ask(self, view: View, operation: str, path: str, data: Mapping[str, Any] = NOTHING) -> Response:
+    async def call_engine(self, view: View, operation: str, path: str, data: Mapping[str, Any] = NOTHING) -> Response:
         """Send an internal request to the engine, without authentication. ``view`` must cover the whole store."""
         storage = PrefixView(view, self.prefix)
         result = await self.engine.handle(Request(operation, path, storage, data, mount_point=self.point))
         return result if isinstance(result, Response) else Response(data=result)
 
-    def changed(self, entry: MountEntry) -> Mount:
+    def with_entry(self, entry: MountEntry) -> Mount:
         """Return a copy of the mount with another entry and the same engine."""
         return Mount(entry, self.engine, self.prefix, version=self.version, sha256=self.sha256)
 
@@ -221,7 +223,8 @@ class Router:
     def __init__(self) -> None:
         self._mounts: dict[str, Mount] = {}
         self._former: dict[str, Mount] = {}
-        self._longest = 0  # length of the longest mount point so far; bounds the prefixes tried for a long path
+        # length of the longest mount point so far; bounds the prefixes tried for a long path
+        self._max_point_length = 0
 
     def __iter__(self) -> Iterator[Mount]:
         return iter([self._mounts[point] for point in sorted(self._mounts)])
@@ -236,12 +239,12 @@ class Router:
 
     def add(self, mount: Mount) -> None:
         self._mounts[mount.point] = mount
-        self._longest = max(self._longest, len(mount.point))
+        self._max_point_length = max(self._max_point_length, len(mount.point))
 
     def remove(self, point: str) -> None:
         self._mounts.pop(point, None)
 
-    def leave(self, point: str, mount: Mount) -> None:
+    def retire(self, point: str, mount: Mount) -> None:
         """Remove the mount at ``point``, and make ``mount`` responsible for the leases under that path."""
         self.remove(point)
         self._former[point] = mount
@@ -250,7 +253,7 @@ class Router:
         """Iterate over the mounts that handle leases of former mount points. They may no longer be mounted."""
         return iter(self._former.values())
 
-    def forget(self, point: str) -> None:
+    def drop_former(self, point: str) -> None:
         """Drop a former mount point, once no leases with its path remain."""
         self._former.pop(point, None)
 
@@ -263,7 +266,7 @@ class Router:
             (candidate for candidate in self._mounts.values() if candidate.entry.uuid == mount.entry.uuid), mount
         )
 
-    def owner(self, lease_id: str) -> tuple[Mount, str] | None:
+    def match_lease(self, lease_id: str) -> tuple[Mount, str] | None:
         """Return the mount of a lease and the rest of its ID, even if the mount has since been moved or disabled."""
         match = self.match(lease_id)
         if match is None:
@@ -280,32 +283,32 @@ class Router:
             mount = mounts.get(path[: end + 1])
             if mount is not None:
                 return mount, path[end + 1 :]
-            end = path.find("/", end + 1, self._longest)
+            end = path.find("/", end + 1, self._max_point_length)
         mount = mounts.get(path + "/")  # "secret" means "secret/"
         return None if mount is None else (mount, "")
 
 
-class InProgress:
+class InFlightCounter:
     """Counts in-flight requests by the resource that they use, such as the UUID of their mount."""
 
     def __init__(self) -> None:
-        self._numbers: dict[str, int] = {}
-        self._ends: dict[str, asyncio.Event] = {}
+        self._counts: dict[str, int] = {}
+        self._idle_events: dict[str, asyncio.Event] = {}
 
     def begin(self, resource: str) -> None:
-        self._numbers[resource] = self._numbers.get(resource, 0) + 1
+        self._counts[resource] = self._counts.get(resource, 0) + 1
 
     def end(self, resource: str) -> None:
-        self._numbers[resource] -= 1
-        if not self._numbers[resource]:
-            del self._numbers[resource]
-            if (event := self._ends.pop(resource, None)) is not None:
+        self._counts[resource] -= 1
+        if not self._counts[resource]:
+            del self._counts[resource]
+            if (event := self._idle_events.pop(resource, None)) is not None:
                 event.set()
 
-    async def ended(self, resource: str) -> None:
+    async def wait_until_idle(self, resource: str) -> None:
         """Wait until no request uses ``resource``."""
-        while resource in self._numbers:
-            await self._ends.setdefault(resource, asyncio.Event()).wait()
+        while resource in self._counts:
+            await self._idle_events.setdefault(resource, asyncio.Event()).wait()
 
 
 def clean_path(raw: str) -> str:

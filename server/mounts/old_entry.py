@@ -9,9 +9,9 @@ from typing import Any
 from ...framework.adoption import OldMount, seconds
 from .mounts import MountConfig, MountEntry
 
-_LISTS = ("audit_non_hmac_request_keys", "audit_non_hmac_response_keys", "passthrough_request_headers",
+_LIST_SETTINGS = ("audit_non_hmac_request_keys", "audit_non_hmac_response_keys", "passthrough_request_headers",
           "allowed_response_headers", "allowed_managed_keys", "delegated_auth_accessors")  # fmt: skip
-_KNOWN = {"plugin_name", *(each.name for each in fields(MountConfig))}
+_SUPPORTED_SETTINGS = {"plugin_name", *(each.name for each in fields(MountConfig))}
 _TOKEN_TYPES = ("", "service", "batch", "default-service", "default-batch")
 
 
@@ -31,9 +31,13 @@ class OldEntry(OldMount):
     @property
     def unknown_settings(self) -> list[str]:
         """The names of the old mount's settings that this server does not have."""
-        return sorted(name for name, value in (self.entry.get("config") or {}).items() if value and name not in _KNOWN)
+        return sorted(
+            name
+            for name, value in (self.entry.get("config") or {}).items()
+            if value and name not in _SUPPORTED_SETTINGS
+        )
 
-    def renewed(self) -> MountEntry:
+    def to_mount_entry(self) -> MountEntry:
         """Convert this to a Caveau entry. It keeps its accessor and path, because policies, aliases and leases use
         them.
         """
@@ -44,7 +48,7 @@ class OldEntry(OldMount):
             uuid=self.uuid,
             accessor=self.accessor,
             description=str(self.entry.get("description") or ""),
-            config=_config(self.entry.get("config") or {}),
+            config=_convert_config(self.entry.get("config") or {}),
             options=dict(self.options) or None,
             local=bool(self.entry.get("local")),
             seal_wrap=bool(self.entry.get("seal_wrap")),
@@ -54,9 +58,9 @@ class OldEntry(OldMount):
         )
 
 
-def _config(old_config: Mapping[str, Any]) -> MountConfig:
+def _convert_config(old_config: Mapping[str, Any]) -> MountConfig:
     lockout = old_config.get("user_lockout_config") or {}
-    lists: dict[str, Any] = {name: tuple(old_config[name]) for name in _LISTS if old_config.get(name)}
+    lists: dict[str, Any] = {name: tuple(old_config[name]) for name in _LIST_SETTINGS if old_config.get(name)}
     return MountConfig(
         default_lease_ttl=seconds(old_config.get("default_lease_ttl")),
         max_lease_ttl=seconds(old_config.get("max_lease_ttl")),

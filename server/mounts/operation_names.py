@@ -9,7 +9,7 @@ from importlib.resources import files
 from ...framework.operation_names import Names
 from .mounts import MountEntry
 
-_SAME = {"auth/oidc": "auth/jwt", "mounts/openldap": "mounts/ldap", "mounts/generic": "mounts/kv-v1"}
+_TYPE_ALIASES = {"auth/oidc": "auth/jwt", "mounts/openldap": "mounts/ldap", "mounts/generic": "mounts/kv-v1"}
 
 
 def operation_names(entry: MountEntry) -> Names:
@@ -18,11 +18,11 @@ def operation_names(entry: MountEntry) -> Names:
     if kind == "kv":
         kind = f"kv-v{(entry.options or {}).get('version') or 1}"
     key = f"{entry.table}/{kind}"
-    return _known().get(_SAME.get(key, key)) or Names(kind)
+    return _load_vault_names().get(_TYPE_ALIASES.get(key, key)) or Names(kind)
 
 
 @cache
-def _known() -> dict[str, Names]:
+def _load_vault_names() -> dict[str, Names]:
     """Load the operation names of Vault's engines from the bundled files, by table and mount type."""
     responses = {kind: lines for kind, _, lines in _sections("operation_answers.txt")}
     return {

@@ -9,9 +9,9 @@ from pathlib import Path
 from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
 from ...plugins import PluginSpec
-from .catalog import Listed
+from .catalog import CatalogEntry
 
-_CHANGEABLE = stat.S_IWGRP | stat.S_IWOTH
+_WRITABLE_BY_OTHERS = stat.S_IWGRP | stat.S_IWOTH
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,7 +27,7 @@ class PluginDirectory:
     owner: int = 0
     permissions: int = 0
 
-    def program(self, plugin: Listed, version: str) -> PluginSpec:
+    def plugin_spec(self, plugin: CatalogEntry, version: str) -> PluginSpec:
         """Return the launch specification of a registered plugin. Raises InvalidRequest if it is missing or not
         allowed.
         """
@@ -44,7 +44,7 @@ class PluginDirectory:
         """
         if ".." in command:
             raise InvalidRequest("path cannot contain parent references")
-        directory = self.folder()
+        directory = self.resolve()
         try:
             file = (directory / command.lstrip("/")).resolve(strict=True)
             if file.parent != directory:
@@ -54,25 +54,25 @@ class PluginDirectory:
                 )
             if not file.is_file():
                 raise InvalidRequest(f"{file} is not a file")
-            self._check(file)
+            self._check_permissions(file)
         except (OSError, RuntimeError, ValueError) as error:  # RuntimeError: symlink loop
             reason = getattr(error, "strerror", None) or error
             raise InvalidRequest(f"error while validating the command path: {command[:128]!r}: {reason}") from None
         return file
 
-    def folder(self) -> Path:
+    def resolve(self) -> Path:
         """Resolve the directory. Raises InvalidRequest if it is not configured, missing or insecure."""
         if not self.path:
             raise InvalidRequest("plugin directory is not configured: set plugin_directory in the configuration")
         try:
             directory = Path(self.path).resolve(strict=True)
-            self._check(directory)
+            self._check_permissions(directory)
         except (OSError, RuntimeError, ValueError) as error:
             reason = getattr(error, "strerror", None) or error
             raise InvalidRequest(f"plugin_directory: {self.path}: {reason}") from None
         return directory
 
-    def _check(self, path: Path) -> None:
+    def _check_permissions(self, path: Path) -> None:
         """Raise InvalidRequest if anyone but the owner could replace a binary. May also raise OSError."""
         if not self.checks:
             return
@@ -82,5 +82,5 @@ class PluginDirectory:
         mode = stat.S_IMODE(info.st_mode)
         if self.permissions and mode != self.permissions:
             raise InvalidRequest(f'path "{path}" does not have permissions {self.permissions:o}, but {mode:o}')
-        if not self.permissions and mode & _CHANGEABLE:
+        if not self.permissions and mode & _WRITABLE_BY_OTHERS:
             raise InvalidRequest(f'path "{path}" has insecure permissions {mode:o}: run "chmod go-w {path}"')

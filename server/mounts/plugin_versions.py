@@ -7,21 +7,22 @@ from typing import TypeAlias
 
 from ...framework.errors import InvalidRequest
 
-Order: TypeAlias = tuple[tuple[int, ...], bool, tuple[tuple[bool, int, str], ...]]
+VersionKey: TypeAlias = tuple[tuple[int, ...], bool, tuple[tuple[bool, int, str], ...]]
 
-_WORDS = r"[0-9A-Za-z~-]+(?:\.[0-9A-Za-z~-]+)*"
-_VERSION = re.compile(rf"v?([0-9]+(?:\.[0-9]+)*)(?:-({_WORDS}))?(?:\+({_WORDS}))?", re.ASCII)
-_LONGEST = 128
+_IDENTIFIERS = r"[0-9A-Za-z~-]+(?:\.[0-9A-Za-z~-]+)*"
+_VERSION = re.compile(rf"v?([0-9]+(?:\.[0-9]+)*)(?:-({_IDENTIFIERS}))?(?:\+({_IDENTIFIERS}))?", re.ASCII)
+_MAX_VERSION_LENGTH = 128
 
 
-def normalized(version: str) -> str:
+def normalize_version(version: str) -> str:
     """Normalize a version: ``1.2`` becomes ``v1.2.0``, and an empty one stays empty. Raises InvalidRequest."""
     if not version:
         return ""
-    match = _VERSION.fullmatch(version) if len(version) <= _LONGEST else None
+    match = _VERSION.fullmatch(version) if len(version) <= _MAX_VERSION_LENGTH else None
     if match is None:
         raise InvalidRequest(
-            f'version "{version[:_LONGEST]}" is not a valid semantic version: malformed version: {version[:_LONGEST]}'
+            f'version "{version[:_MAX_VERSION_LENGTH]}" is not a valid semantic version: '
+            f"malformed version: {version[:_MAX_VERSION_LENGTH]}"
         )
     numbers = [*map(int, match[1].split(".")), 0, 0]
     count = max(3, len(numbers) - 2)
@@ -29,7 +30,7 @@ def normalized(version: str) -> str:
     return f"v{'.'.join(map(str, numbers[:count]))}{prerelease}{build}"
 
 
-def order(version: str) -> Order:
+def version_sort_key(version: str) -> VersionKey:
     """Return the sort key of a normalized version. The empty version sorts first."""
     match = _VERSION.fullmatch(version)
     if match is None:

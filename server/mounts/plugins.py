@@ -9,7 +9,7 @@ from typing import Any
 from ... import VAULT_VERSION
 from ...framework.errors import InvalidRequest
 
-OWN_VERSION = f"v{VAULT_VERSION}+builtin.vault"
+BUILTIN_VERSION = f"v{VAULT_VERSION}+builtin.vault"
 """The version that Vault shows for built-in plugins."""
 
 _DISTRIBUTION = __name__.partition(".")[0]
@@ -21,11 +21,11 @@ GROUPS = {"secret": "caveau.engines", "auth": "caveau.auth", "storage": "caveau.
 def installed(kind: str) -> dict[str, EntryPoint]:
     """Return the installed entry points of one kind (secret, auth, storage, seal, audit or database), by name."""
     points = {point.name: point for point in entry_points(group=GROUPS[kind])}
-    return points | {name: point for (group, name), point in _own().items() if group == GROUPS[kind]}
+    return points | {name: point for (group, name), point in _builtin_entry_points().items() if group == GROUPS[kind]}
 
 
 @lru_cache(maxsize=1)
-def _own() -> dict[tuple[str, str], EntryPoint]:
+def _builtin_entry_points() -> dict[tuple[str, str], EntryPoint]:
     """Return Caveau's own entry points by group and name, without searching all installed distributions."""
     try:
         return {(point.group, point.name): point for point in distribution(_DISTRIBUTION).entry_points}
@@ -35,7 +35,7 @@ def _own() -> dict[tuple[str, str], EntryPoint]:
 
 def find(kind: str, name: str) -> EntryPoint | None:
     """Return the entry point for a name, or None if it is not installed. Built-in ones cannot be overridden."""
-    return _own().get((GROUPS[kind], name)) or installed(kind).get(name)
+    return _builtin_entry_points().get((GROUPS[kind], name)) or installed(kind).get(name)
 
 
 def load(kind: str, name: str) -> Any:
@@ -56,5 +56,5 @@ def is_builtin(point: EntryPoint) -> bool:
 def version(point: EntryPoint) -> str:
     """Return the version of the plugin's distribution, in Vault's format."""
     if is_builtin(point):
-        return OWN_VERSION
+        return BUILTIN_VERSION
     return f"v{point.dist.version if point.dist else '0.0.0'}"

@@ -20,17 +20,17 @@ from ...framework.folder import Folder
 from ...framework.records import dataclass
 from ...framework.storage import ReadView
 from ...framework.stored_record import StoredRecord
-from ...storage.clearing import clear
-from ...storage.store import ATTEMPTS, Store, Transaction
-from ..expiry.expiry import Due
+from ...storage.prefix_deletion import delete_prefix
+from ...storage.store import MAX_ATTEMPTS, Store, Transaction
+from ..expiry.expiry import DueEntry
 from ..mounts.mounts import MountEntry
 
 _log = logging.getLogger("caveau.server.deletions")
 FOLDER = "core/deletions/"
 KIND = "deletion"
 """The kind of entries in the expiry index for mounts that can no longer be restored."""
-_AT_ONCE = 1000  # entries that are deleted before the response is sent
-_AGAIN_SECONDS, _LONGEST_SECONDS = 5.0, 300.0  # backoff between attempts
+_MAX_SYNC_DELETIONS = 1000  # entries that are deleted before the response is sent
+_RETRY_SECONDS, _MAX_RETRY_SECONDS = 5.0, 300.0  # backoff between attempts
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +70,7 @@ class Deletions(Folder[Deletion]):
         super().__init__(FOLDER, Deletion)
         self._store = store
         self._clock = clock
-        self._more = asyncio.Event()
+        self._wakeup = asyncio.Event()
 
     def add(
         self, view: View, id_: str, folder: str, path: str, type_: str, *, until: float = 0.0, entry: str = ""
@@ -84,7 +84,7 @@ class Deletions(Folder[Deletion]):
         deletion = await self.get(view, id_)
         return deletion if deletion is not None and deletion.until > self._clock.time() else None
 
-    def give_up(self, view: View, deletion: Deletion) -> None:
+    def mark_unrestorable(self, view: View, deletion: Deletion) -> None:
         """Record that a mount cannot be restored any more, so that its data can be deleted."""
         self.put(view, deletion.id, replace(deletion, until=0.0, entry=""))
 
@@ -95,14 +95,14 @@ class Deletions(Folder[Deletion]):
     async def begin(self, id_: str) -> bool:
         """Delete the data now if there is little, and otherwise in the background. Returns whether it is deleted."""
         try:
-            if await self._delete(id_, _AT_ONCE):
+            if await self._delete(id_, _MAX_SYNC_DELETIONS):
                 return True
         except StoreError as error:
             _log.warning("data of a removed mount could not be deleted; this will be retried: %s", error)
-        self._more.set()
+        self._wakeup.set()
         return False
 
-    async def expire(self, due: Due) -> None:
+    async def expire(self, due: DueEntry) -> None:
         """Delete the data of a mount that can no longer be restored."""
         await self._store.remove(due.key)
         await self.begin(due.id)
@@ -110,11 +110,11 @@ class Deletions(Folder[Deletion]):
     async def work(self) -> None:
         """Process pending deletions in the background until cancelled, retrying with backoff."""
         while True:
-            self._more.clear()
-            await tasks.until_done(
-                self._delete_all, "data of removed mounts could not be deleted", _AGAIN_SECONDS, _LONGEST_SECONDS
+            self._wakeup.clear()
+            await tasks.retry_until_success(
+                self._delete_all, "data of removed mounts could not be deleted", _RETRY_SECONDS, _MAX_RETRY_SECONDS
             )
-            await self._more.wait()
+            await self._wakeup.wait()
 
     async def _delete_all(self) -> None:
         for deletion in await self.all(self._store):
@@ -127,19 +127,19 @@ class Deletions(Folder[Deletion]):
 
     async def _delete(self, id_: str, limit: int = 0) -> bool:
         """Delete up to ``limit`` entries (0 for all) of a deletion. Return False if some remain."""
-        deletion = await self._store.run(self._doomed, ATTEMPTS, id_)
+        deletion = await self._store.run(self._claim, MAX_ATTEMPTS, id_)
         if deletion is None:
             return True
-        if not await clear(self._store, deletion.folder, limit):
+        if not await delete_prefix(self._store, deletion.folder, limit):
             return False
         await self._store.remove(FOLDER + id_)
         return True
 
-    async def _doomed(self, txn: Transaction, id_: str) -> Deletion | None:
+    async def _claim(self, txn: Transaction, id_: str) -> Deletion | None:
         """Mark a deletion as no longer restorable and return it. Return None if it is missing or still retained."""
         deletion = await self.get(txn, id_)
         if deletion is None or deletion.until > self._clock.time():
             return None
         if deletion.entry:
-            self.give_up(txn, deletion)
+            self.mark_unrestorable(txn, deletion)
         return deletion

@@ -30,8 +30,8 @@ from ...framework.stored_record import StoredRecord
 from ...framework.tasks import NamedLocks
 from ...storage.prefix import PrefixView
 from ...storage.store import Transaction
-from ..expiry.expiry import Due
-from ..leases.lease import ERROR_LENGTH, EXTERNAL_SECONDS, reason, retry_delay
+from ..expiry.expiry import DueEntry
+from ..leases.lease import EXTERNAL_TIMEOUT_SECONDS, MAX_ERROR_LENGTH, failure_message, retry_delay
 from ..mounts.mounts import Mount, MountEntry
 from ..tokens.tokens import random_id
 from .server import IntentHolder
@@ -40,10 +40,11 @@ if TYPE_CHECKING:
     from .tenant import Tenant
 
 _log = logging.getLogger("caveau.server.intents")
-_INTENT = "intent"  # the kind of these entries in the expiry index
-_LOOK_SECONDS = 60.0  # interval of the check for requests that finished without releasing their intents
-_OTHERS_SECONDS = 1.5 * EXTERNAL_SECONDS  # after this time, requests of another node are no longer in flight
-_LONGEST_WAIT = 9  # after this number of failures, the interval stays at about 43 minutes
+_INTENT_KIND = "intent"  # the kind of these entries in the expiry index
+_CHECK_INTERVAL_SECONDS = 60.0  # interval of the check for requests that finished without releasing their intents
+# after this time, requests of another node are no longer in flight
+_FAILOVER_GRACE_SECONDS = 1.5 * EXTERNAL_TIMEOUT_SECONDS
+_MAX_BACKOFF_FAILURES = 9  # after this number of failures, the interval stays at about 43 minutes
 
 
 class RecoveryFailed(InvalidRequest):
@@ -91,13 +92,13 @@ class Intents(Folder[IntentEntry]):
         self._tenant = tenant
         self._holder = holder
         self._store = tenant.store
-        self._attempts = NamedLocks()  # by id of the intent
-        self._since = tenant.clock.time()  # when this node became active
-        tenant.expiry.register(_INTENT, job=self._expire)
+        self._recovery_locks = NamedLocks()  # by id of the intent
+        self._active_since = tenant.clock.time()  # when this node became active
+        tenant.expiry.register(_INTENT_KIND, job=self._expire)
 
     # Requests in progress
 
-    async def note(self, mount: Mount, path: str, kind: str, details: Mapping[str, Any], ids: list[str]) -> Intent:
+    async def record(self, mount: Mount, path: str, kind: str, details: Mapping[str, Any], ids: list[str]) -> Intent:
         """Store an intent for work at ``path`` of a mount.
 
         Its ID is appended to ``ids`` before it is stored. The caller must always pass these IDs to ``release``.
@@ -107,7 +108,9 @@ class Intents(Folder[IntentEntry]):
             raise TypeError(f"the engine at {mount.point} can neither recover nor revoke {kind!r}")
         now = self._tenant.clock.time()
         id_, holder = random_id(), self._holder.id
-        entry = IntentEntry(id_, mount.entry.uuid, path, kind, now, now + _LOOK_SECONDS, details, holder=holder)
+        entry = IntentEntry(
+            id_, mount.entry.uuid, path, kind, now, now + _CHECK_INTERVAL_SECONDS, details, holder=holder
+        )
         self._holder.in_progress.add(entry.id)
         ids.append(entry.id)
         await self._store.run(partial(self._save, entry=entry))
@@ -117,7 +120,7 @@ class Intents(Folder[IntentEntry]):
         """Delete an intent, in the transaction that stores the result of the work. This reads nothing, so a concurrent
         change of its due time is not a conflict."""
         self.delete(view, intent.id)
-        self._tenant.expiry.remove(view, intent.time + _LOOK_SECONDS, _INTENT, intent.id)
+        self._tenant.expiry.remove(view, intent.time + _CHECK_INTERVAL_SECONDS, _INTENT_KIND, intent.id)
 
     def release(self, mount: Mount, ids: Sequence[str], *, failed: bool) -> None:
         """Mark the request of these intents as finished. If it ``failed``, recover them in the background."""
@@ -125,42 +128,44 @@ class Intents(Folder[IntentEntry]):
         # otherwise they are due after the next unseal
         if failed and self._tenant.namespaces.in_service:
             for id_ in ids:
-                self._tenant.begin(self._settle_now(id_), f"recover {mount.entry.uuid} {id_}")
+                self._tenant.start_task(self._recover_in_background(id_), f"recover {mount.entry.uuid} {id_}")
 
-    async def _settle_now(self, id_: str) -> None:
+    async def _recover_in_background(self, id_: str) -> None:
         """Try to recover an intent, and log any failure."""
         try:
-            await self._try(id_)
+            await self._try_recover(id_)
         except Exception as error:
-            _log.error("recovery of a request's work in another system failed and will be retried: %s", reason(error))
+            _log.error(
+                "recovery of a request's work in another system failed and will be retried: %s", failure_message(error)
+            )
 
-    def _under_way(self, entry: IntentEntry) -> bool:
+    def _is_in_flight(self, entry: IntentEntry) -> bool:
         """Return whether the request of an intent may still be in flight."""
         if entry.holder == self._holder.id:
             # The intent belongs to this process, which is the only one for this node or store.
             return entry.id in self._holder.in_progress
-        return self._tenant.clock.time() < self._since + _OTHERS_SECONDS
+        return self._tenant.clock.time() < self._active_since + _FAILOVER_GRACE_SECONDS
 
     # For operators
 
     async def all(self) -> list[IntentEntry]:
         """Return all intents that need recovery, oldest first, omitting those of in-flight requests."""
-        pending = [entry async for _, entry in self.items(self._store) if not self._under_way(entry)]
+        pending = [entry async for _, entry in self.items(self._store) if not self._is_in_flight(entry)]
         return sorted(pending, key=lambda entry: entry.time)
 
     async def recover(self, id_: str) -> None:
         """Recover an intent now. Raises RecoveryFailed, and InvalidRequest if there is none that can be recovered."""
         entry = await self.get(self._store, id_)
-        if entry is None or self._under_way(entry):
+        if entry is None or self._is_in_flight(entry):
             raise InvalidRequest(f"there is no intent {id_[:64]!r} to recover")
-        await self._try(id_, fail=True)
+        await self._try_recover(id_, fail=True)
 
-    async def forget(self, view: View, id_: str) -> None:
+    async def discard(self, view: View, id_: str) -> None:
         """Delete an intent without recovery. Does nothing if it does not exist."""
         entry = await self.get(view, id_)
-        if entry is not None and not self._under_way(entry):
+        if entry is not None and not self._is_in_flight(entry):
             _log.warning("the intent of %s was deleted; its work in another system may remain", entry.path)
-            self._forget(view, entry)
+            self._delete_entry(view, entry)
 
     # For mounts
 
@@ -170,57 +175,59 @@ class Intents(Folder[IntentEntry]):
         async for _, entry in self.items(self._store):
             if mount is None or entry.mount != mount.entry.uuid:
                 continue
-            if not self._under_way(entry):
-                await self._try(entry.id, fail=True)
+            if not self._is_in_flight(entry):
+                await self._try_recover(entry.id, fail=True)
             elif entry.holder != self._holder.id:
                 raise RecoveryFailed(
                     f"the work of {entry.path} may still be running on the previous active node: try again in a minute"
                 )
 
-    async def forget_mount(self, mount: MountEntry | None = None) -> None:
+    async def discard_for_mount(self, mount: MountEntry | None = None) -> None:
         """Delete all intents of a removed mount (None: of all mounts)."""
         async for _, entry in self.items(self._store):
             if mount is None or entry.mount == mount.uuid:
-                await self._store.run(partial(self.forget, id_=entry.id))
+                await self._store.run(partial(self.discard, id_=entry.id))
 
     # Recovery
 
     async def resume(self) -> None:
         """After an unseal, make remaining intents due as soon as they cannot be in progress on another node."""
-        now = self._since = self._tenant.clock.time()
+        now = self._active_since = self._tenant.clock.time()
         async for _, entry in self.items(self._store):
-            until = min(entry.due, now) if entry.holder == self._holder.id else now + _OTHERS_SECONDS
+            until = min(entry.due, now) if entry.holder == self._holder.id else now + _FAILOVER_GRACE_SECONDS
             if entry.due != until:
                 await self._store.run(partial(self._postpone, id_=entry.id, until=until))
 
-    async def _expire(self, due: Due) -> None:
+    async def _expire(self, due: DueEntry) -> None:
         """Handle a due index entry: recover its intent, postpone it while it is in use, or delete a stale entry."""
         entry = await self.get(self._store, due.id)
-        if entry is None or self._tenant.expiry.key(entry.due, _INTENT, due.id) != due.key:
+        if entry is None or self._tenant.expiry.key(entry.due, _INTENT_KIND, due.id) != due.key:
             await self._store.remove(due.key)
-        elif self._under_way(entry) or self._attempts(due.id).locked():
-            await self._store.run(partial(self._postpone, id_=due.id, until=self._tenant.clock.time() + _LOOK_SECONDS))
+        elif self._is_in_flight(entry) or self._recovery_locks(due.id).locked():
+            await self._store.run(
+                partial(self._postpone, id_=due.id, until=self._tenant.clock.time() + _CHECK_INTERVAL_SECONDS)
+            )
         else:
-            await self._try(due.id)
+            await self._try_recover(due.id)
 
-    async def _try(self, id_: str, *, fail: bool = False) -> None:
+    async def _try_recover(self, id_: str, *, fail: bool = False) -> None:
         """Recover an intent, and schedule a retry if that fails. Raises RecoveryFailed only if ``fail`` is set."""
-        lock = self._attempts(id_)
+        lock = self._recovery_locks(id_)
         if lock.locked() and not fail:
             return
         async with lock:
             try:
-                await self._store.run(partial(self._settle, id_=id_), 1)
+                await self._store.run(partial(self._recover_in_txn, id_=id_), 1)
             except (Sealed, StoreError):
                 raise
             except CaveauError as error:
-                text = str(error)[:ERROR_LENGTH]
-                await self._store.run(partial(self._note_failure, id_=id_, error=text))
+                text = str(error)[:MAX_ERROR_LENGTH]
+                await self._store.run(partial(self._record_failure, id_=id_, error=text))
                 if fail:
                     hint = f"to give up this unfinished work, delete sys/intents/{id_}"
                     raise RecoveryFailed(f"failed to recover: {text}; {hint}") from error
 
-    async def _settle(self, txn: Transaction, id_: str) -> None:
+    async def _recover_in_txn(self, txn: Transaction, id_: str) -> None:
         """Call the engine to recover an intent, and delete the intent within ``txn``."""
         entry = await self.get(txn, id_)
         if entry is None:  # its request was committed after all
@@ -230,15 +237,15 @@ class Intents(Folder[IntentEntry]):
             path = entry.path.removeprefix(mount.point)
             request = Request("recover", path, PrefixView(txn, mount.prefix), id=id_, mount_point=mount.point)
             began = perf_counter()
-            async with asyncio.timeout(EXTERNAL_SECONDS):
+            async with asyncio.timeout(EXTERNAL_TIMEOUT_SECONDS):
                 await mount.engine.recover(request, entry.intent)
             name = f"rollback.attempt.{mount.point.replace('/', '-')}"
             self._tenant.metrics.observe(name, perf_counter() - began)
         except CaveauError:
             raise
         except Exception as error:
-            raise RecoveryFailed(reason(error)) from error
-        self._forget(txn, entry)
+            raise RecoveryFailed(failure_message(error)) from error
+        self._delete_entry(txn, entry)
         txn.on_commit(lambda: _log.info("the work of %s in another system was recovered", entry.path))
 
     def _mount(self, entry: IntentEntry) -> Mount:
@@ -250,31 +257,31 @@ class Intents(Folder[IntentEntry]):
                 return mount
         raise InvalidRequest(f"there is no engine for {entry.path}")
 
-    async def _note_failure(self, txn: Transaction, id_: str, error: str) -> None:
+    async def _record_failure(self, txn: Transaction, id_: str, error: str) -> None:
         """Record a failed recovery, and schedule the next attempt with backoff."""
         entry = await self.get(txn, id_)
         if entry is None:
             return
         failures = entry.failures + 1
-        delay = retry_delay(min(failures, _LONGEST_WAIT), self._tenant.revocations.luck())
+        delay = retry_delay(min(failures, _MAX_BACKOFF_FAILURES), self._tenant.revocations.jitter())
         _log.warning("attempt %d to recover the work of %s in another system failed; next attempt in %.0f s: %s",
                      failures, entry.path, delay, error)  # fmt: skip
-        self._forget(txn, entry)
+        self._delete_entry(txn, entry)
         due = self._tenant.clock.time() + delay
         await self._save(txn, replace(entry, failures=failures, error=error, due=due))
 
     async def _postpone(self, txn: Transaction, id_: str, until: float) -> None:
         entry = await self.get(txn, id_)
         if entry is not None:
-            self._forget(txn, entry)
+            self._delete_entry(txn, entry)
             await self._save(txn, replace(entry, due=until))
 
     # Helpers
 
     async def _save(self, txn: Transaction, entry: IntentEntry) -> None:
         self.put(txn, entry.id, entry)
-        self._tenant.expiry.add(txn, entry.due, _INTENT, entry.id)
+        self._tenant.expiry.add(txn, entry.due, _INTENT_KIND, entry.id)
 
-    def _forget(self, view: View, entry: IntentEntry) -> None:
+    def _delete_entry(self, view: View, entry: IntentEntry) -> None:
         self.delete(view, entry.id)
-        self._tenant.expiry.remove(view, entry.due, _INTENT, entry.id)
+        self._tenant.expiry.remove(view, entry.due, _INTENT_KIND, entry.id)

@@ -19,7 +19,7 @@ from ...framework.hosted import HostedEngine
 from ...framework.records import dataclass
 from ...plugins import Kind
 from ...storage.prefix import PrefixView
-from ...storage.store import ATTEMPTS, Transaction
+from ...storage.store import MAX_ATTEMPTS, Transaction
 from ..expiry.lease_index import unescape
 from ..mounts import catalog, plugins
 from ..mounts.old_entry import OldEntry
@@ -59,7 +59,7 @@ class NewData:
 
     def __init__(self, view: View, place: str) -> None:
         self._view = view
-        self._place = place
+        self._full_path = place
 
     async def put(self, key: str, value: bytes) -> None:
         self._view.put(key, value)
@@ -67,9 +67,9 @@ class NewData:
     async def run(self, work: Callable[[View], Awaitable[T]]) -> T:
         return await work(self._view)
 
-    def leave(self, what: str, why: str) -> None:
+    def retire(self, what: str, why: str) -> None:
         """Log that an item is not migrated, and why."""
-        _log.warning("%s%s is not taken over: %s", self._place, what, why)
+        _log.warning("%s%s is not taken over: %s", self._full_path, what, why)
 
     async def count(self, kind: str, read: int, *folders: str) -> None:
         """Do nothing, because no migration report is produced here."""
@@ -83,7 +83,7 @@ async def enable(tenant: Tenant) -> None:
     folder = f"{tenant.namespace.prefix}adopted/"
     for name in await tenant.store.list(folder):
         try:
-            point = await tenant.store.run(_enable, ATTEMPTS, tenant, folder + name)
+            point = await tenant.store.run(_enable, MAX_ATTEMPTS, tenant, folder + name)
         except StoreUnreachable:
             raise
         except (CaveauError, NotAdopted) as error:
@@ -107,10 +107,11 @@ async def _enable(txn: Transaction, tenant: Tenant, folder: str) -> str:
     old = KeptMount(stored["entry"].get("table") or "mounts", stored["entry"], stored["is_vault"], {})
     kind: Kind = "auth" if old.table == "auth" else "secret"
     # The old UUID may belong to a mount from an earlier migration attempt, whose data is about to be deleted.
-    entry = replace(old.renewed(), uuid=str(uuid4()))
+    entry = replace(old.to_mount_entry(), uuid=str(uuid4()))
     plugin = await catalog.find(txn, kind, old.type)
     if not entry.registered and plugins.find(kind, old.type) is None and plugin is not None:
-        entry = replace(entry, registered=True, plugin_version=plugin.choose())  # it was built into the old server
+        # it was built into the old server
+        entry = replace(entry, registered=True, plugin_version=plugin.select_version())
     elif (plugin if entry.registered else plugins.find(kind, old.type)) is None:
         return ""
     names = await txn.list(f"{folder}data/")

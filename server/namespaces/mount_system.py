@@ -19,7 +19,7 @@ from ...framework.stored_record import stored_fields
 from ...storage.prefix import PrefixView
 from ...storage.store import Transaction
 from ...storage.transaction import on_commit
-from ..leases.lease import EXTERNAL_SECONDS
+from ..leases.lease import EXTERNAL_TIMEOUT_SECONDS
 from ..policy.templating import render
 from ..requests.request import CoreRequest
 from ..requests.wrapping import wrap
@@ -118,7 +118,7 @@ class MountSystem:
         """Schedule the engine's job ``id`` for ``when`` (seconds since the epoch), in the transaction of
         ``storage``.
         """
-        root_view, kind, entry_id = _whole(storage), scheduled_work.KIND, scheduled_work.thing(self.uuid, id)
+        root_view, kind, entry_id = _root_view(storage), scheduled_work.KIND, scheduled_work.entry_id(self.uuid, id)
         if when > self.tenant.clock.time():
             self.tenant.expiry.add(root_view, scheduled_work.not_before(when), kind, entry_id)
             return
@@ -126,8 +126,8 @@ class MountSystem:
         on_commit(root_view, self.tenant.expiry.wake)
 
     def unschedule(self, storage: View, when: float, id: str) -> None:
-        entry_id = scheduled_work.thing(self.uuid, id)
-        self.tenant.expiry.remove(_whole(storage), scheduled_work.not_before(when), scheduled_work.KIND, entry_id)
+        entry_id = scheduled_work.entry_id(self.uuid, id)
+        self.tenant.expiry.remove(_root_view(storage), scheduled_work.not_before(when), scheduled_work.KIND, entry_id)
 
     def uses(self, engine: Engine) -> bool:
         """Return whether ``engine`` still serves a mount, or the leases of a former one."""
@@ -146,22 +146,22 @@ class MountSystem:
         tenant, mount = self.tenant, self.tenant.router.get(self.point)
         if mount is None:  # it was removed in the meantime
             return
-        publish = partial(tenant.namespaces.events.happened, tenant.namespace.path, mount, path, event_type, describe)
+        publish = partial(tenant.namespaces.events.publish, tenant.namespace.path, mount, path, event_type, describe)
         if storage is None:
             publish()
         else:
-            on_commit(_whole(storage), publish)
+            on_commit(_root_view(storage), publish)
 
     def count_client(self, storage: View, names: Iterable[str]) -> None:
         """Count a certificate with these names as a client, after the commit."""
         if (mount := self.tenant.router.get(self.point)) is not None:
             count = self.tenant.hooks.count_certificate_client
-            on_commit(_whole(storage), partial(count, self.tenant.namespace, mount.entry.accessor, tuple(names)))
+            on_commit(_root_view(storage), partial(count, self.tenant.namespace, mount.entry.accessor, tuple(names)))
 
     def user_created(self, storage: View, name: str) -> None:
         """Clear the failed logins that were counted for ``name`` before the user existed."""
         if (mount := self.tenant.router.get(self.point)) is not None:
-            self.tenant.current.lockout.created(_whole(storage), mount, name)
+            self.tenant.current.lockout.on_user_created(_root_view(storage), mount, name)
 
     async def revoke_other_sessions(self, req: Request, name: str) -> None:
         from ..identity.sessions import revoke_after_password_change  # a sealed server does not load the routes
@@ -177,13 +177,13 @@ class MountSystem:
             raise InvalidRequest(f"the mount at {self.point} is out of service")
         ids: list[str] = []
         try:
-            async with asyncio.timeout(EXTERNAL_SECONDS):
-                yield await self.tenant.intents.note(mount, mount.point, kind, details, ids)
+            async with asyncio.timeout(EXTERNAL_TIMEOUT_SECONDS):
+                yield await self.tenant.intents.record(mount, mount.point, kind, details, ids)
         finally:
             self.tenant.intents.release(mount, ids, failed=True)
 
 
-def _whole(storage: View) -> View:
+def _root_view(storage: View) -> View:
     """Return the view of the whole store that underlies a mount's view."""
     assert isinstance(storage, PrefixView)
-    return storage.whole
+    return storage.parent

@@ -18,7 +18,7 @@ from ...framework.storage import ReadView
 from ...storage.prefix import PrefixView
 from ...storage.store import Transaction
 from ...storage.transaction import on_commit
-from ..leases.lease import EXTERNAL_SECONDS
+from ..leases.lease import EXTERNAL_TIMEOUT_SECONDS
 from ..mounts import plugins
 from ..mounts.layout import ROOT
 from ..mounts.mounts import SINGLETONS, Mount, MountConfig, MountEntry, stored_mounts
@@ -42,7 +42,7 @@ class MountTable:
         self._active = tenant.namespaces.active
         # The stored entries by mount point, as of a change ID. Every change of the tables gets a new random ID.
         self._points: dict[str, MountEntry] = {}
-        self._change: bytes | None = b"unknown"
+        self._change_id: bytes | None = b"unknown"
         self._change_key = f"{self._prefix}core/mounts-changed"
 
     async def open(self) -> None:
@@ -50,11 +50,11 @@ class MountTable:
         entries = await stored_mounts(self._store, self._prefix)
         if self._active:
             self._points = {entry.point: entry for entry in entries}
-            self._change = await self._store.get(self._change_key)
+            self._change_id = await self._store.get(self._change_key)
         for entry in entries:
             if entry.tainted:  # an interrupted disable
                 if self._active:
-                    self._tenant.begin(self._finish_purge(entry), f"purge {entry.point}")
+                    self._tenant.start_task(self._resume_purge(entry), f"purge {entry.point}")
             elif (mount := await self._load(entry)) is not None:
                 self._router.add(mount)
 
@@ -109,12 +109,12 @@ class MountTable:
         if entry.registered:
             return await tenant.namespaces.plugins.mount(entry, context, prefix, view)
         type_ = entry.type.removeprefix("ns_")
-        if type_ in tenant.hooks.own_engines:
-            engine: Engine = tenant.hooks.own_engines[type_](context)
-            version = plugins.OWN_VERSION
+        if type_ in tenant.hooks.core_engines:
+            engine: Engine = tenant.hooks.core_engines[type_](context)
+            version = plugins.BUILTIN_VERSION
         else:
             kind = "auth" if entry.table == "auth" else "secret"
-            factory, version = await asyncio.to_thread(_plugin, kind, type_)
+            factory, version = await asyncio.to_thread(_load_plugin, kind, type_)
             engine = factory(context)
         if engine.client_certificates:
             tenant.hooks.request_client_certificates()
@@ -143,7 +143,7 @@ class MountTable:
             return None
         return mount
 
-    async def follow(self) -> None:
+    async def sync_from_store(self) -> None:
         """Update the mounts from the store, on a standby."""
         stored = {entry.uuid: entry for entry in await stored_mounts(self._store, self._prefix) if not entry.tainted}
         removed, added = [], []
@@ -152,7 +152,7 @@ class MountTable:
                 continue
             removed.append(mount)
             if entry is not None and (entry.options, entry.point) == (mount.entry.options, mount.point):
-                added.append(mount.changed(entry))
+                added.append(mount.with_entry(entry))
             elif entry is not None:
                 stored[entry.uuid] = entry
         added += filter(None, [await self._load(entry) for entry in stored.values()])
@@ -163,16 +163,16 @@ class MountTable:
         kept = {id(mount.engine) for mount in added}
         for mount in removed:
             if id(mount.engine) not in kept:
-                self._tenant.begin(_cleanup(mount), f"cleanup {mount.point}")
+                self._tenant.start_task(_cleanup(mount), f"cleanup {mount.point}")
 
-    async def in_the_way(self, view: View, point: str) -> MountEntry | None:
+    async def find_conflict(self, view: View, point: str) -> MountEntry | None:
         """Return the mount entry at, above or below ``point``, even if it is being removed.
 
         This reads the tables' change ID in the caller's transaction, so that one of two conflicting requests is
         retried.
         """
         points = self._points
-        if await view.get(self._change_key) != self._change:  # this transaction builds on a change in progress
+        if await view.get(self._change_key) != self._change_id:  # this transaction builds on a change in progress
             points = {entry.point: entry for entry in await stored_mounts(view, self._prefix)}
         if (same := points.get(point)) is not None:
             return same
@@ -183,15 +183,15 @@ class MountTable:
 
     def _save(self, view: View, entry: MountEntry, *, old_point: str = "") -> None:
         view.put(self._prefix + entry.key, entry.dump())
-        self._changed(view, old_point or entry.point, entry)
+        self._record_change(view, old_point or entry.point, entry)
 
-    def _changed(self, view: View, old_point: str, entry: MountEntry | None) -> None:
+    def _record_change(self, view: View, old_point: str, entry: MountEntry | None) -> None:
         """Record that the entry at ``old_point`` has been replaced (None: removed)."""
         change = secrets.token_bytes(8)
         view.put(self._change_key, change)
 
         def update_cache() -> None:
-            self._change = change
+            self._change_id = change
             self._points.pop(old_point, None)
             if entry is not None:
                 self._points[entry.point] = entry
@@ -203,10 +203,10 @@ class MountTable:
 
         Pass ``set_up=False`` if its data is written later, so that a plugin does not start yet.
         """
-        if (conflict := await self.in_the_way(view, entry.point)) is not None:
+        if (conflict := await self.find_conflict(view, entry.point)) is not None:
             raise InvalidRequest(f"path is already in use at {conflict.path}")
         if (
-            child_namespace := await self._tenant.namespaces.in_the_way(view, self._tenant.namespace, entry.point)
+            child_namespace := await self._tenant.namespaces.find_conflict(view, self._tenant.namespace, entry.point)
         ) is not None:
             raise InvalidRequest(f"path is already in use by the namespace {child_namespace.path}")
         mount = await self.build(entry, view)
@@ -233,7 +233,7 @@ class MountTable:
             mount = await self.build(entry, view)
             await mount.engine.setup(PrefixView(view, mount.prefix))
         else:
-            mount = old.changed(entry)
+            mount = old.with_entry(entry)
         on_commit(view, lambda: self._swap(old, mount))
 
     async def rebuild(self, view: View, mount: Mount) -> None:
@@ -247,10 +247,10 @@ class MountTable:
     def _swap(self, old: Mount, new: Mount) -> None:
         """Replace ``old`` with ``new`` in the router, and shut down the old engine if it is no longer used."""
         if new.point != old.point:
-            self._router.leave(old.point, new)
+            self._router.retire(old.point, new)
         self._router.add(new)
         if new.engine is not old.engine:
-            self._tenant.begin(_cleanup(old), f"cleanup {old.point}")
+            self._tenant.start_task(_cleanup(old), f"cleanup {old.point}")
 
     async def disable(self, view: View, point: str) -> Callable[[], asyncio.Task[bool]] | None:
         """Disable a mount. Return a function to call after the commit, or None if the mount is missing or being
@@ -261,33 +261,33 @@ class MountTable:
         """
         if point in SINGLETONS or point == "auth/token/":
             raise InvalidRequest(f'cannot unmount "{point}"')
-        entry = await self.in_the_way(view, point)  # not from the router, which only has working mounts
+        entry = await self.find_conflict(view, point)  # not from the router, which only has working mounts
         purge = f"purge {point}"
-        if entry is None or entry.point != point or self._tenant.running(purge):
+        if entry is None or entry.point != point or self._tenant.running_tasks(purge):
             return None
         mount = self._router.get(point)
         self._save(view, replace(entry, tainted=True))
-        on_commit(view, lambda: self._router.remove(point) if mount is None else self._router.leave(point, mount))
-        return lambda: self._tenant.begin(self._purge(entry, mount), purge)
+        on_commit(view, lambda: self._router.remove(point) if mount is None else self._router.retire(point, mount))
+        return lambda: self._tenant.start_task(self._purge(entry, mount), purge)
 
     async def _purge(self, entry: MountEntry, mount: Mount | None = None) -> bool:
         """Revoke the leases of a disabled mount, and remove its entry. Returns whether its data is deleted too."""
         if mount is None and (mount := await self._load(entry)) is not None:  # only its engine can revoke its leases
-            self._router.leave(entry.point, mount)
+            self._router.retire(entry.point, mount)
         try:
             if mount is not None:
-                await self._finish_requests(mount)
+                await self._drain_requests(mount)
             if has_leases(mount):
                 await self._tenant.revocations.revoke_prefix(entry.point.rstrip("/"), force=True, tokens=False)
             if mount is not None and isinstance(mount.engine, HostedEngine):
                 await mount.engine.retire()
         finally:
             if mount is not None:
-                self._router.forget(entry.point)
+                self._router.drop_former(entry.point)
                 await _cleanup(mount)
-        await self._tenant.intents.forget_mount(entry)
+        await self._tenant.intents.discard_for_mount(entry)
         if entry.table == "auth":
-            await self._tenant.identity.groups.end_memberships(self._store, entry.accessor)
+            await self._tenant.identity.groups.remove_mount_memberships(self._store, entry.accessor)
         elif entry.type == "kv":
             await self._tenant.identity.entities.delete_grants(self._store, entry.uuid)
             await self._tenant.identity.groups.delete_grants(self._store, entry.uuid)
@@ -299,12 +299,12 @@ class MountTable:
 
         async def remove_entry(txn: Transaction) -> Callable[[], Awaitable[bool]] | None:
             txn.delete(self._prefix + entry.key)
-            self._changed(txn, entry.point, None)
+            self._record_change(txn, entry.point, None)
             folder = self._prefix + entry.storage_prefix
             deletions.add(txn, entry.uuid, folder, path, entry.type, until=until, entry=retained_entry)
             if seconds:
                 tenant.expiry.add(txn, until, KIND, entry.uuid)
-            return self._tenant.revocations.end_tokens(txn, entry.point) if entry.table == "auth" else None
+            return self._tenant.revocations.revoke_mount_tokens(txn, entry.point) if entry.table == "auth" else None
 
         delete_tokens = await self._store.run(remove_entry)
         done = delete_tokens is None or await delete_tokens()
@@ -316,15 +316,15 @@ class MountTable:
         self._tenant.expiry.remove(view, deletion.until, KIND, deletion.id)
         await self.enable(view, entry)
 
-    async def _finish_requests(self, mount: Mount) -> None:
+    async def _drain_requests(self, mount: Mount) -> None:
         """Wait for in-flight requests to a disabled mount, because only its engine can revoke or undo their work."""
         with suppress(TimeoutError):
-            async with asyncio.timeout(EXTERNAL_SECONDS):
-                await self._tenant.in_progress.ended(mount.entry.uuid)
-                if recoveries := self._tenant.running(f"recover {mount.entry.uuid}"):
+            async with asyncio.timeout(EXTERNAL_TIMEOUT_SECONDS):
+                await self._tenant.in_progress.wait_until_idle(mount.entry.uuid)
+                if recoveries := self._tenant.running_tasks(f"recover {mount.entry.uuid}"):
                     await asyncio.wait(recoveries)
 
-    async def _finish_purge(self, entry: MountEntry) -> None:
+    async def _resume_purge(self, entry: MountEntry) -> None:
         """Resume an interrupted purge of a disabled mount, and log any failure."""
         try:
             await self._purge(entry)
@@ -332,7 +332,7 @@ class MountTable:
             _log.exception("removing the mount %s failed; it will be retried after the next unseal", entry.point)
 
 
-def _plugin(kind: str, name: str) -> tuple[Callable[[Context], Engine], str]:
+def _load_plugin(kind: str, name: str) -> tuple[Callable[[Context], Engine], str]:
     """Import a plugin, and return its engine factory and version."""
     factory: Callable[[Context], Engine] = plugins.load(kind, name)
     point = plugins.find(kind, name)

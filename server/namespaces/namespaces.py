@@ -15,24 +15,33 @@ from typing import Any
 
 from ...framework import View, tasks
 from ...framework.clock import Clock
+from ...framework.cooperative_yield import CooperativeYield
 from ...framework.errors import InvalidRequest, NotFound, PermissionDenied, Sealed, Unavailable
-from ...framework.listing import leaves
+from ...framework.listing import list_recursive
 from ...framework.metrics import Metrics
-from ...framework.slices import Slices
 from ...storage.barrier import Barrier
-from ...storage.store import ATTEMPTS, Store, Transaction
+from ...storage.store import MAX_ATTEMPTS, Store, Transaction
 from ...storage.transaction import on_commit
 from ..events.events import Events
 from ..expiry.expiry_index import ExpiryIndex
 from ..expiry.lease_index import LeaseIndexes
-from ..identity.mfa.enforced import Enforced
-from ..leases.leases import LEASE
-from ..leases.revocations import Revocations, end_with_tokens
-from ..mounts.layout import NAMESPACES, NO_NAMESPACES, ROOT, Namespace, cubbyhole, cubbyholes, stored_namespaces, visits
-from ..mounts.mounts import InProgress
+from ..identity.mfa.enforcer import MfaEnforcer
+from ..leases.leases import LEASE_KIND
+from ..leases.revocations import Revocations, schedule_token_lease_revocation
+from ..mounts.layout import (
+    NAMESPACES,
+    NO_NAMESPACES,
+    ROOT,
+    Namespace,
+    cubbyholes_prefix,
+    stored_namespaces,
+    token_cubbyhole_prefix,
+    visited_namespaces_prefix,
+)
+from ..mounts.mounts import InFlightCounter
 from ..requests.quotas import LeaseCount
-from ..requests.request import Incoming
-from ..requests.wrapping import ABOUT_ONE, CONTROL_POLICY, WRAPPING_POLICY
+from ..requests.request import LogicalRequest
+from ..requests.wrapping import CONTROL_POLICY, WRAPPING_POLICY, WRAPPING_TOKEN_PATHS
 from ..tokens.tokens import EXPIRY_KIND, TokenEntry, TokenStore, random_id
 from . import deletions
 from .deletions import Deletions
@@ -43,10 +52,10 @@ from .tenant import Tenant
 
 _log = logging.getLogger("caveau.server.namespaces")
 _ID_LENGTH = 6
-_SALT = f"{ROOT.prefix}sys/token/salt"
-_ABOUT_NAMESPACES = "sys/namespaces/"
-_UNLOCK = "sys/namespaces/api-lock/unlock/"
-_ABOUT_ITSELF = frozenset({"auth/token/lookup-self", "auth/token/renew-self", "auth/token/revoke-self"})
+_SALT_KEY = f"{ROOT.prefix}sys/token/salt"
+_NAMESPACES_API_PREFIX = "sys/namespaces/"
+_UNLOCK_API_PREFIX = "sys/namespaces/api-lock/unlock/"
+_SELF_TOKEN_PATHS = frozenset({"auth/token/lookup-self", "auth/token/renew-self", "auth/token/revoke-self"})
 
 
 class Namespaces:
@@ -81,7 +90,7 @@ class Namespaces:
         self.expiry_index = ExpiryIndex()
         self.tokens: TokenStore
         self.root: Tenant
-        self.mfa = Enforced(self.above, store, clock)
+        self.mfa = MfaEnforcer(self.ancestors, store, clock)
         self.events = Events(clock, node_id)
         self.on_close: list[Callable[[], Awaitable[None]]] = []
         self._by_path: dict[str, Namespace] = {}
@@ -89,8 +98,8 @@ class Namespaces:
         """Whether no namespace has ever been created. Unlike ``_by_path``, this includes those that were deleted."""
         self._open: dict[str, Tenant] = {}
         self._opening: dict[str, asyncio.Task[Tenant]] = {}
-        self.in_progress = InProgress()  # requests, by the id of their namespace; without those to the root
-        self._begun = False  # whether there is anything to close
+        self.in_progress = InFlightCounter()  # requests, by the id of their namespace; without those to the root
+        self._initialized = False  # whether there is anything to close
         self.reaper = Reaper(store, clock, self.expiry_index, self.live, self.tenant)
         self.deletions = Deletions(store, clock)
         self.plugins = RegisteredPlugins(current.config)
@@ -100,7 +109,7 @@ class Namespaces:
 
     async def open(self) -> None:
         """Open the root namespace. Raises Unavailable on a standby that has no data yet."""
-        salt = await (self.store.run(self._salt) if self.active else self.store.get(_SALT))
+        salt = await (self.store.run(self._ensure_salt) if self.active else self.store.get(_SALT_KEY))
         if salt is None:
             raise Unavailable("this node does not have the cluster's data yet; try again")
         self.tokens = TokenStore(
@@ -112,12 +121,14 @@ class Namespaces:
             self.expiry_index,
             self.metrics,
             on_revoke=[
-                lambda view, tokens: end_with_tokens(view, tokens, self.expiry_index, self.clock.time()),
+                lambda view, tokens: schedule_token_lease_revocation(
+                    view, tokens, self.expiry_index, self.clock.time()
+                ),
                 self._clear_cubbyholes,
             ],
         )
         self.root = Tenant(self, ROOT)
-        self._begun = True
+        self._initialized = True
         await self._load()
         await self.root.open()
         await self.tokens.trees.open(self.store)
@@ -131,23 +142,25 @@ class Namespaces:
 
     async def close(self, reason: type[Unavailable] = Sealed) -> None:
         """Stop all work. Requests in progress can no longer commit, and get ``reason`` as an exception."""
-        self.events.end()
+        self.events.close_subscriptions()
         for end in self.on_close:
             await end()
-        await tasks.end(self.reaper.task, self._revoker, self._deleter, *self._deletions, *self._opening.values())
-        if self._begun:
+        await tasks.cancel_and_wait(
+            self.reaper.task, self._revoker, self._deleter, *self._deletions, *self._opening.values()
+        )
+        if self._initialized:
             self.tokens.trees.close()
             for tenant in reversed(self.tenants()):
                 await tenant.close()
             await self.plugins.close()
         self.store.close(reason)
 
-    async def _salt(self, txn: Transaction) -> bytes:
+    async def _ensure_salt(self, txn: Transaction) -> bytes:
         """Return the token salt, generating it on first start."""
-        salt = await txn.get(_SALT)
+        salt = await txn.get(_SALT_KEY)
         if salt is None:
             salt = secrets.token_bytes(32)
-            txn.put(_SALT, salt)
+            txn.put(_SALT_KEY, salt)
             txn.put(NO_NAMESPACES, b"")
         return salt
 
@@ -157,25 +170,25 @@ class Namespaces:
         if namespaces or await self.store.get(NO_NAMESPACES) is None:
             self.unused = False
         for namespace in namespaces:
-            self._know(namespace)
+            self._register(namespace)
         return namespaces
 
-    async def follow(self) -> None:
+    async def sync_from_store(self) -> None:
         """Update the list of namespaces from the store, on a standby."""
         stored = {other.id for other in await self._load()}
         for namespace in [other for other in self._by_path.values() if other.id not in stored]:
             self.live.pop(namespace.id, None)
             del self._by_path[namespace.path]
         for tenant in [self._open.pop(id_) for id_ in list(self._open) if id_ not in self.live]:
-            self.root.begin(self._retire(tenant), f"close namespace {tenant.namespace.path}")
+            self.root.start_task(self._retire(tenant), f"close namespace {tenant.namespace.path}")
 
-    async def follow_mounts(self, id_: str) -> None:
+    async def sync_mounts(self, id_: str) -> None:
         """Update the mounts of a namespace in use from the store, on a standby."""
         if id_ != ROOT.id and id_ in self._opening:
             await asyncio.wait([self._opening[id_]])
         for tenant in self.tenants():
             if tenant.namespace.id == id_:
-                await tenant.mounts.follow()
+                await tenant.mounts.sync_from_store()
 
     # Lookups
 
@@ -183,31 +196,31 @@ class Namespaces:
         """Return whether there are namespaces other than the root."""
         return bool(self._by_path)
 
-    def at(self, path: str) -> Namespace | None:
+    def by_path(self, path: str) -> Namespace | None:
         """Return the namespace with this path (ending in ``/``, empty for the root), even if it is being deleted."""
         return self._by_path.get(path) if path else ROOT
 
-    def above(self, namespace: Namespace) -> list[Namespace]:
+    def ancestors(self, namespace: Namespace) -> list[Namespace]:
         """Return the namespace and its ancestors, ending with the root."""
         chain = [namespace]
-        while chain[-1].path and (parent := self.at(chain[-1].parent)) is not None:
+        while chain[-1].path and (parent := self.by_path(chain[-1].parent)) is not None:
             chain.append(parent)
         return chain
 
-    def below(self, namespace: Namespace, *, deep: bool = False) -> list[Namespace]:
+    def children(self, namespace: Namespace, *, deep: bool = False) -> list[Namespace]:
         """Return the direct children of a namespace, or with ``deep`` all descendants, sorted by path."""
         others = [self._by_path[path] for path in sorted(self._by_path) if path != namespace.path]
-        return [other for other in others if (namespace.holds(other) if deep else other.parent == namespace.path)]
+        return [other for other in others if (namespace.contains(other) if deep else other.parent == namespace.path)]
 
-    async def in_the_way(self, view: View, namespace: Namespace, point: str) -> Namespace | None:
+    async def find_conflict(self, view: View, namespace: Namespace, point: str) -> Namespace | None:
         """Return the child namespace that would shadow a mount at ``point`` in ``namespace``, if any.
 
         This reads the list in the caller's transaction, so that one of two conflicting requests is retried.
         """
         path = f"{namespace.path}{point.partition('/')[0]}/"
-        return self._by_path.get(path) or (await self._coming(view)).get(path)
+        return self._by_path.get(path) or (await self._pending_namespaces(view)).get(path)
 
-    async def _coming(self, view: View) -> dict[str, Namespace]:
+    async def _pending_namespaces(self, view: View) -> dict[str, Namespace]:
         """Return the namespaces, by path, from commits that are visible to the transaction but not yet durable."""
         loaded_ids = {namespace.id for namespace in self._by_path.values()}
         return {namespace.path: namespace for namespace in await stored_namespaces(view, loaded_ids)}
@@ -219,27 +232,27 @@ class Namespaces:
             raise PermissionDenied
         return namespace
 
-    def leases_of(self, quota: LeaseCount) -> int:
+    def lease_count(self, quota: LeaseCount) -> int:
         """Return the in-memory count of leases and tokens to which a quota applies, in the namespaces in use."""
-        namespace = self.at(quota.namespace)
+        namespace = self.by_path(quota.namespace)
         if namespace is None:
             return 0
         index = self.leases[namespace.prefix]
         if quota.is_watched:
-            return index.watched(quota)
+            return index.watched_count(quota)
         if quota.mount:
             return index.count(quota.mount)
-        descendants = self.below(namespace, deep=True) if quota.inheritable else []
+        descendants = self.children(namespace, deep=True) if quota.inheritable else []
         return index.total + sum(self.leases[descendant.prefix].total for descendant in descendants)
 
     async def expirations(self, end: float) -> AsyncIterator[tuple[Namespace, float]]:
         """Yield the namespace and expiry time of each lease and token that expires before ``end``."""
         for namespace in (ROOT, *self.live.values()):
-            async for when, kind in self.expiry_index.until(self.store, namespace.prefix, end):
-                if kind in (LEASE, EXPIRY_KIND):
+            async for when, kind in self.expiry_index.entries_before(self.store, namespace.prefix, end):
+                if kind in (LEASE_KIND, EXPIRY_KIND):
                     yield namespace, when
 
-    def _know(self, namespace: Namespace) -> None:
+    def _register(self, namespace: Namespace) -> None:
         """Add or update a namespace in the in-memory indexes."""
         self._by_path[namespace.path] = namespace
         if namespace.tainted:
@@ -249,17 +262,17 @@ class Namespaces:
 
     # Requests
 
-    async def select(self, incoming: Incoming) -> tuple[Tenant, Incoming]:
+    async def select(self, incoming: LogicalRequest) -> tuple[Tenant, LogicalRequest]:
         """Resolve a request's namespace from its header and path prefix.
 
         Returns the tenant, and the request with a path relative to it. Raises NotFound or Unavailable.
         """
         namespace, path = self.of_request(incoming)
-        if incoming.token and (path in ABOUT_ONE or path in _ABOUT_ITSELF):
+        if incoming.token and (path in WRAPPING_TOKEN_PATHS or path in _SELF_TOKEN_PATHS):
             # These requests work for any wrapping token or own token, without knowing its namespace.
             token = await self.tokens.lookup(self.store, incoming.token)
             if token is not None and (
-                path in _ABOUT_ITSELF or token.policies in ((WRAPPING_POLICY,), (CONTROL_POLICY,))
+                path in _SELF_TOKEN_PATHS or token.policies in ((WRAPPING_POLICY,), (CONTROL_POLICY,))
             ):
                 namespace = self.of_token(token)
         if namespace is not ROOT:  # which cannot be locked
@@ -268,18 +281,18 @@ class Namespaces:
             incoming = replace(incoming, namespace=namespace.path, path=path)
         return await self.tenant(namespace), incoming
 
-    def of_request(self, incoming: Incoming) -> tuple[Namespace, str]:
+    def of_request(self, incoming: LogicalRequest) -> tuple[Namespace, str]:
         """Return the namespace of a request, and the path within it. Raises NotFound.
 
         Until a namespace has been created, the header is ignored, as in Vault Community Edition: a leftover
         VAULT_NAMESPACE would otherwise break every client. Only requests to ``sys/namespaces`` are still rejected.
         """
-        ignored = self.unused and not f"{incoming.path}/".startswith(_ABOUT_NAMESPACES)
+        ignored = self.unused and not f"{incoming.path}/".startswith(_NAMESPACES_API_PREFIX)
         return self.find("" if ignored else incoming.namespace, incoming.path)
 
     def find(self, header: str, path: str) -> tuple[Namespace, str]:
         """Resolve a namespace header and a path to the innermost namespace and the path within it. Raises NotFound."""
-        namespace = self.at(header)
+        namespace = self.by_path(header)
         if namespace is None or namespace.tainted:
             raise NotFound("namespace not found")
         while True:
@@ -291,16 +304,16 @@ class Namespaces:
 
     def check_lock(self, namespace: Namespace, path: str = "") -> None:
         """Raise Unavailable if an API lock on the namespace or an ancestor applies to ``path``."""
-        locked = self.lock_above(namespace)
-        if locked is not None and not f"{path}/".startswith(_UNLOCK):
+        locked = self.locked_ancestor(namespace)
+        if locked is not None and not f"{path}/".startswith(_UNLOCK_API_PREFIX):
             raise Unavailable(
                 f'API access to this namespace has been locked by an administrator - "{locked.path}" must be '
                 "unlocked to gain access."
             )
 
-    def lock_above(self, namespace: Namespace) -> Namespace | None:
+    def locked_ancestor(self, namespace: Namespace) -> Namespace | None:
         """Return the outermost locked namespace among ``namespace`` and its ancestors, if any."""
-        return next((ancestor for ancestor in reversed(self.above(namespace)) if ancestor.unlock_key), None)
+        return next((ancestor for ancestor in reversed(self.ancestors(namespace)) if ancestor.unlock_key), None)
 
     async def tenant(self, namespace: Namespace) -> Tenant:
         """Return the tenant of a namespace, loading it on first use. Raises NotFound."""
@@ -352,18 +365,18 @@ class Namespaces:
         view.delete(NO_NAMESPACES)
         # This read causes one of two conflicting requests to be retried.
         taken = {id_.lower() for folder in (NAMESPACES, deletions.FOLDER) for id_ in await view.list(folder)}
-        if (existing := self._by_path.get(path) or (await self._coming(view)).get(path)) is not None:
+        if (existing := self._by_path.get(path) or (await self._pending_namespaces(view)).get(path)) is not None:
             return existing
-        if (mount := await parent.mounts.in_the_way(view, f"{name}/")) is not None:
+        if (mount := await parent.mounts.find_conflict(view, f"{name}/")) is not None:
             raise InvalidRequest(f"new namespace conflicts with existing mount: {mount.point}")
         while not id_ or id_.lower() in taken:
             id_ = random_id(_ID_LENGTH)
         namespace = Namespace(id_, path, uuid, metadata)
         if parent.namespace is not ROOT:  # this write causes a conflict with the parent's deletion
-            await self.change(view, parent.namespace)
+            await self.update(view, parent.namespace)
         view.put(namespace.key, namespace.dump(), new=True)
         await Tenant(self, namespace).ensure_defaults(view)
-        on_commit(view, lambda: self._know(namespace))
+        on_commit(view, lambda: self._register(namespace))
         return namespace
 
     async def stored(self, view: View, namespace: Namespace) -> Namespace:
@@ -374,11 +387,11 @@ class Namespaces:
             raise InvalidRequest(f'namespace "{namespace.path}" is being deleted')
         return now
 
-    async def change(self, view: View, namespace: Namespace, **changes: Any) -> Namespace:
+    async def update(self, view: View, namespace: Namespace, **changes: Any) -> Namespace:
         """Store a namespace with some fields changed. Raises InvalidRequest if it is being deleted."""
         changed = replace(await self.stored(view, namespace), **changes)
         view.put(changed.key, changed.dump())
-        on_commit(view, lambda: self._know(changed))
+        on_commit(view, lambda: self._register(changed))
         return changed
 
     async def delete(self, view: View, namespace: Namespace) -> None:
@@ -387,17 +400,19 @@ class Namespaces:
         if namespace.tainted:
             self._begin_deletion(namespace)
             return
-        if self.below(namespace, deep=True) or any(map(namespace.holds, (await self._coming(view)).values())):
+        if self.children(namespace, deep=True) or any(
+            map(namespace.contains, (await self._pending_namespaces(view)).values())
+        ):
             raise InvalidRequest("unable to delete namespace containing child namespaces")
-        tainted = await self.change(view, namespace, tainted=True)
-        await self.current.quotas.end_with(view, namespace.path)
+        tainted = await self.update(view, namespace, tainted=True)
+        await self.current.quotas.delete_for_namespace(view, namespace.path)
         on_commit(view, lambda: self._begin_deletion(tainted))
 
     def _begin_deletion(self, namespace: Namespace) -> None:
         name = f"delete namespace {namespace.path}"
         if any(task.get_name() == name for task in self._deletions):
             return
-        self._deletions.begin(self._delete(namespace), name)
+        self._deletions.spawn(self._delete(namespace), name)
 
     async def _delete(self, namespace: Namespace) -> None:
         """Revoke the leases of a tainted namespace, close it, and delete its data. Failures are logged."""
@@ -406,18 +421,18 @@ class Namespaces:
             opened = self._open.pop(namespace.id, None)
             tenant = opened or Tenant(self, namespace)
             try:
-                await (tenant.open() if opened is None else self.in_progress.ended(namespace.id))
+                await (tenant.open() if opened is None else self.in_progress.wait_until_idle(namespace.id))
                 # Its tokens are already rejected, and are deleted with the rest of its data.
                 await tenant.revocations.revoke_prefix("", force=True, tokens=False)
-                await tenant.intents.forget_mount()
+                await tenant.intents.discard_for_mount()
             finally:  # also if the server is being sealed
                 await tenant.close()
             self.leases.pop(namespace.prefix, None)
-            self.expiry_index.forget(namespace.prefix)
-            self.mfa.forget(namespace)
-            self.current.lockout.forget(tenant)
+            self.expiry_index.invalidate(namespace.prefix)
+            self.mfa.evict(namespace)
+            self.current.lockout.drop_namespace(tenant)
             await self.hooks.delete_webhooks(namespace)
-            await self.store.run(self._remove, ATTEMPTS, namespace)
+            await self.store.run(self._remove, MAX_ATTEMPTS, namespace)
             await self.deletions.begin(namespace.id)
         except Exception:
             _log.exception("deleting namespace %s failed; it will be retried after the next unseal", namespace.path)
@@ -425,7 +440,7 @@ class Namespaces:
     async def _remove(self, txn: Transaction, namespace: Namespace) -> None:
         """Delete a namespace's record, and schedule the deletion of its data."""
         txn.delete(namespace.key)
-        self.tokens.disabled.forget(txn, namespace)
+        self.tokens.disabled.drop_namespace(txn, namespace)
         # those of disabled mounts, whose data is under the namespace's prefix
         for deletion in await self.deletions.all(txn):
             if deletion.folder.startswith(namespace.prefix):
@@ -436,21 +451,24 @@ class Namespaces:
     async def _retire(self, tenant: Tenant) -> None:
         """Close a namespace that the active node has deleted, after its last request."""
         try:
-            await self.in_progress.ended(tenant.namespace.id)
+            await self.in_progress.wait_until_idle(tenant.namespace.id)
         finally:
             await tenant.close()
 
     async def _clear_cubbyholes(self, view: View, tokens: Sequence[TokenEntry]) -> None:
         """Delete the cubbyholes of revoked tokens in all namespaces."""
-        folders = [cubbyhole(token.key) for token in tokens]
+        folders = [token_cubbyhole_prefix(token.key) for token in tokens]
         if self:
             for token in tokens:
-                visited = visits(token.key)
+                visited = visited_namespaces_prefix(token.key)
                 ids = await view.list(visited)
-                folders += [visited, *(f"{cubbyholes(self.live[id_])}{token.key}/" for id_ in ids if id_ in self.live)]
-        keys, yielder = list[str](), Slices()
+                folders += [
+                    visited,
+                    *(f"{cubbyholes_prefix(self.live[id_])}{token.key}/" for id_ in ids if id_ in self.live),
+                ]
+        keys, yielder = list[str](), CooperativeYield()
         for folder in folders:
-            keys += await leaves(view, folder, 0)
-            await yielder.next()
+            keys += await list_recursive(view, folder, 0)
+            await yielder.maybe_yield()
         for key in keys:
             view.delete(key)

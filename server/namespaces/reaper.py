@@ -8,8 +8,8 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import TYPE_CHECKING
 
 from ...framework.clock import Clock
+from ...framework.cooperative_yield import CooperativeYield
 from ...framework.errors import NotFound, StoreError, Unavailable
-from ...framework.slices import Slices
 from ...framework.tasks import wait_at_most
 from ...storage.store import Store
 from ..expiry.expiry_index import ExpiryIndex
@@ -19,9 +19,9 @@ if TYPE_CHECKING:
     from .tenant import Tenant
 
 _log = logging.getLogger("caveau.server.namespaces")
-_INTERVAL = 1.0  # seconds
-_LOG_AGAIN = 300.0  # before the same failure is logged again
-_AT_ONCE = 500  # entries expired in one namespace before moving on to the next
+_INTERVAL_SECONDS = 1.0  # seconds
+_LOG_REPEAT_SECONDS = 300.0  # before the same failure is logged again
+_BATCH_SIZE = 500  # entries expired in one namespace before moving on to the next
 
 
 class Reaper:
@@ -43,8 +43,8 @@ class Reaper:
 
     async def run(self) -> None:
         while True:
-            await wait_at_most(_INTERVAL, self._expiry_index.soon)
-            self._expiry_index.soon.clear()
+            await wait_at_most(_INTERVAL_SECONDS, self._expiry_index.wakeup)
+            self._expiry_index.wakeup.clear()
             while await self.reap(wait=False):
                 pass
 
@@ -53,7 +53,7 @@ class Reaper:
 
         Without ``wait``, slow ones continue in the background.
         """
-        clock, started, yielder = self._clock, 0, Slices()
+        clock, started, yielder = self._clock, 0, CooperativeYield()
         now = clock.time()
         due = [
             candidate
@@ -61,17 +61,17 @@ class Reaper:
             if self._expiry_index.may_have_due(candidate.prefix, now)
         ]
         for namespace in (ROOT, *due):
-            await yielder.next()
+            await yielder.maybe_yield()
             try:
                 if namespace is not ROOT and not await self._expiry_index.has_due(self._store, namespace.prefix, now):
                     continue
                 tenant = await self._open_tenant(namespace)
-                started += await tenant.expiry.reap(clock.time(), _AT_ONCE, wait=wait)
+                started += await tenant.expiry.reap(clock.time(), _BATCH_SIZE, wait=wait)
             except NotFound:  # deleted in the meantime
                 pass
             except (StoreError, Unavailable) as error:
                 logged, when = self._logged
-                if str(error) != logged or now - when >= _LOG_AGAIN:  # this is tried every second
+                if str(error) != logged or now - when >= _LOG_REPEAT_SECONDS:  # this is tried every second
                     self._logged = str(error), now
                     _log.warning("tokens and leases cannot expire now; this is retried: %s", error)
             except Exception:

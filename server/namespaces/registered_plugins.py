@@ -17,7 +17,7 @@ from ...plugins import Kind, PluginSpec
 from ..mounts import catalog, plugins
 from ..mounts.mounts import Mount, MountEntry
 from ..mounts.plugin_directory import PluginDirectory
-from ..mounts.plugin_versions import normalized
+from ..mounts.plugin_versions import normalize_version
 from ..runtime.protection import hide_memory
 
 if TYPE_CHECKING:
@@ -38,26 +38,26 @@ class RegisteredPlugins:
             config.plugin_file_permissions,
         )
         self._config = config
-        self._programs: ProcessPool | None = None
+        self._process_pool: ProcessPool | None = None
         if config.plugin_directory:
             hide_memory()  # plugins run as the same user
 
     @property
-    def programs(self) -> ProcessPool:
+    def process_pool(self) -> ProcessPool:
         """The running plugin processes. The first use imports the plugin host, which blocks."""
-        if self._programs is None:
+        if self._process_pool is None:
             import google.protobuf.message_factory  # noqa: F401
 
             from ...plugins import engine  # noqa: F401
             from ...plugins.process import ProcessPool
 
-            self._programs = ProcessPool()
-        return self._programs
+            self._process_pool = ProcessPool()
+        return self._process_pool
 
     async def close(self) -> None:
         """Stop all plugin processes. The mounts that use them must already be closed."""
-        if self._programs is not None:
-            await self._programs.close()
+        if self._process_pool is not None:
+            await self._process_pool.close()
 
     async def mount(self, entry: MountEntry, context: Context, prefix: str, view: ReadView) -> Mount:
         """Build the mount for an external plugin, with a failing placeholder engine if its binary is unavailable.
@@ -70,16 +70,16 @@ class RegisteredPlugins:
         try:
             if plugin is None:
                 raise catalog.not_found(entry.type, version)
-            spec, pool = await self._found(plugin, version)
+            spec, pool = await self._locate(plugin, version)
         except InvalidRequest as error:
             return Mount(entry, OutOfService(context, str(error)), prefix, version=version)
         from ...plugins.engine import PluginEngine, RevokeOnlyEngine
 
-        denial = self._denial(context.namespace, entry.type)
+        denial = self._denial_reason(context.namespace, entry.type)
         engine = RevokeOnlyEngine(context, spec, pool, denial) if denial else PluginEngine(context, spec, pool)
         return Mount(entry, engine, prefix, version=version, sha256=spec.sha256)
 
-    def _denial(self, namespace: str, name: str) -> str:
+    def _denial_reason(self, namespace: str, name: str) -> str:
         """Return why a namespace may not use the plugin ``name``, or "" if it may. A plugin runs as the server's user
         on the server's machine, so nothing keeps it from using the server's cloud identity for whoever configures it.
         """
@@ -102,16 +102,18 @@ class RegisteredPlugins:
         """
         plugin = await catalog.find(view, "database", name)
         builtin = await asyncio.to_thread(plugins.find, "database", name)
-        denial = self._denial(namespace, name)
+        denial = self._denial_reason(namespace, name)
         may_choose = new and not denial
-        if plugin is None or (builtin is not None and (version == plugins.OWN_VERSION or not (version or may_choose))):
+        if plugin is None or (
+            builtin is not None and (version == plugins.BUILTIN_VERSION or not (version or may_choose))
+        ):
             return None
-        chosen = plugin.choose("" if plugin.pinned is not None else normalized(version))
-        return None if builtin is not None and not chosen else (*await self._found(plugin, chosen), denial)
+        chosen = plugin.select_version("" if plugin.pinned is not None else normalize_version(version))
+        return None if builtin is not None and not chosen else (*await self._locate(plugin, chosen), denial)
 
-    async def _found(self, plugin: catalog.Listed, version: str) -> tuple[PluginSpec, ProcessPool]:
+    async def _locate(self, plugin: catalog.CatalogEntry, version: str) -> tuple[PluginSpec, ProcessPool]:
         """Locate a plugin's binary and load the process pool, in a thread because both may block."""
-        return await asyncio.to_thread(lambda: (self.directory.program(plugin, version), self.programs))
+        return await asyncio.to_thread(lambda: (self.directory.plugin_spec(plugin, version), self.process_pool))
 
 
 class OutOfService(HostedEngine):
@@ -133,11 +135,11 @@ class OutOfService(HostedEngine):
 
     async def adopt(self, old: OldMount, new: NewMount) -> None:
         await super().adopt(old, new)
-        new.leave("", self._problem)
+        new.retire("", self._problem)
 
     @renew("secret")
     @revoke("secret")
-    async def refuse(self, req: Request, lease: Lease, increment: int = 0) -> None:
+    async def reject(self, req: Request, lease: Lease, increment: int = 0) -> None:
         """Fail a lease renewal or revocation with Unavailable."""
         raise self._error()
 

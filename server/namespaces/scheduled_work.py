@@ -12,20 +12,20 @@ from typing import TYPE_CHECKING
 from ...framework.errors import CaveauError
 from ...storage.prefix import PrefixView
 from ...storage.store import Transaction
-from ..expiry.expiry import Due
+from ..expiry.expiry import DueEntry
 from ..expiry.lease_index import escape, unescape
 from ..mounts.mounts import stored_mounts
 
 if TYPE_CHECKING:
     from .tenant import Tenant
 
-_AGAIN_SECONDS = 3600.0  # for jobs of a disabled mount that can still be restored
+_RETRY_SECONDS = 3600.0  # for jobs of a disabled mount that can still be restored
 
 KIND = "engine"
 """The kind of these entries in the expiry index."""
 
 
-def thing(uuid: str, id_: str) -> str:
+def entry_id(uuid: str, id_: str) -> str:
     """Return the expiry index ID for the job ``id_`` of the mount with this UUID."""
     return f"{uuid}.{escape(id_)}"
 
@@ -38,7 +38,7 @@ def not_before(when: float) -> float:
     return (ceil(when * 1000) + 0.5) / 1000
 
 
-async def call(tenant: Tenant, due: Due) -> None:
+async def run_due_job(tenant: Tenant, due: DueEntry) -> None:
     """Call the engine of a due entry. Its writes are committed together with the deletion of the entry."""
     uuid, _, name = due.id.partition(".")
 
@@ -50,6 +50,6 @@ async def call(tenant: Tenant, due: Due) -> None:
         elif any(candidate.uuid == uuid for candidate in await stored_mounts(txn, tenant.namespace.prefix)):
             raise CaveauError("the mount is not available")
         elif await tenant.namespaces.deletions.restorable(txn, uuid) is not None:
-            tenant.expiry.add(txn, tenant.clock.time() + _AGAIN_SECONDS, due.kind, due.id)
+            tenant.expiry.add(txn, tenant.clock.time() + _RETRY_SECONDS, due.kind, due.id)
 
     await tenant.store.run(work)

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from ..logins.lockout import Lockout
     from ..mounts.layout import Namespace
     from ..requests.quotas import Quotas
-    from ..requests.request import Incoming
+    from ..requests.request import LogicalRequest
 
 
 class CurrentValues(Protocol):
@@ -40,9 +40,9 @@ class ServerHooks:
     """Calls from a namespace to the layers above it. Each goes to the component that is in service at the time of the
     call, which may be newer than the caller."""
 
-    handle: Callable[[Incoming], Awaitable[Response]]
+    handle: Callable[[LogicalRequest], Awaitable[Response]]
     """Handles a request that the server makes itself, like one from a client."""
-    handle_subrequest: Callable[[Incoming], Awaitable[Response]]
+    handle_subrequest: Callable[[LogicalRequest], Awaitable[Response]]
     """Handles a request that is part of another one. Raises Sealed."""
     count_certificate_client: Callable[[Namespace, str, Iterable[str]], None]
     """Counts the client that got a certificate over ACME, given the mount's accessor and the certificate's names."""
@@ -52,7 +52,7 @@ class ServerHooks:
     """Deletes the webhooks of a namespace that is being deleted."""
     request_client_certificates: Callable[[], None]
     """Makes the listeners request TLS client certificates."""
-    own_engines: Mapping[str, Callable[[Context], Engine]]
+    core_engines: Mapping[str, Callable[[Context], Engine]]
     """The factories of the engines that are part of the server, by type. All other types are plugins."""
 
 

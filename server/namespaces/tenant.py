@@ -14,7 +14,7 @@ from ...framework.errors import PermissionDenied
 from ...framework.metrics import Metrics
 from ...framework.storage import ReadView
 from ...storage.prefix import PrefixView
-from ...storage.store import ATTEMPTS
+from ...storage.store import MAX_ATTEMPTS
 from ..expiry.expiry import Expiry
 from ..external_keys.external_keys import ExternalKeys
 from ..external_keys.plugin import Host
@@ -22,7 +22,7 @@ from ..identity.store import IdentityStore
 from ..leases.leases import Leases
 from ..leases.revocations import Revocations
 from ..mounts.layout import Namespace
-from ..mounts.mounts import InProgress, MountEntry, Router
+from ..mounts.mounts import InFlightCounter, MountEntry, Router
 from ..policy import ACL, builtin
 from ..policy.passwords import PasswordPolicies
 from ..policy.policies import POLICY_KIND, PolicyStore
@@ -39,8 +39,8 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 _log = logging.getLogger("caveau.server.node")
-_COUNT_AFTER = 1.0  # because there is more urgent work right after a namespace is opened
-_COUNT_AGAIN = 60.0  # after a failure
+_LEASE_COUNT_DELAY_SECONDS = 1.0  # because there is more urgent work right after a namespace is opened
+_LEASE_COUNT_RETRY_SECONDS = 60.0  # after a failure
 
 
 class Tenant:
@@ -59,7 +59,7 @@ class Tenant:
         self.tokens = namespaces.tokens
         self.router = Router()
         self.mounts = MountTable(self)
-        self.in_progress = InProgress()  # requests that may still write, by the uuid of their mount
+        self.in_progress = InFlightCounter()  # requests that may still write, by the uuid of their mount
         prefix = namespace.prefix
         self.policies = PolicyStore(
             prefix, self.clock, self.metrics.timing("policy.get_policy"), namespaces.expiry_index, self.router
@@ -67,11 +67,11 @@ class Tenant:
         from ..identity import oidc  # already loaded, see Core.serve
 
         self.expiry = Expiry(self.store, prefix, namespaces.expiry_index)
-        self.expiry.register(EXPIRY_KIND, end=self.tokens.expire, record_key=self.tokens.record)
+        self.expiry.register(EXPIRY_KIND, end=self.tokens.expire, record_key=self.tokens.storage_key)
         self.expiry.register(POLICY_KIND, end=self.policies.expire)
-        self.expiry.register(scheduled_work.KIND, job=partial(scheduled_work.call, self))
+        self.expiry.register(scheduled_work.KIND, job=partial(scheduled_work.run_due_job, self))
         self.expiry.register(deletions.KIND, job=namespaces.deletions.expire)
-        for kind, handler in oidc.enders(self.router, self.expiry).items():
+        for kind, handler in oidc.expiry_handlers(self.router, self.expiry).items():
             self.expiry.register(kind, end=handler)
         self.leases = Leases(
             namespace,
@@ -82,7 +82,7 @@ class Tenant:
             expiry=self.expiry,
             clock=self.clock,
             ttls=self.ttls,
-            changed=partial(namespaces.events.lease_changed, namespace.path, self.router),
+            changed=partial(namespaces.events.publish_lease_change, namespace.path, self.router),
         )
         self.revocations = Revocations(
             namespace,
@@ -102,7 +102,7 @@ class Tenant:
             prefix, Host(self.current.config.kms_libraries, server_credentials=allows_credentials)
         )
         self.identity = IdentityStore(prefix, self.clock, self._entity_created)
-        self.enforced = namespaces.mfa.enforced  # the MFA enforcements of all namespaces
+        self.mfa_enforcements = namespaces.mfa.enforcements  # the MFA enforcements of all namespaces
         self._tasks = tasks.Group()
 
     async def open(self) -> None:
@@ -116,11 +116,11 @@ class Tenant:
         await kept_mounts.enable(self)
         await self.intents.resume()
         await self.current.lockout.load(self)
-        self.begin(self._count_leases(), "count leases")
+        self.start_task(self._count_leases(), "count leases")
 
     async def close(self) -> None:
         """Stop background work and the engines. Requests in progress can no longer commit."""
-        await tasks.end(*self._tasks)
+        await tasks.cancel_and_wait(*self._tasks)
         await self.expiry.close()
         await self.mounts.close()
         await self.external_keys.close()
@@ -131,19 +131,19 @@ class Tenant:
             await self.policies.put(txn, "default", builtin.DEFAULT)
         await self.mounts.ensure_defaults(txn)
 
-    def running(self, start: str = "") -> list[asyncio.Task[Any]]:
+    def running_tasks(self, start: str = "") -> list[asyncio.Task[Any]]:
         """Return the unfinished background tasks whose names begin with ``start``."""
         return [task for task in self._tasks if task.get_name().startswith(start)]
 
-    def begin(self, work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
+    def start_task(self, work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
         """Run ``work`` in the background, until the namespace is closed."""
-        return self._tasks.begin(work, name)
+        return self._tasks.spawn(work, name)
 
     def tidy(self, target: Literal["tokens", "leases"]) -> bool:
         """Start a background cleanup of leftover token data or inconsistent leases. Return False if one is running."""
-        if self.running(name := f"tidy {target}"):
+        if self.running_tasks(name := f"tidy {target}"):
             return False
-        self.begin(self._tidy(target), name)
+        self.start_task(self._tidy(target), name)
         return True
 
     async def _tidy(self, target: str) -> None:
@@ -176,15 +176,15 @@ class Tenant:
         deleted.
         """
         if token.namespace != self.namespace.token_id:
-            return await (await self.home(token)).acl(token)
+            return await (await self.token_tenant(token)).acl(token)
         if token.creator is not None:
             id_, namespace = token.creator
-            creator_tenant = await self.home(TokenEntry(namespace=namespace))
-            await creator_tenant.enabled(id_)
-        profile = await self.enabled(token.entity_id) if token.entity_id else None
+            creator_tenant = await self.token_tenant(TokenEntry(namespace=namespace))
+            await creator_tenant.enabled_profile(id_)
+        profile = await self.enabled_profile(token.entity_id) if token.entity_id else None
         return await self.policies.acl(self.store, token.policies, profile)
 
-    async def enabled(self, entity_id: str, view: ReadView | None = None) -> Profile:
+    async def enabled_profile(self, entity_id: str, view: ReadView | None = None) -> Profile:
         """Return the profile of an entity, read outside any transaction by default.
 
         Raises PermissionDenied if the entity is disabled or deleted.
@@ -202,27 +202,29 @@ class Tenant:
 
     # Tokens
 
-    async def home(self, token: TokenEntry) -> Tenant:
+    async def token_tenant(self, token: TokenEntry) -> Tenant:
         """Return the tenant of the token's namespace. Raises PermissionDenied or NotFound if it no longer exists."""
         return await self.namespaces.tenant(self.namespaces.of_token(token))
 
-    def below(self, token: TokenEntry, path: str) -> str:
+    def acl_path(self, token: TokenEntry, path: str) -> str:
         """Convert a path in this namespace to a path relative to the token's namespace, for its policies."""
         if token.namespace == self.namespace.token_id:
             return path
         return self.namespace.path.removeprefix(self.namespaces.of_token(token).path) + path
 
-    def reaches(self, token: TokenEntry) -> bool:
+    def accepts_token(self, token: TokenEntry) -> bool:
         """Return whether the token belongs to this namespace or an ancestor, so that it can be used here."""
-        return token.namespace in ("", self.namespace.token_id) or self.namespaces.of_token(token).holds(self.namespace)
+        return token.namespace in ("", self.namespace.token_id) or self.namespaces.of_token(token).contains(
+            self.namespace
+        )
 
-    def holds(self, token: TokenEntry) -> bool:
+    def contains_token(self, token: TokenEntry) -> bool:
         """Return whether the token belongs to this namespace or a descendant."""
-        return token.namespace == self.namespace.token_id or self.namespace.holds(self.namespaces.of_token(token))
+        return token.namespace == self.namespace.token_id or self.namespace.contains(self.namespaces.of_token(token))
 
     async def create_root_token(self, text: str = "") -> str:
         """Create a root token in a new transaction. See ``add_root_token``."""
-        return await self.store.run(self.add_root_token, ATTEMPTS, text)
+        return await self.store.run(self.add_root_token, MAX_ATTEMPTS, text)
 
     async def add_root_token(self, txn: View, text: str = "") -> str:
         """Create a non-expiring token with the root policy, and return it.
@@ -234,20 +236,22 @@ class Tenant:
         _, text = await self.tokens.create(txn, entry, text)
         return text
 
-    async def own_token(self, name: str, seconds: int) -> str:
+    async def create_internal_token(self, name: str, seconds: int) -> str:
         """Create a root batch token for the server's internal requests. ``name`` appears in the audit log."""
         now = self.clock.time()
-        return await self.text_of(
+        return await self.encode_batch_token(
             TokenEntry("", ("root",), ROOT_PATH, now, display_name=name, creation_ttl=seconds, type="batch")
         )
 
-    async def text_of(self, entry: TokenEntry) -> str:
+    async def encode_batch_token(self, entry: TokenEntry) -> str:
         """Encode ``entry`` as a batch token for the server's internal requests. Nothing is stored."""
-        _, text = await self.store.run(self.tokens.create, ATTEMPTS, entry)
+        _, text = await self.store.run(self.tokens.create, MAX_ATTEMPTS, entry)
         return text
 
     # Leases
 
     async def _count_leases(self) -> None:
-        await asyncio.sleep(_COUNT_AFTER)
-        await tasks.until_done(self.leases.index.count_all, "leases could not be counted", _COUNT_AGAIN)
+        await asyncio.sleep(_LEASE_COUNT_DELAY_SECONDS)
+        await tasks.retry_until_success(
+            self.leases.index.count_all, "leases could not be counted", _LEASE_COUNT_RETRY_SECONDS
+        )

@@ -7,28 +7,28 @@ from dataclasses import replace
 from typing import Any, Final, NoReturn
 
 from ...framework import Response
+from ...framework.cooperative_yield import CooperativeYield
 from ...framework.errors import CaveauError, InvalidRequest, MultipleErrors, PermissionDenied
 from ...framework.params import PageParams
 from ...framework.routes import Route
-from ...framework.slices import Slices
 from ...framework.storage import ReadView
 from ...framework.wire import INT
 from ...storage.store import Transaction
 from ..mounts.canonical import resolve_any
-from ..mounts.layout import visits
+from ..mounts.layout import visited_namespaces_prefix
 from ..namespaces.tenant import Tenant
 from ..policy import Decision
 from ..policy.templating import fill_filter_path
 from ..requests.control_group import NeedsApproval
-from ..requests.request import CoreRequest, Incoming
-from ..requests.wrapping import refusal
+from ..requests.request import CoreRequest, LogicalRequest
+from ..requests.wrapping import invalid_token_error
 from ..tokens.tokens import TokenEntry
-from .refusals import denial_hint
+from .denial_hints import denial_hint
 
 DENIED: Final = MultipleErrors("permission denied").args[0]
 
 
-async def authenticate(tenant: Tenant, view: ReadView, incoming: Incoming) -> TokenEntry | None:
+async def authenticate(tenant: Tenant, view: ReadView, incoming: LogicalRequest) -> TokenEntry | None:
     """Look up the request's token. Returns None if it is invalid, or not valid for this address or namespace."""
     token = await tenant.tokens.lookup(view, incoming.token)
     if token is None:
@@ -36,7 +36,7 @@ async def authenticate(tenant: Tenant, view: ReadView, incoming: Incoming) -> To
         return None
     if token.bound_cidrs and not token.allows_address(incoming.remote_address):
         return None
-    if token.namespace != tenant.namespace.token_id and not tenant.reaches(token):
+    if token.namespace != tenant.namespace.token_id and not tenant.accepts_token(token):
         return None
     return token
 
@@ -47,12 +47,12 @@ async def load_policies(req: CoreRequest) -> None:
     req.acl_path = path
     if token.entity_id or token.later or token.namespace != tenant.namespace.token_id:
         req.acl = await tenant.acl(token)
-        req.acl_path = tenant.below(token, path)
+        req.acl_path = tenant.acl_path(token, path)
         if isinstance(req.root, Transaction) and req.mount.point == "cubbyhole/" and req.acl_path != path:
             # Record that the token has a cubbyhole in this namespace, so that revoking the token deletes it.
-            req.root.put(visits(token.key) + tenant.namespace.id, b"")
+            req.root.put(visited_namespaces_prefix(token.key) + tenant.namespace.id, b"")
     else:
-        req.acl = tenant.policies.at_hand(token.policies) or await tenant.policies.acl(tenant.store, token.policies)
+        req.acl = tenant.policies.cached_acl(token.policies) or await tenant.policies.acl(tenant.store, token.policies)
 
 
 def authorize(req: CoreRequest, route: Route) -> Decision:
@@ -66,9 +66,11 @@ def authorize(req: CoreRequest, route: Route) -> Decision:
     )
     if not decision.allowed:
         _deny(req, decision)
-    if decision.control is not None and (factors := decision.control.lacks(incoming.approved, sudo=route.sudo)):
+    if decision.control is not None and (
+        factors := decision.control.unsatisfied_factors(incoming.approved, sudo=route.sudo)
+    ):
         if incoming.outcome.audit is not None:
-            incoming.outcome.audit.found(req, decision)
+            incoming.outcome.audit.set_routing(req, decision)
         raise NeedsApproval(req.caller, factors, decision.control.ttl)
     req.decision = decision
     if decision.pagination_limit and _is_unlimited(incoming.data.get("limit")):
@@ -93,20 +95,20 @@ def authorize_without_body(req: CoreRequest, route: Route) -> None:
 def _deny(req: CoreRequest, decision: Decision) -> NoReturn:
     """Add the policy decision to the audit record, and raise PermissionDenied."""
     if req.incoming.outcome.audit is not None:
-        req.incoming.outcome.audit.found(req, decision)
+        req.incoming.outcome.audit.set_routing(req, decision)
     # The canonical path would reveal that there is a mount, and which names it normalizes.
-    path = req.tenant.below(req.caller, req.incoming.requested_path)
+    path = req.tenant.acl_path(req.caller, req.incoming.requested_path)
     raise PermissionDenied(DENIED, denial_hint(req.tenant, req.caller, req.permissions, req.op, path, decision))
 
 
 async def error_without_route(
-    tenant: Tenant, token: TokenEntry | None, incoming: Incoming, problem: CaveauError
+    tenant: Tenant, token: TokenEntry | None, incoming: LogicalRequest, problem: CaveauError
 ) -> CaveauError:
     """Return the routing error ``problem`` if the token's policies allow the path, and a denial otherwise."""
     if token is None:
-        return refusal(incoming)
+        return invalid_token_error(incoming)
     acl = await tenant.acl(token)
-    path = tenant.below(token, incoming.path)
+    path = tenant.acl_path(token, incoming.path)
     decision = acl.allow(incoming.op, path, data=incoming.data, wrap_ttl=incoming.wrap_ttl)
     if incoming.outcome.audit is not None:
         incoming.outcome.audit.decision = decision
@@ -120,9 +122,9 @@ async def filter_keys(req: CoreRequest, filter_path: str, response: Response) ->
     data = response.data
     if not isinstance(data, Mapping) or "keys" not in data:
         return
-    visible, yielder = list[str](), Slices()
-    for key in req.permissions.visible(filter_path, req.acl_path, data["keys"]):
-        await yielder.next()
+    visible, yielder = list[str](), CooperativeYield()
+    for key in req.permissions.visible_keys(filter_path, req.acl_path, data["keys"]):
+        await yielder.maybe_yield()
         if not await _denied_by_canonical_path(req, fill_filter_path(filter_path, req.acl_path, key)):
             visible.append(key)
     if req.decision is not None and req.decision.filter_before_paging:
@@ -143,7 +145,7 @@ def _requested_page(keys: list[str], data: Mapping[str, Any], default_limit: int
 
 async def _denied_by_canonical_path(req: CoreRequest, acl_path: str) -> bool:
     """Return whether a rule for another spelling of a listed name keeps the caller from reading or listing it."""
-    namespace = req.tenant.below(req.caller, "")
+    namespace = req.tenant.acl_path(req.caller, "")
     resolved = await resolve_any(req.tenant.router, req.root, acl_path.removeprefix(namespace))
     if not resolved.names or not acl_path.startswith(namespace):
         return False

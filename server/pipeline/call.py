@@ -14,8 +14,8 @@ from ...storage.prefix import PrefixView
 from ..mounts.mounts import Mount
 from ..mounts.path_names import PathName
 from ..namespaces.tenant import Tenant
-from ..requests.further import FurtherRequests
-from ..requests.request import AfterCommit, CoreRequest, Incoming
+from ..requests.request import AfterCommit, CoreRequest, LogicalRequest
+from ..requests.subrequests import Subrequests
 from ..tokens.tokens import TokenEntry
 from .passthrough import passthrough_headers
 
@@ -36,14 +36,14 @@ class _RoutedRequest(CoreRequest):
 
     def further(self) -> Caller:
         """Return a ``Caller`` that makes subrequests within this request's mount."""
-        return FurtherRequests(self, self.mount.point)
+        return Subrequests(self, self.mount.point)
 
 
 @dataclass(slots=True)
 class Call:
     """A request with its namespace and its route. ``path`` is relative to the mount."""
 
-    incoming: Incoming
+    incoming: LogicalRequest
     tenant: Tenant
     mount: Mount
     path: str

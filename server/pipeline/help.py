@@ -12,22 +12,22 @@ from ...framework.pathhelp import mount_help, path_help
 from ..mounts.mounts import Mount
 from ..mounts.operation_names import operation_names
 from ..namespaces.tenant import Tenant
-from ..requests.request import Incoming
-from ..requests.wrapping import refusal
+from ..requests.request import LogicalRequest
+from ..requests.wrapping import invalid_token_error
 from .authorization import DENIED
 from .token_uses import TokenUses
 
 
-async def serve_help(tenant: Tenant, incoming: Incoming, token_uses: TokenUses) -> Response:
+async def serve_help(tenant: Tenant, incoming: LogicalRequest, token_uses: TokenUses) -> Response:
     """Return the help for the request's path. Unless the path is public, this needs a token whose policies grant
     something on the mount."""
     match = tenant.router.match(incoming.path)
     if match is None or not is_public(*match):
         token = await token_uses.authenticate_and_count(tenant, incoming)
         if token is None:
-            raise refusal(incoming)
+            raise invalid_token_error(incoming)
         mount_point = match[0].point if match else incoming.path
-        if not (await tenant.acl(token)).grants_under(tenant.below(token, mount_point)):
+        if not (await tenant.acl(token)).grants_under(tenant.acl_path(token, mount_point)):
             raise PermissionDenied(DENIED)
     if match is None:
         raise UnsupportedPath(f'no handler for route "{incoming.path}". route entry not found.')

@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import Final
 from urllib.parse import unquote
 
-from ..requests.request import Incoming
+from ..requests.request import LogicalRequest
 
 _CREDENTIAL_HEADERS: Final = frozenset({"x-vault-token", "x-vault-mfa"})
 _GENERATED_TOKEN: Final = re.compile(r"(?<![\w.-])(?:hv[sbr]\.[\w-]{24}|[sbr]\.[A-Za-z0-9]{24}|b\.AAAA[\w-]{20})")
@@ -18,7 +18,7 @@ _GENERATED_TOKEN: Final = re.compile(r"(?<![\w.-])(?:hv[sbr]\.[\w-]{24}|[sbr]\.[
 _JWT: Final = re.compile(r"eyJ[\w-]+\.[\w-]+\.[\w-]*")
 
 
-def passthrough_headers(incoming: Incoming, names: Iterable[str], *, needs_token: bool) -> dict[str, str]:
+def passthrough_headers(incoming: LogicalRequest, names: Iterable[str], *, needs_token: bool) -> dict[str, str]:
     """Return the headers in ``names`` that contain no token or MFA passcode, with their names in lower case."""
     token = incoming.token
     if not needs_token and _JWT.fullmatch(token):

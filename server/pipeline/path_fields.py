@@ -11,10 +11,10 @@ from dataclasses import replace
 
 from ...framework.errors import InvalidRequest, UnsupportedOperation, UnsupportedPath
 from ..mounts.canonical import ResolvedPath, path_problem
-from ..requests.request import Incoming
+from ..requests.request import LogicalRequest
 
 
-def complete_path(incoming: Incoming, resolved: ResolvedPath) -> Incoming:
+def complete_path(incoming: LogicalRequest, resolved: ResolvedPath) -> LogicalRequest:
     """Return the request with its full path. Raises InvalidRequest if the value of the field is not valid in the
     path."""
     route, captures = resolved.route, resolved.captures

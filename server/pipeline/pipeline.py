@@ -34,11 +34,11 @@ from ...framework.errors import (
     UnsupportedOperation,
     UnsupportedPath,
 )
-from ...framework.limits import lesser
+from ...framework.limits import min_limit
 from ...framework.metrics import Timing
 from ..audit import Broker
 from ..clients.counter import ClientCounter
-from ..logins.logins import attempt, log_in
+from ..logins.logins import attempt_login, log_in
 from ..mounts.canonical import ResolvedPath, path_problem, resolve
 from ..mounts.mounts import Mount
 from ..namespaces.namespaces import Namespaces
@@ -46,10 +46,17 @@ from ..namespaces.tenant import Tenant
 from ..policy import Decision
 from ..requests import control_group
 from ..requests.control_group import NeedsApproval
-from ..requests.limiting import admit, admit_lease
-from ..requests.request import AfterCommit, CoreRequest, Incoming
-from ..requests.uncancelled import run_to_end
-from ..requests.wrapping import ABOUT_ONE, WRAPPING_POLICY, check, has_content, refusal, wrap
+from ..requests.quota_enforcement import enforce_lease_quota, enforce_rate_limit
+from ..requests.request import AfterCommit, CoreRequest, LogicalRequest
+from ..requests.uncancelled import run_to_completion
+from ..requests.wrapping import (
+    WRAPPING_POLICY,
+    WRAPPING_TOKEN_PATHS,
+    check_wrapping_token,
+    has_content,
+    invalid_token_error,
+    wrap,
+)
 from .authorization import (
     DENIED,
     authenticate,
@@ -60,9 +67,9 @@ from .authorization import (
     load_policies,
 )
 from .call import WRITES, Call, Restart
+from .denial_hints import key_shares_hint
 from .help import is_public, serve_help
 from .path_fields import complete_path
-from .refusals import key_shares_hint
 from .token_uses import TokenUses
 from .transactions import run_in_transaction
 
@@ -81,7 +88,7 @@ class Pipeline:
         namespaces: Namespaces,
         audit: Broker,
         clients: ClientCounter,
-        is_public_status: Callable[[Incoming], bool],
+        is_public_status: Callable[[LogicalRequest], bool],
     ) -> None:
         """``is_public_status`` recognizes the unauthenticated status requests, which are not audited."""
         self._audit, self._is_public_status = audit, is_public_status
@@ -96,7 +103,7 @@ class Pipeline:
 
     # Step 1: audit
 
-    def handle(self, incoming: Incoming) -> Awaitable[Response]:
+    def handle(self, incoming: LogicalRequest) -> Awaitable[Response]:
         """Handle a request, and audit it if any audit device is enabled. Raises CaveauError."""
         _validate_path(incoming)
         audit = self._audit
@@ -104,24 +111,24 @@ class Pipeline:
             return audit.record(self._enter_namespace, self._namespaces.root, incoming)
         return self._handle_unaudited(incoming)
 
-    async def _handle_unaudited(self, incoming: Incoming) -> Response:
+    async def _handle_unaudited(self, incoming: LogicalRequest) -> Response:
         """Handle a request without auditing it, unless it enables the first audit device: that logs its response."""
         response = await self._enter_namespace(incoming)
         if incoming.outcome.audit is not None:
             record, incoming.outcome.audit = incoming.outcome.audit, None
             record.response = response
-            await record.recorded()
+            await record.write_and_wait()
         return response
 
     # Step 2: namespace
 
-    def _enter_namespace(self, incoming: Incoming) -> Awaitable[Response]:
+    def _enter_namespace(self, incoming: LogicalRequest) -> Awaitable[Response]:
         """Route a request in its namespace. Skips the lookup if only the root exists and none was requested."""
         if incoming.namespace or self._namespaces:
             return self._select_namespace(incoming)
         return self._route(self._namespaces.root, incoming)
 
-    async def _select_namespace(self, incoming: Incoming) -> Response:
+    async def _select_namespace(self, incoming: LogicalRequest) -> Response:
         """Look up the request's namespace by header and path, and route the request there."""
         namespaces = self._namespaces
         namespace_ignored = bool(incoming.namespace) and namespaces.unused
@@ -137,20 +144,20 @@ class Pipeline:
 
     # Step 3: route, canonical path and rate limits
 
-    async def _route(self, tenant: Tenant, incoming: Incoming) -> Response:
+    async def _route(self, tenant: Tenant, incoming: LogicalRequest) -> Response:
         """Find the request's mount and route, apply the rate limit quotas, and run the request."""
         incoming, resolved = await _resolve(tenant, incoming)
         # Subrequests of a read are not rate limited. A search makes one per result, which would use up the quota.
-        if self._current.quotas.limits_rates and (incoming.within is None or incoming.within.after_commit is not None):
-            await admit(self._current.quotas, tenant, incoming, resolved)
+        if self._current.quotas.limits_rates and (incoming.parent is None or incoming.parent.after_commit is not None):
+            await enforce_rate_limit(self._current.quotas, tenant, incoming, resolved)
         if incoming.op == "help":
             return await serve_help(tenant, incoming, self._token_uses)
         if incoming.op in WRITES and incoming.path.endswith("/"):  # the path is a folder, or its name is missing
             raise InvalidRequest("cannot write to a path ending in '/'")
         if resolved.problem is not None:
             raise await self._routing_error(tenant, incoming, resolved)
-        if incoming.path in ABOUT_ONE:  # the paths that operate on a wrapping token
-            control_group_token = await check(tenant, incoming)
+        if incoming.path in WRAPPING_TOKEN_PATHS:  # the paths that operate on a wrapping token
+            control_group_token = await check_wrapping_token(tenant, incoming)
             if control_group_token is not None:
                 await control_group.check(tenant, tenant.store, control_group_token)
         call = _new_call(tenant, incoming, resolved)
@@ -173,7 +180,7 @@ class Pipeline:
 
         A request with effects outside the store runs to completion even if the client disconnects.
         """
-        parent = call.incoming.within
+        parent = call.incoming.parent
         try:
             if parent is not None:  # a subrequest shares the view or transaction of its parent
                 if call.has_external_effects and parent.handler is None:
@@ -183,7 +190,7 @@ class Pipeline:
                 execution = run_in_transaction(call, self._execute)
             else:
                 execution = self._execute(call.tenant.store, call)
-            return await (run_to_end(execution) if call.has_external_effects else execution)
+            return await (run_to_completion(execution) if call.has_external_effects else execution)
         except NeedsApproval as required_approval:
             # Like PermissionDenied, this comes from the policy check or from inside a handler (see ``uses_sudo``), and
             # has rolled back the transaction. The pending request is stored in a new one.
@@ -219,7 +226,9 @@ class Pipeline:
         decision: Decision | None = None
         if call.needs_token:
             if req.token is None:
-                raise PermissionDenied(hint=key_shares_hint(route)) if route.by_shares else refusal(incoming)
+                raise (
+                    PermissionDenied(hint=key_shares_hint(route)) if route.by_shares else invalid_token_error(incoming)
+                )
             authenticated_at = perf_counter()
             await load_policies(req)
             policies_loaded_at = perf_counter()
@@ -227,7 +236,7 @@ class Pipeline:
                 parsed = await _check_existence(req, call)
             decision = authorize(req, route)
             if self.clients.enabled:
-                self.clients.note(req.token, here=route.node == "this")
+                self.clients.count_token(req.token, local_only=route.node == "this")
             handler_started_at = perf_counter()
             self._token_lookup_timing.observe(authenticated_at - started_at)
             self._fetch_acl_timing.observe(policies_loaded_at - started_at)
@@ -239,10 +248,10 @@ class Pipeline:
         params, warnings = parsed or call.mount.engine.load(route, call.captures, req.data)
 
         # 8. Audit of the request
-        if record is not None and record.begins(
+        if record is not None and record.begin_handler(
             req, decision, changes=after_commit is not None or call.has_external_effects
         ):
-            await record.recorded()
+            await record.write_and_wait()
             handler_started_at = perf_counter()  # exclude the audit devices from the engine's metrics
 
         # 9. Engine
@@ -268,11 +277,11 @@ class Pipeline:
         """Call the route's handler and return its result. Its metric and trace span begin at ``started_at``."""
         incoming, mount, route = call.incoming, call.mount, call.route
         timing = mount.timings.get(req.op) or self._create_route_timing(mount, req.op)
-        parent = incoming.within
+        parent = incoming.parent
         handler = (parent and parent.handler) or getattr(mount.engine, route.handler)
         try:
             if route.login and (username := getattr(params, route.login)):
-                return await attempt(req, username, handler, params)  # applies user lockout
+                return await attempt_login(req, username, handler, params)  # applies user lockout
             return await handler(req, params)
         except (InvalidCredentials, LoginRefused, ServiceUnreachable) as error:
             if error.reason:
@@ -291,12 +300,12 @@ class Pipeline:
     async def _issue_lease(self, req: CoreRequest, call: Call, lease: Lease, response: Response) -> None:
         """Store the lease that an engine returned, and add its ID and TTL to the response."""
         leases, mount = call.tenant.leases, call.tenant.router.current(call.mount)
-        leases.identify(mount, call.path, lease)
+        leases.assign_id(mount, call.path, lease)
         if call.route.external:
             call.external_lease = lease
         if self._current.quotas.limits_leases:
-            await admit_lease(req)
-        lifetime = await leases.give(req.root, mount, lease, req.token)
+            await enforce_lease_quota(req)
+        lifetime = await leases.issue(req.root, mount, lease, req.token)
         req.on_commit(partial(leases.changed, "issue", lease.id))
         response.lease_id, response.renewable, response.lease_duration = lease.id, lease.renewable, lifetime.ttl
         response.warnings = [*response.warnings, *lifetime.warnings]
@@ -306,7 +315,7 @@ class Pipeline:
         if not self._namespaces.active:
             raise NeedsLeader
         incoming = call.incoming
-        ttl = lesser(incoming.wrap_ttl or 0, response.wrap_ttl)
+        ttl = min_limit(incoming.wrap_ttl or 0, response.wrap_ttl)
         # Anyone can get a wrapping token from an unauthenticated route. A token with a use limit does not make the
         # caller authenticated there, because such a route does not count its uses.
         public = not (call.needs_token or response.auth) and (req.token is None or bool(req.token.num_uses))
@@ -314,7 +323,7 @@ class Pipeline:
 
     # Requests that do not reach an engine
 
-    async def _routing_error(self, tenant: Tenant, incoming: Incoming, resolved: ResolvedPath) -> CaveauError:
+    async def _routing_error(self, tenant: Tenant, incoming: LogicalRequest, resolved: ResolvedPath) -> CaveauError:
         """Return the error for a request without a route, without revealing mounts to an unauthorized caller."""
         error, resolved.problem = resolved.problem, None  # otherwise its traceback would be a reference cycle
         assert error is not None
@@ -337,13 +346,13 @@ class Pipeline:
         if call.needs_token:
             call.token = await self._token_uses.authenticate_and_count(call.tenant, call.incoming)
             if call.token is None:
-                raise refusal(call.incoming)
+                raise invalid_token_error(call.incoming)
             await _authorize_path(call)
         raise Unavailable("what this request needs has just changed; try again")
 
     # Checks that the HTTP edge makes outside these steps
 
-    async def check_sender(self, incoming: Incoming) -> str:
+    async def check_sender(self, incoming: LogicalRequest) -> str:
         """Check namespace, route, token and policies before a large body is read, and identify the sender.
 
         Raises CaveauError if the request would fail with any body. Returns the token's entity ID, or its hash if it has
@@ -354,14 +363,14 @@ class Pipeline:
         tenant, incoming = await self._namespaces.select(incoming)
         incoming, resolved = await _resolve(tenant, incoming)
         if self._current.quotas.limits_rates:
-            await admit(self._current.quotas, tenant, incoming, resolved, has_body=False)
+            await enforce_rate_limit(self._current.quotas, tenant, incoming, resolved, has_body=False)
         if resolved.problem is not None:
             raise UnsupportedPath
         call = _new_call(tenant, incoming, resolved)
         if not call.needs_token:
             return ""
         if not incoming.token or (token := await authenticate(tenant, tenant.store, incoming)) is None:
-            raise refusal(incoming)
+            raise invalid_token_error(incoming)
         if self._namespaces.active or not token.num_uses:  # a denial is a use, which only the active node can count
             call.token = token
             await _authorize_path(call)
@@ -369,22 +378,22 @@ class Pipeline:
             return ""
         return token.entity_id or tenant.tokens.hash(incoming.token)
 
-    async def limit(self, incoming: Incoming) -> None:
+    async def limit(self, incoming: LogicalRequest) -> None:
         """Apply the rate limit quotas to a request that is handled outside the pipeline. Raises RateLimited."""
         if self._current.quotas.limits_rates:
             with contextlib.suppress(NotFound, Unavailable):  # there is no such namespace, or it is locked
                 tenant, incoming = await self._namespaces.select(incoming)
-                await admit(self._current.quotas, tenant, *await _resolve(tenant, incoming))
+                await enforce_rate_limit(self._current.quotas, tenant, *await _resolve(tenant, incoming))
 
 
-def _validate_path(incoming: Incoming) -> None:
+def _validate_path(incoming: LogicalRequest) -> None:
     """Raise InvalidRequest if the path of a request or subrequest is not valid."""
     problem = path_problem(incoming.op, incoming.path)
-    if problem and not (incoming.within is not None and incoming.within.stored_name):
+    if problem and not (incoming.parent is not None and incoming.parent.stored_name):
         raise InvalidRequest(problem)
 
 
-async def _resolve(tenant: Tenant, incoming: Incoming) -> tuple[Incoming, ResolvedPath]:
+async def _resolve(tenant: Tenant, incoming: LogicalRequest) -> tuple[LogicalRequest, ResolvedPath]:
     """Find the route of a request. Also returns the request with its canonical path, which all later steps use."""
     resolved = await resolve(tenant.router, tenant.store, incoming.op, incoming.path)
     if resolved.mount is not None and not resolved.mount.engine.path_fields.isdisjoint(incoming.data):
@@ -400,7 +409,7 @@ async def _resolve(tenant: Tenant, incoming: Incoming) -> tuple[Incoming, Resolv
     return incoming, resolved
 
 
-def _new_call(tenant: Tenant, incoming: Incoming, resolved: ResolvedPath) -> Call:
+def _new_call(tenant: Tenant, incoming: LogicalRequest, resolved: ResolvedPath) -> Call:
     """Create the Call for a request whose route was found."""
     mount, route = resolved.mount, resolved.route
     assert mount is not None
@@ -442,6 +451,6 @@ async def _hold_for_approval(call: Call, required_approval: NeedsApproval) -> Re
     Raises PermissionDenied for a subrequest, which cannot be resumed without its parent.
     """
     tenant, incoming = call.tenant, call.incoming
-    if incoming.within is not None:
+    if incoming.parent is not None:
         raise PermissionDenied(DENIED, "Others have to approve this: send it as a request of its own.") from None
     return await tenant.store.run(lambda txn: control_group.hold(tenant, txn, incoming, required_approval))

@@ -8,8 +8,8 @@ from contextlib import asynccontextmanager, suppress
 
 from ...framework.errors import Unavailable
 from ..namespaces.tenant import Tenant
-from ..requests.request import Incoming
-from ..requests.wrapping import refusal
+from ..requests.request import LogicalRequest
+from ..requests.wrapping import invalid_token_error
 from ..tokens.tokens import TokenEntry
 from .authorization import authenticate
 
@@ -21,7 +21,7 @@ class TokenUses:
         self._in_flight = Counter[str]()  # number of requests, by the hash of their token
 
     @asynccontextmanager
-    async def count(self, tenant: Tenant, incoming: Incoming) -> AsyncIterator[TokenEntry]:
+    async def count(self, tenant: Tenant, incoming: LogicalRequest) -> AsyncIterator[TokenEntry]:
         """Commit one use of the request's token, and yield the token for the duration of the request.
 
         The use stays counted if the request fails. Raises the error for an invalid token if no use is left.
@@ -32,16 +32,16 @@ class TokenUses:
         try:
             token = await tenant.store.run(lambda txn: tenant.tokens.use(txn, key))
             if token is None:
-                raise refusal(incoming)
+                raise invalid_token_error(incoming)
             yield token
         finally:
             self._in_flight[key] -= 1
             if not self._in_flight[key]:
                 del self._in_flight[key]
                 with suppress(Unavailable):  # the uses are already committed, so the request need not fail
-                    await tenant.store.run(lambda txn: tenant.tokens.end_spent(txn, key))
+                    await tenant.store.run(lambda txn: tenant.tokens.revoke_if_used_up(txn, key))
 
-    async def authenticate_and_count(self, tenant: Tenant, incoming: Incoming) -> TokenEntry | None:
+    async def authenticate_and_count(self, tenant: Tenant, incoming: LogicalRequest) -> TokenEntry | None:
         """Look up the token of a request that will not reach an engine, and count one use if it has a use limit.
 
         Adds the token to the audit record. Returns None if the request has no valid token.

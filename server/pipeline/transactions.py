@@ -9,7 +9,7 @@ from typing import TypeAlias
 from ...framework import Response
 from ...framework.errors import Sealed, Unavailable
 from ...storage.store import Transaction
-from ..leases.lease import EXTERNAL_SECONDS, reason
+from ..leases.lease import EXTERNAL_TIMEOUT_SECONDS, failure_message
 from ..requests.request import AfterCommit
 from .call import Call, Restart
 
@@ -65,14 +65,14 @@ async def _run_without_retry(
     call.intents = []
     failed = True
     try:
-        async with asyncio.timeout(EXTERNAL_SECONDS) as timeout:
+        async with asyncio.timeout(EXTERNAL_TIMEOUT_SECONDS) as timeout:
             result = await tenant.store.run(attempt, 1)
         failed = False
     except Exception as error:
         if call.external_lease is not None and not call.intents:
-            await tenant.leases.give_back(call.mount, call.external_lease)
+            await tenant.leases.roll_back(call.mount, call.external_lease)
         if timeout.expired():
-            raise Unavailable(reason(error)) from error
+            raise Unavailable(failure_message(error)) from error
         raise
     finally:
         tenant.intents.release(call.mount, call.intents, failed=failed)

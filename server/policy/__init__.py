@@ -5,7 +5,7 @@
 
 from .acl import ACL
 from .control import Control, Factor
-from .grant import Decision
+from .merged_rule import Decision
 from .parse import Policy, Rule, parse_policy
 
 __all__ = ["ACL", "Control", "Decision", "Factor", "Policy", "Rule", "parse_policy"]

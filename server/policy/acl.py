@@ -11,9 +11,9 @@ from ...framework.params import Params
 from ...framework.records import dataclass
 from ...framework.routes import Route
 from ..mounts.path_names import PathName
-from .grant import Decision, Grant, grant_for
+from .merged_rule import Decision, MergedRule, intern_merged_rule
 from .parse import Policy, Rule
-from .paths import PathRules, specificity, usual_slashes
+from .paths import PathRules, normalize_slashes, specificity
 from .respelled import RespelledRules
 from .templating import fill_filter_path, render_rule
 
@@ -23,14 +23,14 @@ if TYPE_CHECKING:
 _ROOT: Final = Decision(allowed=True, root=True, sudo=True, policies=("root",))
 _NO_RULE: Final = Decision(allowed=False, reason="no rule for this path")
 _UNKNOWN: Final = Decision(allowed=False, reason="unknown operation")
-_MEMO_PATHS: Final = 2048
-_MEMO_LENGTH: Final = 256
-_LISTED_ORDER: Final = ("create", "delete", "list", "read", "sudo", "update", "patch", "scan", "recover",
+_CACHE_SIZE: Final = 2048
+_MAX_CACHED_PATH_LENGTH: Final = 256
+_CAPABILITY_ORDER: Final = ("create", "delete", "list", "read", "sudo", "update", "patch", "scan", "recover",
                         "subscribe", "deny")  # fmt: skip
 
 
 @dataclass(frozen=True, slots=True)
-class Barred:
+class BlockedRule:
     """A rule that is blocked because one of its template values contains ``char``. ``path`` is the rendered path."""
 
     policy: str
@@ -38,7 +38,7 @@ class Barred:
     path: str
     char: str
 
-    def told(self, subject: str = "") -> str:
+    def explain(self, subject: str = "") -> str:
         """Explain why the rule does not apply to ``subject``, without revealing the template value."""
         suffix = f" to {subject}" if subject else ""
         return (
@@ -60,38 +60,38 @@ class ACL:
     def __init__(self, policies: Iterable[Policy], identity: Profile | None = None, *, now: float) -> None:
         self.is_root = False
         self.expires_at: float | None = None
-        self.barred: list[Barred] = []
+        self.blocked: list[BlockedRule] = []
         rules: dict[str, list[tuple[str, Rule]]] = {}
-        denied: dict[tuple[str, bool], Grant] = {}
+        denied: dict[tuple[str, bool], MergedRule] = {}
         for policy in policies:
-            if not self._lives(policy.expiration, now):
+            if not self._track_expiration(policy.expiration, now):
                 continue
             self.is_root = self.is_root or policy.name == "root"
             for rule in policy.rules:
                 path: str | None = rule.path
-                if not self._lives(rule.expiration, now):
+                if not self._track_expiration(rule.expiration, now):
                     continue
                 if "{{" in rule.path:
                     rendered = render_rule(rule.path, identity, slashes=policy.template_slashes,
                                         wildcards=policy.template_wildcards)  # fmt: skip
                     path, char = rendered or (None, "")
                     if path is not None and char:
-                        self.barred.append(Barred(policy.name, rule, path, char))
+                        self.blocked.append(BlockedRule(policy.name, rule, path, char))
                         deny_rule = replace(rule, capabilities=frozenset({"deny"}))
                         prefix = rule.path.endswith("*")
-                        denied[path[:-1] if prefix else path, prefix] = Grant(path, ((policy.name, deny_rule),))
+                        denied[path[:-1] if prefix else path, prefix] = MergedRule(path, ((policy.name, deny_rule),))
                         continue
                 if path is not None:
                     rules.setdefault(path, []).append((policy.name, rule))
         self._rules = PathRules(
-            {path: grant_for(path, tuple(path_rules)) for path, path_rules in rules.items()}, denied
+            {path: intern_merged_rule(path, tuple(path_rules)) for path, path_rules in rules.items()}, denied
         )
-        self._barred = PathRules({blocked.path: blocked for blocked in self.barred}) if self.barred else None
+        self._blocked_rules = PathRules({blocked.path: blocked for blocked in self.blocked}) if self.blocked else None
         self._respelled = RespelledRules(self._rules)
-        self._asked: dict[str, Grant | None] = {}
-        self._listed: dict[str, Grant | None] = {}
+        self._rule_cache: dict[str, MergedRule | None] = {}
+        self._list_rule_cache: dict[str, MergedRule | None] = {}
 
-    def _lives(self, until: float | None, now: float) -> bool:
+    def _track_expiration(self, until: float | None, now: float) -> bool:
         """Return whether something that expires at ``until`` is still valid, and if so, update ``expires_at``."""
         if until is not None:
             if until <= now:
@@ -109,39 +109,39 @@ class ACL:
         """
         if self.is_root:
             return _ROOT
-        return self._judged(self._grant(op, path), op, path, data, wrap_ttl)
+        return self._evaluate(self._find_rule(op, path), op, path, data, wrap_ttl)
 
-    def _grant(self, op: str, path: str, names: Sequence[PathName] = ()) -> Grant | None:
+    def _find_rule(self, op: str, path: str, names: Sequence[PathName] = ()) -> MergedRule | None:
         """Find the rule for a canonical path. A rule for any spelling of its ``names`` applies."""
         if names and not any(name.case_sensitive for name in names):
             return self._respelled.find(op, path, names)
-        memo = self._listed if op in ("list", "scan") else self._asked
+        memo = self._list_rule_cache if op in ("list", "scan") else self._rule_cache
         try:
             return memo[path]
         except KeyError:
-            return self._find(memo, path)
+            return self._find_and_cache(memo, path)
 
-    def _judged(
-        self, grant: Grant | None, op: str, path: str, data: Mapping[str, Any] | None, wrap_ttl: float | None
+    def _evaluate(
+        self, grant: MergedRule | None, op: str, path: str, data: Mapping[str, Any] | None, wrap_ttl: float | None
     ) -> Decision:
         """Evaluate a request against the matching rule ``grant``, including its parameter and wrapping constraints."""
         decision = _NO_RULE if grant is None else grant.decisions.get(op, _UNKNOWN)
         if grant is None or not decision.allowed:
-            return self._explained(decision, op, path)
-        if grant.conditional and (reason := grant.objection(op, data or {}, wrap_ttl)):
+            return self._explain_denial(decision, op, path)
+        if grant.conditional and (reason := grant.denial_reason(op, data or {}, wrap_ttl)):
             return replace(decision, allowed=False, reason=reason)
         return decision
 
-    def _explained(self, decision: Decision, op: str, path: str) -> Decision:
+    def _explain_denial(self, decision: Decision, op: str, path: str) -> Decision:
         """Add to a denial's reason the blocked rule that would have allowed the operation, if there is one."""
-        blocked = self.barred_rule(op, path)
-        return decision if blocked is None else replace(decision, reason=f"{decision.reason}; {blocked.told()}")
+        blocked = self.blocked_rule(op, path)
+        return decision if blocked is None else replace(decision, reason=f"{decision.reason}; {blocked.explain()}")
 
-    def barred_rule(self, op: str, path: str) -> Barred | None:
+    def blocked_rule(self, op: str, path: str) -> BlockedRule | None:
         """Return the blocked rule that would allow ``op`` on ``path``, if any."""
-        if self._barred is None:
+        if self._blocked_rules is None:
             return None
-        blocked = self._barred.find_either(path + "/" if op in ("list", "scan") and path[-1:] != "/" else path)
+        blocked = self._blocked_rules.find_for_list(path + "/" if op in ("list", "scan") and path[-1:] != "/" else path)
         return blocked if blocked is not None and op in blocked.rule.capabilities else None
 
     def decide(
@@ -161,28 +161,28 @@ class ACL:
         """
         if self.is_root:
             return _ROOT
-        grant = self._grant(op, path, names)
-        decision = self._judged(grant, op, path, data, wrap_ttl)
+        grant = self._find_rule(op, path, names)
+        decision = self._evaluate(grant, op, path, data, wrap_ttl)
         if route is None:
             return decision
         if decision.allowed and (names or "//" in path or path[-1:] == "/"):
             for similar in self._similar_rules(op, path, names):
                 if decision.allowed and similar is not None and specificity(similar.path) > specificity(decision.path):
-                    grant, decision = similar, self._judged(similar, op, path, data, wrap_ttl)
+                    grant, decision = similar, self._evaluate(similar, op, path, data, wrap_ttl)
         if grant is not None and decision.allowed and decision.conditional and data:
-            normalized = _as_understood(grant.rule, data, route.params)
-            if normalized != data and (reason := grant.objection(op, normalized, wrap_ttl)):
+            normalized = _normalize_parameters(grant.rule, data, route.params)
+            if normalized != data and (reason := grant.denial_reason(op, normalized, wrap_ttl)):
                 decision = replace(decision, allowed=False, reason=reason)
-        return _for_route(decision, route)
+        return _apply_route_settings(decision, route)
 
-    def _similar_rules(self, op: str, path: str, names: Sequence[PathName]) -> Iterator[Grant | None]:
+    def _similar_rules(self, op: str, path: str, names: Sequence[PathName]) -> Iterator[MergedRule | None]:
         """Find the rules for paths that another system may treat as the same, although the server does not.
 
         An external plugin may ignore repeated slashes, and an LDAP directory ignores letter case even if the mount does
         not. Such a rule decides if it is more specific, but only about a request that is allowed by its own rule.
         """
-        if (normalized := usual_slashes(path, folder=op in ("list", "scan"))) != path:
-            yield self._rules.find_either(normalized)
+        if (normalized := normalize_slashes(path, folder=op in ("list", "scan"))) != path:
+            yield self._rules.find_for_list(normalized)
         if any(name.case_sensitive for name in names):
             yield self._respelled.find(op, path, names)
 
@@ -190,9 +190,9 @@ class ACL:
         """Decide, before the parameters are known, whether the request could be allowed. See ``decide``."""
         if self.is_root:
             return _ROOT
-        grant = self._grant(op, path, names)
+        grant = self._find_rule(op, path, names)
         decision = _NO_RULE if grant is None else grant.decisions.get(op, _UNKNOWN)
-        return _for_route(decision if decision.allowed else self._explained(decision, op, path), route)
+        return _apply_route_settings(decision if decision.allowed else self._explain_denial(decision, op, path), route)
 
     def always_allows(self, op: str, path: str) -> bool:
         """Return whether ``op`` is allowed on ``path`` with any parameters, and without control group approval."""
@@ -201,35 +201,35 @@ class ACL:
 
     def sources(self, path: str) -> dict[str, list[str]]:
         """Return the capabilities that each policy contributes to the rule with this path (as in ``Decision.path``)."""
-        grant = self._rules.at(path)
+        grant = self._rules.get(path)
         return (
             {}
             if grant is None
             else {name: sorted(capabilities) for name, capabilities in sorted(grant.sources().items())}
         )
 
-    def granted(self, op: str, path: str) -> dict[str, list[str]]:
+    def kv_grant_sources(self, op: str, path: str) -> dict[str, list[str]]:
         """Return the KV grants that apply to a request path, with their capabilities. See ``GrantsACL``."""
         return {}
 
-    def names(self, path: str) -> bool:
+    def has_exact_rule(self, path: str) -> bool:
         """Return whether there is a rule for exactly this path, without a wildcard."""
         return path in self._rules.exact
 
     def is_uniform(self, folder: str) -> bool:
         """Return whether the same rule applies to all paths that start with ``folder``."""
-        return self.is_root or next(self._rules.for_some(folder), None) is None
+        return self.is_root or next(self._rules.partially_matching_prefix(folder), None) is None
 
-    def _find(self, memo: dict[str, Grant | None], path: str) -> Grant | None:
+    def _find_and_cache(self, memo: dict[str, MergedRule | None], path: str) -> MergedRule | None:
         """Look up the rule for ``path``, and cache it in ``memo``, which is the cache for either lists or other
         operations.
         """
-        if memo is self._listed:
-            grant = self._rules.find_either(path if path.endswith("/") else path + "/")
+        if memo is self._list_rule_cache:
+            grant = self._rules.find_for_list(path if path.endswith("/") else path + "/")
         else:
             grant = self._rules.find(path)
-        if len(path) <= _MEMO_LENGTH:
-            if len(memo) >= _MEMO_PATHS:
+        if len(path) <= _MAX_CACHED_PATH_LENGTH:
+            if len(memo) >= _CACHE_SIZE:
                 memo.clear()
             memo[path] = grant
         return grant
@@ -241,12 +241,12 @@ class ACL:
         if self.is_root:
             return ["root"]
         is_directory = path[-1:] == "/"
-        grant = self._grant("list" if is_directory else "read", path, names)
+        grant = self._find_rule("list" if is_directory else "read", path, names)
         capabilities = set() if grant is None else set(grant.rule.capabilities)
         if names and not is_directory:  # a rule with a trailing slash applies to some operations only
             for op in ("create", "update", "patch", "delete"):
                 capabilities.discard(op)
-                if (grant := self._grant(op, path, names)) is not None and op in grant.rule.capabilities:
+                if (grant := self._find_rule(op, path, names)) is not None and op in grant.rule.capabilities:
                     capabilities.add(op)
         return sorted(capabilities - {"deny"}) or ["deny"]
 
@@ -258,10 +258,10 @@ class ACL:
         """
         if self.is_root:
             return True
-        grant = self._grant("read", path, names)
+        grant = self._find_rule("read", path, names)
         # as for requests, a rule for the path with normalized slashes also applies
         if grant is not None and "//" in path:
-            normalized = self._rules.find(usual_slashes(path, folder=False))
+            normalized = self._rules.find(normalize_slashes(path, folder=False))
             if normalized is not None and specificity(normalized.path) > specificity(grant.path):
                 grant = normalized
         needed = {"list", "subscribe", "sudo"} if sudo else {"list", "subscribe"}
@@ -271,7 +271,7 @@ class ACL:
             return False
         folder, slash, key = path.rpartition("/")
         template = grant.rule.filter_path
-        return not template or self._visible(fill_filter_path(template, folder + slash, key))
+        return not template or self._is_visible(fill_filter_path(template, folder + slash, key))
 
     def grants_under(self, prefix: str) -> bool:
         """Return whether any rule grants a capability on ``prefix`` or on a path below it.
@@ -280,20 +280,20 @@ class ACL:
         """
         if self.is_root or self.capabilities(prefix) != ["deny"]:
             return True
-        return any(grant.grants_anything() for grant in self._rules.below(prefix))
+        return any(grant.grants_anything() for grant in self._rules.matching_prefix(prefix))
 
-    def visible(self, filter_path: str, path: str, keys: Iterable[str]) -> list[str]:
+    def visible_keys(self, filter_path: str, path: str, keys: Iterable[str]) -> list[str]:
         """Return the ``keys`` listed at ``path`` that pass a rule's ``filter_path`` (see ``Decision``).
 
         A key that ends in a slash requires ``list`` on its path. Other keys require ``read``.
         """
         folder = path if path.endswith("/") else path + "/"
-        return [key for key in keys if self._visible(fill_filter_path(filter_path, folder, key))]
+        return [key for key in keys if self._is_visible(fill_filter_path(filter_path, folder, key))]
 
-    def _visible(self, path: str) -> bool:
+    def _is_visible(self, path: str) -> bool:
         """Return whether a listed path is visible: a folder requires ``list``, and anything else ``read``."""
         if path.endswith("/"):
-            needed, grant = "list", self._rules.find_either(path)
+            needed, grant = "list", self._rules.find_for_list(path)
         else:
             needed, grant = "read", self._rules.find(path)
         return grant is not None and needed in grant.rule.capabilities
@@ -303,13 +303,13 @@ class ACL:
         if self.is_root:
             return {"root": True}
         return {
-            "exact_paths": {path: _shown(grant.rule) for path, grant in sorted(self._rules.exact.items())},
-            "glob_paths": {path: _shown(grant.rule) for path, grant in sorted(self._rules.prefixes.items())},
+            "exact_paths": {path: _format_rule(grant.rule) for path, grant in sorted(self._rules.exact.items())},
+            "glob_paths": {path: _format_rule(grant.rule) for path, grant in sorted(self._rules.prefixes.items())},
             "root": False,
         }
 
 
-def _as_understood(rule: Rule, data: Mapping[str, Any], params: type[Params]) -> dict[str, Any]:
+def _normalize_parameters(rule: Rule, data: Mapping[str, Any], params: type[Params]) -> dict[str, Any]:
     """Return the parameters as the engine interprets them, so that ``rule`` can be applied to that form too.
 
     A client may use a deprecated parameter name that the rule does not mention. A comma-separated string can also be a
@@ -325,7 +325,7 @@ def _as_understood(rule: Rule, data: Mapping[str, Any], params: type[Params]) ->
     return normalized
 
 
-def _for_route(decision: Decision, route: Route) -> Decision:
+def _apply_route_settings(decision: Decision, route: Route) -> Decision:
     """Apply a route's ``any_token`` and ``sudo`` settings to a decision."""
     if route.any_token and not decision.path:  # there is no rule
         decision = replace(decision, allowed=True)
@@ -334,10 +334,10 @@ def _for_route(decision: Decision, route: Route) -> Decision:
     return decision
 
 
-def _shown(rule: Rule) -> dict[str, Any]:
+def _format_rule(rule: Rule) -> dict[str, Any]:
     """Format a rule for ``sys/internal/ui/resultant-acl``."""
     data: dict[str, Any] = {
-        "capabilities": [capability for capability in _LISTED_ORDER if capability in rule.capabilities]
+        "capabilities": [capability for capability in _CAPABILITY_ORDER if capability in rule.capabilities]
     }
     if "deny" in rule.capabilities:
         return data

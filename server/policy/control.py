@@ -6,10 +6,10 @@ from ...framework.hcl import Block, HclError, Item, Value
 from ...framework.records import dataclass
 from ...framework.wire import parse_bool, parse_duration
 
-_OF_GROUP = frozenset({"ttl", "factor"})
-_OF_FACTOR = frozenset({"controlled_capabilities", "identity"})
-_OF_IDENTITY = frozenset({"group_ids", "group_names", "approvals", "ttl", "self_authorization"})
-_MOST_APPROVALS = 100
+_GROUP_KEYS = frozenset({"ttl", "factor"})
+_FACTOR_KEYS = frozenset({"controlled_capabilities", "identity"})
+_IDENTITY_KEYS = frozenset({"group_ids", "group_names", "approvals", "ttl", "self_authorization"})
+_MAX_APPROVALS = 100
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,15 +36,15 @@ class Control:
     sudo: tuple[Factor, ...] = ()
     ttl: float = 0.0
 
-    def of(self, *, sudo: bool) -> tuple[Factor, ...]:
+    def required_factors(self, *, sudo: bool) -> tuple[Factor, ...]:
         """Return the required factors, including those for sudo if ``sudo`` is set."""
         return (
             (*self.factors, *(factor for factor in self.sudo if factor not in self.factors)) if sudo else self.factors
         )
 
-    def lacks(self, approved: tuple[Factor, ...], *, sudo: bool = False) -> tuple[Factor, ...]:
+    def unsatisfied_factors(self, approved: tuple[Factor, ...], *, sudo: bool = False) -> tuple[Factor, ...]:
         """Return all required factors if any of them is missing from ``approved``, otherwise an empty tuple."""
-        factors = self.of(sudo=sudo)
+        factors = self.required_factors(sudo=sudo)
         return () if set(factors) <= set(approved) else factors
 
 
@@ -55,31 +55,31 @@ def parse_control_groups(rule: Block, capabilities: frozenset[str]) -> tuple[tup
     """
     factors, ttl = list[Factor](), 0.0
     for _, group, line in rule.blocks("control_group"):
-        _check_keys(group, _OF_GROUP)
-        ttl = group.last("ttl", _seconds, ttl)
+        _check_keys(group, _GROUP_KEYS)
+        ttl = group.last("ttl", _parse_seconds, ttl)
         before = len(factors)
         for (name,), factor, factor_line in group.blocks("factor", 1):
-            factors.append(_factor(name, factor, factor_line, capabilities))
+            factors.append(_parse_factor(name, factor, factor_line, capabilities))
         if len(factors) == before:
             raise HclError("control_group has no factor", line)
     return tuple(factors), ttl
 
 
-def _factor(name: str, block: Block, line: int, capabilities: frozenset[str]) -> Factor:
-    _check_keys(block, _OF_FACTOR)
-    controlled = frozenset(word for item in block.all("controlled_capabilities") for word in _words(item))
+def _parse_factor(name: str, block: Block, line: int, capabilities: frozenset[str]) -> Factor:
+    _check_keys(block, _FACTOR_KEYS)
+    controlled = frozenset(word for item in block.all("controlled_capabilities") for word in _parse_strings(item))
     if unknown := controlled - capabilities:
         raise HclError(f'factor "{name}": controlled capability "{min(unknown)}" is not a capability of the rule', line)
     identities = list(block.blocks("identity"))
     if len(identities) != 1:
         raise HclError(f'factor "{name}" requires one identity block', line)
     _, identity, identity_line = identities[0]
-    _check_keys(identity, _OF_IDENTITY)
-    ids = frozenset(word for item in identity.all("group_ids") for word in _words(item))
-    names = frozenset(word.lower() for item in identity.all("group_names") for word in _words(item))
+    _check_keys(identity, _IDENTITY_KEYS)
+    ids = frozenset(word for item in identity.all("group_ids") for word in _parse_strings(item))
+    names = frozenset(word.lower() for item in identity.all("group_names") for word in _parse_strings(item))
     if not ids and not names:
         raise HclError(f'factor "{name}" has no groups', identity_line)
-    approvals, ttl = identity.last("approvals", _count, 1), identity.last("ttl", _seconds, 0.0)
+    approvals, ttl = identity.last("approvals", _parse_approvals, 1), identity.last("ttl", _parse_seconds, 0.0)
     self_authorization = identity.last("self_authorization", parse_bool, False)
     return Factor(
         name, tuple(sorted(controlled)), tuple(sorted(ids)), tuple(sorted(names)), approvals, ttl, self_authorization
@@ -92,21 +92,21 @@ def _check_keys(block: Block, valid_keys: frozenset[str]) -> None:
             raise HclError(f'invalid key "{item.key}" in control_group', item.line)
 
 
-def _words(item: Item) -> list[str]:
+def _parse_strings(item: Item) -> list[str]:
     values: list[Value] = item.value if isinstance(item.value, list) else [item.value]
     if not all(isinstance(value, str) and value for value in values):
         raise HclError(f"{item.key} must be a list of strings", item.line)
     return [str(value) for value in values]
 
 
-def _seconds(value: object) -> float:
+def _parse_seconds(value: object) -> float:
     seconds = parse_duration(value)
     if seconds < 0:
         raise ValueError("it is negative")
     return seconds
 
 
-def _count(value: object) -> int:
-    if isinstance(value, bool) or not isinstance(value, int) or not 1 <= value <= _MOST_APPROVALS:
-        raise ValueError(f"it must be a whole number from 1 to {_MOST_APPROVALS}")
+def _parse_approvals(value: object) -> int:
+    if isinstance(value, bool) or not isinstance(value, int) or not 1 <= value <= _MAX_APPROVALS:
+        raise ValueError(f"it must be a whole number from 1 to {_MAX_APPROVALS}")
     return value

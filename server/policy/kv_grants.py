@@ -13,12 +13,12 @@ from dataclasses import replace
 from itertools import islice, takewhile
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from ...framework.kv_backend import KvBackend
 from ...framework.records import dataclass
-from ...framework.secret_keeper import SecretKeeper
 from ..mounts.mounts import Mount, Router
 from ..mounts.path_names import PathName
 from .acl import ACL
-from .grant import Grant
+from .merged_rule import MergedRule
 from .parse import Rule
 
 if TYPE_CHECKING:
@@ -82,7 +82,7 @@ def parent_folders(path: str) -> list[str]:
     return [""] + [path[: index + 1] for index, char in enumerate(path[:-1]) if char == "/"] if path else []
 
 
-def reduces(old: str, new: str) -> bool:
+def reduces_access(old: str, new: str) -> bool:
     """Return whether the level ``new`` lacks something that ``old`` allows. An empty level means no access."""
     return bool(old) and new not in (old, EDITOR)
 
@@ -90,7 +90,7 @@ def reduces(old: str, new: str) -> bool:
 def endpoints_of(mount: Mount) -> Endpoints:
     """Return the endpoints of a KV mount. Other mounts have none."""
     engine = mount.engine
-    if not isinstance(engine, SecretKeeper) or engine.family != "kv":
+    if not isinstance(engine, KvBackend) or engine.family != "kv":
         return {}
     return V2_ENDPOINTS if engine.data_path("") else V1_ENDPOINTS
 
@@ -167,7 +167,7 @@ class GrantsACL(ACL):
         vars(self).update(vars(policies))  # shares the compiled rules
         self._by_mount = by_mount
         self._router = router
-        self._combined: dict[tuple[object, ...], Grant] = {}
+        self._combined: dict[tuple[object, ...], MergedRule] = {}
 
     def _target(self, path: str, *, listing: bool = False) -> _Target | None:
         """Split a path into mount, endpoint and secret name. Return None if no grant can apply to it."""
@@ -180,9 +180,9 @@ class GrantsACL(ACL):
                 return _Target(mount.point, endpoint, relative[len(endpoint) :], capabilities, holders)
         return None
 
-    def _grant(self, op: str, path: str, names: Sequence[PathName] = ()) -> Grant | None:
+    def _find_rule(self, op: str, path: str, names: Sequence[PathName] = ()) -> MergedRule | None:
         """Find the policy rule for a path, and merge in the KV grants if the rule neither grants ``op`` nor denies."""
-        policy = super()._grant(op, path, names)
+        policy = super()._find_rule(op, path, names)
         if policy is not None and not policy.rule.capabilities.isdisjoint((op, "deny")):
             return policy
         target = self._target(path, listing=op in _LISTINGS)
@@ -196,7 +196,7 @@ class GrantsACL(ACL):
             combined = self._combined[key] = _combine(policy, contributions, filtered=filtered)
         return combined
 
-    def granted(self, op: str, path: str) -> dict[str, list[str]]:
+    def kv_grant_sources(self, op: str, path: str) -> dict[str, list[str]]:
         target = self._target(path, listing=op in _LISTINGS)
         return (
             {contribution.source: sorted(contribution.capabilities) for contribution in _contributions(target)}
@@ -216,14 +216,14 @@ class GrantsACL(ACL):
     def capabilities(self, path: str, names: Sequence[PathName] = ()) -> list[str]:
         if names:  # KV paths have none, so only policies apply
             return super().capabilities(path, names)
-        policy = super()._grant("list" if path[-1:] == "/" else "read", path)
+        policy = super()._find_rule("list" if path[-1:] == "/" else "read", path)
         policy_capabilities = _NONE if policy is None else policy.rule.capabilities
         return (
             ["deny"] if "deny" in policy_capabilities else sorted(policy_capabilities | self._added(path)) or ["deny"]
         )
 
-    def _visible(self, path: str) -> bool:
-        if super()._visible(path):
+    def _is_visible(self, path: str) -> bool:
+        if super()._is_visible(path):
             return True
         target = self._target(path)
         if target is None:
@@ -310,12 +310,12 @@ def _shows_all_keys(target: _Target) -> bool:
     )
 
 
-def _combine(policy: Grant | None, contributions: Sequence[_Contribution], *, filtered: bool) -> Grant:
+def _combine(policy: MergedRule | None, contributions: Sequence[_Contribution], *, filtered: bool) -> MergedRule:
     """Merge grants into the matching policy rule. They have no settings that could relax its restrictions."""
     rule = replace(_EMPTY_RULE, filter_path=_ONLY_VISIBLE_KEYS if filtered else "")
     added = tuple(
         (contribution.source, replace(rule, capabilities=contribution.capabilities)) for contribution in contributions
     )
     if policy is None:
-        return Grant(contributions[0].rule_path, added)
-    return Grant(policy.path, policy.rules + added)
+        return MergedRule(contributions[0].rule_path, added)
+    return MergedRule(policy.path, policy.rules + added)

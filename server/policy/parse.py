@@ -79,7 +79,7 @@ class Policy:
     expiration: float | None = None
 
 
-_SHORT = 4 << 10
+_MAX_CACHED_POLICY_LENGTH = 4 << 10
 
 
 def parse_policy(
@@ -92,13 +92,13 @@ def parse_policy(
 ) -> Policy:
     """Parse the text of a policy. Raises ``InvalidRequest`` with the path and the line."""
     try:
-        rules, warnings = (_rules if len(text) > _SHORT else _rules_of_short)(text)
+        rules, warnings = (_parse_rules if len(text) > _MAX_CACHED_POLICY_LENGTH else _parse_rules_cached)(text)
     except HclError as error:
         raise InvalidRequest(f"failed to parse policy: {error}") from None
     return Policy(name, rules, warnings, template_slashes, template_wildcards, expiration)
 
 
-def _rules(text: str) -> tuple[tuple[Rule, ...], tuple[str, ...]]:
+def _parse_rules(text: str) -> tuple[tuple[Rule, ...], tuple[str, ...]]:
     """Parse a policy's text into rules and warnings. Raises HclError."""
     document = hcl.parse(text)
     json = hcl.is_json(text)
@@ -108,15 +108,15 @@ def _rules(text: str) -> tuple[tuple[Rule, ...], tuple[str, ...]]:
         if item.key not in ("path", "name"):
             raise HclError(f'invalid key "{item.key}"', item.line)
     for path, block, line in _stanzas(document, json):
-        stanza = _Stanza(path, line, json, warnings)
+        stanza = _StanzaParser(path, line, json, warnings)
         try:
-            rules.append(stanza.rule(block))
+            rules.append(stanza.parse_rule(block))
         except HclError as error:
             raise HclError(f'path "{path}": {error.message}', error.line) from None
     return tuple(rules), tuple(warnings)
 
 
-_rules_of_short = lru_cache(32)(_rules)
+_parse_rules_cached = lru_cache(32)(_parse_rules)
 """Cached, because every namespace starts with the same policies."""
 
 
@@ -132,7 +132,7 @@ def _stanzas(document: Block, json: bool) -> Iterable[tuple[str, Block, int]]:
         yield item.labels[0] if item.labels else "path", item.value, item.line
 
 
-class _Stanza:
+class _StanzaParser:
     """Parses a stanza, and adds to ``warnings``."""
 
     def __init__(self, path: str, line: int, json: bool, warnings: list[str]) -> None:
@@ -144,17 +144,17 @@ class _Stanza:
     def warn(self, text: str, line: int) -> None:
         self.warnings.append(f'path "{self.path}" on line {line}: {text}')
 
-    def rule(self, block: Block) -> Rule:
+    def parse_rule(self, block: Block) -> Rule:
         for item in block.items:
             if item.key not in _KEYS:
                 raise HclError(f'invalid key "{item.key}"', item.line)
         for key, count in Counter(item.key for item in block.items if not item.labels).items():
             if count > 1 and key != "control_group":
-                effect = "together" if key in _LISTS else "only with the last value"
+                effect = "together" if key in _LIST_KEYS else "only with the last value"
                 self.warn(f"{key} is given {count} times, and counts {effect}. Vault 2 refuses this", self.line)
         self.check_path()
-        low = block.last("min_wrapping_ttl", _seconds, 0.0)
-        high = block.last("max_wrapping_ttl", _seconds, 0.0)
+        low = block.last("min_wrapping_ttl", _parse_seconds, 0.0)
+        high = block.last("max_wrapping_ttl", _parse_seconds, 0.0)
         if low and high and high < low:
             raise HclError("max_wrapping_ttl cannot be less than min_wrapping_ttl", self.line)
         capabilities = self.capabilities(block)
@@ -164,16 +164,18 @@ class _Stanza:
             capabilities=capabilities,
             allowed=self.parameters(block, "allowed_parameters"),
             denied=self.parameters(block, "denied_parameters"),
-            required=tuple(str(name) for name in self.listed(block, "required_parameters", (str, int))),
+            required=tuple(str(name) for name in self.list_values(block, "required_parameters", (str, int))),
             min_wrapping_ttl=max(low, 0.0),
             max_wrapping_ttl=max(high, 0.0),
-            pagination_limit=max(block.last("pagination_limit", _whole, 0), 0),
-            filter_path=block.last("list_scan_response_keys_filter_path", _filter_path, ""),
-            expiration=block.last("expiration", lambda value: parse_moment(_text(value) or None), None),
+            pagination_limit=max(block.last("pagination_limit", _parse_int, 0), 0),
+            filter_path=block.last("list_scan_response_keys_filter_path", _parse_filter_path, ""),
+            expiration=block.last("expiration", lambda value: parse_moment(_parse_string(value) or None), None),
             line=self.line,
             factors=factors,
             control_ttl=control_ttl,
-            event_types=tuple(str(event_type) for event_type in self.listed(block, "subscribe_event_types", (str,))),
+            event_types=tuple(
+                str(event_type) for event_type in self.list_values(block, "subscribe_event_types", (str,))
+            ),
             mfa_methods=any(item.value for item in block.all("mfa_methods")),
         )
         if rule.filter_path and "list" not in rule.capabilities:
@@ -194,10 +196,10 @@ class _Stanza:
         if any("+" in part and part != "+" for part in self.path.split("/")):
             self.warn("'+' is only a wildcard as a whole segment: here it is a literal character", self.line)
 
-    def listed(self, block: Block, key: str, types: tuple[type, ...]) -> Iterable[object]:
+    def list_values(self, block: Block, key: str, types: tuple[type, ...]) -> Iterable[object]:
         """Yield the values of all lists for ``key``, in order. Booleans in JSON lists are ignored."""
         for item in block.all(key):
-            for value in _list(item):
+            for value in _as_list(item):
                 if isinstance(value, bool) and self.json:
                     continue
                 if not isinstance(value, types) or isinstance(value, bool):
@@ -206,13 +208,13 @@ class _Stanza:
 
     def capabilities(self, block: Block) -> frozenset[str]:
         """Parse the ``policy`` shorthand and the ``capabilities`` lists. ``deny`` overrides all others."""
-        shorthand = block.last("policy", _text, "")
+        shorthand = block.last("policy", _parse_string, "")
         if shorthand not in _SHORTHAND:
             raise HclError(f'invalid policy "{shorthand}"', self.line)
         capabilities = set(_SHORTHAND[shorthand])
         if "deny" in capabilities:
             return frozenset({"deny"})
-        for capability in self.listed(block, "capabilities", (str, int)):
+        for capability in self.list_values(block, "capabilities", (str, int)):
             if capability == "deny":
                 return frozenset({"deny"})
             if capability not in CAPABILITIES:
@@ -240,7 +242,7 @@ class _Stanza:
         if isinstance(entry.value, Block) and not entry.labels and not self.json:
             values: list[hcl.Value] = [entry.value]
         else:
-            values = _list(entry)
+            values = _as_list(entry)
         kept = [value for value in values if not (self.json and isinstance(value, bool))]
         where = f'{key} "{entry.key}"'
         if len(kept) < len(values):
@@ -251,7 +253,7 @@ class _Stanza:
                 self.warn(f"{where}: numbers never match the values of a request: {value} allows nothing", entry.line)
             elif isinstance(value, str) and (value == "*" or "*" in value[1:-1]):
                 self.warn(f"{where}: in \"{value}\" the '*' is a literal character, not a wildcard", entry.line)
-        return [_pattern(value) for value in kept]
+        return [_to_pattern(value) for value in kept]
 
 
 _KEYS: Final = frozenset(
@@ -263,12 +265,12 @@ _KEYS: Final = frozenset(
 )  # fmt: skip
 
 
-_LISTS: Final = frozenset(
+_LIST_KEYS: Final = frozenset(
     {"capabilities", "allowed_parameters", "denied_parameters", "required_parameters", "subscribe_event_types"}
 )
 
 
-def _list(item: Item) -> list[hcl.Value]:
+def _as_list(item: Item) -> list[hcl.Value]:
     """Return an item's value as a list. ``{}`` counts as an empty list. Raises HclError otherwise."""
     if isinstance(item.value, list):
         return item.value
@@ -277,25 +279,25 @@ def _list(item: Item) -> list[hcl.Value]:
     raise HclError(f'"{item.key}" must be a list', item.line)
 
 
-def _pattern(value: hcl.Value) -> Pattern:
+def _to_pattern(value: hcl.Value) -> Pattern:
     if isinstance(value, Block):
-        return {item.key: _pattern(item.value) for item in value.items}
+        return {item.key: _to_pattern(item.value) for item in value.items}
     if isinstance(value, list):
-        return [_pattern(entry) for entry in value]
+        return [_to_pattern(entry) for entry in value]
     return value
 
 
-def _text(value: object) -> str:
+def _parse_string(value: object) -> str:
     if isinstance(value, bool) or not isinstance(value, str | int):
         raise ValueError("expected a string")
     return str(value)
 
 
-def _seconds(value: object) -> float:
+def _parse_seconds(value: object) -> float:
     return float(int(value)) if isinstance(value, float) else parse_duration(value)
 
 
-def _whole(value: object) -> int:
+def _parse_int(value: object) -> int:
     """Parse an integer, which may be a decimal, octal or hexadecimal string. Raises ValueError."""
     if isinstance(value, str) and re.fullmatch(r"[+-]?(0[xX][0-9a-fA-F]{1,15}|[0-9]{1,18})", value):
         digits = value.lstrip("+-").lower()
@@ -306,8 +308,8 @@ def _whole(value: object) -> int:
     return value
 
 
-def _filter_path(value: object) -> str:
-    text = _text(value)
+def _parse_filter_path(value: object) -> str:
+    text = _parse_string(value)
     if text:
         check_filter_path(text)
     return text

@@ -52,7 +52,7 @@ def parse_password_policy(text: str) -> PasswordPolicy:
     try:
         block = parse(text)
         lengths = [item.value for item in block.all("length")]
-        rules = tuple(_rule(*rule_block) for rule_block in block.blocks("rule", 1))
+        rules = tuple(_parse_charset_rule(*rule_block) for rule_block in block.blocks("rule", 1))
     except HclError as error:
         raise MultipleErrors(f"invalid password policy: {error}") from None
     length = lengths[-1] if lengths else 0
@@ -70,7 +70,7 @@ def parse_password_policy(text: str) -> PasswordPolicy:
     return PasswordPolicy(length, rules)
 
 
-def _rule(labels: tuple[str, ...], block: Block, line: int) -> Charset:
+def _parse_charset_rule(labels: tuple[str, ...], block: Block, line: int) -> Charset:
     if labels[0] != "charset":
         raise HclError(f"unrecognized rule type {labels[0]}", line)
     values = {item.key: item.value for item in block.items}

@@ -46,7 +46,7 @@ class PathRules(Generic[T]):
         for path, value in rules.items():
             if has_wild_segment(path):
                 self.wild[path] = value
-                self._plant(path, value)
+                self._insert(path, value)
             elif path.endswith("*"):
                 self.prefixes[path[:-1]] = value
             else:
@@ -57,7 +57,7 @@ class PathRules(Generic[T]):
         self._exact_order: list[str] = []  # sorted when they are first needed
         self._prefix_order: list[str] = []
 
-    def at(self, rule: str) -> T | None:
+    def get(self, rule: str) -> T | None:
         """Return the value for exactly this rule path, without pattern matching."""
         if rule in self.wild:
             return self.wild[rule]
@@ -69,7 +69,7 @@ class PathRules(Generic[T]):
         value = self.exact.get(path)
         return self._match(path) if value is None else value
 
-    def find_either(self, path: str) -> T | None:
+    def find_for_list(self, path: str) -> T | None:
         """Find the rule for ``path``. If it ends in a slash, rules for the path without the slash also apply.
 
         Exact rules for either form take precedence over patterns, and the one with the slash comes first. So ``a/+``
@@ -84,15 +84,15 @@ class PathRules(Generic[T]):
                 return value
         return self._match(path, bare)
 
-    def below(self, prefix: str) -> Iterator[T]:
+    def matching_prefix(self, prefix: str) -> Iterator[T]:
         """Yield the values of all rules that can match a path starting with ``prefix``."""
         prefix = prefix.lstrip("/")
         for length in self._lengths:
             if length <= len(prefix) and (value := self.prefixes.get(prefix[:length])) is not None:
                 yield value
-        yield from self.for_some(prefix)
+        yield from self.partially_matching_prefix(prefix)
 
-    def for_some(self, prefix: str) -> Iterator[T]:
+    def partially_matching_prefix(self, prefix: str) -> Iterator[T]:
         """Yield the values of the rules that can match some, but not all, paths starting with ``prefix``."""
         prefix = prefix.lstrip("/")
         for rules, ordered in ((self.exact, self._exact_order), (self.prefixes, self._prefix_order)):
@@ -104,10 +104,10 @@ class PathRules(Generic[T]):
                 if path != prefix or rules is self.exact:
                     yield rules[path]
         for path, value in self.wild.items():
-            if may_reach(path, prefix):
+            if can_match_prefix(path, prefix):
                 yield value
 
-    def _plant(self, path: str, value: T) -> None:
+    def _insert(self, path: str, value: T) -> None:
         """Insert a rule with ``+`` segments into the segment tree."""
         glob = path.endswith("*")
         *parts, last = path.removesuffix("*").split("/") if glob else path.split("/")
@@ -159,7 +159,7 @@ def has_wild_segment(path: str) -> bool:
     return path == "+" or path.startswith("+/") or "/+" in path
 
 
-def usual_slashes(path: str, *, folder: bool) -> str:
+def normalize_slashes(path: str, *, folder: bool) -> str:
     """Collapse repeated slashes, and remove a trailing one unless the path is a ``folder``."""
     if "//" not in path and (folder or path[-1:] != "/"):
         return path
@@ -180,7 +180,7 @@ def _rank(path: str) -> _Rank:
     return first, not glob, -plus, len(text), text
 
 
-def may_reach(path: str, prefix: str) -> bool:
+def can_match_prefix(path: str, prefix: str) -> bool:
     """Return whether a rule with ``+`` segments can match a path starting with ``prefix``."""
     glob = path.endswith("*")
     rule = (path[:-1] if glob else path).split("/")

@@ -17,7 +17,7 @@ from ...framework.metrics import Timing
 from ...framework.records import dataclass
 from ...framework.storage import ReadView, View
 from ...storage.store import Store, Transaction, Watch, unchanged
-from ..expiry.expiry_index import ExpiryIndex, is_over
+from ..expiry.expiry_index import ExpiryIndex, is_due
 from ..expiry.lease_index import escape, unescape
 from ..mounts.layout import AMBIGUOUS_POLICIES, ROOT
 from ..mounts.mounts import Router
@@ -29,22 +29,23 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger(__name__)
 
-RESERVED = ("response-wrapping", "control-group")
+RESERVED_POLICIES = ("response-wrapping", "control-group")
 """Policies for tokens that the server creates itself. They cannot be written or assigned."""
 
 POLICY_KIND = "policy"
 """The kind of policy entries in the expiry index."""
 
-_ACL_LIMIT, _ACLS_OF_ONE = 10_000, 16  # maximum cached ACLs: for tokens without an entity, and per entity
-_LONG = 16 << 10
+# maximum cached ACLs: for tokens without an entity, and per entity
+_MAX_CACHED_ACLS, _MAX_CACHED_ACLS_PER_ENTITY = 10_000, 16
+_MAX_INLINE_PARSE_BYTES = 16 << 10
 """Texts longer than this are parsed in a thread. This takes about half a millisecond for each KiB."""
-_MANY = 1000
+_MAX_INLINE_COMPILE_RULES = 1000
 """ACLs with more rules than this are compiled in a thread. This takes about 5 microseconds for each rule."""
 
-_IF_OMITTED = {"template_slashes": False, "template_wildcards": False, "expiration": None}
+_LEGACY_DEFAULTS = {"template_slashes": False, "template_wildcards": False, "expiration": None}
 """How fields that earlier releases omitted are read, whatever the API's defaults are. See also ``upgrade.py``."""
 
-Compiled = tuple[ACL, list[tuple[str, bytes | None]], Watch]
+CachedAcl = tuple[ACL, list[tuple[str, bytes | None]], Watch]
 """An ACL, the stored policies from which it was compiled, and a watch that detects changes to them."""
 
 
@@ -74,9 +75,9 @@ class PolicyStore:
         self._gets = gets
         self._expiry_index = expiry_index
         self._parsed = Memo(_decode)
-        self._busy = asyncio.Lock()  # held while a large policy is parsed or compiled
-        self._compiled: dict[tuple[str, ...], Compiled] = {}
-        self._fixed = {
+        self._thread_lock = asyncio.Lock()  # held while a large policy is parsed or compiled
+        self._compiled: dict[tuple[str, ...], CachedAcl] = {}
+        self._builtin = {
             name: StoredPolicy(text, parse_policy(name, text))
             for name, text in (
                 ("root", builtin.ROOT),
@@ -85,39 +86,39 @@ class PolicyStore:
             )
         }
         if prefix != ROOT.prefix:  # the root policy covers all namespaces
-            del self._fixed["root"]
+            del self._builtin["root"]
 
     async def names(self, view: ReadView, prefix: str = "") -> list[str]:
         """List the policy names that start with ``prefix``. ``root``, which exists only in the root namespace, comes
         last.
         """
         names = [unescape(name) for name in await view.list(self._prefix)]
-        return [name for name in [*names, *self._fixed.keys() & {"root"}] if name.startswith(prefix)]
+        return [name for name in [*names, *self._builtin.keys() & {"root"}] if name.startswith(prefix)]
 
     async def get(self, view: ReadView, name: str) -> StoredPolicy | None:
         """Return a built-in or stored policy, or None if it does not exist or has expired."""
-        if name in self._fixed:
-            return self._fixed[name]
+        if name in self._builtin:
+            return self._builtin[name]
         began = perf_counter()
-        stored = await self._stored(view, name)
+        stored = await self._read(view, name)
         self._gets.observe(perf_counter() - began)
-        return None if stored is None or self._is_over(stored.policy) else stored
+        return None if stored is None or self._is_policy_expired(stored.policy) else stored
 
-    async def _stored(self, view: ReadView, name: str) -> StoredPolicy | None:
+    async def _read(self, view: ReadView, name: str) -> StoredPolicy | None:
         """Read and parse a stored policy, even if it has expired."""
         raw = await view.get(self._key(name))
-        return None if raw is None else await self._decoded(name, raw)
+        return None if raw is None else await self._parse_cached(name, raw)
 
-    async def _decoded(self, name: str, raw: bytes) -> StoredPolicy:
+    async def _parse_cached(self, name: str, raw: bytes) -> StoredPolicy:
         """Parse a stored record, using the cache. Large policies are parsed in a thread."""
-        if len(raw) > _LONG:
-            async with self._busy:  # only one request parses it, and the others wait for that
-                if not self._parsed.knows(name, raw):
-                    self._parsed.remember(name, raw, await asyncio.to_thread(_decode, name, raw))
+        if len(raw) > _MAX_INLINE_PARSE_BYTES:
+            async with self._thread_lock:  # only one request parses it, and the others wait for that
+                if not self._parsed.is_cached(name, raw):
+                    self._parsed.prime(name, raw, await asyncio.to_thread(_decode, name, raw))
         return self._parsed(name, raw)
 
-    def _is_over(self, policy: Policy) -> bool:
-        return policy.expiration is not None and is_over(policy.expiration, self._clock.time())
+    def _is_policy_expired(self, policy: Policy) -> bool:
+        return policy.expiration is not None and is_due(policy.expiration, self._clock.time())
 
     def _key(self, name: str) -> str:
         """Return the storage key of a policy, with slashes in its name escaped."""
@@ -140,9 +141,9 @@ class PolicyStore:
         Raises InvalidRequest if it is invalid or reserved, or if its current version is not ``cas`` (-1: it must not
         exist).
         """
-        if name in ("root", *RESERVED):
+        if name in ("root", *RESERVED_POLICIES):
             raise InvalidRequest(f'cannot update "{name}" policy')
-        if len(text) <= _LONG:
+        if len(text) <= _MAX_INLINE_PARSE_BYTES:
             policy = parse_policy(name, text, **settings)
         else:
             policy = await asyncio.to_thread(parse_policy, name, text, **settings)
@@ -152,13 +153,13 @@ class PolicyStore:
                     f'path "{rule.path}" on line {rule.line}: mfa_methods cannot be enforced: leave it out, and '
                     "require a second factor for logins (identity/mfa/login-enforcement)"
                 )
-        if self._is_over(policy):
+        if self._is_policy_expired(policy):
             raise InvalidRequest("refusing to update policy as expiration time has already elapsed")
-        old = await self._stored(view, name)
-        current = old if old is not None and not self._is_over(old.policy) else None
+        old = await self._read(view, name)
+        current = old if old is not None and not self._is_policy_expired(old.policy) else None
         _check_version(current, cas, cas_required)
-        self._drop_end(view, name, old)
-        await self._unmark(view, name)
+        self._unschedule_expiry(view, name, old)
+        await self._clear_ambiguity_marker(view, name)
         version = current.version + 1 if current is not None else 1
         self.save(view, StoredPolicy(text, policy, version, self._clock.time(), cas_required))
         return policy
@@ -177,26 +178,26 @@ class PolicyStore:
             "expiration": policy.expiration,
         })  # fmt: skip
         view.put(self._key(policy.name), raw)
-        self._parsed.remember(policy.name, raw, stored)
+        self._parsed.prime(policy.name, raw, stored)
         if policy.expiration is not None:
             self._expiry_index.add(view, self._namespace, policy.expiration, POLICY_KIND, escape(policy.name))
 
     async def delete(self, view: View, name: str) -> None:
         if name == "default":
             raise InvalidRequest("cannot delete default policy")
-        if name in ("root", *RESERVED):
+        if name in ("root", *RESERVED_POLICIES):
             raise InvalidRequest(f'cannot delete "{name}" policy')
-        self._drop_end(view, name, await self._stored(view, name))
+        self._unschedule_expiry(view, name, await self._read(view, name))
         view.delete(self._key(name))
-        await self._unmark(view, name)
+        await self._clear_ambiguity_marker(view, name)
 
-    async def _unmark(self, view: View, name: str) -> None:
+    async def _clear_ambiguity_marker(self, view: View, name: str) -> None:
         """Remove the marker of an ambiguous policy (see ``upgrade.py``)."""
         marker = AMBIGUOUS_POLICIES + self._namespace.removeprefix("namespaces/") + escape(name)
         if await view.get(marker) is not None:
             view.delete(marker)
 
-    def _drop_end(self, view: View, name: str, stored: StoredPolicy | None) -> None:
+    def _unschedule_expiry(self, view: View, name: str, stored: StoredPolicy | None) -> None:
         """Remove a policy's entry from the expiry index, if it has one."""
         if stored is not None and stored.policy.expiration is not None:
             self._expiry_index.remove(view, self._namespace, stored.policy.expiration, POLICY_KIND, escape(name))
@@ -204,23 +205,23 @@ class PolicyStore:
     async def expire(self, txn: Transaction, id_: str) -> None:
         """Delete a policy that is due, unless its expiration has changed."""
         name = unescape(id_)
-        stored = await self._stored(txn, name)
-        if stored is not None and self._is_over(stored.policy):
+        stored = await self._read(txn, name)
+        if stored is not None and self._is_policy_expired(stored.policy):
             txn.delete(self._key(name))
 
-    def at_hand(self, token_policies: tuple[str, ...]) -> ACL | None:
+    def cached_acl(self, token_policies: tuple[str, ...]) -> ACL | None:
         """Return the cached ACL of a token without an entity, or None. This is the synchronous fast path of ``acl``."""
         cached = self._compiled.get(token_policies)
-        return cached[0] if cached is not None and self._holds(cached) else None
+        return cached[0] if cached is not None and self._is_current(cached) else None
 
     async def acl(self, store: Store, token_policies: tuple[str, ...], profile: Profile | None = None) -> ACL:
         """Return the ACL for ``token_policies``, plus the policies and KV grants of the entity's ``profile``.
 
         It is cached until one of its policies changes. An ACL that depends on a profile is discarded with that profile.
         """
-        compiled: dict[tuple[str, ...], Compiled] = self._compiled if profile is None else profile.compiled
+        compiled: dict[tuple[str, ...], CachedAcl] = self._compiled if profile is None else profile.compiled
         cached = compiled.get(token_policies)
-        if cached is not None and self._holds(cached):
+        if cached is not None and self._is_current(cached):
             return cached[0]
         names = (
             token_policies
@@ -230,40 +231,40 @@ class PolicyStore:
         began = perf_counter()
         stored = [(key, await store.get(key)) for key in map(self._key, names)]
         self._gets.observe(perf_counter() - began)
-        if cached is not None and stored == cached[1] and not self._expired(cached[0]):
+        if cached is not None and stored == cached[1] and not self._is_acl_expired(cached[0]):
             acl = cached[0]  # unchanged, although its entries were evicted from the storage cache
         else:
             decoded = [
-                self._fixed.get(name) or (raw and await self._decoded(name, raw))
+                self._builtin.get(name) or (raw and await self._parse_cached(name, raw))
                 for name, (_, raw) in zip(names, stored, strict=True)
             ]
             policies = [item.policy for item in decoded if item]
-            if sum(len(policy.rules) for policy in policies) <= _MANY:
+            if sum(len(policy.rules) for policy in policies) <= _MAX_INLINE_COMPILE_RULES:
                 acl = ACL(policies, profile, now=self._clock.time())
             else:
-                async with self._busy:
+                async with self._thread_lock:
                     cached = compiled.get(token_policies)
-                    if cached is not None and self._holds(cached):  # compiled by another request in the meantime
+                    if cached is not None and self._is_current(cached):  # compiled by another request in the meantime
                         return cached[0]
                     acl = await asyncio.to_thread(ACL, policies, profile, now=self._clock.time())
             acl = with_grants(acl, profile, self._router)
-            for blocked in acl.barred:
-                _log.warning("%s", blocked.told(f"entity {profile.id}" if profile else ""))
-            if len(compiled) >= (_ACL_LIMIT if profile is None else _ACLS_OF_ONE):
+            for blocked in acl.blocked:
+                _log.warning("%s", blocked.explain(f"entity {profile.id}" if profile else ""))
+            if len(compiled) >= (_MAX_CACHED_ACLS if profile is None else _MAX_CACHED_ACLS_PER_ENTITY):
                 compiled.clear()
         compiled[token_policies] = acl, stored, store.watch(stored)
         return acl
 
-    def _holds(self, cached: Compiled) -> bool:
+    def _is_current(self, cached: CachedAcl) -> bool:
         """Return whether a cached ACL is still valid: its policies are unchanged and none has expired."""
-        return unchanged(cached[2]) and not self._expired(cached[0])
+        return unchanged(cached[2]) and not self._is_acl_expired(cached[0])
 
-    def _expired(self, acl: ACL) -> bool:
+    def _is_acl_expired(self, acl: ACL) -> bool:
         return acl.expires_at is not None and acl.expires_at <= self._clock.time()
 
 
 def _decode(name: str, raw: bytes) -> StoredPolicy:
-    settings = _IF_OMITTED | orjson.loads(raw)
+    settings = _LEGACY_DEFAULTS | orjson.loads(raw)
     text = settings.pop("text")
     metadata = {key: settings.pop(key) for key in ("version", "modified", "cas_required") if key in settings}
     return StoredPolicy(text, parse_policy(name, text, **settings), **metadata)
@@ -280,7 +281,7 @@ def _check_version(stored: StoredPolicy | None, cas: int | None, cas_required: b
         raise InvalidRequest(f"check-and-set parameter {cas} did not match the current version {version}")
 
 
-def normalise(names: Iterable[str], *, default: bool) -> tuple[str, ...]:
+def normalize_policy_names(names: Iterable[str], *, default: bool) -> tuple[str, ...]:
     """Normalize policy names for a token: lower case, trimmed, sorted and unique.
 
     The ``default`` policy is added if ``default`` is set. If ``root`` is included, it replaces all others.

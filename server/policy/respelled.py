@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from typing import Final
 
 from ..mounts.path_names import PathName, respell
-from .grant import Grant, grant_for
-from .paths import PathRules, may_reach
+from .merged_rule import MergedRule, intern_merged_rule
+from .paths import PathRules, can_match_prefix
 
 _CACHE_SIZE: Final = 32
 
@@ -19,11 +19,11 @@ class RespelledRules:
     in the spelling of a name are merged like rules for the same path, so ``deny`` wins.
     """
 
-    def __init__(self, rules: PathRules[Grant]) -> None:
+    def __init__(self, rules: PathRules[MergedRule]) -> None:
         self._rules = rules
-        self._cache: dict[tuple[object, ...], PathRules[Grant]] = {}
+        self._cache: dict[tuple[object, ...], PathRules[MergedRule]] = {}
 
-    def find(self, op: str, path: str, names: Sequence[PathName]) -> Grant | None:
+    def find(self, op: str, path: str, names: Sequence[PathName]) -> MergedRule | None:
         """Return the rule that decides about ``op`` on ``path``, which has at least one of ``names``."""
         directory = "".join(f"{segment}/" for segment in path.split("/")[: names[0].start(path)])
         # The index does not depend on the length of a name that ends the path, which clients can vary freely.
@@ -35,17 +35,17 @@ class RespelledRules:
             rules = self._cache[key] = self._index(op, path, names, directory)
         canonical = respell(path, path, names, is_prefix=False)
         if op in ("list", "scan"):
-            return rules.find_either(canonical.removesuffix("/") + "/")
+            return rules.find_for_list(canonical.removesuffix("/") + "/")
         return rules.find(canonical)
 
-    def _index(self, op: str, path: str, names: Sequence[PathName], directory: str) -> PathRules[Grant]:
+    def _index(self, op: str, path: str, names: Sequence[PathName], directory: str) -> PathRules[MergedRule]:
         """Index the rules that can match a path in ``directory``, the part of ``path`` before its first name."""
 
-        def spelled(text: str, grant: Grant, *, is_prefix: bool) -> str:
+        def spelled(text: str, grant: MergedRule, *, is_prefix: bool) -> str:
             canonical = respell(text, path, names, is_prefix=is_prefix)
             return text if canonical == text or _changes_template_value(text, canonical, grant) else canonical
 
-        def exact(text: str, grant: Grant) -> str:
+        def exact(text: str, grant: MergedRule) -> str:
             canonical = spelled(text, grant, is_prefix=False)
             if not text.endswith("/"):
                 return canonical
@@ -56,7 +56,7 @@ class RespelledRules:
             capabilities = grant.rule.capabilities
             return canonical if "deny" in capabilities or (op in ("read", "delete") and op in capabilities) else text
 
-        literal: dict[tuple[str, bool], Grant] = {}
+        literal: dict[tuple[str, bool], MergedRule] = {}
         for text, grant in self._rules.exact.items():
             if text.startswith(directory):
                 key = exact(text, grant), False
@@ -65,9 +65,9 @@ class RespelledRules:
             if text.startswith(directory) or directory.startswith(text):
                 key = spelled(text, grant, is_prefix=True), True
                 literal[key] = _merged(literal.get(key), grant)
-        wild: dict[str, Grant] = {}
+        wild: dict[str, MergedRule] = {}
         for text, grant in self._rules.wild.items():
-            if may_reach(text, directory):
+            if can_match_prefix(text, directory):
                 rule = spelled(text[:-1], grant, is_prefix=True) + "*" if text[-1] == "*" else exact(text, grant)
                 if _wildcards(rule) != _wildcards(text):  # normalization must not turn a name into a pattern
                     rule = text
@@ -75,11 +75,11 @@ class RespelledRules:
         return PathRules(wild, literal)
 
 
-def _merged(first: Grant | None, second: Grant) -> Grant:
-    return second if first is None else grant_for(first.path, first.rules + second.rules)
+def _merged(first: MergedRule | None, second: MergedRule) -> MergedRule:
+    return second if first is None else intern_merged_rule(first.path, first.rules + second.rules)
 
 
-def _changes_template_value(text: str, canonical: str, grant: Grant) -> bool:
+def _changes_template_value(text: str, canonical: str, grant: MergedRule) -> bool:
     """Return whether a rule with an identity template would grant access to a name other than the template's value.
 
     Users may choose these values. "admin " must not become "admin", and an empty value must not turn

@@ -28,7 +28,7 @@ def check_template(path: str) -> None:
 def render(text: str, identity: Profile | None, *, slashes: bool = False, wildcards: bool = False) -> str | None:
     """Replace the templates in ``text``. Returns None if one has no value for this identity. Raises PermissionDenied if
     a value contains ``/`` without ``slashes``, or ``+`` or ``*`` without ``wildcards``."""
-    parts = _filled(text, identity)
+    parts = _render_parts(text, identity)
     if parts is None:
         return None
     for char in ("" if slashes else "/") + ("" if wildcards else "+*"):
@@ -46,7 +46,7 @@ def render_rule(
     without ``slashes``, and without ``wildcards`` a ``+`` or ``*`` that would act as a wildcard. The ``+`` in
     ``ann+test@example.com`` would not.
     """
-    parts = _filled(rule, identity)
+    parts = _render_parts(rule, identity)
     if parts is None:
         return None
     path = "".join(parts)
@@ -56,29 +56,29 @@ def render_rule(
         intended = "x".join(parts[::2])
         if path.endswith("*") > intended.endswith("*"):
             return path, "*"
-        if _wild_segments(path) > _wild_segments(intended):
+        if _count_plus_segments(path) > _count_plus_segments(intended):
             return path, "+"
     return path, ""
 
 
-def _wild_segments(path: str) -> int:
+def _count_plus_segments(path: str) -> int:
     return path.removesuffix("*").split("/").count("+")
 
 
-def _filled(text: str, identity: Profile | None) -> list[str] | None:
+def _render_parts(text: str, identity: Profile | None) -> list[str] | None:
     """Split ``text`` into alternating literal parts and template values. Return None if a template has no value."""
     first, *rest = text.split("{{")
     parts = [first]
     for part in rest:
         name, _, plain = part.partition("}}")
-        value = None if identity is None else _value(name.strip(), identity)
+        value = None if identity is None else _resolve_template(name.strip(), identity)
         if value is None:
             return None
         parts += value, plain
     return parts
 
 
-def _value(name: str, identity: Profile) -> str | None:
+def _resolve_template(name: str, identity: Profile) -> str | None:
     """Resolve a template name such as ``identity.entity.name``, or return None if it has no value."""
     match name.split("."):
         case ["identity", "entity", "aliases", accessor, *field]:

@@ -28,12 +28,12 @@ def banner(config: ServerConfig, listeners: Sequence[Listener], cluster_addr: st
     if cluster_addr:
         rows["Cluster Address"] = cluster_addr
     for number, listener in enumerate(listeners, 1):
-        rows[f"Listener {number}"] = _row(listener)
+        rows[f"Listener {number}"] = _describe_listener(listener)
     lines = [f"{name:>24}: {rows[name]}" for name in sorted(rows)]
     return "\n".join(["==> Caveau server configuration:", "", *lines, ""])
 
 
-def _row(listener: Listener) -> str:
+def _describe_listener(listener: Listener) -> str:
     config = listener.config
     settings = {"addr": listener.address}
     if config.type == "tcp":

@@ -18,8 +18,8 @@ import orjson
 from ...framework.errors import CaveauError
 from ...framework.files import write_private
 from ...framework.records import dataclass
-from ..apply.api import Refused
-from ..apply.own_api import OwnApi
+from ..apply.api import ApiError
+from ..apply.internal_api import InternalApi
 from ..config import ConfigError, ListenerConfig, ServerConfig, StorageConfig
 from ..core import Core
 from ..mounts.mounts import MountEntry
@@ -31,7 +31,7 @@ _log = logging.getLogger("caveau.server.process")
 
 CA_FILE, CERT_FILE, KEY_FILE = "vault-ca.pem", "vault-cert.pem", "vault-key.pem"
 _KEYS_FILE, _STORE_FILE = "dev-keys.json", "caveau.db"
-_BEGUN_FILE = "dev-init-begun"
+_INIT_MARKER_FILE = "dev-init-begun"
 """This file exists while a new store is initialized. If it remains and there are no keys, the store can never be
 unsealed."""
 
@@ -104,14 +104,14 @@ async def open_dev(core: Core, options: DevOptions) -> DevKeys | None:
     if not options.initialize:
         return None
     if directory := options.persist:
-        core.seal.root_key.on_unseal_key = lambda key: asyncio.to_thread(_keep_unseal_key, directory, key)
-    keys = await _open(core, options)
+        core.seal.root_key.on_unseal_key = lambda key: asyncio.to_thread(_save_unseal_key, directory, key)
+    keys = await _initialize_or_unseal(core, options)
     if keys is not None and options.plugins:
         await register_plugins(core, keys.root_token)
     return keys
 
 
-async def _open(core: Core, options: DevOptions) -> DevKeys | None:
+async def _initialize_or_unseal(core: Core, options: DevOptions) -> DevKeys | None:
     """Initialize and seed a new dev server, or unseal a persisted one with its saved keys. Returns None if none
     works.
     """
@@ -123,11 +123,11 @@ async def _open(core: Core, options: DevOptions) -> DevKeys | None:
                 raise ConfigError(
                     f"{directory}: has data but no {_KEYS_FILE}; use another directory, or -dev-skip-init to unseal it"
                 )
-            await asyncio.to_thread(_write_private, directory / _BEGUN_FILE, {})
+            await asyncio.to_thread(_write_private, directory / _INIT_MARKER_FILE, {})
         keys = await _initialize(core, options)
-        await _store(core, keys.root_token, options)
+        await _seed(core, keys.root_token, options)
         if directory:
-            await asyncio.to_thread(_keep, keys, directory)
+            await asyncio.to_thread(_save_keys, keys, directory)
         return keys
     if options.root_token_id not in ("", saved_keys.root_token):
         raise ConfigError(f"{directory}: was created with another root token; omit -dev-root-token-id")
@@ -135,8 +135,8 @@ async def _open(core: Core, options: DevOptions) -> DevKeys | None:
         _log.warning("-dev-seed is ignored: %s already has data", directory)
     for key in (saved_keys.unseal_key, *saved_keys.older_unseal_keys):
         with contextlib.suppress(WrongShares):
-            await core.seal.open_with(decode_share(key))
-            await asyncio.to_thread(_keep_unseal_key, directory, decode_share(key))
+            await core.seal.unseal_with_shares(decode_share(key))
+            await asyncio.to_thread(_save_unseal_key, directory, decode_share(key))
             return replace(saved_keys, unseal_key=key)
     _log.warning("%s has no key for this data: unseal it with 'caveau operator unseal'", directory / _KEYS_FILE)
     return None
@@ -157,11 +157,11 @@ async def _initialize(core: Core, options: DevOptions) -> DevKeys:
     return keys
 
 
-async def _store(core: Core, token: str, options: DevOptions) -> None:
+async def _seed(core: Core, token: str, options: DevOptions) -> None:
     """Write the ``-dev-seed`` secrets, or apply its declarative configuration. Raises ConfigError on failure."""
-    api = OwnApi(core.handle, token)
+    api = InternalApi(core.handle, token)
     if isinstance(options.seed, Path):
-        from ..apply.applying import apply
+        from ..apply.applier import apply
 
         try:
             await apply(api, options.seed, anywhere=True)
@@ -175,29 +175,29 @@ async def _store(core: Core, token: str, options: DevOptions) -> None:
             api_path, body = f"{mount}/{name}", dict(data)
         try:
             await api.write(api_path, body)
-        except Refused as error:
+        except ApiError as error:
             hint = "" if mount == "secret" else " (a new server has only the mount secret/)"
             raise ConfigError(f"-dev-seed: {path} cannot be stored: {error}{hint}") from None
 
 
-def _keep(keys: DevKeys, directory: Path) -> None:
+def _save_keys(keys: DevKeys, directory: Path) -> None:
     """Save the keys, and remove the marker of an unfinished initialization."""
     _write_private(directory / _KEYS_FILE, asdict(keys))
-    (directory / _BEGUN_FILE).unlink(missing_ok=True)
+    (directory / _INIT_MARKER_FILE).unlink(missing_ok=True)
 
 
-def _keep_unseal_key(directory: Path, key: bytes) -> None:
+def _save_unseal_key(directory: Path, key: bytes) -> None:
     """Save ``key`` as the current unseal key for the next start, keeping the earlier ones."""
     text, saved_keys = b64encode(key).decode(), read_keys(directory)
     if saved_keys is not None and text != saved_keys.unseal_key:
         older = [old_key for old_key in (saved_keys.unseal_key, *saved_keys.older_unseal_keys) if old_key != text]
-        _keep(replace(saved_keys, unseal_key=text, older_unseal_keys=tuple(older)), directory)
+        _save_keys(replace(saved_keys, unseal_key=text, older_unseal_keys=tuple(older)), directory)
 
 
 def clear_unfinished(directory: Path) -> None:
     """Remove the leftovers of a first start that did not save its keys. Call this before storage is opened."""
-    unfinished = [f"{_BEGUN_FILE}.*.new", f"{_KEYS_FILE}.*.new"]
-    marker = directory / _BEGUN_FILE
+    unfinished = [f"{_INIT_MARKER_FILE}.*.new", f"{_KEYS_FILE}.*.new"]
+    marker = directory / _INIT_MARKER_FILE
     if marker.exists() and not (directory / _KEYS_FILE).exists():
         unfinished.append(f"{_STORE_FILE}*")
     for pattern in unfinished:
@@ -264,17 +264,17 @@ def dev_banner(url: str, options: DevOptions, keys: DevKeys | None, *, in_memory
 
 async def register_plugins(core: Core, token: str) -> None:
     """Register every binary in the plugin directory. Failures are only logged."""
-    api = OwnApi(core.handle, token)
-    for name, sha256 in await asyncio.to_thread(lambda: list(_programs(Path(core.config.plugin_directory)))):
+    api = InternalApi(core.handle, token)
+    for name, sha256 in await asyncio.to_thread(lambda: list(_plugin_binaries(Path(core.config.plugin_directory)))):
         try:
             await api.write(f"sys/plugins/catalog/{name}", {"command": name, "sha256": sha256})
-        except Refused as error:
+        except ApiError as error:
             _log.warning("%s is not registered as a plugin: %s", name, error)
         else:
             _log.info("%s is registered as a plugin", name)
 
 
-def _programs(directory: Path) -> Iterator[tuple[str, str]]:
+def _plugin_binaries(directory: Path) -> Iterator[tuple[str, str]]:
     """Yield the name and SHA-256 digest of each executable file in a directory, except for hidden files."""
     for file in sorted(directory.iterdir()):
         if file.is_file() and os.access(file, os.X_OK) and not file.name.startswith("."):

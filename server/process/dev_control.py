@@ -1,6 +1,6 @@
 """``server -dev -dev-control``: control endpoints for test suites, under ``/v1/sys/dev/``. They need the root token.
 
-- ``POST mark`` (or ``PUT``, which most clients use): save the current data as a checkpoint.
+- ``POST mark`` (or ``PUT_SQL``, which most clients use): save the current data as a checkpoint.
 - ``POST reset``: restore the checkpoint and unseal, so that no test affects the next. Other requests wait.
 - ``POST fail`` with ``status`` or ``delay`` (seconds), and a ``path`` in which ``*`` matches any text: fail or
   delay matching requests, or only the first ``times`` of them. Without either, they are handled normally. In a
@@ -31,20 +31,20 @@ from ...framework.records import dataclass
 from ...framework.tasks import wait_at_most
 from ...storage.inmem import InmemStore
 from ..core import Core
-from ..http.answer import Answer
 from ..http.connection import Handler
 from ..http.http_request import HttpRequest
+from ..http.response import HttpResponse
 from .dev import DevKeys
-from .surroundings import say
+from .os_integration import print_line
 
 _PREFIX = "/v1/sys/dev/"
-_LONGEST_DELAY = 60.0
-_FURTHEST = 100 * 365 * 86400.0
-_KEPT_REQUESTS = 10_000
+_MAX_DELAY_SECONDS = 60.0
+_MAX_CLOCK_OFFSET_SECONDS = 100 * 365 * 86400.0
+_MAX_RECORDED_REQUESTS = 10_000
 _FINISH_SECONDS = 0.25  # a reset waits this long for in-flight requests; an event subscription never finishes
 
 
-class _Parent(asyncio.Protocol):
+class _ParentPipe(asyncio.Protocol):
     """A protocol for standard input that sets an event when the parent process exits and closes the pipe."""
 
     def __init__(self, ended: asyncio.Event) -> None:
@@ -52,16 +52,16 @@ class _Parent(asyncio.Protocol):
 
     def connection_lost(self, error: Exception | None) -> None:
         if not self._ended.is_set():
-            say("==> Standard input was closed, which ends a server with -dev-control")
+            print_line("==> Standard input was closed, which ends a server with -dev-control")
             self._ended.set()
 
 
-async def end_with_parent(ended: asyncio.Event) -> asyncio.ReadTransport | None:
+async def watch_parent_exit(ended: asyncio.Event) -> asyncio.ReadTransport | None:
     """Set ``ended`` when standard input, a pipe from the parent process, is closed. The caller closes the transport."""
     kind = os.fstat(0).st_mode
     if not (stat.S_ISFIFO(kind) or stat.S_ISSOCK(kind)):  # a file is not closed when the parent process ends
         return None
-    transport, _ = await asyncio.get_running_loop().connect_read_pipe(lambda: _Parent(ended), sys.stdin)
+    transport, _ = await asyncio.get_running_loop().connect_read_pipe(lambda: _ParentPipe(ended), sys.stdin)
     return transport
 
 
@@ -86,10 +86,10 @@ class DevControl:
         assert isinstance(core.clock, MovableClock)
         self._core, self._store, self._clock = core, store, core.clock
         self._keys: DevKeys | None = None
-        self._marked: dict[str, bytes] = {}
-        self._marked_ahead = 0.0
+        self._checkpoint: dict[str, bytes] = {}
+        self._checkpoint_ahead = 0.0
         self._faults: list[_Fault] = []
-        self._requests: deque[str] = deque(maxlen=_KEPT_REQUESTS)
+        self._requests: deque[str] = deque(maxlen=_MAX_RECORDED_REQUESTS)
         self._resetting = asyncio.Lock()
         self._in_progress = 0  # requests
         self._idle = asyncio.Event()
@@ -97,29 +97,31 @@ class DevControl:
     def ready(self, keys: DevKeys) -> None:
         """Enable the endpoints with the server's keys, and save the initial checkpoint."""
         self._keys = keys
-        self._mark()
+        self._save_checkpoint()
 
-    def _mark(self) -> None:
+    def _save_checkpoint(self) -> None:
         """Save the current data and clock offset as the checkpoint that a reset restores."""
-        self._marked, self._marked_ahead = self._store.copy(), self._clock.ahead
+        self._checkpoint, self._checkpoint_ahead = self._store.copy(), self._clock.ahead
 
     def wrap(self, inner: Handler) -> Handler:
         """Wrap a handler so that it serves the control endpoints, and records and injects faults into other
         requests.
         """
 
-        async def handle(request: HttpRequest) -> Answer:
+        async def handle(request: HttpRequest) -> HttpResponse:
             path = request.raw_path.partition("?")[0]
             if path.startswith(_PREFIX):
-                return await self._answer(request, path.removeprefix(_PREFIX))
+                return await self._handle_control_request(request, path.removeprefix(_PREFIX))
             self._requests.append(f"{request.method} {request.raw_path.removeprefix('/v1/')}")
             api_path = unquote(path.removeprefix("/v1/")) if self._faults else ""
-            if faults := [fault for fault in self._faults if fault.left and matches(api_path, [fault.path])]:
+            if faults := [fault for fault in self._faults if fault.remaining and matches(api_path, [fault.path])]:
                 for fault in faults:
-                    fault.left -= 1
+                    fault.remaining -= 1
                 await asyncio.sleep(sum(fault.delay for fault in faults))
                 if statuses := [fault.status for fault in faults if fault.status]:
-                    return Answer(statuses[-1], orjson.dumps({"errors": ["this failure was asked for by a test"]}))
+                    return HttpResponse(
+                        statuses[-1], orjson.dumps({"errors": ["this failure was asked for by a test"]})
+                    )
             async with self._resetting:  # wait for a reset instead of finding the server sealed
                 self._in_progress += 1
             try:
@@ -131,44 +133,44 @@ class DevControl:
 
         return handle
 
-    async def _answer(self, request: HttpRequest, action: str) -> Answer:
+    async def _handle_control_request(self, request: HttpRequest, action: str) -> HttpResponse:
         """Handle a request to the control endpoint ``action``, which requires the root token."""
         token = request.headers.get("X-Vault-Token", "")
         if self._keys is None or not hmac.compare_digest(token.encode(), self._keys.root_token.encode()):
-            return Answer(403, orjson.dumps({"errors": ["permission denied"]}))
-        body = request.whole  # if it arrived together with the head, ``content`` is empty
+            return HttpResponse(403, orjson.dumps({"errors": ["permission denied"]}))
+        body = request.inline_body  # if it arrived together with the head, ``content`` is empty
         if body is None:
             body = await request.content.read()
         try:
             match request.method, action:
                 case "POST" | "PUT", "mark":
-                    self._mark()
+                    self._save_checkpoint()
                 case "POST" | "PUT", "reset":
                     async with self._resetting:
                         await self._reset()
                 case "POST" | "PUT", "fail":
-                    self._fail(orjson.loads(body or b"{}"))
+                    self._set_faults(orjson.loads(body or b"{}"))
                 case "POST" | "PUT", "advance":
-                    await self._advance(orjson.loads(body or b"{}"))
+                    await self._advance_clock(orjson.loads(body or b"{}"))
                 case "GET", "requests":
-                    return Answer(200, orjson.dumps({"requests": list(self._requests)}))
+                    return HttpResponse(200, orjson.dumps({"requests": list(self._requests)}))
                 case _:
-                    return Answer(404, orjson.dumps({"errors": []}))
+                    return HttpResponse(404, orjson.dumps({"errors": []}))
         except (InvalidRequest, orjson.JSONDecodeError) as error:
-            return Answer(400, orjson.dumps({"errors": [str(error)]}))
-        return Answer(204)
+            return HttpResponse(400, orjson.dumps({"errors": [str(error)]}))
+        return HttpResponse(204)
 
-    def _fail(self, body: Any) -> None:
+    def _set_faults(self, body: Any) -> None:
         """Replace the injected faults with those in the body of a ``fail`` request."""
         faults: list[_Fault] = []
         for index, spec in enumerate(body if isinstance(body, list) else [body]):
-            faults += self._faults[index : index + 1] if spec is None else [_Fault.of(spec)]
+            faults += self._faults[index : index + 1] if spec is None else [_Fault.parse(spec)]
         self._faults = faults
 
-    async def _advance(self, body: Any) -> None:
+    async def _advance_clock(self, body: Any) -> None:
         """Advance the clock by the ``seconds`` in ``body``, and expire everything that is then due."""
         seconds = body.get("seconds") if isinstance(body, dict) else None
-        if not isinstance(seconds, int | float) or not 0 <= seconds <= _FURTHEST - self._clock.ahead:
+        if not isinstance(seconds, int | float) or not 0 <= seconds <= _MAX_CLOCK_OFFSET_SECONDS - self._clock.ahead:
             raise InvalidRequest("seconds is a number, not below 0, and in total at most 100 years")
         self._clock.ahead += seconds
         while self._core.namespaces is not None and await self._core.namespaces.reaper.reap():
@@ -187,13 +189,13 @@ class DevControl:
                 for operation in (core.rekey, core.rekey_recovery, core.generate_root):
                     operation.cancel()
                 await core.suspend()
-                self._store.replace(self._marked)
-                self._clock.ahead = self._marked_ahead
+                self._store.replace(self._checkpoint)
+                self._clock.ahead = self._checkpoint_ahead
                 await core.seal.barrier.reload()
                 await core.resume()
                 return
-        self._store.replace(self._marked)
-        self._clock.ahead = self._marked_ahead
+        self._store.replace(self._checkpoint)
+        self._clock.ahead = self._checkpoint_ahead
         assert self._keys is not None
         await core.seal.unseal(self._keys.unseal_key)
 
@@ -205,10 +207,10 @@ class _Fault:
     path: str
     status: int
     delay: float  # seconds
-    left: int  # number of requests still to affect; negative for no limit
+    remaining: int  # number of requests still to affect; negative for no limit
 
     @classmethod
-    def of(cls, spec: Any) -> _Fault:
+    def parse(cls, spec: Any) -> _Fault:
         """Parse a fault from a JSON object. Raises InvalidRequest if it is invalid."""
         try:
             path, status, delay = str(spec.get("path", "*")), int(spec.get("status", 0)), float(spec.get("delay", 0))
@@ -219,6 +221,6 @@ class _Fault:
             raise InvalidRequest(f"there is no {min(unknown)}, only path, status, delay and times")
         if status and not 400 <= status <= 599:
             raise InvalidRequest("status is between 400 and 599")
-        if not 0 <= delay <= _LONGEST_DELAY:
-            raise InvalidRequest(f"delay is at most {_LONGEST_DELAY:g} seconds")
+        if not 0 <= delay <= _MAX_DELAY_SECONDS:
+            raise InvalidRequest(f"delay is at most {_MAX_DELAY_SECONDS:g} seconds")
         return cls(path.removeprefix("/").removeprefix("v1/"), status, delay, times)

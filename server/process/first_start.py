@@ -19,15 +19,15 @@ import orjson
 
 from ...framework import Response, View
 from ...framework.errors import CaveauError, InvalidRequest, StoreError
-from ..config.first_requests import APPLY, OPERATIONS, FirstRequest, references
+from ..config.init_requests import APPLY, OPERATIONS, InitRequest, find_references
 from ..core import Core
 from ..requests.envelope import envelope
-from ..requests.request import Incoming, new_request_id
+from ..requests.request import LogicalRequest, new_request_id
 from ..seal.init import initialize
 
 _log = logging.getLogger("caveau.server.first_start")
-_KEY = "core/first-start"
-_PATIENCE = 10.0  # for a single node to become active
+_PROGRESS_KEY = "core/first-start"
+_ELECTION_TIMEOUT_SECONDS = 10.0  # for a single node to become active
 
 
 async def first_start(core: Core) -> None:
@@ -36,39 +36,39 @@ async def first_start(core: Core) -> None:
     Raises CaveauError if initialization fails. A failed request is only logged.
     """
     requests, to_repeat, storage = core.config.first_requests, core.config.asked_again, core.config.storage
-    if core.seal.by_shares or (storage is not None and storage.options.get("retry_join")):
+    if core.seal.uses_shamir or (storage is not None and storage.options.get("retry_join")):
         return  # in a cluster, only the node without retry_join initializes
     if requests and not await core.seal.initialized():
         try:
-            await initialize(core.seal, entries={_KEY: b"{}"}, with_token=False)
+            await initialize(core.seal, entries={_PROGRESS_KEY: b"{}"}, with_token=False)
         except StoreError as error:
             raise StoreError(f"the server cannot be initialized: {error}") from error
         _log.info("initialized automatically, as configured")
-    if core.seal.sealed or (not to_repeat and await core.physical.get(_KEY) is None):
+    if core.seal.sealed or (not to_repeat and await core.physical.get(_PROGRESS_KEY) is None):
         return
     if not requests:
         _log.warning(
             "the automatic initialization was not completed, and the configuration no longer has its requests:"
             " put them back if nobody can log in. Completed requests are not repeated"
         )
-    elif not await _is_active(core):
+    elif not await _wait_until_active(core):
         _log.error("the automatic initialization is not complete: restart this node when it can be the active one")
     else:
-        raw = await core.unsealed().store.get(_KEY)
+        raw = await core.unsealed().store.get(_PROGRESS_KEY)
         progress = {"done": [request.path for request in requests]} if raw is None else orjson.loads(raw)
         progress["done"] = [path for path in progress.get("done", ()) if path not in to_repeat]
         try:
-            await _Requests(core, requests, progress).send()
+            await _InitRequestRunner(core, requests, progress).run()
         except CaveauError as error:
             _log.error("%s. Correct the configuration, and start the server again to continue there", error)
         if to_repeat:  # a user who forgot a password has probably been locked out
-            await core.lockout.end_all()
+            await core.lockout.unlock_all()
 
 
-async def _is_active(core: Core) -> bool:
+async def _wait_until_active(core: Core) -> bool:
     """Wait for the election, and return whether this node became active before the timeout."""
     with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(_PATIENCE):
+        async with asyncio.timeout(_ELECTION_TIMEOUT_SECONDS):
             while core.namespaces is None or not core.namespaces.active:
                 if core.seal.sealed:
                     return False
@@ -77,37 +77,37 @@ async def _is_active(core: Core) -> bool:
     return False
 
 
-class _Requests:
+class _InitRequestRunner:
     """Runs the requests of the ``initialize`` blocks.
 
     ``progress`` is the stored state: ``root_token`` is the token for the requests, ``done`` lists the completed
     requests, and ``answers`` holds the responses that other requests refer to.
     """
 
-    def __init__(self, core: Core, requests: tuple[FirstRequest, ...], progress: dict[str, Any]) -> None:
+    def __init__(self, core: Core, requests: tuple[InitRequest, ...], progress: dict[str, Any]) -> None:
         self._core, self._requests = core, requests
-        self._noted = {"root_token": "", "done": [], "answers": {}, **progress}
-        self._asked: dict[str, dict[str, Any]] = {}
-        self._referred = {
+        self._progress = {"root_token": "", "done": [], "answers": {}, **progress}
+        self._resolved_requests: dict[str, dict[str, Any]] = {}
+        self._referenced_names = {
             f"{reference.get('initialize_name')}/{reference.get(reference['eval_source'] + '_name')}"
             for request in requests
-            for reference in references(request.fields)
+            for reference in find_references(request.fields)
         }
 
-    async def send(self) -> None:
+    async def run(self) -> None:
         """Run the remaining requests with a temporary root token, then revoke it. Raises CaveauError naming a failed
         request.
         """
         store = self._core.unsealed().store
-        if not self._noted["root_token"]:
-            await store.run(self._begin)
+        if not self._progress["root_token"]:
+            await store.run(self._create_root_token)
         for request in self._requests:
             name = request.path
             try:
-                if name not in self._noted["done"]:
-                    await self._ask(name, request.fields)
-                elif name in self._referred:
-                    self._asked[name] = await self._value(request.fields)
+                if name not in self._progress["done"]:
+                    await self._run_request(name, request.fields)
+                elif name in self._referenced_names:
+                    self._resolved_requests[name] = await self._resolve_references(request.fields)
             except CaveauError as error:
                 # Revoke the token now: if the operator removes the requests from the configuration, no later start
                 # will.
@@ -117,59 +117,59 @@ class _Requests:
         await store.run(self._complete)
         _log.info("the requests of the initialize blocks are complete")
 
-    async def _begin(self, txn: View) -> None:
+    async def _create_root_token(self, txn: View) -> None:
         """Create the temporary root token, and store it with the progress."""
         token = await self._core.unsealed().add_root_token(txn)
-        self._noted = {**self._noted, "root_token": token}
-        txn.put(_KEY, orjson.dumps(self._noted))
+        self._progress = {**self._progress, "root_token": token}
+        txn.put(_PROGRESS_KEY, orjson.dumps(self._progress))
 
     async def _interrupt(self, txn: View) -> None:
         """Revoke the temporary root token after a failure, keeping the progress for the next start."""
-        await self._revoke(txn)
-        txn.put(_KEY, orjson.dumps({**self._noted, "root_token": ""}))
+        await self._revoke_root_token(txn)
+        txn.put(_PROGRESS_KEY, orjson.dumps({**self._progress, "root_token": ""}))
 
     async def _complete(self, txn: View) -> None:
         """Revoke the temporary root token, and delete the progress record."""
-        await self._revoke(txn)
-        txn.delete(_KEY)
+        await self._revoke_root_token(txn)
+        txn.delete(_PROGRESS_KEY)
 
-    async def _revoke(self, txn: View) -> None:
+    async def _revoke_root_token(self, txn: View) -> None:
         tokens = self._core.unsealed().tokens
-        await tokens.trees.revoke(txn, tokens.hash(self._noted["root_token"]))
+        await tokens.trees.revoke(txn, tokens.hash(self._progress["root_token"]))
 
-    async def _ask(self, name: str, fields: Mapping[str, Any]) -> None:
+    async def _run_request(self, name: str, fields: Mapping[str, Any]) -> None:
         """Run one configured request, unless its ``when`` is false, and store the progress."""
-        resolved = self._asked[name] = await self._value(fields)
-        progress = self._noted_with(name)
+        resolved = self._resolved_requests[name] = await self._resolve_references(fields)
+        progress = self._serialize_progress(name)
         if APPLY in resolved:
-            from ..apply.applying import apply
-            from ..apply.own_api import OwnApi
+            from ..apply.applier import apply
+            from ..apply.internal_api import InternalApi
 
-            await apply(OwnApi(self._core.handle, self._noted["root_token"]), Path(resolved[APPLY]))
+            await apply(InternalApi(self._core.handle, self._progress["root_token"]), Path(resolved[APPLY]))
         elif resolved.get("when", True) not in (False, "false"):
             incoming = replace(
-                self._incoming(resolved),
-                also_store=lambda txn, response: txn.put(_KEY, self._noted_with(name, response)),
+                self._build_request(resolved),
+                also_store=lambda txn, response: txn.put(_PROGRESS_KEY, self._serialize_progress(name, response)),
             )
             try:
-                progress = self._noted_with(name, await self._core.handle(incoming))
+                progress = self._serialize_progress(name, await self._core.handle(incoming))
             except CaveauError as error:
                 if resolved.get("allow_failure") not in (True, "true"):
                     raise
                 _log.warning("%s failed, which is allowed: %s", name, error)
-        await self._core.unsealed().store.change({_KEY: progress})
-        self._noted = orjson.loads(progress)
+        await self._core.unsealed().store.change({_PROGRESS_KEY: progress})
+        self._progress = orjson.loads(progress)
 
-    def _noted_with(self, name: str, response: Response | None = None) -> bytes:
+    def _serialize_progress(self, name: str, response: Response | None = None) -> bytes:
         """Serialize the progress with the request ``name`` completed, including its response if another request refers
         to it.
         """
-        answers = self._noted["answers"]
-        if response is not None and name in self._referred:
+        answers = self._progress["answers"]
+        if response is not None and name in self._referenced_names:
             answers = {**answers, name: envelope(response, "")}
-        return orjson.dumps({**self._noted, "done": [*self._noted["done"], name], "answers": answers})
+        return orjson.dumps({**self._progress, "done": [*self._progress["done"], name], "answers": answers})
 
-    def _incoming(self, resolved: Mapping[str, Any]) -> Incoming:
+    def _build_request(self, resolved: Mapping[str, Any]) -> LogicalRequest:
         """Build a logical request from the resolved fields of a ``request`` block. Raises InvalidRequest if they are
         invalid.
         """
@@ -182,28 +182,28 @@ class _Requests:
         headers = {
             key: str(value[0] if isinstance(value, list) and value else value) for key, value in raw_headers.items()
         }
-        return Incoming(
+        return LogicalRequest(
             new_request_id(),
             operation,
             str(resolved["path"]).strip("/") + "/" * (operation in ("list", "scan")),
-            token=str(resolved.get("token", self._noted["root_token"])),
+            token=str(resolved.get("token", self._progress["root_token"])),
             data=data,
             headers=headers,
             remote_address="127.0.0.1",
             namespace=next((value for key, value in headers.items() if key.lower() == "x-vault-namespace"), ""),
         )
 
-    async def _value(self, value: Any) -> Any:
+    async def _resolve_references(self, value: Any) -> Any:
         """Return ``value`` with every ``eval_source`` reference replaced by the value that it refers to."""
         if isinstance(value, list):
-            return [await self._value(item) for item in value]
+            return [await self._resolve_references(item) for item in value]
         if not isinstance(value, dict):
             return value
         if "eval_source" not in value:
-            return {key: await self._value(item) for key, item in value.items()}
-        return _typed(await self._found(value), str(value.get("eval_type", "any")))
+            return {key: await self._resolve_references(item) for key, item in value.items()}
+        return _convert_type(await self._lookup_reference(value), str(value.get("eval_type", "any")))
 
-    async def _found(self, value: Mapping[str, Any]) -> Any:
+    async def _lookup_reference(self, value: Mapping[str, Any]) -> Any:
         """Return the value of one reference: an environment variable, a file, or a field of an earlier request or
         response.
         """
@@ -212,17 +212,17 @@ class _Requests:
                 name = str(value.get("env_var", ""))
                 if name not in os.environ and value.get("require_present") in (True, "true"):
                     raise InvalidRequest(f"{name} is not in the environment")
-                return _looked_at(f"the variable {name}", os.environ.get(name, ""))
+                return _warn_trailing_newline(f"the variable {name}", os.environ.get(name, ""))
             case "file":
                 path = str(value.get("path", ""))
                 try:
                     raw = await asyncio.to_thread(Path(path).read_bytes)
-                    return _looked_at(path, raw.decode())
+                    return _warn_trailing_newline(path, raw.decode())
                 except (OSError, UnicodeDecodeError) as error:
                     reason = getattr(error, "strerror", "it is not text")
                     raise InvalidRequest(f"{path} cannot be read: {reason}") from None
             case source:
-                earlier = self._asked if source == "request" else self._noted["answers"]
+                earlier = self._resolved_requests if source == "request" else self._progress["answers"]
                 name = f"{value.get('initialize_name')}/{value.get(f'{source}_name')}"
                 if name not in earlier:
                     raise InvalidRequest(f"there is no {source} of {name} in this start")
@@ -235,7 +235,7 @@ class _Requests:
                 return selected
 
 
-def _looked_at(source: str, text: str) -> str:
+def _warn_trailing_newline(source: str, text: str) -> str:
     """Return ``text``, after logging a warning if it ends in a newline, which nobody could type as part of a
     password.
     """
@@ -244,7 +244,7 @@ def _looked_at(source: str, text: str) -> str:
     return text
 
 
-def _typed(value: Any, kind: str) -> Any:
+def _convert_type(value: Any, kind: str) -> Any:
     """Convert a resolved value to the ``eval_type`` named by ``kind``. Raises InvalidRequest if that is impossible."""
     try:
         match kind:

@@ -18,23 +18,23 @@ from typing import Any
 import orjson
 
 from ...framework.errors import InvalidRequest, StoreError
-from ...framework.files import decoded
+from ...framework.files import decode_file_text
 from ...framework.hcl import HclError, parse
 from ...framework.records import dataclass
 from ...framework.storage import Physical, ReadsAhead
-from ..config import ConfigError, StorageConfig, variable
+from ..config import ConfigError, StorageConfig, env_variable
 from ..config.values import OPTIONS
-from ..mounts.kinds import kind_of
+from ..mounts.entry_kinds import kind_of
 from .parts import make_store
 
-NOTE = "core/migration"
+MARKER_KEY = "core/migration"
 """The key of the marker for an unfinished migration. It holds JSON with ``id``, plus ``after`` in the destination, and
 ``adoption`` while the data of a Vault or OpenBao server is being imported."""
-_PAGE = 1000  # names per listing
-_GROUP = 200  # entries per read
-_GROUP_BYTES = 4 << 20
+_PAGE_SIZE = 1000  # names per listing
+_BATCH_SIZE = 200  # entries per read
+_MAX_BATCH_BYTES = 4 << 20
 _BLOCKS = ("storage_source", "storage_destination")
-_NAMED = 5  # listed in the error message
+_MAX_REPORTED_KEYS = 5  # listed in the error message
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +51,7 @@ class Plan:
 def load(path: str, environ: Mapping[str, str]) -> Plan:
     """Read the configuration of a migration from a file. Raises ConfigError if it is unreadable or invalid."""
     try:
-        root = parse(decoded(Path(path).read_bytes()))
+        root = parse(decode_file_text(Path(path).read_bytes()))
         blocks = {name: list(root.blocks(name, 1)) for name in _BLOCKS}
         address = [item.value for item in root.all("cluster_addr")]
     except OSError as error:
@@ -66,14 +66,14 @@ def load(path: str, environ: Mapping[str, str]) -> Plan:
         if type_ == "inmem":
             raise ConfigError(f'{path}:{line}: "inmem" does not store data permanently')
         if type_ == "postgresql" and "connection_url" not in options:
-            options["connection_url"] = variable("PG_CONNECTION_URL", environ)
+            options["connection_url"] = env_variable("PG_CONNECTION_URL", environ)
         stores[name] = StorageConfig(type=type_, options=options, origin=f"{path}:{line}")
     return Plan(stores[_BLOCKS[0]], stores[_BLOCKS[1]], str(address[-1]) if address else "")
 
 
 async def check(physical: Physical) -> None:
     """Raise StoreError if the store is part of an unfinished migration."""
-    marker = await _note(physical)
+    marker = await _read_marker(physical)
     if marker is not None and marker.get("adoption"):
         raise StoreError(
             "the data of the old server was not taken over completely: run `caveau operator adopt` again, which starts "
@@ -87,7 +87,11 @@ async def check(physical: Physical) -> None:
 
 
 async def run(
-    plan: Plan, *, start: str | None = None, parallel: int = 10, told: Callable[[int, str], None] = lambda *_: None
+    plan: Plan,
+    *,
+    start: str | None = None,
+    parallel: int = 10,
+    on_progress: Callable[[int, str], None] = lambda *_: None,
 ) -> Counter[str]:
     """Copy all entries, resuming an interrupted migration, and verify that the destination has every key.
 
@@ -96,8 +100,8 @@ async def run(
     StoreError on failure.
     """
     async with AsyncExitStack() as stack:
-        source, destination = await _open(plan, stack)
-        source_marker, destination_marker = await _note(source), await _note(destination)
+        source, destination = await _open_stores(plan, stack)
+        source_marker, destination_marker = await _read_marker(source), await _read_marker(destination)
         if destination_marker is None:
             if source_marker is not None:
                 raise StoreError("the source is part of another migration: finish that, or abandon it with -reset")
@@ -108,45 +112,45 @@ async def run(
             destination_marker = {"id": secrets.token_hex(16), "after": ""} | (
                 {"adoption": True} if plan.adoption else {}
             )
-            await destination.commit({NOTE: orjson.dumps(destination_marker)})
+            await destination.commit({MARKER_KEY: orjson.dumps(destination_marker)})
         # also after an interruption between writing the two markers
         if source_marker is None and not destination_marker["after"]:
-            await source.commit({NOTE: orjson.dumps({"id": destination_marker["id"]})})
+            await source.commit({MARKER_KEY: orjson.dumps({"id": destination_marker["id"]})})
         elif source_marker is None or source_marker["id"] != destination_marker["id"]:
             raise StoreError("the destination is part of another migration: finish that, or abandon it with -reset")
         copied = 0
-        async for keys in _groups(source, start or "", destination_marker["after"]):
-            entries = await _read(source, keys, parallel)
+        async for keys in _key_batches(source, start or "", destination_marker["after"]):
+            entries = await _read_entries(source, keys, parallel)
             batch: dict[str, bytes | None] = {}
             size, last = 0, next(reversed(entries))
             for key, value in entries.items():
                 batch[key] = value
                 size += len(value)
-                if size >= _GROUP_BYTES or key == last:
+                if size >= _MAX_BATCH_BYTES or key == last:
                     copied += len(batch)
-                    await destination.commit({**batch, NOTE: orjson.dumps(destination_marker | {"after": key})})
-                    told(copied, key)
+                    await destination.commit({**batch, MARKER_KEY: orjson.dumps(destination_marker | {"after": key})})
+                    on_progress(copied, key)
                     batch, size = {}, 0
-        counts = await _compare(source, destination, start or "")
-        await destination.commit({NOTE: None})
-        await source.commit({NOTE: None})
+        counts = await _verify_copy(source, destination, start or "")
+        await destination.commit({MARKER_KEY: None})
+        await source.commit({MARKER_KEY: None})
         return counts
 
 
-async def _compare(source: Physical, destination: Physical, start: str) -> Counter[str]:
+async def _verify_copy(source: Physical, destination: Physical, start: str) -> Counter[str]:
     """Return the number of copied entries of each kind. Raises StoreError if the destination lacks any key of the
     source.
     """
     counts, missing, examples = Counter[str](), Counter[str](), list[str]()
-    destination_keys = _walk(destination, "", start)
+    destination_keys = _walk_keys(destination, "", start)
     present = await anext(destination_keys, None)
-    async for key in _walk(source, "", start):
+    async for key in _walk_keys(source, "", start):
         while present is not None and present < key:
             present = await anext(destination_keys, None)
-        if key < start or key == NOTE:
+        if key < start or key == MARKER_KEY:
             continue
         (counts if present == key else missing)[kind_of(key)] += 1
-        if present != key and len(examples) < _NAMED:
+        if present != key and len(examples) < _MAX_REPORTED_KEYS:
             examples.append(key)
     if missing:
         kinds = ", ".join(f"{number:,} of {number + counts[kind]:,} {kind}" for kind, number in missing.items())
@@ -163,9 +167,9 @@ async def reset(plan: Plan) -> int:
     A destination without a marker is not changed. Returns the number of removed entries. Raises StoreError on failure.
     """
     async with AsyncExitStack() as stack:
-        source, destination = await _open(plan, stack)
-        removed = 0 if await _note(destination) is None else await _clear(destination)
-        await source.commit({NOTE: None})
+        source, destination = await _open_stores(plan, stack)
+        removed = 0 if await _read_marker(destination) is None else await _clear(destination)
+        await source.commit({MARKER_KEY: None})
         return removed
 
 
@@ -173,7 +177,7 @@ async def prepare(destination: StorageConfig, cluster_addr: str) -> None:
     """Remove the leftovers of an interrupted ``operator adopt``. Raises StoreError if the store is still not empty."""
     async with AsyncExitStack() as stack:
         store = await _open_destination(destination, cluster_addr, stack)
-        if (await _note(store) or {}).get("adoption"):
+        if (await _read_marker(store) or {}).get("adoption"):
             await _clear(store)
         if await store.list("", limit=1):
             raise StoreError("the store of the new server is not empty: name another one in its configuration")
@@ -182,14 +186,14 @@ async def prepare(destination: StorageConfig, cluster_addr: str) -> None:
 async def _clear(store: Physical) -> int:
     """Delete all entries, and the marker last. Returns the number of entries."""
     removed = 0
-    async for keys in _groups(store, "", ""):
+    async for keys in _key_batches(store, "", ""):
         await store.commit(dict.fromkeys(keys))
         removed += len(keys)
-    await store.commit({NOTE: None})
+    await store.commit({MARKER_KEY: None})
     return removed
 
 
-async def _open(plan: Plan, stack: AsyncExitStack) -> tuple[Physical, Physical]:
+async def _open_stores(plan: Plan, stack: AsyncExitStack) -> tuple[Physical, Physical]:
     """Open the source and the destination, which stay locked until ``stack`` is closed."""
     source = await _open_store(plan.source, stack)
     return source, await _open_destination(plan.destination, plan.cluster_addr, stack)
@@ -213,32 +217,32 @@ async def _open_store(config: StorageConfig, stack: AsyncExitStack) -> Physical:
     return store
 
 
-async def _note(store: Physical) -> dict[str, Any] | None:
+async def _read_marker(store: Physical) -> dict[str, Any] | None:
     """Return the store's migration marker, or None if it has none."""
-    raw = await store.get(NOTE)
+    raw = await store.get(MARKER_KEY)
     return None if raw is None else orjson.loads(raw)
 
 
-async def _groups(store: Physical, start: str, after: str) -> AsyncIterator[list[str]]:
+async def _key_batches(store: Physical, start: str, after: str) -> AsyncIterator[list[str]]:
     """Yield the store's keys in sorted batches, from ``start`` (inclusive) and ``after`` (exclusive), without the
     marker.
     """
     batch: list[str] = []
-    async for key in _walk(store, "", max(start, after)):
-        if key >= start and key > after and key != NOTE:
+    async for key in _walk_keys(store, "", max(start, after)):
+        if key >= start and key > after and key != MARKER_KEY:
             batch.append(key)
-            if len(batch) == _GROUP:
+            if len(batch) == _BATCH_SIZE:
                 yield batch
                 batch = []
     if batch:
         yield batch
 
 
-async def _walk(store: Physical, prefix: str, lower_bound: str) -> AsyncIterator[str]:
+async def _walk_keys(store: Physical, prefix: str, lower_bound: str) -> AsyncIterator[str]:
     """Yield the keys under ``prefix`` in order, skipping most of those before ``lower_bound``."""
     name = ""
     while True:
-        names = await store.list(prefix, name, _PAGE)
+        names = await store.list(prefix, name, _PAGE_SIZE)
         for name in names:
             path = prefix + name
             if path < lower_bound and not lower_bound.startswith(path):
@@ -246,15 +250,15 @@ async def _walk(store: Physical, prefix: str, lower_bound: str) -> AsyncIterator
             if name.endswith("/"):
                 if await store.get(path) is not None:  # the name of an entry can end in a slash, too
                     yield path
-                async for key in _walk(store, path, lower_bound):
+                async for key in _walk_keys(store, path, lower_bound):
                     yield key
             else:
                 yield path
-        if len(names) < _PAGE:
+        if len(names) < _PAGE_SIZE:
             return
 
 
-async def _read(store: Physical, keys: Sequence[str], parallel: int) -> dict[str, bytes]:
+async def _read_entries(store: Physical, keys: Sequence[str], parallel: int) -> dict[str, bytes]:
     """Read ``keys`` with up to ``parallel`` concurrent readers, keeping their order. Raises StoreError if one is
     missing.
     """

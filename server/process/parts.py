@@ -15,8 +15,8 @@ from ...storage.seals.group import SealGroup, ServerSeal
 from ..config import AuditConfig, ConfigError, SealConfig, ServerConfig, StorageConfig
 from ..mounts import plugins
 
-_SAME = {"file": "sqlite"}  # Vault's ``file`` store also needs only a directory
-_VAULTS = {"file": "core", "raft": "vault.db"}
+_STORAGE_ALIASES = {"file": "sqlite"}  # Vault's ``file`` store also needs only a directory
+_VAULT_DATA_FILES = {"file": "core", "raft": "vault.db"}
 """A file name that identifies a Vault or OpenBao data directory, by storage type."""
 
 
@@ -28,18 +28,18 @@ def make_store(store: StorageConfig | None, *, waits: bool = True) -> Physical:
     """
     assert store is not None
     options = {name: value for name, value in store.options.items() if waits or name != "ha_enabled"}
-    with _named(store.origin):
+    with _as_config_error(store.origin):
         directory = Path(options.get("path", ""))
         if (
-            store.type in _VAULTS
-            and (directory / _VAULTS[store.type]).exists()
+            store.type in _VAULT_DATA_FILES
+            and (directory / _VAULT_DATA_FILES[store.type]).exists()
             and not any(directory.glob("*.sqlite3"))
         ):
             raise InvalidRequest(
                 f"{directory} has data of Vault or OpenBao: name another path, and take over this data with "
                 f"`caveau operator adopt -config=FILE {directory}`, as docs/moving.md shows"
             )
-        physical: Physical = _found("storage", store.type).from_config(options)
+        physical: Physical = _load_factory("storage", store.type).from_config(options)
         return physical
 
 
@@ -50,7 +50,7 @@ def make_seal(config: ServerConfig) -> ServerSeal:
     return _make_seals(config.active_seals) or ShamirSeal()
 
 
-def make_leaving_seal(config: ServerConfig) -> SealGroup | None:
+def make_disabled_seals(config: ServerConfig) -> SealGroup | None:
     """Create the disabled seals that the server is migrating away from, if there are any. Raises ConfigError on
     failure.
     """
@@ -58,17 +58,17 @@ def make_leaving_seal(config: ServerConfig) -> SealGroup | None:
 
 
 def _make_seals(configs: Iterable[SealConfig]) -> SealGroup | None:
-    seals = make_each_seal(configs)
+    seals = make_auto_seals(configs)
     return SealGroup(seals) if seals else None
 
 
-def make_each_seal(configs: Iterable[SealConfig]) -> dict[str, Seal]:
+def make_auto_seals(configs: Iterable[SealConfig]) -> dict[str, Seal]:
     """Create the auto-unseal seals among ``configs``, by name. Raises ConfigError on failure."""
     seals = {}
     for seal_config in configs:
-        if seal_config.opens:
-            with _named(seal_config.origin):
-                seals[seal_config.name or seal_config.type] = _found("seal", seal_config.type).from_config(
+        if seal_config.is_auto_unseal:
+            with _as_config_error(seal_config.origin):
+                seals[seal_config.name or seal_config.type] = _load_factory("seal", seal_config.type).from_config(
                     seal_config.options
                 )
     return seals
@@ -80,19 +80,19 @@ def check_audits(config: ServerConfig) -> None:
         _check_audit(audit, config)
 
 
-def problems(config: ServerConfig) -> Iterator[str]:
+def find_config_errors(config: ServerConfig) -> Iterator[str]:
     """Yield the errors in the storage, seal, audit and TLS configuration.
 
     Missing files and environment variables are not reported, because they may exist on the server's machine.
     """
-    from ..http.tls import without_files
+    from ..http.tls import base_context
 
     checks: list[Callable[[], object]] = [
         partial(_check_store, config.storage),
         partial(make_seal, config),
-        partial(make_leaving_seal, config),
+        partial(make_disabled_seals, config),
         *(partial(_check_audit, audit, config) for audit in config.audits),
-        *(partial(without_files, listener) for listener in config.listeners if not listener.tls_disable),
+        *(partial(base_context, listener) for listener in config.listeners if not listener.tls_disable),
     ]
     for check in checks:
         try:
@@ -106,8 +106,8 @@ def problems(config: ServerConfig) -> Iterator[str]:
 def _check_store(store: StorageConfig | None) -> None:
     """Check the configuration like ``make_store``, but create nothing on disk."""
     assert store is not None
-    with _named(store.origin):
-        factory = _found("storage", store.type)
+    with _as_config_error(store.origin):
+        factory = _load_factory("storage", store.type)
         getattr(factory, "check_config", factory.from_config)(store.options)
 
 
@@ -115,17 +115,17 @@ def _check_audit(audit: AuditConfig, config: ServerConfig) -> None:
     from ..audit.entry import Formatter
     from ..audit.options import Options
 
-    with _named(audit.origin):
+    with _as_config_error(audit.origin):
         options = Options(audit.options)
         Formatter(options, b"", prefixes=config.allow_audit_log_prefixing, legacy_patterns=True)
-        _found("audit", audit.type)(options)
+        _load_factory("audit", audit.type)(options)
 
 
-def _found(kind: str, type_: str) -> Any:
+def _load_factory(kind: str, type_: str) -> Any:
     """Load the plugin of the given kind (storage, seal or audit) and type. Raises InvalidRequest if it is not
     installed.
     """
-    type_ = _SAME.get(type_, type_) if kind == "storage" else type_
+    type_ = _STORAGE_ALIASES.get(type_, type_) if kind == "storage" else type_
     if plugins.find(kind, type_) is None:
         installed = ", ".join(sorted(plugins.installed(kind)))
         raise InvalidRequest(f'{kind} "{type_}" is not installed; there are: {installed}')
@@ -133,7 +133,7 @@ def _found(kind: str, type_: str) -> Any:
 
 
 @contextmanager
-def _named(origin: str) -> Iterator[None]:
+def _as_config_error(origin: str) -> Iterator[None]:
     """Convert a CaveauError in the block to a ConfigError that starts with ``origin``, its location in the
     configuration.
     """

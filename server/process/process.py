@@ -22,29 +22,29 @@ from ...framework import tasks
 from ...framework.errors import CaveauError
 from ...framework.metrics import INTERVAL
 from ...framework.storage import ExclusiveStore, Physical
+from ..cluster.ha_lock import HaLock
 from ..cluster.role import Role
-from ..cluster.turns import Turns
 from ..config import ConfigError, ServerConfig
-from ..config.effect import unauthenticated_access_warning
+from ..config.ineffective import unauthenticated_access_warning
 from ..runtime import memory
 from ..runtime.event_loop import loop_factory
 from ..telemetry.tracing import Tracing, tracing
-from . import parts, renewal
+from . import certificate_watcher, parts
 from .banner import banner
 from .dev import DevKeys, DevOptions, clear_unfinished, dev_banner, open_dev, remove_cluster_json, write_cluster_json
+from .os_integration import notify_systemd, pid_file, print_line, set_limits, set_process_title, start_logging
 from .reload import reload
-from .signals import ENDING, Signals
-from .surroundings import notify, pid_file, say, set_limits, start_logging, take_name
+from .signals import SHUTDOWN_SIGNALS, Signals
 
 if TYPE_CHECKING:
     from ...framework.clock import Clock
     from ...storage.seals.group import SealGroup, ServerSeal
-    from ..certificates.keeper import Keeper
+    from ..certificates.renewer import CertificateRenewer
     from ..cluster.cluster import Cluster
     from ..core import Core
     from ..http.connection import Handler
     from ..http.listeners import Listener
-    from ..workers.team import Workers
+    from ..workers.pool import WorkerPool
     from .dev_control import DevControl
     from .registration import Registration
 
@@ -53,14 +53,14 @@ _log = logging.getLogger("caveau.server.process")
 DRAIN_SECONDS = 10.0
 """How long in-flight requests get to finish at shutdown."""
 _UNSEAL_RETRY_SECONDS = 2.0, 60.0  # initial and maximum backoff
-_ALONE_SECONDS = 3.0  # how long to wait for the HA lock before serving as a standby
-_SETTLED_SECONDS = 1.0  # delays ``memory.tune_gc``, so that the first requests do not wait for it
-_AS_OTHERS = (  # Testcontainers and similar tools wait for these lines, and time out without them
+_STANDBY_DELAY_SECONDS = 3.0  # how long to wait for the HA lock before serving as a standby
+_GC_TUNING_DELAY_SECONDS = 1.0  # delays ``memory.tune_gc``, so that the first requests do not wait for it
+_COMPATIBILITY_BANNER = (  # Testcontainers and similar tools wait for these lines, and time out without them
     "For programs that wait for the message of another server:\n"
     "==> Vault server started! Log data will stream in below:\n"
     "==> OpenBao server started! Log data will stream in below:"
 )
-_SWITCH_SECONDS = 0.0005
+_THREAD_SWITCH_INTERVAL_SECONDS = 0.0005
 """Python's default is 5 ms. The event loop waited that long for a thread that had just finished a disk access. While
 leases expired, 99.5 % of echoes took less than 0.6 ms with an interval of 0.2 ms, and less than 6.5 ms with 5 ms."""
 
@@ -71,12 +71,12 @@ def run(config: ServerConfig, signals: Signals, *, dev: DevOptions | None = None
     Returns the exit code: 0, or 1 after printing the error to standard error.
     """
     gc.disable()  # during startup, because nearly all objects created there are permanent
-    take_name()
+    set_process_title()
     set_limits()
-    sys.setswitchinterval(_SWITCH_SECONDS)
+    sys.setswitchinterval(_THREAD_SWITCH_INTERVAL_SECONDS)
     try:
         start_logging(config)
-        process = _Process(config, dev, _workers(config, dev))
+        process = _Process(config, dev, _create_worker_pool(config, dev))
         try:
             process.prepare()
             with pid_file(config), asyncio.Runner(loop_factory=loop_factory()) as runner:
@@ -90,15 +90,15 @@ def run(config: ServerConfig, signals: Signals, *, dev: DevOptions | None = None
     return 0
 
 
-def _workers(config: ServerConfig, dev: DevOptions | None) -> Workers | None:
+def _create_worker_pool(config: ServerConfig, dev: DevOptions | None) -> WorkerPool | None:
     """Create the worker pool, or return None if worker processes are disabled or unsupported in this configuration."""
     controlled = dev is not None and dev.control  # tests only control this process
     possible = not config.telemetry.otlp_endpoint and sys.platform != "darwin"  # see without_effect
     if not config.worker_processes or not possible or controlled:
         return None
-    from ..workers.team import Workers
+    from ..workers.pool import WorkerPool
 
-    return Workers(config)
+    return WorkerPool(config)
 
 
 class _Process:
@@ -106,7 +106,7 @@ class _Process:
     shutdown.
     """
 
-    def __init__(self, config: ServerConfig, dev: DevOptions | None, workers: Workers | None) -> None:
+    def __init__(self, config: ServerConfig, dev: DevOptions | None, workers: WorkerPool | None) -> None:
         from ..http.listeners import Listener
         from ..sys import usage  # after garbage collection is disabled
 
@@ -116,30 +116,30 @@ class _Process:
         self.listeners = [Listener(listener_config) for listener_config in config.listeners]
         self.physical: Physical
         self.seal: ServerSeal
-        self.leaving: SealGroup | None = None
+        self.disabled_seals: SealGroup | None = None
         self.raft: Cluster | None = None
         self.tracing: Tracing | None = None
-        self.usage_period = usage.period(config.telemetry.usage_gauge_period)  # seconds
+        self.usage_period = usage.parse_period(config.telemetry.usage_gauge_period)  # seconds
         self.tasks = tasks.Group()
         self.deposed: Exception | None = None
-        self.answering = False
+        self.serving = False
         self.control: DevControl | None = None
         self.parent: asyncio.ReadTransport | None = None  # standard input
         self.registration: Registration | None = None
-        self.ended = asyncio.Event()
-        self.to_reload = asyncio.Event()
-        self.keepers: dict[Listener, Keeper] = {}
-        self.turn = asyncio.Lock()  # shared by the certificate renewers
+        self.shutdown_requested = asyncio.Event()
+        self.reload_requested = asyncio.Event()
+        self.renewers: dict[Listener, CertificateRenewer] = {}
+        self.renewal_lock = asyncio.Lock()  # shared by the certificate renewers
 
     def prepare(self) -> None:
         """Create the components and bind the addresses, so that errors surface before anything starts."""
         self.physical = parts.make_store(self.config.storage)
-        self.seal, self.leaving = parts.make_seal(self.config), parts.make_leaving_seal(self.config)
+        self.seal, self.disabled_seals = parts.make_seal(self.config), parts.make_disabled_seals(self.config)
         parts.check_audits(self.config)
         self.tracing = tracing(self.config)
         for listener in self.listeners:
             if listener.config.tls_acme_domains:
-                _provide_certificate(listener)
+                _ensure_certificate(listener)
             listener.bind()
         if self.dev and self.dev.persist:  # holding the address proves that no other server is starting there
             clear_unfinished(self.dev.persist)
@@ -154,7 +154,9 @@ class _Process:
 
             assert isinstance(self.physical, ClusterStore)
             self.raft = Cluster(self.physical, self.config, SystemClock())
-            self.raft.engine.has_concurrent_requests = lambda: any(listener.crowded for listener in self.listeners)
+            self.raft.engine.has_concurrent_requests = lambda: any(
+                listener.has_multiple_clients for listener in self.listeners
+            )
             self.raft.bind()
 
     @property
@@ -167,12 +169,12 @@ class _Process:
 
     async def serve(self, signals: Signals) -> None:
         """Open storage and serve requests until a signal arrives or the storage lock is lost, then shut down."""
-        self.heed_signals(signals)
-        if self.ended.is_set():
+        self.install_signal_handlers(signals)
+        if self.shutdown_requested.is_set():
             return
         core = None
         if isinstance(self.physical, ExclusiveStore) and self.physical.waits:
-            core = self.new_core(partial(Turns, store=self.physical))
+            core = self.new_core(partial(HaLock, store=self.physical))
         if not await self.open(core):
             if core is not None:
                 await self.stop(core)
@@ -180,13 +182,13 @@ class _Process:
             return
         try:
             core = core or self.new_core()
-            await self.take_store(core)
-            self.begin_tasks(core)
+            await self.attach_storage(core)
+            self.start_background_tasks(core)
             try:
-                if not self.answering:
-                    self.introduce()
+                if not self.serving:
+                    self.print_banner()
                 await self.start(core)
-                await self.ended.wait()
+                await self.shutdown_requested.wait()
             finally:
                 await self.stop(core)
         finally:
@@ -197,34 +199,34 @@ class _Process:
         if self.deposed is not None:
             raise self.deposed
 
-    async def take_store(self, core: Core) -> None:
+    async def attach_storage(self, core: Core) -> None:
         """Attach the core to the opened storage. Raises StoreError if the storage has an unfinished migration."""
         from . import migration
 
         if self.raft is not None:
-            from ..cluster.request_forwarder import LIMITS
+            from ..cluster.request_forwarder import FORWARDED_LISTENER
             from ..edge.edge import Edge
 
-            self.raft.answer = Edge(core, LIMITS, between_nodes=True).handle
+            self.raft.handle_forwarded = Edge(core, FORWARDED_LISTENER, between_nodes=True).handle
         await migration.check(self.physical)  # after creating the core, which is needed to close a cluster
-        if isinstance(core.role, Turns):
-            await core.role.begin()
+        if isinstance(core.role, HaLock):
+            await core.role.become_active()
 
-    def begin_tasks(self, core: Core) -> None:
+    def start_background_tasks(self, core: Core) -> None:
         """Start the background tasks: metrics, usage gauges, the storage lock watcher and declarative configuration."""
         from ..sys import usage
 
-        self.tasks.begin(_turn(core))
+        self.tasks.spawn(_roll_metrics_periodically(core))
         if self.usage_period:
-            self.tasks.begin(usage.watch(core.metrics, lambda: core.namespaces, self.usage_period))
+            self.tasks.spawn(usage.watch(core.metrics, lambda: core.namespaces, self.usage_period))
         if isinstance(self.physical, ExclusiveStore):
-            self.tasks.begin(self.watch_lead(self.physical, core))
+            self.tasks.spawn(self.watch_storage_lock(self.physical, core))
         for applied_config in self.config.applied:
             from ..apply.watcher import Watcher
 
             watcher = Watcher(core, applied_config, core.clock, core.metrics)
-            core.watched_folders.append(watcher.status)
-            self.tasks.begin(watcher.run())
+            core.watched_directories.append(watcher.status)
+            self.tasks.spawn(watcher.run())
 
     def new_core(self, role: Callable[[Core], Role] = Role) -> Core:
         """Create the core. Call this before the listeners serve, so that worker processes can take their
@@ -241,7 +243,7 @@ class _Process:
             self.config,
             self.physical,
             self.seal,
-            leaving=self.leaving,
+            leaving=self.disabled_seals,
             clock=clock,
             raft=self.raft,
             role=role,
@@ -250,36 +252,36 @@ class _Process:
             on_role=(lambda namespaces: None) if self.workers is None else self.workers.change_role,
         )
         if self.workers is not None:
-            self.workers.join(core)
+            self.workers.attach(core)
         return core
 
     async def close_seals(self) -> None:
         await self.seal.close()
-        if self.leaving is not None:
-            await self.leaving.close()
+        if self.disabled_seals is not None:
+            await self.disabled_seals.close()
 
-    def introduce(self) -> None:
+    def print_banner(self) -> None:
         cluster_addr = f"https://{self.raft.address}" if self.raft else self.config.cluster_addr
-        say(banner(self.config, self.listeners, cluster_addr))
+        print_line(banner(self.config, self.listeners, cluster_addr))
 
     async def stop(self, core: Core) -> None:
         """Shut down gracefully: transfer leadership if registered in Kubernetes, drain requests, and stop the core."""
-        if self.ended.is_set():
-            say("==> Caveau shutdown triggered")
-            notify("STOPPING=1")
+        if self.shutdown_requested.is_set():
+            print_line("==> Caveau shutdown triggered")
+            notify_systemd("STOPPING=1")
         if self.registration is not None:
-            await self.registration.hand_over()
+            await self.registration.transfer_leadership()
         if self.parent is not None:
             self.parent.close()  # with warnings as errors, uvloop would otherwise wait for it forever
         if self.dev and self.dev.cluster_json:
             await asyncio.to_thread(remove_cluster_json, self.dev.cluster_json, self.url)
-        core.end_streams()
-        await tasks.end(*self.tasks)
+        core.close_streams()
+        await tasks.cancel_and_wait(*self.tasks)
         shutdowns = [listener.stop(DRAIN_SECONDS) for listener in self.listeners]
         if self.workers is not None:
             shutdowns.append(self.workers.close(DRAIN_SECONDS))
         if self.registration is not None:
-            shutdowns.append(self.registration.leave())
+            shutdowns.append(self.registration.retire())
         await asyncio.gather(*shutdowns)
         await core.stop()
         if self.tracing is not None:
@@ -290,14 +292,17 @@ class _Process:
 
         If ``core`` is given, it serves requests as a standby while another server holds the lock.
         """
-        opening, shutdown = asyncio.create_task(self.physical.open()), asyncio.create_task(self.ended.wait())
+        opening, shutdown = (
+            asyncio.create_task(self.physical.open()),
+            asyncio.create_task(self.shutdown_requested.wait()),
+        )
         pending = {opening, shutdown}
         if core is not None:
-            await asyncio.wait(pending, timeout=_ALONE_SECONDS, return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait(pending, timeout=_STANDBY_DELAY_SECONDS, return_when=asyncio.FIRST_COMPLETED)
             if not (opening.done() or shutdown.done()):
-                self.introduce()
+                self.print_banner()
                 await self.serve_requests(core)
-                notify("READY=1")
+                notify_systemd("READY=1")
         await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
         shutdown.cancel()
         opening.cancel()  # no effect if it is done
@@ -309,67 +314,69 @@ class _Process:
 
     async def serve_requests(self, core: Core) -> None:
         """Start the listeners, and the tasks for certificate renewal, reloads and service registration."""
-        self.answering = True
+        self.serving = True
         if self.dev and self.dev.control:
-            await self.control_by_tests(core)
+            await self.enable_dev_control(core)
         for listener in self.listeners:
-            await listener.serve(self.handler(core, listener))
-        self.keep_certificates(core)
-        self.tasks.begin(self.reload_when_told(core))
-        self.tasks.begin(renewal.watch(self.listeners, self.renew_workers))
+            await listener.serve(self.create_handler(core, listener))
+        self.start_certificate_renewal(core)
+        self.tasks.spawn(self.reload_on_signal(core))
+        self.tasks.spawn(certificate_watcher.watch(self.listeners, self.restart_workers))
         if self.config.registration is not None:
             from .registration import Registration
 
             self.registration = Registration(core, self.config.registration)
-            self.tasks.begin(self.registration.keep())
+            self.tasks.spawn(self.registration.run())
 
-    def keep_certificates(self, core: Core) -> None:
+    def start_certificate_renewal(self, core: Core) -> None:
         """Start a renewer for each listener with an ACME certificate, and wake the existing ones. Call again after a
         reload.
         """
-        for renewer in self.keepers.values():
-            renewer.reloaded()
+        for renewer in self.renewers.values():
+            renewer.notify_reload()
         for listener in self.listeners:
-            if listener.config.tls_acme_domains and listener not in self.keepers:
-                from ..certificates.keeper import Keeper
+            if listener.config.tls_acme_domains and listener not in self.renewers:
+                from ..certificates.renewer import CertificateRenewer
 
-                renewer = self.keepers[listener] = Keeper(core, listener, self.renew_workers, self.turn)
-                self.tasks.begin(renewer.run())
+                renewer = self.renewers[listener] = CertificateRenewer(
+                    core, listener, self.restart_workers, self.renewal_lock
+                )
+                self.tasks.spawn(renewer.run())
 
-    def handler(self, core: Core, listener: Listener) -> Handler:
+    def create_handler(self, core: Core, listener: Listener) -> Handler:
         """Build the request handler for a listener, wrapped by ``DevControl`` if that is enabled."""
-        from ..edge.access_log import handler
+        from ..edge.access_log import build_handler
         from ..edge.edge import Edge
 
         edge = Edge(core, listener.config)
-        listener_handler = handler(edge, listener.config, core.config, core.role.node)
+        listener_handler = build_handler(edge, listener.config, core.config, core.role.node)
         return listener_handler if self.control is None else self.control.wrap(listener_handler)
 
-    def renew_workers(self) -> None:
+    def restart_workers(self) -> None:
         """Replace the worker processes, if there are any, after a change of settings or certificates."""
         if self.workers is not None:
-            self.workers.renew()
+            self.workers.restart_workers()
 
-    async def control_by_tests(self, core: Core) -> None:
+    async def enable_dev_control(self, core: Core) -> None:
         """Enable the ``-dev-control`` endpoints (see ``DevControl``), and exit when the parent process does."""
         from ...storage.inmem import InmemStore
-        from .dev_control import DevControl, end_with_parent
+        from .dev_control import DevControl, watch_parent_exit
 
         assert isinstance(self.physical, InmemStore), "-dev-control is refused for other stores"
         self.control = DevControl(core, self.physical)
-        self.parent = await end_with_parent(self.ended)
+        self.parent = await watch_parent_exit(self.shutdown_requested)
 
     async def start(self, core: Core) -> None:
         """Auto-unseal and self-initialize the server if it is configured to, start serving, and report readiness."""
         keys: DevKeys | None = None
-        if not self.answering and (self.dev or not core.seal.by_shares):
+        if not self.serving and (self.dev or not core.seal.uses_shamir):
             # needed immediately, and importing it in a thread is slower
             from .. import unsealed  # noqa: F401
         try:
             await core.start()
         except CaveauError as error:
             _log.error("the server could not be unsealed; it will be tried again: %s", error)
-            self.tasks.begin(self.retry_unseal(core))
+            self.tasks.spawn(self.retry_unseal(core))
         await self.initialize(core)
         if self.dev:
             keys = await open_dev(core, self.dev)
@@ -379,30 +386,30 @@ class _Process:
             _log.warning('storage "inmem" loses everything when the server ends; it is for development')
         if not self.dev and (warning := unauthenticated_access_warning(self.config)):
             _log.warning("%s", warning)
-        if not self.answering:
+        if not self.serving:
             await self.serve_requests(core)
         if self.control is not None and keys is not None:
             self.control.ready(keys)
-        asyncio.get_running_loop().call_later(_SETTLED_SECONDS, lambda: memory.settle(core.namespaces))
-        notify("READY=1")
+        asyncio.get_running_loop().call_later(_GC_TUNING_DELAY_SECONDS, lambda: memory.tune_gc(core.namespaces))
+        notify_systemd("READY=1")
         if not sys.stdout.isatty() and "JOURNAL_STREAM" not in os.environ:  # set by systemd
-            say(_AS_OTHERS)
-        say("==> Caveau server started! Log data will stream in below:\n")
+            print_line(_COMPATIBILITY_BANNER)
+        print_line("==> Caveau server started! Log data will stream in below:\n")
         if self.dev:
-            await asyncio.to_thread(self.finish_dev, self.dev, keys)
+            await asyncio.to_thread(self.announce_dev_server, self.dev, keys)
         elif not await core.seal.initialized():
-            _log.info("this server is not initialized%s", _where(self.config))
+            _log.info("this server is not initialized%s", _storage_path_hint(self.config))
 
-    def finish_dev(self, dev: DevOptions, keys: DevKeys | None) -> None:
+    def announce_dev_server(self, dev: DevOptions, keys: DevKeys | None) -> None:
         """Write the ``-dev-cluster-json`` file if it was requested, and print the dev mode banner."""
         if dev.cluster_json:
             write_cluster_json(dev.cluster_json, self.url, dev.ca_file, keys)
         store = self.config.storage
-        say(dev_banner(self.url, dev, keys, in_memory=store is None or store.type == "inmem"))
+        print_line(dev_banner(self.url, dev, keys, in_memory=store is None or store.type == "inmem"))
 
     async def initialize(self, core: Core) -> None:
         """Run the remaining self-initialization steps. Raises CaveauError if the server cannot be initialized."""
-        if not core.seal.by_shares:
+        if not core.seal.uses_shamir:
             from .first_start import first_start
 
             await first_start(core)
@@ -415,59 +422,59 @@ class _Process:
             await self.initialize(core)
 
         await asyncio.sleep(_UNSEAL_RETRY_SECONDS[0])
-        await tasks.until_done(unseal, "the server could not be unsealed", *_UNSEAL_RETRY_SECONDS)
+        await tasks.retry_until_success(unseal, "the server could not be unsealed", *_UNSEAL_RETRY_SECONDS)
 
-    async def watch_lead(self, store: ExclusiveStore, core: Core) -> None:
+    async def watch_storage_lock(self, store: ExclusiveStore, core: Core) -> None:
         """Wait until the storage lock is lost, then seal and shut down, because cached data may be stale."""
         self.deposed = await store.deposed()
         _log.error("sealing the server and stopping it: %s", self.deposed)
         try:
             await core.stop()
         finally:
-            self.ended.set()
+            self.shutdown_requested.set()
 
     # Signals
 
-    def heed_signals(self, signals: Signals) -> None:
+    def install_signal_handlers(self, signals: Signals) -> None:
         """Install the signal handlers on the event loop, and act on the signals that arrived during startup."""
         loop = asyncio.get_running_loop()
 
         def request_shutdown() -> None:
-            self.ended.set()
-            for number in ENDING:  # a second signal terminates the process immediately
+            self.shutdown_requested.set()
+            for number in SHUTDOWN_SIGNALS:  # a second signal terminates the process immediately
                 loop.remove_signal_handler(number)
 
-        loop.add_signal_handler(signal.SIGHUP, self.to_reload.set)
-        for number in ENDING:
+        loop.add_signal_handler(signal.SIGHUP, self.reload_requested.set)
+        for number in SHUTDOWN_SIGNALS:
             loop.add_signal_handler(number, request_shutdown)
         if signals.reload:
-            self.to_reload.set()
-        if signals.end:
+            self.reload_requested.set()
+        if signals.shutdown:
             request_shutdown()
 
-    async def reload_when_told(self, core: Core) -> None:
+    async def reload_on_signal(self, core: Core) -> None:
         """Reload the configuration after each SIGHUP, until cancelled."""
         while True:
-            await self.to_reload.wait()
-            self.to_reload.clear()
+            await self.reload_requested.wait()
+            self.reload_requested.clear()
             try:
-                await reload(core, self.listeners, partial(self.handler, core), self.renew_workers)
+                await reload(core, self.listeners, partial(self.create_handler, core), self.restart_workers)
             except Exception:
                 _log.exception("the reload was cut off: send SIGHUP again")
-            self.keep_certificates(core)
+            self.start_certificate_renewal(core)
 
 
-def _where(config: ServerConfig) -> str:
+def _storage_path_hint(config: ServerConfig) -> str:
     """Return a log message suffix with the absolute storage path, since a relative path may now resolve elsewhere."""
     path = config.storage.options.get("path") if config.storage else None
     return f": there is no data in {Path(path).absolute()} yet" if path else ""
 
 
-def _provide_certificate(listener: Listener) -> None:
+def _ensure_certificate(listener: Listener) -> None:
     """Create a temporary self-signed certificate if the listener has none yet. Raises ConfigError on failure."""
-    from ..certificates.pair import provide
+    from ..certificates.pair import load_or_create_pair
 
-    pair = provide(listener.config)
+    pair = load_or_create_pair(listener.config)
     if pair.is_temporary:
         _log.warning(
             "%s shows a temporary certificate, signed by itself, until it gets one; its SHA-256 fingerprint is %s",
@@ -476,12 +483,12 @@ def _provide_certificate(listener: Listener) -> None:
         )
 
 
-async def _turn(core: Core) -> None:
+async def _roll_metrics_periodically(core: Core) -> None:
     """Roll the metrics over at each interval boundary and call ``memory.tune_gc``, until cancelled."""
-    from ..telemetry.runtime import collections_measured
+    from ..telemetry.runtime import measure_gc_pauses
 
-    with collections_measured(core.metrics):
+    with measure_gc_pauses(core.metrics):
         while True:
             await asyncio.sleep(INTERVAL - core.clock.time() % INTERVAL)
-            core.metrics.turn(core.clock.time())
-            memory.settle(core.namespaces)
+            core.metrics.end_interval(core.clock.time())
+            memory.tune_gc(core.namespaces)

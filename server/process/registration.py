@@ -18,22 +18,22 @@ from ... import VAULT_VERSION
 from ...framework import tasks
 from ...framework.errors import CaveauError, Unavailable
 from ...framework.http_client import TransportError
-from ...framework.jsontext import object_in
-from ...framework.pod import FOLDER, pod_file
+from ...framework.jsontext import parse_object
+from ...framework.pod import SERVICE_ACCOUNT_DIRECTORY, pod_file
 from ...framework.stdlib_http_client import StdlibHttpClient
 from ..config import RegistrationConfig, join_address
 from ..core import Core
 
 _log = logging.getLogger("caveau.server.registration")
 
-_LOOK_SECONDS = 0.25  # checking the server's state costs a few microseconds
+_POLL_INTERVAL_SECONDS = 0.25  # checking the server's state costs a few microseconds
 _RETRY_SECONDS = 1.0, 10.0  # initial and maximum backoff
-_SECONDS = 15.0
+_REQUEST_TIMEOUT_SECONDS = 15.0
 _OVERLAP_SECONDS = 0.5
 """How long a node that has stepped down keeps the active label, and forwards requests. The active service would refuse
 connections while no pod has that label."""
-_NOTICE_SECONDS = 2.0  # for the labels to change and for services to follow, which takes another half second
-_LEAVE_SECONDS = 2.0  # how long shutdown waits for the API server
+_PROPAGATION_SECONDS = 2.0  # for the labels to change and for services to follow, which takes another half second
+_DEREGISTER_TIMEOUT_SECONDS = 2.0  # how long shutdown waits for the API server
 
 
 class Registration:
@@ -42,42 +42,42 @@ class Registration:
     def __init__(self, core: Core, config: RegistrationConfig) -> None:
         self._core, self._config = core, config
         self._initialized = False
-        self._told: Mapping[str, str] = {}  # the labels last applied to the pod
+        self._applied_labels: Mapping[str, str] = {}  # the labels last applied to the pod
 
-    async def keep(self) -> None:
+    async def run(self) -> None:
         """Poll the server's state and update the labels, until cancelled."""
         while True:
-            await tasks.until_done(self._update, "the labels of the pod were not changed", *_RETRY_SECONDS)
-            await asyncio.sleep(_LOOK_SECONDS)
+            await tasks.retry_until_success(self._update, "the labels of the pod were not changed", *_RETRY_SECONDS)
+            await asyncio.sleep(_POLL_INTERVAL_SECONDS)
 
     async def _update(self) -> None:
         """Apply the current labels if they changed, removing the active label only after a short overlap."""
         labels = await self._labels()
-        if self._told.get("vault-active") == "true" and self._core.role.follows:
+        if self._applied_labels.get("vault-active") == "true" and self._core.role.is_standby:
             await asyncio.sleep(_OVERLAP_SECONDS)
             labels = await self._labels()
-        if labels != self._told:
-            await self._tell(labels)
+        if labels != self._applied_labels:
+            await self._patch_labels(labels)
 
-    async def hand_over(self) -> None:
+    async def transfer_leadership(self) -> None:
         """Step down before shutdown if this is the active node of a cluster, and wait for Kubernetes to notice.
 
         Until the active service points to the new leader, requests still arrive here and are forwarded.
         """
         core = self._core
-        if core.raft is None or core.sealed or core.role.follows or core.role.alone:
+        if core.raft is None or core.sealed or core.role.is_standby or core.role.is_sole_writer:
             return
         with suppress(CaveauError):
             await core.role.step_down()
-            await asyncio.sleep(_NOTICE_SECONDS)
+            await asyncio.sleep(_PROPAGATION_SECONDS)
 
-    async def leave(self) -> None:
+    async def retire(self) -> None:
         """Label the pod as inactive and sealed at shutdown. A failure or timeout is only logged."""
-        if not self._told:
+        if not self._applied_labels:
             return
         try:
-            async with asyncio.timeout(_LEAVE_SECONDS):
-                await self._tell({**self._told, "vault-active": "false", "vault-sealed": "true"})
+            async with asyncio.timeout(_DEREGISTER_TIMEOUT_SECONDS):
+                await self._patch_labels({**self._applied_labels, "vault-active": "false", "vault-sealed": "true"})
         except (CaveauError, TimeoutError) as error:
             _log.warning("the labels of the pod still say that the server runs: %s", str(error) or "no answer in time")
 
@@ -86,15 +86,15 @@ class Registration:
         core, role = self._core, self._core.role
         self._initialized = self._initialized or not core.sealed or await core.seal.initialized()
         state = {
-            "active": not core.sealed and not role.follows,
+            "active": not core.sealed and not role.is_standby,
             "initialized": self._initialized,
-            "perf-standby": role.follows and role.reads_here,
+            "perf-standby": role.is_standby and role.standby_reads,
             "sealed": core.sealed,
         }
         labels = {f"vault-{name}": str(value).lower() for name, value in state.items()}
         return {**labels, "vault-version": VAULT_VERSION}
 
-    async def _tell(self, labels: Mapping[str, str]) -> None:
+    async def _patch_labels(self, labels: Mapping[str, str]) -> None:
         """Patch the pod's labels through the Kubernetes API. Raises Unavailable on failure.
 
         The service account files are read each time, because Kubernetes rotates them.
@@ -105,7 +105,7 @@ class Registration:
             raise Unavailable("KUBERNETES_SERVICE_HOST is not set: the server does not run in a pod")
         ca_pem, token = await pod_file("ca.crt"), await pod_file("token")
         if not (ca_pem and token):
-            raise Unavailable(f"{FOLDER} has no token and CA certificate: does the pod mount them?")
+            raise Unavailable(f"{SERVICE_ACCOUNT_DIRECTORY} has no token and CA certificate: does the pod mount them?")
         namespace = self._config.namespace or (await pod_file("namespace")).strip()
         pod = self._config.pod_name or socket.gethostname()
         url = f"https://{api_address}/api/v1/namespaces/{quote(namespace, safe='')}/pods/{quote(pod, safe='')}"
@@ -113,13 +113,13 @@ class Registration:
         body = orjson.dumps({"metadata": {"labels": labels}})
         client = StdlibHttpClient(ca_pem, proxies=False, short_wildcards=True)
         try:
-            async with asyncio.timeout(_SECONDS):
+            async with asyncio.timeout(_REQUEST_TIMEOUT_SECONDS):
                 response = await client.request(
-                    "PATCH", url, headers=headers, body=body, timeout=_SECONDS, retries=None
+                    "PATCH", url, headers=headers, body=body, timeout=_REQUEST_TIMEOUT_SECONDS, retries=None
                 )
         except (TransportError, TimeoutError) as error:
             raise Unavailable(f"the API server cannot be reached: {str(error) or 'no answer in time'}") from None
         if response.status >= 300:
-            reason = str((object_in(response.body) or {}).get("message") or "no reason given")[:255]
+            reason = str((parse_object(response.body) or {}).get("message") or "no reason given")[:255]
             raise Unavailable(f"the API server answered {response.status}: {reason}")
-        self._told = labels
+        self._applied_labels = labels

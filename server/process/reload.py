@@ -11,12 +11,12 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from ..config import ConfigError, ServerConfig, load
-from ..config.directives import reloaded_settings
-from ..config.effect import unauthenticated_access_warning
+from ..config.directives import reloadable_settings
+from ..config.ineffective import unauthenticated_access_warning
 from ..logs import logs
 from ..logs.log_levels import LEVELS
+from .os_integration import notify_systemd, print_line
 from .parts import check_audits
-from .surroundings import notify, say
 
 if TYPE_CHECKING:
     from ..core import Core
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("caveau.server.process")
 
-_READ_AGAIN = ("_ENABLE_FILE_PERMISSIONS_CHECK", "_LOG_REQUESTS_LEVEL")
+_RELOADED_ENV_SUFFIXES = ("_ENABLE_FILE_PERMISSIONS_CHECK", "_LOG_REQUESTS_LEVEL")
 """Suffixes of the environment variables that also apply when the files are reloaded."""
 
 
@@ -40,11 +40,11 @@ async def reload(
     This also reloads the TLS certificates and reopens the log files. Errors are logged, and leave the previous settings
     in place. ``handler`` creates a listener's handler for the new settings.
     """
-    say("==> Caveau reload triggered")
-    notify(f"RELOADING=1\nMONOTONIC_USEC={time.monotonic_ns() // 1000}")
+    print_line("==> Caveau reload triggered")
+    notify_systemd(f"RELOADING=1\nMONOTONIC_USEC={time.monotonic_ns() // 1000}")
     old = core.config
     try:
-        new = await asyncio.to_thread(_reread, old)
+        new = await asyncio.to_thread(_reload_config_files, old)
     except ConfigError as error:
         for problem in error.problems:
             _log.error("reload: %s", problem)
@@ -60,7 +60,7 @@ async def reload(
         await asyncio.to_thread(logs.reopen)
     except OSError as error:
         _log.error("reload: the log file cannot be opened: %s", error.strerror)
-    core.config = replace(old, **reloaded_settings(new), audits=new.audits)
+    core.config = replace(old, **reloadable_settings(new), audits=new.audits)
     if (warning := unauthenticated_access_warning(core.config)) and warning != unauthenticated_access_warning(old):
         _log.warning("reload: %s", warning)
     for listener in listeners:
@@ -69,29 +69,29 @@ async def reload(
             (candidate for candidate in new.listeners if (candidate.type, candidate.address) == endpoint),
             listener.config,
         )
-        listener.change(changed)
+        listener.update_config(changed)
         try:
             if changed.tls_acme_domains and not listener.config.tls_acme_domains:
-                from ..certificates.pair import provide
+                from ..certificates.pair import load_or_create_pair
 
-                await asyncio.to_thread(provide, changed)
+                await asyncio.to_thread(load_or_create_pair, changed)
             await listener.reload(changed)
         except ConfigError as error:
             _log.error("reload: the old certificates stay in use: %s", error)
-        listener.use(handler(listener))
+        listener.set_handler(handler(listener))
     async with core.seal.lock:  # if the server is being unsealed, wait for its devices
         await core.audit.reload(new, core.tenant)
     restart_workers()
     _log.info("reloaded")
-    notify("READY=1")
+    notify_systemd("READY=1")
 
 
-def _reread(config: ServerConfig) -> ServerConfig:
+def _reload_config_files(config: ServerConfig) -> ServerConfig:
     """Load and validate the configuration files again. Raises ConfigError if they are invalid.
 
     As in Vault, the log level in the files now takes precedence over flags and the environment.
     """
-    environ = {name: value for name, value in os.environ.items() if name.endswith(_READ_AGAIN)}
+    environ = {name: value for name, value in os.environ.items() if name.endswith(_RELOADED_ENV_SUFFIXES)}
     new = load(config.sources, environ)
     check_audits(new)
     return new

@@ -17,11 +17,11 @@ from ...framework.errors import InvalidRequest, MultipleErrors, PermissionDenied
 from ...framework.records import dataclass
 from ...framework.storage import ReadView
 from ...framework.stored_record import StoredRecord, from_stored, tuples
-from ..mounts.layout import cubbyhole
+from ..mounts.layout import token_cubbyhole_prefix
 from ..policy import Factor
 from ..tokens.tokens import TokenEntry
-from .request import CoreRequest, Incoming
-from .wrapping import CONTROL_POLICY, issue
+from .request import CoreRequest, LogicalRequest
+from .wrapping import CONTROL_POLICY, issue_wrapping_token
 
 if TYPE_CHECKING:
     from ..identity.records import Profile
@@ -51,13 +51,13 @@ class Approval:
     time: float
     factors: tuple[str, ...]
 
-    def counts(self, factor: Factor, now: float) -> bool:
+    def is_valid_for(self, factor: Factor, now: float) -> bool:
         """Return whether this approval applies to ``factor`` and has not expired."""
         return factor.name in self.factors and (not factor.ttl or now < self.time + factor.ttl)
 
 
 @dataclass(frozen=True, slots=True)
-class Waiting(StoredRecord):
+class PendingRequest(StoredRecord):
     """A request that is waiting for approval.
 
     ``token`` is the requester's token, ``home`` the ID of its namespace, and ``entity_id`` its entity (empty for none).
@@ -74,10 +74,10 @@ class Waiting(StoredRecord):
     factors: tuple[Factor, ...]
     approvals: tuple[Approval, ...] = ()
 
-    def approved(self, now: float) -> bool:
+    def is_approved(self, now: float) -> bool:
         """Return whether every factor has enough unexpired approvals from different entities."""
         return all(
-            sum(approval.counts(factor, now) for approval in self.approvals) >= factor.approvals
+            sum(approval.is_valid_for(factor, now) for approval in self.approvals) >= factor.approvals
             for factor in self.factors
         )
 
@@ -89,7 +89,7 @@ class Waiting(StoredRecord):
         return from_stored(cls, values)
 
 
-async def hold(tenant: Tenant, view: View, incoming: Incoming, required_approval: NeedsApproval) -> Response:
+async def hold(tenant: Tenant, view: View, incoming: LogicalRequest, required_approval: NeedsApproval) -> Response:
     """Store a request for approval, and return a response with its wrapping token.
 
     Raises PermissionDenied if the requester has no entity, since the approver could be the same person, or if the token
@@ -106,7 +106,7 @@ async def hold(tenant: Tenant, view: View, incoming: Incoming, required_approval
             "somebody else must approve this request, and your token has no use left to carry it out then: use one "
             "with at least 2 uses"
         )
-    pending = Waiting(
+    pending = PendingRequest(
         operation=incoming.op,
         path=incoming.requested_path,
         namespace=incoming.namespace,
@@ -118,59 +118,59 @@ async def hold(tenant: Tenant, view: View, incoming: Incoming, required_approval
         factors=required_approval.factors,
     )
     ttl = max(1, int(required_approval.ttl or DEFAULT_TTL))
-    entry, info = await issue(
+    entry, info = await issue_wrapping_token(
         tenant, view, CONTROL_POLICY, incoming.requested_path, ttl, tenant.clock.time(), tenant.namespace.token_id
     )
     view.put(_key(entry), pending.dump())
     return Response(wrap_info=info)
 
 
-async def waiting_of(view: ReadView, entry: TokenEntry | None) -> Waiting:
+async def load_pending_request(view: ReadView, entry: TokenEntry | None) -> PendingRequest:
     """Load the pending request of a control group token. Raises InvalidRequest if there is none."""
     raw = await view.get(_key(entry)) if entry is not None and entry.policies == (CONTROL_POLICY,) else None
     if raw is None:
         raise MultipleErrors("invalid wrapping token")
-    return Waiting.load(raw)
+    return PendingRequest.load(raw)
 
 
-async def check(tenant: Tenant, view: ReadView, entry: TokenEntry) -> Waiting:
+async def check(tenant: Tenant, view: ReadView, entry: TokenEntry) -> PendingRequest:
     """Return the pending request of a control group token. Raises PermissionDenied unless it is approved."""
-    pending = await with_present_approvals(tenant, await waiting_of(view, entry))
-    if not pending.approved(tenant.clock.time()):
+    pending = await with_valid_approvals(tenant, await load_pending_request(view, entry))
+    if not pending.is_approved(tenant.clock.time()):
         raise PermissionDenied("request needs further approval")
     return pending
 
 
-async def with_present_approvals(tenant: Tenant, pending: Waiting) -> Waiting:
+async def with_valid_approvals(tenant: Tenant, pending: PendingRequest) -> PendingRequest:
     """Return the request with only the approvals that the approvers could still give. Merged entities count once."""
-    requester = await person(tenant, pending, pending.entity_id)
+    requester = await entity_profile(tenant, pending, pending.entity_id)
     valid = dict[str, Approval]()
     for approval in pending.approvals:
-        approver = await person(tenant, pending, approval.entity_id)
+        approver = await entity_profile(tenant, pending, approval.entity_id)
         if approver is not None and not approver.entity.disabled:
             factors = _satisfied_by(approver, pending, requester)
             valid[approver.id] = replace(approval, entity_id=approver.id, entity_name=approver.name, factors=factors)
     return replace(pending, approvals=tuple(approval for approval in valid.values() if approval.factors))
 
 
-async def person(tenant: Tenant, pending: Waiting, entity_id: str) -> Profile | None:
+async def entity_profile(tenant: Tenant, pending: PendingRequest, entity_id: str) -> Profile | None:
     """Return an entity's profile from the requester's namespace, which is also that of the approvers."""
-    requester_tenant = await tenant.home(TokenEntry(namespace=pending.home))
+    requester_tenant = await tenant.token_tenant(TokenEntry(namespace=pending.home))
     return await requester_tenant.identity.profile(requester_tenant.store, entity_id) if entity_id else None
 
 
-async def concerns(req: CoreRequest, entry: TokenEntry, pending: Waiting) -> bool:
+async def is_participant(req: CoreRequest, entry: TokenEntry, pending: PendingRequest) -> bool:
     """Return whether the caller made the request of ``entry`` or can approve it. Others must not see its data."""
     caller = req.caller
     if caller.is_root or caller.key == entry.key or req.incoming.token == pending.token:
         return True
     if caller.namespace != pending.home:
         return False
-    profile = await person(req.tenant, pending, caller.entity_id)
+    profile = await entity_profile(req.tenant, pending, caller.entity_id)
     return profile is not None and (profile.id == pending.entity_id or bool(_factors_for(profile, pending)))
 
 
-def _factors_for(profile: Profile, pending: Waiting) -> list[Factor]:
+def _factors_for(profile: Profile, pending: PendingRequest) -> list[Factor]:
     """Return the factors whose groups include this entity."""
     ids, names = {group.id for group in profile.groups}, {group.name.lower() for group in profile.groups}
     return [
@@ -180,7 +180,7 @@ def _factors_for(profile: Profile, pending: Waiting) -> list[Factor]:
     ]
 
 
-def _satisfied_by(approver: Profile, pending: Waiting, requester: Profile | None) -> tuple[str, ...]:
+def _satisfied_by(approver: Profile, pending: PendingRequest, requester: Profile | None) -> tuple[str, ...]:
     """Return the names of the factors to which an approval applies.
 
     Without ``requester``, the approver is assumed to be the requester.
@@ -189,22 +189,22 @@ def _satisfied_by(approver: Profile, pending: Waiting, requester: Profile | None
     return tuple(factor.name for factor in _factors_for(approver, pending) if factor.self_authorization or is_other)
 
 
-async def approve(req: CoreRequest, entry: TokenEntry | None) -> tuple[Waiting, str]:
+async def approve(req: CoreRequest, entry: TokenEntry | None) -> tuple[PendingRequest, str]:
     """Record the caller's approval. Return the request, and why the approval does not count (empty if it does).
 
     Raises InvalidRequest if the caller cannot be an approver.
     """
     caller, tenant = req.caller, req.tenant
-    pending = await waiting_of(req.root, entry)
+    pending = await load_pending_request(req.root, entry)
     assert entry is not None
     if not caller.entity_id:
         raise MultipleErrors("empty entity ID")
     if caller.namespace != pending.home:
         raise InvalidRequest("approvers must belong to the namespace of the policy that requires the approval")
-    profile = await person(tenant, pending, caller.entity_id)
+    profile = await entity_profile(tenant, pending, caller.entity_id)
     if profile is None:
         raise PermissionDenied
-    requester, problem = await person(tenant, pending, pending.entity_id), ""
+    requester, problem = await entity_profile(tenant, pending, pending.entity_id), ""
     if factors := _satisfied_by(profile, pending, requester):
         others = tuple(previous for previous in pending.approvals if previous.entity_id != profile.id)
         approval = Approval(profile.id, profile.name, tenant.clock.time(), factors)
@@ -220,7 +220,7 @@ async def approve(req: CoreRequest, entry: TokenEntry | None) -> tuple[Waiting, 
     else:
         problem = "the request is your own: somebody else must approve it."
     problem = f"This approval does not count, because {problem}" if problem else ""
-    return await with_present_approvals(tenant, pending), problem
+    return await with_valid_approvals(tenant, pending), problem
 
 
 async def release(req: CoreRequest, entry: TokenEntry) -> Response:
@@ -228,7 +228,7 @@ async def release(req: CoreRequest, entry: TokenEntry) -> Response:
     pending = await check(req.tenant, req.root, entry)
     if entry.key != req.caller.key:  # otherwise its only use is counted, and it is revoked after this request
         await req.tenant.tokens.trees.revoke(req.root, entry.key)
-    incoming = Incoming(
+    incoming = LogicalRequest(
         str(uuid.uuid4()),
         pending.operation,
         pending.path,
@@ -252,4 +252,4 @@ async def release(req: CoreRequest, entry: TokenEntry) -> Response:
 
 
 def _key(entry: TokenEntry) -> str:
-    return f"{cubbyhole(entry.key)}control-group"
+    return f"{token_cubbyhole_prefix(entry.key)}control-group"

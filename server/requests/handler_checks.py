@@ -17,7 +17,9 @@ def uses_sudo(req: CoreRequest) -> bool:
     decision = req.decision
     if decision is None or not decision.sudo:
         return False
-    if decision.control is not None and (factors := decision.control.lacks(req.incoming.approved, sudo=True)):
+    if decision.control is not None and (
+        factors := decision.control.unsatisfied_factors(req.incoming.approved, sudo=True)
+    ):
         raise NeedsApproval(req.caller, factors, decision.control.ttl)
     return True
 
@@ -29,7 +31,7 @@ def authorize_as(req: CoreRequest, path: str) -> None:
     """
     assert req.decision is not None
     incoming, resolved = req.incoming, resolve_by_route(req.tenant.router, req.op, path)
-    route, acl_path = resolved.route, req.tenant.below(req.caller, resolved.path)
+    route, acl_path = resolved.route, req.tenant.acl_path(req.caller, resolved.path)
     decision = req.permissions.decide(
         req.op, acl_path, route, names=resolved.names, data=incoming.data, wrap_ttl=incoming.wrap_ttl
     )
@@ -38,5 +40,5 @@ def authorize_as(req: CoreRequest, path: str) -> None:
     if not decision.allowed:
         raise PermissionDenied(f"permission denied: this request is the same as one for {path}")
     sudo = route is not None and route.sudo
-    if decision.control is not None and (factors := decision.control.lacks(incoming.approved, sudo=sudo)):
+    if decision.control is not None and (factors := decision.control.unsatisfied_factors(incoming.approved, sudo=sudo)):
         raise NeedsApproval(req.caller, factors, decision.control.ttl)

@@ -26,7 +26,7 @@ from ..mounts.path_names import PathName, respell
 FOLDER: Final = "core/quotas/"
 CONFIG_KEY: Final = "core/quotas-config"
 QUOTA_KEYS: Final = (FOLDER, CONFIG_KEY)
-EXEMPT: Final = (
+DEFAULT_EXEMPT_PATHS: Final = (
     "sys/generate-recovery-token/attempt", "sys/generate-recovery-token/update", "sys/generate-root/attempt",
     "sys/generate-root/update", "sys/health", "sys/seal-status", "sys/unseal",
 )  # fmt: skip
@@ -107,7 +107,7 @@ Q = TypeVar("Q", bound=Quota)
 
 @dataclass(frozen=True, slots=True)
 class QuotaConfig(StoredRecord):
-    exempt_paths: tuple[str, ...] = EXEMPT
+    exempt_paths: tuple[str, ...] = DEFAULT_EXEMPT_PATHS
     audit_logging: bool = False  # whether requests that exceed a rate limit are audited
     response_headers: bool = False
     absolute_exempt_paths: tuple[str, ...] = later_field((), ignorable=True)
@@ -123,7 +123,7 @@ class Exemptions:
                 (limited if path.startswith("!") else exempt).append(prefix.removesuffix("*"))
         self._groups = tuple(exempt), tuple(limited)
 
-    def covered(self, namespace: str, path: str, names: Sequence[PathName]) -> tuple[int, int]:
+    def match_lengths(self, namespace: str, path: str, names: Sequence[PathName]) -> tuple[int, int]:
         """Return the lengths of the longest exempt prefix and the longest exception that match ``path``, or -1 for
         none.
 
@@ -139,7 +139,7 @@ class Exemptions:
         return exempt, limited
 
 
-class Rules(Generic[Q]):
+class QuotaIndex(Generic[Q]):
     """The quotas of one kind, indexed to find the most specific one for a request."""
 
     def __init__(self) -> None:
@@ -173,7 +173,7 @@ class Rules(Generic[Q]):
         self._with_suffix = exact + self._globs
         self._with_roles = frozenset((quota.namespace, quota.mount) for quota in self._by_name.values() if quota.role)
 
-    def for_roles(self, namespace: str, mount: str) -> bool:
+    def has_role_quotas(self, namespace: str, mount: str) -> bool:
         """Return whether there is a quota for any role of this auth method."""
         return (namespace, mount) in self._with_roles
 
@@ -213,7 +213,7 @@ class _Window:
 
 
 @dataclass(frozen=True, slots=True)
-class Verdict:
+class RateLimitResult:
     """The result of a rate limit check. ``reset`` is the number of seconds until more requests are allowed."""
 
     admitted: bool
@@ -233,7 +233,7 @@ class Verdict:
         return headers
 
 
-class Meter:
+class RateLimiter:
     """A fixed-window rate limiter for one quota. Each client's window of ``interval`` seconds starts with its first
     request.
 
@@ -244,33 +244,33 @@ class Meter:
         self.quota = quota
         self._windows: dict[str, _Window] = {}
         self._swept = 0.0
-        self.refused = 0  # rejected requests since the quota was applied
+        self.rejected = 0  # rejected requests since the quota was applied
 
-    def take(self, client: str, now: float, *, secondary: bool = False) -> Verdict:
+    def take(self, client: str, now: float, *, secondary: bool = False) -> RateLimitResult:
         """Count a request of ``client`` at ``now``. ``secondary`` selects the secondary rate."""
         quota = self.quota
         limit = math.ceil(quota.secondary_rate if secondary and quota.secondary_rate else quota.rate)
         window = self._windows.get(client)
         if window is not None and now < window.blocked_until:
-            self.refused += 1
-            return Verdict(False, limit, 0, window.blocked_until - now)
+            self.rejected += 1
+            return RateLimitResult(False, limit, 0, window.blocked_until - now)
         if window is None or now >= window.ends:
             self._windows.pop(client, None)  # so that it is added at the end again
-            self._make_room(now)
+            self._evict(now)
             window = self._windows[client] = _Window(now + quota.interval, limit)
         if not window.left:
-            self.refused += 1
+            self.rejected += 1
             window.blocked_until = now + quota.block_interval
-            return Verdict(False, limit, 0, max(window.ends, window.blocked_until) - now)
+            return RateLimitResult(False, limit, 0, max(window.ends, window.blocked_until) - now)
         window.left -= 1
-        return Verdict(True, limit, window.left, window.ends - now)
+        return RateLimitResult(True, limit, window.left, window.ends - now)
 
-    def refuses(self, client: str, now: float) -> bool:
+    def would_reject(self, client: str, now: float) -> bool:
         """Return whether ``take`` would reject a request, without counting it."""
         window = self._windows.get(client)
         return window is not None and (now < window.blocked_until or (now < window.ends and not window.left))
 
-    def _make_room(self, now: float) -> None:
+    def _evict(self, now: float) -> None:
         """If too many clients are tracked, evict expired windows, and then the oldest one if necessary."""
         if len(self._windows) < _MAX_CLIENTS:
             return
@@ -289,14 +289,14 @@ class Quotas:
     """The active quotas of all namespaces, with their current counts."""
 
     def __init__(self) -> None:
-        self.rates: Rules[RateLimit] = Rules()
-        self.leases: Rules[LeaseCount] = Rules()
+        self.rates: QuotaIndex[RateLimit] = QuotaIndex()
+        self.leases: QuotaIndex[LeaseCount] = QuotaIndex()
         self.configure(QuotaConfig())
         self.limits_rates = False  # whether there are any rate limits, for a quick check
         self.limits_leases = False
-        self.refused_leases: Counter[str] = Counter()  # by quota, since the unseal
-        self.on_end: Callable[[LeaseCount], None] = lambda quota: None
-        self._meters: dict[str, Meter] = {}
+        self.rejected_leases: Counter[str] = Counter()  # by quota, since the unseal
+        self.on_remove: Callable[[LeaseCount], None] = lambda quota: None
+        self._meters: dict[str, RateLimiter] = {}
 
     @classmethod
     async def load(cls, view: ReadView, before: Quotas) -> Quotas:
@@ -304,10 +304,10 @@ class Quotas:
         quotas = cls()
         if raw := await view.get(CONFIG_KEY):
             quotas.configure(QuotaConfig.load(raw))
-        for quota in await stored(view):
+        for quota in await stored_quotas(view):
             quotas.put(quota)
         old_meters = before._meters.items()
-        quotas.on_end = before.on_end
+        quotas.on_remove = before.on_remove
         quotas._meters |= {name: meter for name, meter in old_meters if quotas.rates.get(name) == meter.quota}
         return quotas
 
@@ -316,11 +316,11 @@ class Quotas:
         self._in_each_namespace = Exemptions(config.exempt_paths)
         self._absolute = Exemptions((*config.exempt_paths, *config.absolute_exempt_paths))
 
-    def exempts(self, namespace: str, path: str, names: Sequence[PathName] = ()) -> bool:
+    def is_exempt(self, namespace: str, path: str, names: Sequence[PathName] = ()) -> bool:
         """Return whether a path in a namespace is exempt from rate limits. The longest matching prefix decides."""
-        exempt, limited = self._absolute.covered("", namespace + path, names)
+        exempt, limited = self._absolute.match_lengths("", namespace + path, names)
         if namespace:
-            exempt_here, limited_here = self._in_each_namespace.covered(namespace, path, names)
+            exempt_here, limited_here = self._in_each_namespace.match_lengths(namespace, path, names)
             exempt, limited = max(exempt, exempt_here), max(limited, limited_here)
         return exempt > limited
 
@@ -328,11 +328,11 @@ class Quotas:
         """Activate a new or changed quota. Its counts start again."""
         if isinstance(quota, RateLimit):
             self.rates.put(quota)
-            self._meters[quota.name] = Meter(quota)
+            self._meters[quota.name] = RateLimiter(quota)
             self.limits_rates = True
         elif isinstance(quota, LeaseCount):
             if (old := self.leases.get(quota.name)) is not None:
-                self.on_end(old)
+                self.on_remove(old)
             self.leases.put(quota)
             self.limits_leases = True
 
@@ -343,39 +343,39 @@ class Quotas:
             self.limits_rates = len(self.rates) > 0
         else:
             if (old := self.leases.get(name)) is not None:
-                self.on_end(old)
+                self.on_remove(old)
             self.leases.remove(name)
             self.limits_leases = len(self.leases) > 0
 
-    async def follow(self, view: View, namespace: str, mount: str, to: str) -> None:
+    async def move_mount(self, view: View, namespace: str, mount: str, to: str) -> None:
         """Move the quotas of a mount to the mount point ``to``, or delete them if that is empty.
 
         They are read in the caller's transaction, so that no concurrent change of a quota is lost.
         """
-        for quota in await stored(view):
+        for quota in await stored_quotas(view):
             if (quota.namespace, quota.mount) == (namespace, mount):
                 if to:
                     moved = replace(quota, mount=to)
                     view.put(moved.key, moved.dump())
                     on_commit(view, partial(self.put, moved))
                 else:
-                    self._end(view, quota)
+                    self._delete(view, quota)
 
-    async def end_with(self, view: View, namespace: str) -> None:
+    async def delete_for_namespace(self, view: View, namespace: str) -> None:
         """Delete the quotas of a namespace that is being deleted, reading them in the caller's transaction."""
-        for quota in await stored(view):
+        for quota in await stored_quotas(view):
             if quota.namespace == namespace:
-                self._end(view, quota)
+                self._delete(view, quota)
 
-    def _end(self, view: View, quota: Quota) -> None:
+    def _delete(self, view: View, quota: Quota) -> None:
         view.delete(quota.key)
         on_commit(view, partial(self.remove, quota.kind, quota.name))
 
-    def meter(self, quota: RateLimit) -> Meter:
+    def meter(self, quota: RateLimit) -> RateLimiter:
         return self._meters[quota.name]
 
 
-async def stored(view: ReadView, *kinds: str) -> list[Quota]:
+async def stored_quotas(view: ReadView, *kinds: str) -> list[Quota]:
     """Load the stored quotas of these kinds, or of all kinds if none is given. Each kind is sorted by name."""
     return [
         KINDS[kind].load(raw)

@@ -33,23 +33,23 @@ class ClientConnection(Protocol):
 class AuditRecord(Protocol):
     """Collects what the audit log needs to know about a request, see ``audit/record.py``."""
 
-    incoming: Incoming
+    incoming: LogicalRequest
     token: TokenEntry | None
     decision: Decision | None
     response: Response | None
-    given: TokenEntry | None
+    issued_token: TokenEntry | None
 
-    def found(self, req: CoreRequest, decision: Decision | None) -> None:
+    def set_routing(self, req: CoreRequest, decision: Decision | None) -> None:
         """Record the request's mount, token and policy decision."""
 
-    def begins(self, req: CoreRequest, decision: Decision | None, *, changes: bool) -> bool:
+    def begin_handler(self, req: CoreRequest, decision: Decision | None, *, changes: bool) -> bool:
         """Note that the handler is about to run. Return whether the request entry must be written first."""
 
-    def recorded(self) -> Awaitable[None]:
+    def write_and_wait(self) -> Awaitable[None]:
         """Write the audit entry, and wait until the devices have recorded it."""
 
 
-class Within(NamedTuple):
+class ParentRequest(NamedTuple):
     """The context in which a subrequest runs.
 
     ``view`` covers the whole store, and is the parent's transaction if the parent writes. ``after_commit`` is the
@@ -69,16 +69,16 @@ class Outcome:
 
     audit: AuditRecord | None = None  # if there are audit devices
     span: RequestSpan | None = None  # if tracing is enabled
-    answer_headers: Mapping[str, str] | None = None  # for the response or error
+    response_headers: Mapping[str, str] | None = None  # for the response or error
     login: bool = False  # whether the request is for an unauthenticated path of an auth method
     invalid_token: bool = False  # whether its token does not exist or is no longer valid
     wrote: bool = False  # whether it may have changed stored data, even if it is a read
     result: tuple[Any] | None = None  # cached result of ``Request.once``
-    further: int = 0  # number of subrequests made so far
+    subrequest_count: int = 0  # number of subrequests made so far
 
 
 @dataclass(frozen=True, slots=True)
-class Incoming:
+class LogicalRequest:
     """A transport-independent request. ``op`` is read, update, patch, delete, list, scan, header (HEAD) or help.
 
     ``path`` is the decoded path after ``/v1/``, relative to ``namespace``, which is the value of the header: "" for the
@@ -104,7 +104,7 @@ class Incoming:
     content: AsyncIterator[bytes] | None = None  # the body as a stream, for paths that accept other types than JSON
     approved: tuple[Factor, ...] = ()  # factors that are satisfied, if the request was held for approval
     also_store: Callable[[View, Response], None] | None = None  # called in the transaction of a request that writes
-    within: Within | None = None  # set for a subrequest
+    parent: ParentRequest | None = None  # set for a subrequest
     outcome: Outcome = field(default_factory=Outcome)
     original_path: str = ""  # as the client spelled it, if that is not canonical
     connection: ClientConnection | None = None  # if the request arrived over HTTP
@@ -115,7 +115,7 @@ class Incoming:
         return self.original_path or self.path
 
 
-class UnderWay(NamedTuple):
+class InFlightRequest(NamedTuple):
     """An in-flight request. ``began`` is in seconds since the epoch. ``client`` is the client's address and port."""
 
     id: str
@@ -133,7 +133,7 @@ class CoreRequest(Request):
     the namespace of its token.
     """
 
-    incoming: Incoming = None  # type: ignore[assignment]
+    incoming: LogicalRequest = None  # type: ignore[assignment]
     tenant: Tenant = None  # type: ignore[assignment]  # set by the pipeline wherever there is one
     mount: Mount = None  # type: ignore[assignment]
     root: View = None  # type: ignore[assignment]
@@ -164,13 +164,13 @@ class CoreRequest(Request):
         if self.intents is None:
             raise TypeError(f"the route of {self.op} {self.path!r} is not marked as external and writing")
         intents = self.tenant.intents
-        intent = await intents.note(self.mount, self.mount.point + self.path, kind, details, self.intents)
+        intent = await intents.record(self.mount, self.mount.point + self.path, kind, details, self.intents)
         intents.settle(self.root, intent)
 
     def notify(self, event_type: str, describe: Callable[[], Mapping[str, str]] = dict) -> None:
         """Publish an event for this request's path after the commit."""
         tenant = self.tenant
-        publish = partial(tenant.namespaces.events.happened, tenant.namespace.path, self.mount, self.path, event_type)
+        publish = partial(tenant.namespaces.events.publish, tenant.namespace.path, self.mount, self.path, event_type)
         self.on_commit(partial(publish, describe))
 
     async def once(self, work: Callable[[], Awaitable[T]]) -> T:
@@ -192,7 +192,7 @@ class CoreRequest(Request):
 
 
 _PATTERN = "xxxxxxxx-xxxx-4xxx-axxx-xxxxxxxxxxxx "  # x is a random digit, and the space separates the ids
-_AT_ONCE = 256
+_ID_BATCH_SIZE = 256
 _unused_ids: list[str] = []
 
 
@@ -202,9 +202,9 @@ def new_request_id() -> str:
     They are generated in batches, because each system call releases the GIL to other threads.
     """
     if not _unused_ids:
-        digits = bytearray(os.urandom(len(_PATTERN) * _AT_ONCE // 2).hex(), "ascii")
+        digits = bytearray(os.urandom(len(_PATTERN) * _ID_BATCH_SIZE // 2).hex(), "ascii")
         for position, character in enumerate(_PATTERN):
             if character != "x":
-                digits[position :: len(_PATTERN)] = character.encode() * _AT_ONCE
+                digits[position :: len(_PATTERN)] = character.encode() * _ID_BATCH_SIZE
         _unused_ids.extend(digits.decode().split())
     return _unused_ids.pop()

@@ -10,13 +10,13 @@ from ...framework import tasks
 
 T = TypeVar("T")
 
-_under_way = tasks.Group()
+_running_tasks = tasks.Group()
 
 
-def run_to_end(work: Coroutine[Any, Any, T]) -> asyncio.Future[T]:
+def run_to_completion(work: Coroutine[Any, Any, T]) -> asyncio.Future[T]:
     """Start ``work`` in a task that completes even if the caller is cancelled, and return a future for its result."""
     outcome: asyncio.Future[T] = asyncio.get_running_loop().create_future()
-    _under_way.begin(_run(work, outcome))
+    _running_tasks.spawn(_run(work, outcome))
     return outcome
 
 

@@ -20,31 +20,31 @@ from ...framework.messages import WrapInfo
 from ...framework.records import dataclass
 from ...framework.storage import ReadView
 from ...framework.stored_record import from_stored, later_field, stored_fields
-from ..mounts.layout import cubbyhole
+from ..mounts.layout import token_cubbyhole_prefix
 from ..tokens.tokens import TokenEntry
 from .envelope import envelope, is_empty
-from .request import CoreRequest, Incoming
+from .request import CoreRequest, LogicalRequest
 
 if TYPE_CHECKING:
     from ..namespaces.tenant import Tenant
 
 UNWRAP, _REWRAP = "sys/wrapping/unwrap", "sys/wrapping/rewrap"
-PICK_UPS = frozenset({UNWRAP, _REWRAP})
-ABOUT_ONE = PICK_UPS | {"sys/wrapping/lookup"}
+CONSUMING_PATHS = frozenset({UNWRAP, _REWRAP})
+WRAPPING_TOKEN_PATHS = CONSUMING_PATHS | {"sys/wrapping/lookup"}
 """Paths of requests about a wrapping token."""
 WRAPPING_POLICY = "response-wrapping"
 CONTROL_POLICY = "control-group"
 """Policy of tokens that represent a request waiting for approvals, not a response."""
 _MAX_PUBLIC_BYTES = 16 << 10
-_UNUSABLE = "error validating wrapping token: "
-_RESPONSE, _ABOUT = "response", "wrapinfo"
+_VALIDATION_ERROR_PREFIX = "error validating wrapping token: "
+_RESPONSE, _WRAP_INFO = "response", "wrapinfo"
 _INVALID = "wrapping token is not valid or does not exist"
 _INVALID_TOKEN = MultipleErrors("permission denied", "invalid token").args[0]
 """Vault's agent and proxy look for these words, and then log in again."""
 
 
 @dataclass(frozen=True, slots=True)
-class Wrapped:
+class WrappedResponse:
     """A stored response as JSON text, with its metadata. Times are in seconds.
 
     ``raw`` says that the data describes a response without an envelope. The data itself cannot say so: clients choose
@@ -88,8 +88,8 @@ async def wrap(
     text = jsontext.dumps(envelope(_as_data(response) if is_raw else response, request_id))
     if public and len(text) > _MAX_PUBLIC_BYTES:
         raise InvalidRequest("this response is too large to wrap without a login: request it without a wrapping TTL")
-    wrapped = Wrapped(text.decode(), path, tenant.clock.time(), max(1, int(ttl)), accessor, is_raw)
-    return await _keep(tenant, view, wrapped, tenant.namespace.token_id)
+    wrapped = WrappedResponse(text.decode(), path, tenant.clock.time(), max(1, int(ttl)), accessor, is_raw)
+    return await _store_wrapped(tenant, view, wrapped, tenant.namespace.token_id)
 
 
 def _as_data(raw: Response) -> Response:
@@ -114,19 +114,19 @@ def _from_data(data: Mapping[str, Any]) -> Response:
     )
 
 
-async def _keep(tenant: Tenant, view: View, wrapped: Wrapped, namespace: str) -> Response:
+async def _store_wrapped(tenant: Tenant, view: View, wrapped: WrappedResponse, namespace: str) -> Response:
     """Create a wrapping token, store ``wrapped`` in its cubbyhole, and return the response with its wrap info."""
-    entry, info = await issue(
+    entry, info = await issue_wrapping_token(
         tenant, view, WRAPPING_POLICY, wrapped.creation_path, wrapped.creation_ttl, wrapped.creation_time, namespace
     )
-    prefix, metadata = cubbyhole(entry.key), stored_fields(wrapped)
+    prefix, metadata = token_cubbyhole_prefix(entry.key), stored_fields(wrapped)
     view.put(prefix + _RESPONSE, orjson.dumps({"response": metadata.pop("response")}))
-    view.put(prefix + _ABOUT, orjson.dumps(metadata))
+    view.put(prefix + _WRAP_INFO, orjson.dumps(metadata))
     info.wrapped_accessor = wrapped.wrapped_accessor
     return Response(wrap_info=info)
 
 
-async def issue(
+async def issue_wrapping_token(
     tenant: Tenant, view: View, policy: str, path: str, ttl: int, now: float, namespace: str
 ) -> tuple[TokenEntry, WrapInfo]:
     """Create a single-use token for the response of ``path``. Returns it with the information for the client."""
@@ -138,15 +138,15 @@ async def issue(
     return entry, WrapInfo(token, entry.accessor, ttl, now, path)
 
 
-async def look_up(tenant: Tenant, view: ReadView, token: str) -> tuple[TokenEntry, Wrapped]:
+async def look_up(tenant: Tenant, view: ReadView, token: str) -> tuple[TokenEntry, WrappedResponse]:
     """Return a wrapping token's entry and its stored response. Raises InvalidRequest if it is not valid."""
     entry = await tenant.tokens.lookup(view, token)
     if entry is None or entry.policies != (WRAPPING_POLICY,):
         raise InvalidRequest(_INVALID)
-    return entry, await contents(view, entry)
+    return entry, await load_wrapped(view, entry)
 
 
-async def check(tenant: Tenant, incoming: Incoming) -> TokenEntry | None:
+async def check_wrapping_token(tenant: Tenant, incoming: LogicalRequest) -> TokenEntry | None:
     """Validate the wrapping token of a request to one of `WRAPPING_TOKEN_PATHS`.
 
     This runs before the caller's token is checked, so that a used token gets a different error than missing
@@ -155,7 +155,7 @@ async def check(tenant: Tenant, incoming: Incoming) -> TokenEntry | None:
     Raises InvalidRequest if it is invalid, PermissionDenied if there is no token, and Unavailable if its namespace is
     locked.
     """
-    token = token_of(incoming)
+    token = wrapping_token_of(incoming)
     entry = await tenant.tokens.lookup(tenant.store, token)
     if entry is not None:
         tenant.namespaces.check_lock(tenant.namespaces.of_token(entry))
@@ -165,38 +165,38 @@ async def check(tenant: Tenant, incoming: Incoming) -> TokenEntry | None:
     return entry if incoming.path == UNWRAP else None
 
 
-def refusal(incoming: Incoming) -> CaveauError:
+def invalid_token_error(incoming: LogicalRequest) -> CaveauError:
     """Return the error for a request whose own token is not valid.
 
     If it is a wrapping token that passed `check_wrapping_token`, another request has used it in the meantime, and the
     client must be told.
     """
-    if incoming.path in ABOUT_ONE and token_of(incoming) == incoming.token:
+    if incoming.path in WRAPPING_TOKEN_PATHS and wrapping_token_of(incoming) == incoming.token:
         return InvalidRequest(_INVALID)
     return PermissionDenied(_INVALID_TOKEN) if incoming.outcome.invalid_token else PermissionDenied()
 
 
-def token_of(incoming: Incoming) -> str:
+def wrapping_token_of(incoming: LogicalRequest) -> str:
     """Return the ``token`` parameter of a request, or else the caller's token. Raises PermissionDenied."""
     token = incoming.data.get("token")
     if token is None:
         if not incoming.token:
-            raise PermissionDenied(f"{_UNUSABLE}token is empty")
+            raise PermissionDenied(f"{_VALIDATION_ERROR_PREFIX}token is empty")
         return incoming.token
     if not isinstance(token, str):
-        raise PermissionDenied(f"{_UNUSABLE}could not decode token in request body")
+        raise PermissionDenied(f"{_VALIDATION_ERROR_PREFIX}could not decode token in request body")
     if not token:
-        raise PermissionDenied(f"{_UNUSABLE}empty token in request body")
+        raise PermissionDenied(f"{_VALIDATION_ERROR_PREFIX}empty token in request body")
     return token
 
 
-async def contents(view: ReadView, entry: TokenEntry) -> Wrapped:
+async def load_wrapped(view: ReadView, entry: TokenEntry) -> WrappedResponse:
     """Load the stored response of a wrapping token. Raises InvalidRequest if there is none."""
-    prefix = cubbyhole(entry.key)
-    response, metadata = await view.get(prefix + _RESPONSE), await view.get(prefix + _ABOUT)
+    prefix = token_cubbyhole_prefix(entry.key)
+    response, metadata = await view.get(prefix + _RESPONSE), await view.get(prefix + _WRAP_INFO)
     if response is None or metadata is None:
         raise InvalidRequest(_INVALID)
-    return from_stored(Wrapped, orjson.loads(response) | orjson.loads(metadata))
+    return from_stored(WrappedResponse, orjson.loads(response) | orjson.loads(metadata))
 
 
 async def rewrap(tenant: Tenant, view: View, token: str) -> Response:
@@ -204,16 +204,16 @@ async def rewrap(tenant: Tenant, view: View, token: str) -> Response:
     entry, wrapped = await look_up(tenant, view, token)
     await tenant.tokens.trees.revoke(view, entry.key)
     fresh = replace(wrapped, creation_time=tenant.clock.time())
-    return await _keep(tenant, view, fresh, entry.namespace)
+    return await _store_wrapped(tenant, view, fresh, entry.namespace)
 
 
-async def unwrapped(req: CoreRequest, wrapped: Wrapped) -> Response:
+async def unwrap_response(req: CoreRequest, wrapped: WrappedResponse) -> Response:
     """Return the stored response as the response to this request, wrapping it again if that is requested."""
     ttl = req.incoming.wrap_ttl
     if ttl:
         path, now = req.incoming.path, req.tenant.clock.time()
         rewrapped = replace(wrapped, creation_path=path, creation_time=now, creation_ttl=max(1, int(ttl)))
-        return await _keep(req.tenant, req.root, rewrapped, req.tenant.namespace.token_id)
+        return await _store_wrapped(req.tenant, req.root, rewrapped, req.tenant.namespace.token_id)
     body: dict[str, Any] = jsontext.loads(wrapped.response.encode())
     if wrapped.raw:
         return _from_data(body["data"])

@@ -11,25 +11,25 @@ from weakref import ref
 _GC_THRESHOLD = (20_000, 20, 20)  # requests create no reference cycles, so garbage is rare
 
 _M_MMAP_THRESHOLD = -3  # mallopt(3)
-_LARGE = 128 << 10  # glibc's initial value
+_MMAP_THRESHOLD_BYTES = 128 << 10  # glibc's initial value
 
 _expects_large = False
-_served: ref[Any] | None = None
+_last_owner: ref[Any] | None = None
 """The owner that was last passed to ``tune_gc``."""
 
 
-def settle(owner: object) -> None:
+def tune_gc(owner: object) -> None:
     """Freeze long-lived objects and enable garbage collection whenever ``owner`` changes. Call this every few seconds.
 
     ``owner`` is the object that holds the unsealed server's state, or None. The objects that exist at that point are
     permanent, and traversing them causes the longest collection pauses.
     """
-    global _served
-    if _served is not None and _served() is owner:
+    global _last_owner
+    if _last_owner is not None and _last_owner() is owner:
         return
-    if _served is not None and _served() is not None:
+    if _last_owner is not None and _last_owner() is not None:
         gc.unfreeze()  # the old objects are no longer permanent
-    _served = ref(_Nothing() if owner is None else owner)
+    _last_owner = ref(_Placeholder() if owner is None else owner)
     gc.collect()
     gc.freeze()
     gc.set_threshold(*_GC_THRESHOLD)
@@ -45,16 +45,16 @@ async def expect_large_blocks() -> None:
     global _expects_large
     if not _expects_large:
         _expects_large = True
-        await asyncio.to_thread(_fix_threshold)
+        await asyncio.to_thread(_pin_mmap_threshold)
 
 
-def _fix_threshold() -> None:
+def _pin_mmap_threshold() -> None:
     """Pin glibc's mmap threshold, which disables its dynamic adjustment."""
     import ctypes  # slow to import, and few servers get large requests
 
     with suppress(AttributeError, OSError):  # another C library
-        ctypes.CDLL(None).mallopt(_M_MMAP_THRESHOLD, _LARGE)
+        ctypes.CDLL(None).mallopt(_M_MMAP_THRESHOLD, _MMAP_THRESHOLD_BYTES)
 
 
-class _Nothing:
+class _Placeholder:
     """A placeholder whose weak references are dead immediately."""

@@ -17,14 +17,14 @@ from ...framework.base64text import decode_unpadded
 from ...framework.errors import CaveauError, InvalidRequest
 from ...framework.records import dataclass
 from ...storage.pgp import PgpKey
-from .shares import Collector, check_nonce, decode_share
+from .shares import ShareCollector, check_nonce, decode_share
 from .unseal import SealCore
 
 OTP_LENGTH = 28
 """Length of a one-time password (OTP), and of a root token (``hvs.`` and 24 more characters)."""
 
-_ABORTED = "root generation aborted"
-_ALPHABET = string.ascii_letters + string.digits
+_ABORTED_MESSAGE = "root generation aborted"
+_OTP_ALPHABET = string.ascii_letters + string.digits
 
 
 @dataclass(slots=True)
@@ -32,7 +32,7 @@ class _Attempt:
     nonce: str
     otp: str = field(repr=False)
     pgp_key: PgpKey | None
-    collector: Collector = field(default_factory=Collector)
+    collector: ShareCollector = field(default_factory=ShareCollector)
 
 
 class GenerateRoot:
@@ -42,7 +42,7 @@ class GenerateRoot:
     def __init__(self, core: SealCore) -> None:
         self._core = core
         self._attempt: _Attempt | None = None
-        core.at_seal(self.cancel)
+        core.call_on_seal(self.cancel)
 
     async def status(self) -> dict[str, Any]:
         """Handle ``GET .../attempt``: return the status."""
@@ -63,7 +63,7 @@ class GenerateRoot:
             except InvalidRequest as error:
                 raise InvalidRequest(f"error parsing PGP key: {error}") from None
         elif not otp:
-            otp = generated_otp = "".join(secrets.choice(_ALPHABET) for _ in range(OTP_LENGTH))
+            otp = generated_otp = "".join(secrets.choice(_OTP_ALPHABET) for _ in range(OTP_LENGTH))
         if self._attempt is not None:
             raise InvalidRequest("root generation already in progress")
         self._attempt = _Attempt(str(uuid4()), otp, key)
@@ -88,16 +88,16 @@ class GenerateRoot:
             if attempt.collector.progress < required:
                 return await self.status()
             failure_message = (
-                "unable to retrieve stored keys" if self._core.by_shares else "recovery key verification failed"
+                "unable to retrieve stored keys" if self._core.uses_shamir else "recovery key verification failed"
             )
-            secret = attempt.collector.combine(f"{_ABORTED}: failed to compute combined key")
-            await self._core.authorize(secret, f"{_ABORTED}: unable to authenticate: {failure_message}")
-            encoded = await self._token(attempt)
+            secret = attempt.collector.combine(f"{_ABORTED_MESSAGE}: failed to compute combined key")
+            await self._core.authorize(secret, f"{_ABORTED_MESSAGE}: unable to authenticate: {failure_message}")
+            encoded = await self._create_encoded_token(attempt)
             if self._attempt is attempt:  # a new attempt may have started meanwhile
                 self._attempt = None
             return _status(attempt, required, encoded)
 
-    async def _token(self, attempt: _Attempt) -> str:
+    async def _create_encoded_token(self, attempt: _Attempt) -> str:
         """Create a root token, and return it encoded with the attempt's PGP key or OTP. Revoke it if encoding fails."""
         hooks = self._core.hooks
         token = await hooks.create_root_token()
@@ -126,7 +126,7 @@ def decode_token(encoded_token: str = "", otp: str = "") -> dict[str, str]:
     return {"token": _xor(raw, otp.encode()).decode(errors="replace")}
 
 
-def token_shape(status: Mapping[str, Any], *, update: bool) -> dict[str, Any]:
+def to_openbao_format(status: Mapping[str, Any], *, update: bool) -> dict[str, Any]:
     """Convert a ``GenerateRoot`` response to the format of ``sys/generate-root-token/*``.
 
     The response to an ``update`` has no OTP fields, and the others have no token. Without an attempt, there is no nonce

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from ...framework.errors import InvalidRequest
-from ...framework.listing import leaves
+from ...framework.listing import list_recursive
 from ...framework.messages import NOTHING
 from ...framework.records import dataclass
 from ...storage.barrier import KEYRING, ROOT
@@ -16,7 +16,7 @@ from ...storage.keyring import KEY_SIZE
 from ...storage.pgp import PgpKey
 from ...storage.seals.shamir import ShamirSeal
 from .root_key import RECOVERY_KEY, SEAL_CONFIG, SHAMIR_KEY, STORED_ROOT
-from .shares import ShareConfig, checked, deal, shown
+from .shares import ShareConfig, format_shares, split_key, validate_share_config
 from .unseal import SealCore
 
 
@@ -68,17 +68,17 @@ async def initialize(
         "recovery_threshold": recovery_threshold,
         "recovery_pgp_keys": recovery_pgp_keys,
     }
-    inapplicable = ",".join(name for name, value in (recovery if core.by_shares else shamir).items() if value)
+    inapplicable = ",".join(name for name, value in (recovery if core.uses_shamir else shamir).items() if value)
     if inapplicable:
         raise InvalidRequest(f"parameters {inapplicable} not applicable to seal type {core.mechanism.type}")
     if existing is not None:
         config, keys = existing.config, list[PgpKey]()
-    elif core.by_shares:
+    elif core.uses_shamir:
         config = ShareConfig(secret_shares, secret_threshold)
-        keys = checked(config, pgp_keys, "seal")
+        keys = validate_share_config(config, pgp_keys, "seal")
     else:
         config = ShareConfig(recovery_shares, recovery_threshold)
-        keys = checked(config, recovery_pgp_keys, "recovery") if any(recovery.values()) else []
+        keys = validate_share_config(config, recovery_pgp_keys, "recovery") if any(recovery.values()) else []
     token_key = PgpKey(root_token_pgp_key) if root_token_pgp_key else None
 
     async with core.lock:
@@ -95,9 +95,9 @@ async def initialize(
                 token = base64.b64encode(token_key.encrypt(token.encode())).decode()
         except BaseException:
             await core.close_barrier()
-            await _undo(core, was_empty)
+            await _roll_back(core, was_empty)
             raise
-        if core.by_shares and not stay_open:
+        if core.uses_shamir and not stay_open:
             await core.close_barrier()
         return response | {"root_token": token}
 
@@ -112,25 +112,25 @@ async def _create_keys(
     """Generate and store the initial keys, which unseals the barrier, and return the new shares in API format."""
     root_key = os.urandom(KEY_SIZE)
     shared_key = os.urandom(KEY_SIZE) if existing is None else existing.key
-    shares = deal(shared_key, config, keys) if config.shares and existing is None else []
+    shares = split_key(shared_key, config, keys) if config.shares and existing is None else []
     raw, entries = {SEAL_CONFIG: core.root_key.dump_config(config)}, dict(extra_entries)
-    if core.by_shares:
+    if core.uses_shamir:
         raw[STORED_ROOT] = await ShamirSeal(shared_key).wrap(root_key)
         entries[SHAMIR_KEY] = shared_key
-        response: dict[str, Any] = shown(shares)
+        response: dict[str, Any] = format_shares(shares)
     else:
         raw[STORED_ROOT] = await core.mechanism.wrap(root_key)
-        response = shown([])
+        response = format_shares([])
         if config.shares:
             raw[RECOVERY_KEY] = await core.mechanism.wrap(shared_key)
-            response |= {f"recovery_{name}": encoded for name, encoded in shown(shares).items()}
+            response |= {f"recovery_{name}": encoded for name, encoded in format_shares(shares).items()}
     await core.barrier.initialize(root_key, core.clock.time(), raw, entries)
     return response
 
 
-async def _undo(core: SealCore, was_empty: bool) -> None:
+async def _roll_back(core: SealCore, was_empty: bool) -> None:
     """Roll back a failed initialization, whose keys nobody has. If the store was empty before, delete everything."""
     keys = [KEYRING, ROOT, SEAL_CONFIG, STORED_ROOT, SHAMIR_KEY, RECOVERY_KEY]
     if was_empty:
-        keys += await leaves(core.physical, "")
+        keys += await list_recursive(core.physical, "")
     await core.physical.commit(dict.fromkeys(keys))

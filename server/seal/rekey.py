@@ -16,32 +16,40 @@ import orjson
 
 from ...framework.errors import InvalidRequest, OutcomeUnknown
 from ...framework.records import dataclass
-from ...storage.certain import commit_for_certain
 from ...storage.keyring import KEY_SIZE
 from ...storage.pgp import PgpKey
+from ...storage.verified_commit import commit_and_verify
 from .root_key import RECOVERY_KEY, SEAL_CONFIG
-from .shares import Collector, ShareConfig, check_nonce, checked, deal, decode_share, shown
+from .shares import (
+    ShareCollector,
+    ShareConfig,
+    check_nonce,
+    decode_share,
+    format_shares,
+    split_key,
+    validate_share_config,
+)
 from .unseal import SealCore
 
-BACKUPS: Final = {"barrier": "core/rekey-backup", "recovery": "core/recovery-rekey-backup"}
+BACKUP_KEYS: Final = {"barrier": "core/rekey-backup", "recovery": "core/recovery-rekey-backup"}
 """Where backups of new shares are stored, encrypted with the PGP keys of their recipients."""
-_KEEP_BOTH = (
+_KEEP_BOTH_WARNING = (
     "It is not known whether the new shares are valid. Keep the old ones too, until you have unsealed the server with"
     " either of them."
 )
-_NONCE_SECONDS = 600.0
+_NONCE_REQUIRED_SECONDS = 600.0
 """After this time, an operation can be cancelled without its nonce, so that an abandoned one does not block others."""
 
 
 @dataclass(slots=True)
 class _Operation:
     nonce: str
-    began: float
+    started_at: float
     config: ShareConfig
     pgp_keys: list[PgpKey]
     backup: bool
     verify: bool
-    collector: Collector = field(default_factory=Collector)
+    collector: ShareCollector = field(default_factory=ShareCollector)
     secret: bytes = field(default=b"", repr=False)
     """The new key, from the creation of its shares until they are verified."""
     verify_nonce: str = ""
@@ -62,9 +70,9 @@ class Rekey:
     def __init__(self, core: SealCore, kind: Literal["barrier", "recovery"]) -> None:
         self._core = core
         self._kind = kind
-        self._backup_at = BACKUPS[kind]
+        self._backup_key = BACKUP_KEYS[kind]
         self._operation: _Operation | None = None
-        core.at_seal(self.cancel)
+        core.call_on_seal(self.cancel)
 
     async def status(self) -> dict[str, Any]:
         """Handle ``GET .../init``. ``required`` is the number of shares that authorize the operation. ``t`` and ``n``
@@ -113,7 +121,7 @@ class Rekey:
             config = ShareConfig(1, 1)
         if pgp_keys and len(pgp_keys) != secret_shares:
             raise InvalidRequest("incorrect number of PGP keys for rekey")
-        keys = checked(config, pgp_keys, "rekey seal")
+        keys = validate_share_config(config, pgp_keys, "rekey seal")
         if self._operation is not None:
             raise InvalidRequest("rekey already in progress")
         self._operation = operation = _Operation(
@@ -122,7 +130,7 @@ class Rekey:
         if by_token and self._kind == "recovery" and not (await self._core.required_config()).shares:
             async with self._core.unsealed():
                 try:
-                    return await self._deal(operation)
+                    return await self._issue_shares(operation)
                 except BaseException:
                     self.cancel()  # there are no shares that could complete it
                     raise
@@ -132,7 +140,7 @@ class Rekey:
         """Cancel the operation, if there is one."""
         self._operation = None
 
-    def cancel_named(self, nonce: str, *, needs_nonce: bool) -> None:
+    def cancel_with_nonce(self, nonce: str, *, needs_nonce: bool) -> None:
         """Handle ``DELETE .../init``: cancel the operation. Raises InvalidRequest if the nonce is wrong or is
         required.
         """
@@ -141,7 +149,7 @@ class Rekey:
             return
         if nonce:
             check_nonce(nonce, operation.nonce, "this rekey operation")
-        elif needs_nonce and self._core.clock.time() < operation.began + _NONCE_SECONDS:
+        elif needs_nonce and self._core.clock.time() < operation.started_at + _NONCE_REQUIRED_SECONDS:
             raise InvalidRequest(
                 "to cancel a rekey operation without a token, pass its nonce, which its status shows (-nonce=...)"
             )
@@ -155,7 +163,7 @@ class Rekey:
         """
         share = decode_share(key)
         async with self._core.unsealed():
-            operation = self._begun(f"no {self._kind} rekey in progress")
+            operation = self._require_operation(f"no {self._kind} rekey in progress")
             check_nonce(nonce, operation.nonce, "this rekey operation")
             if operation.secret:
                 raise InvalidRequest(
@@ -165,19 +173,21 @@ class Rekey:
             operation.collector.add_new(share, "generation")
             if operation.collector.progress < (await self._core.required_config()).threshold:
                 return await self.status()
-            failure_message = "failed to read root key" if self._core.by_shares else "recovery key verification failed"
+            failure_message = (
+                "failed to read root key" if self._core.uses_shamir else "recovery key verification failed"
+            )
             await self._core.authorize(operation.collector.combine("failed to compute root key"), failure_message)
-            return await self._deal(operation)
+            return await self._issue_shares(operation)
 
     async def verify_status(self) -> dict[str, Any]:
         """Handle ``GET .../verify``."""
-        return _verify_status(self._begun())
+        return _verify_status(self._require_operation())
 
     async def verify(self, key: str = "", nonce: str = "") -> dict[str, Any]:
         """Handle ``PUT .../verify``: add one of the new shares. The last required one activates the new key."""
         share = decode_share(key)
         async with self._core.unsealed():
-            operation = self._begun("no rekey in progress")
+            operation = self._require_operation("no rekey in progress")
             if not operation.secret:
                 raise InvalidRequest("no rekey in progress")
             check_nonce(nonce, operation.verify_nonce, "this verify operation")
@@ -191,12 +201,12 @@ class Rekey:
             except InvalidRequest:
                 self._restart_verification(operation)
                 raise
-            await self._put_in_force(operation, {})
+            await self._activate_key(operation, {})
             return {"nonce": operation.verify_nonce, "complete": True}
 
     async def cancel_verify(self) -> dict[str, Any]:
         """Handle ``DELETE .../verify``: discard the shares passed to ``verify``. They can be passed again."""
-        operation = self._begun()
+        operation = self._require_operation()
         if operation.secret:
             self._restart_verification(operation)
         return _verify_status(operation)
@@ -204,27 +214,27 @@ class Rekey:
     async def backup(self) -> dict[str, Any]:
         """Handle ``GET .../backup``: return the encrypted shares of the last operation with a backup, by the
         fingerprint of their PGP key."""
-        stored = await self._core.physical.get(self._backup_at)
+        stored = await self._core.physical.get(self._backup_key)
         if stored is None:
             raise InvalidRequest("no backed-up keys found")
-        response: dict[str, Any] = orjson.loads(self._core.barrier.decrypt(self._backup_at, stored))
+        response: dict[str, Any] = orjson.loads(self._core.barrier.decrypt(self._backup_key, stored))
         return response
 
     async def delete_backup(self) -> None:
         """Handle ``DELETE .../backup``."""
-        await self._core.physical.commit({self._backup_at: None})
+        await self._core.physical.commit({self._backup_key: None})
 
     @property
     def _without_shares(self) -> bool:
         """Whether this rekey produces no shares, which is the case for the barrier key under auto-unseal."""
-        return self._kind == "barrier" and not self._core.by_shares
+        return self._kind == "barrier" and not self._core.uses_shamir
 
     def check_supported(self) -> None:
         """Raise InvalidRequest for a recovery rekey with a Shamir seal, which has no recovery shares."""
-        if self._kind == "recovery" and self._core.by_shares:
+        if self._kind == "recovery" and self._core.uses_shamir:
             raise InvalidRequest("recovery rekeying not supported")
 
-    def _begun(self, message: str = "no rekey configuration found") -> _Operation:
+    def _require_operation(self, message: str = "no rekey configuration found") -> _Operation:
         """Return the operation in progress. Raises InvalidRequest with ``message`` if there is none."""
         self.check_supported()
         if self._operation is None:
@@ -235,15 +245,15 @@ class Rekey:
         operation.collector.clear()
         operation.verify_nonce = str(uuid4())
 
-    async def _deal(self, operation: _Operation) -> dict[str, Any]:
+    async def _issue_shares(self, operation: _Operation) -> dict[str, Any]:
         """Generate the new key and return its shares. Activate the key now, unless verification is required."""
         secret = os.urandom(KEY_SIZE)
-        shares = [] if self._without_shares else deal(secret, operation.config, operation.pgp_keys)
-        entries = {self._backup_at: _backup(operation, shares)} if operation.backup else {}
+        shares = [] if self._without_shares else split_key(secret, operation.config, operation.pgp_keys)
+        entries = {self._backup_key: _serialize_backup(operation, shares)} if operation.backup else {}
         response = {
             "nonce": operation.nonce,
             "complete": True,
-            **shown(shares),
+            **format_shares(shares),
             "pgp_fingerprints": operation.fingerprints,
             "backup": operation.backup,
             "verification_required": operation.verify,
@@ -252,21 +262,21 @@ class Rekey:
         try:
             if not operation.verify:
                 try:
-                    await self._put_in_force(operation, entries)
+                    await self._activate_key(operation, entries)
                 except OutcomeUnknown as unknown:
                     if not shares:
                         raise
                     self.cancel()
-                    response["warnings"] = [f"{unknown.cause}. {_KEEP_BOTH}"]
+                    response["warnings"] = [f"{unknown.cause}. {_KEEP_BOTH_WARNING}"]
                 return response
-            await self._core.physical.commit(self._encrypted(entries))
+            await self._core.physical.commit(self._encrypt_entries(entries))
         except BaseException:
             operation.secret = b""
             raise
         operation.verify_nonce = str(uuid4())
         return response | {"verification_nonce": operation.verify_nonce}
 
-    async def _put_in_force(self, operation: _Operation, entries: Mapping[str, bytes]) -> None:
+    async def _activate_key(self, operation: _Operation, entries: Mapping[str, bytes]) -> None:
         """Store the operation's new key together with ``entries``, and finish the operation."""
         core = self._core
         if self._without_shares:
@@ -277,13 +287,13 @@ class Rekey:
             batch = {
                 RECOVERY_KEY: await core.mechanism.wrap(operation.secret),
                 SEAL_CONFIG: core.root_key.dump_config(operation.config),
-                **self._encrypted(entries),
+                **self._encrypt_entries(entries),
             }
-            await commit_for_certain(core.physical, batch, RECOVERY_KEY)
+            await commit_and_verify(core.physical, batch, RECOVERY_KEY)
         if self._operation is operation:  # a new operation may have started meanwhile
             self._operation = None
 
-    def _encrypted(self, entries: Mapping[str, bytes]) -> dict[str, bytes]:
+    def _encrypt_entries(self, entries: Mapping[str, bytes]) -> dict[str, bytes]:
         return {key: self._core.barrier.encrypt(key, value) for key, value in entries.items()}
 
 
@@ -308,10 +318,10 @@ def _verify_status(operation: _Operation) -> dict[str, Any]:
     }
 
 
-def _backup(operation: _Operation, shares: Sequence[bytes]) -> bytes:
+def _serialize_backup(operation: _Operation, shares: Sequence[bytes]) -> bytes:
     """Serialize the PGP-encrypted shares for the backup, grouped by key fingerprint."""
     backup: dict[str, dict[str, list[str]]] = {"keys": {}, "keys_base64": {}}
     for key, share in zip(operation.pgp_keys, shares, strict=True):
-        for name, encoded in shown([share]).items():
+        for name, encoded in format_shares([share]).items():
             backup[name].setdefault(key.fingerprint, []).extend(encoded)
     return orjson.dumps({"nonce": operation.nonce, **backup})

@@ -29,9 +29,9 @@ STORED_ROOT = "core/stored-root"  # the root key, wrapped by the seal
 SHAMIR_KEY = "core/shamir-key"  # the unseal key, for ``shamir`` only
 """It is encrypted by the barrier, so that an unsealed server can replace the root key without requiring shares."""
 RECOVERY_KEY = "core/recovery-key"  # the combined recovery shares, wrapped by the seal; auto-unseal only
-BEFORE_UNSEALING = frozenset({KEYRING, SEAL_CONFIG, STORED_ROOT, RECOVERY_KEY, LEADER_ADDRESS})
+UNENCRYPTED_KEYS = frozenset({KEYRING, SEAL_CONFIG, STORED_ROOT, RECOVERY_KEY, LEADER_ADDRESS})
 """Entries that a sealed server reads. They are not encrypted with the barrier's keyring."""
-_EXAMINED_SECONDS = 600.0
+_HEALTH_CHECK_INTERVAL_SECONDS = 600.0
 
 
 class WrongShares(InvalidRequest):
@@ -50,20 +50,21 @@ class RootKey:
         physical: Physical,
         barrier: Barrier,
         seal: ServerSeal,
-        leaving: SealGroup | None,
+        disabled_seals: SealGroup | None,
         clock: Clock,
     ) -> None:
         self.seal = seal
-        self.by_shares = isinstance(seal, ShamirSeal)
+        self.uses_shamir = isinstance(seal, ShamirSeal)
         """Whether the configured seal is Shamir, so that operators hold unseal key shares rather than recovery
         shares.
         """
         self._physical, self._barrier = physical, barrier
-        self._leaving = leaving
+        self._disabled_seals = disabled_seals
         self._clock = clock
-        self._found: tuple[bytes, ServerSeal] | None = None  # cache: a wrapped root key and the seal that wrapped it
-        self._examined = -math.inf  # when all seals were last reachable
-        self._complete = True
+        # cache: a wrapped root key and the seal that wrapped it
+        self._wrapping_seal_cache: tuple[bytes, ServerSeal] | None = None
+        self._last_healthy = -math.inf  # when all seals were last reachable
+        self._fully_wrapped = True
         self.failing: dict[str, float] = {}  # the time since which each failing seal has failed, by name
         self.on_unseal_key: Callable[[bytes], Awaitable[None]] | None = None
         """Called with each unseal key that is submitted or generated, before it is used. A dev server saves it."""
@@ -87,54 +88,56 @@ class RootKey:
 
     # Determining which seal wrapped the root key
 
-    async def is_left(self) -> bool:
+    async def needs_migration(self) -> bool:
         """Return whether the root key is wrapped by a seal other than the configured one.
 
         Raises InvalidRequest if that seal is not configured, and StoreError if the result depends on an unreachable
         seal.
         """
-        return await self._holder() is not self.seal
+        return await self._wrapping_seal() is not self.seal
 
-    async def is_by_shares(self) -> bool:
+    async def is_wrapped_by_shamir(self) -> bool:
         """Return whether the root key is currently wrapped by a Shamir seal, regardless of the configuration."""
-        return isinstance(await self._holder(), ShamirSeal)
+        return isinstance(await self._wrapping_seal(), ShamirSeal)
 
-    async def migrates(self) -> bool:
+    async def is_migration_pending(self) -> bool:
         """Return the result of ``needs_migration`` without contacting a seal, or False if it is not known."""
         try:
-            candidates = await self._possible()
+            candidates = await self._candidate_seals()
         except (InvalidRequest, StoreError):
             return False
         if len(candidates) == 2:
-            cached = self._found
-            return cached is not None and cached[0] == await self._stored() and cached[1] is not self.seal
+            cached = self._wrapping_seal_cache
+            return cached is not None and cached[0] == await self._wrapped_root_key() and cached[1] is not self.seal
         return candidates[0] is not self.seal
 
-    async def _holder(self) -> ServerSeal:
+    async def _wrapping_seal(self) -> ServerSeal:
         """Return the seal that wrapped the root key. If two are possible, try to unwrap it and cache the result."""
-        first, *others = await self._possible()
+        first, *others = await self._candidate_seals()
         if not others:
             return first
-        wrapped = await self._stored()
-        if self._found is None or self._found[0] != wrapped:
+        wrapped = await self._wrapped_root_key()
+        if self._wrapping_seal_cache is None or self._wrapping_seal_cache[0] != wrapped:
             try:
                 await first.unwrap(wrapped)
             except WrongSealKey:
                 first = others[0]
-            self._found = wrapped, first
-        return self._found[1]
+            self._wrapping_seal_cache = wrapped, first
+        return self._wrapping_seal_cache[1]
 
-    async def _possible(self) -> list[ServerSeal]:
+    async def _candidate_seals(self) -> list[ServerSeal]:
         """Return the seals that may have wrapped the root key, without contacting them.
 
         Two seals of the same type cannot be told apart this way. Raises InvalidRequest if no configured seal matches.
         """
-        type_ = orjson.loads(await self._required(SEAL_CONFIG))["type"]
+        type_ = orjson.loads(await self._read_required(SEAL_CONFIG))["type"]
         if type_ == ShamirSeal.type:
-            return [self.seal if self.by_shares else ShamirSeal()]
-        wrapped = await self._stored()
+            return [self.seal if self.uses_shamir else ShamirSeal()]
+        wrapped = await self._wrapped_root_key()
         candidates = [
-            seal for seal in (self.seal, self._leaving) if isinstance(seal, SealGroup) and seal.may_open(type_, wrapped)
+            seal
+            for seal in (self.seal, self._disabled_seals)
+            if isinstance(seal, SealGroup) and seal.may_unwrap(type_, wrapped)
         ]
         if not candidates:
             raise InvalidRequest(
@@ -148,14 +151,14 @@ class RootKey:
     async def read(self) -> bytes:
         """Unwrap the root key with the configured seal. Raises WrongSealKey, and StoreError if the seal cannot be
         reached."""
-        return await self.seal.unwrap(await self._stored())
+        return await self.seal.unwrap(await self._wrapped_root_key())
 
-    async def by_authority_of(self, secret: bytes) -> bytes:
+    async def unwrap_with_shares(self, secret: bytes) -> bytes:
         """Verify ``secret``, the combined unseal or recovery shares, and return the root key. Raises WrongShares."""
-        wrapping_seal = await self._holder()
+        wrapping_seal = await self._wrapping_seal()
         if isinstance(wrapping_seal, ShamirSeal):
             try:
-                return await ShamirSeal(secret).unwrap(await self._stored())
+                return await ShamirSeal(secret).unwrap(await self._wrapped_root_key())
             except (WrongSealKey, InvalidRequest) as error:
                 raise WrongShares(f"invalid key: {error}") from None
         stored = await self._physical.get(RECOVERY_KEY)
@@ -163,21 +166,21 @@ class RootKey:
             raise WrongShares("there is no recovery key")
         if not hmac.compare_digest(await wrapping_seal.unwrap(stored), secret):
             raise WrongShares("recovery key does not match submitted values")
-        return await wrapping_seal.unwrap(await self._stored())
+        return await wrapping_seal.unwrap(await self._wrapped_root_key())
 
-    async def opens(self, config: bytes, stored_root: bytes) -> bool:
+    async def current_seal_unwraps(self, config: bytes, stored_root: bytes) -> bool:
         """Return whether the current seal can also unwrap another store's root key, such as a snapshot's.
 
         ``config`` and ``stored_root`` are that store's ``SEAL_CONFIG`` and ``STORED_ROOT``. Raises StoreError if the
         seal cannot be reached.
         """
-        wrapping_seal: ServerSeal = await self._holder()
+        wrapping_seal: ServerSeal = await self._wrapping_seal()
         type_ = orjson.loads(config)["type"]
         if isinstance(wrapping_seal, ShamirSeal):
             if type_ != wrapping_seal.type:
                 return False
             wrapping_seal = ShamirSeal(await self._seal_key())
-        elif type_ == ShamirSeal.type or not wrapping_seal.may_open(type_, stored_root):
+        elif type_ == ShamirSeal.type or not wrapping_seal.may_unwrap(type_, stored_root):
             return False
         try:
             await wrapping_seal.unwrap(stored_root)
@@ -185,7 +188,7 @@ class RootKey:
             return False
         return True
 
-    async def could_open(self, config: bytes, stored_root: bytes) -> bool:
+    async def any_seal_unwraps(self, config: bytes, stored_root: bytes) -> bool:
         """Return whether any configured seal, or the right key shares, could unwrap another store's root key.
 
         ``config`` and ``stored_root`` are that store's ``SEAL_CONFIG`` and ``STORED_ROOT``. Raises StoreError if a seal
@@ -194,8 +197,8 @@ class RootKey:
         type_ = orjson.loads(config)["type"]
         if type_ == ShamirSeal.type:
             return True
-        for seal in (self.seal, self._leaving):
-            if isinstance(seal, SealGroup) and seal.may_open(type_, stored_root):
+        for seal in (self.seal, self._disabled_seals):
+            if isinstance(seal, SealGroup) and seal.may_unwrap(type_, stored_root):
                 with contextlib.suppress(WrongSealKey):
                     await seal.unwrap(stored_root)
                     return True
@@ -207,7 +210,7 @@ class RootKey:
         """Replace the root key, as for ``sys/rotate/root``. Key shares stay valid."""
         config = await self.config()
         assert config is not None, "an open server is initialized"
-        if self.by_shares:
+        if self.uses_shamir:
             await self.replace_seal_key(await self._seal_key(), config, {})
             return
         root_key, recovery = os.urandom(KEY_SIZE), await self._physical.get(RECOVERY_KEY)
@@ -233,12 +236,12 @@ class RootKey:
 
         The shares stay valid: unseal key shares become recovery shares, or vice versa.
         """
-        if not await self.is_left():
+        if not await self.needs_migration():
             return  # another node has already migrated it
         config, root_key = await self.config(), os.urandom(KEY_SIZE)
         assert config is not None, "an open server is initialized"
         raw: dict[str, bytes | None] = {SEAL_CONFIG: self.dump_config(config)}
-        if self.by_shares:
+        if self.uses_shamir:
             raw |= {STORED_ROOT: await ShamirSeal(secret).wrap(root_key), RECOVERY_KEY: None}
             await self._barrier.rekey(root_key, raw, {SHAMIR_KEY: secret})
         else:
@@ -249,15 +252,18 @@ class RootKey:
 
     # Seal health checks
 
-    async def examine(self) -> bool:
+    async def check_seals(self) -> bool:
         """Check whether the seals could unseal this server now, unless that was confirmed recently.
 
         Return whether to call ``rewrap``, because a seal was added or removed or has a newer key. The server stays
         unsealed while seals are unreachable.
         """
-        if isinstance(self.seal, ShamirSeal) or self._clock.time() - self._examined <= _EXAMINED_SECONDS:
+        if (
+            isinstance(self.seal, ShamirSeal)
+            or self._clock.time() - self._last_healthy <= _HEALTH_CHECK_INTERVAL_SECONDS
+        ):
             return False
-        status = await self.seal.examine(await self._stored())
+        status = await self.seal.check_health(await self._wrapped_root_key())
         for name, reason in status.failures.items():
             if name not in self.failing:
                 self.failing[name] = self._clock.time()
@@ -265,16 +271,16 @@ class RootKey:
         for name in self.failing.keys() - status.failures.keys():
             del self.failing[name]
             _log.info("the seal %s can be reached again", name)
-        self._complete = status.complete and not status.failures
+        self._fully_wrapped = status.complete and not status.failures
         if not status.failures:
-            self._examined = self._clock.time()
+            self._last_healthy = self._clock.time()
         return not status.complete and len(status.failures) < len(self.seal.names)
 
-    async def renew(self) -> None:
+    async def rewrap(self) -> None:
         """Wrap a new root key with the newest keys of the seals."""
         assert isinstance(self.seal, SealGroup), "examine has found seals"
         await self.replace()
-        self._complete = not self.failing
+        self._fully_wrapped = not self.failing
         _log.info("the root key is wrapped by the newest key of %s", " and ".join(self.seal.names))
 
     def health(self) -> dict[str, Any]:
@@ -282,16 +288,16 @@ class RootKey:
         names = (self.seal.type,) if isinstance(self.seal, ShamirSeal) else self.seal.names
         backends = [{"name": name, **_health(self.failing.get(name))} for name in names]
         overall = _health(min(self.failing.values(), default=None))
-        return {**overall, "backends": backends, "fully_wrapped": self._complete}
+        return {**overall, "backends": backends, "fully_wrapped": self._fully_wrapped}
 
-    async def _stored(self) -> bytes:
-        return await self._required(STORED_ROOT)
+    async def _wrapped_root_key(self) -> bytes:
+        return await self._read_required(STORED_ROOT)
 
     async def _seal_key(self) -> bytes:
         """Return the Shamir unseal key, from its copy behind the barrier."""
-        return self._barrier.decrypt(SHAMIR_KEY, await self._required(SHAMIR_KEY))
+        return self._barrier.decrypt(SHAMIR_KEY, await self._read_required(SHAMIR_KEY))
 
-    async def _required(self, key: str) -> bytes:
+    async def _read_required(self, key: str) -> bytes:
         """Read an entry from the physical store. Raises StoreError if it is missing."""
         value = await self._physical.get(key)
         if value is None:

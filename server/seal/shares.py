@@ -39,7 +39,7 @@ class ShareConfig:
             raise InvalidRequest("shares must be less than 256")
 
 
-def checked(config: ShareConfig, pgp_keys: Sequence[str], label: str) -> list[PgpKey]:
+def validate_share_config(config: ShareConfig, pgp_keys: Sequence[str], label: str) -> list[PgpKey]:
     """Validate a share configuration, and return the parsed PGP keys that the new shares are to be encrypted with.
 
     Raises InvalidRequest, whose message calls the configuration ``label``.
@@ -53,7 +53,7 @@ def checked(config: ShareConfig, pgp_keys: Sequence[str], label: str) -> list[Pg
         raise InvalidRequest(f"invalid {label} configuration: {error}") from None
 
 
-def deal(secret: bytes, config: ShareConfig, pgp_keys: Sequence[PgpKey]) -> list[bytes]:
+def split_key(secret: bytes, config: ShareConfig, pgp_keys: Sequence[PgpKey]) -> list[bytes]:
     """Split ``secret`` into shares, which are encrypted if there are PGP keys. A single share is the secret itself. PGP
     messages contain the share in hex, as in Vault."""
     parts = shamir.split(secret, config.shares, config.threshold) if config.shares > 1 else [secret]
@@ -62,7 +62,7 @@ def deal(secret: bytes, config: ShareConfig, pgp_keys: Sequence[PgpKey]) -> list
     return parts
 
 
-def shown(shares: Sequence[bytes]) -> dict[str, list[str]]:
+def format_shares(shares: Sequence[bytes]) -> dict[str, list[str]]:
     """Return new shares in the API's format: hex and base64."""
     return {"keys": [share.hex() for share in shares], "keys_base64": [b64encode(share).decode() for share in shares]}
 
@@ -81,7 +81,7 @@ def decode_share(text: str) -> bytes:
         return decode(text, "'key' must be a valid hex or base64 string")
 
 
-class Collector:
+class ShareCollector:
     """Collects the key shares that are submitted in one attempt."""
 
     def __init__(self) -> None:

@@ -19,10 +19,10 @@ from ...storage.barrier import Barrier
 from ...storage.seals.group import SealGroup, ServerSeal
 from ...storage.seals.shamir import ShamirSeal
 from .root_key import RootKey, WrongShares
-from .shares import Collector, ShareConfig, decode_share
+from .shares import ShareCollector, ShareConfig, decode_share
 
 log = logging.getLogger(__name__)
-_REOPEN_SECONDS = 1.0, 60.0  # minimum and maximum backoff between auto-unseal attempts
+_UNSEAL_BACKOFF_SECONDS = 1.0, 60.0  # minimum and maximum backoff between auto-unseal attempts
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,7 +46,7 @@ class Hooks:
 
 
 @dataclass(frozen=True, slots=True)
-class Invitation:
+class PendingJoin:
     """A pending cluster join, which completes once operators submit the shares of the cluster's unseal key."""
 
     config: ShareConfig
@@ -73,32 +73,32 @@ class SealCore:
         version: str,
         build_date: str,
         storage_type: str,
-        leaving: SealGroup | None = None,
+        disabled_seals: SealGroup | None = None,
     ) -> None:
         """Create a sealed core. ``disabled_seals`` are the previous seals, if ``seal`` is to replace them."""
         self.physical, self.mechanism = physical, seal
         self.barrier = Barrier(physical)
-        self.root_key = RootKey(physical, self.barrier, seal, leaving, clock)
-        self.by_shares = self.root_key.by_shares
-        self._migrating: bytes | None = None  # the combined shares, until the seal migration is complete
+        self.root_key = RootKey(physical, self.barrier, seal, disabled_seals, clock)
+        self.uses_shamir = self.root_key.uses_shamir
+        self._migration_key: bytes | None = None  # the combined shares, until the seal migration is complete
         self.hooks = hooks
         self.clock = clock
         self.lock = asyncio.Lock()
         self._build = {"version": version, "caveau_version": __version__, "build_date": build_date}
         self.storage_type = storage_type
-        self._collector = Collector()
+        self._collector = ShareCollector()
         self._nonce = ""
-        self._at_seal: list[Callable[[], None]] = []
-        self._reopening: asyncio.Task[None] | None = None
-        self.invitation: Invitation | None = None  # only while the store is empty
+        self._cancel_callbacks: list[Callable[[], None]] = []
+        self._auto_unseal_task: asyncio.Task[None] | None = None
+        self.pending_join: PendingJoin | None = None  # only while the store is empty
 
     @property
     def sealed(self) -> bool:
         return self.barrier.sealed
 
-    def at_seal(self, cancel: Callable[[], None]) -> None:
+    def call_on_seal(self, cancel: Callable[[], None]) -> None:
         """Register a callback that cancels an in-memory operation whenever the server is sealed."""
-        self._at_seal.append(cancel)
+        self._cancel_callbacks.append(cancel)
 
     async def status(self) -> dict[str, Any]:
         """Return the response for ``sys/seal-status``."""
@@ -112,12 +112,14 @@ class SealCore:
             "progress": self._collector.progress,
             "nonce": self._nonce,
             **self._build,
-            "migration": config is not None and self.invitation is None and await self.root_key.migrates(),
+            "migration": config is not None
+            and self.pending_join is None
+            and await self.root_key.is_migration_pending(),
         }
         if not self.sealed:
             response |= self.hooks.cluster()
-        response["recovery_seal"] = not self.by_shares
-        if not self.by_shares:
+        response["recovery_seal"] = not self.uses_shamir
+        if not self.uses_shamir:
             response["recovery_seal_type"] = ShamirSeal.type
         response["storage_type"] = self.storage_type
         return response
@@ -134,21 +136,21 @@ class SealCore:
             if reset:
                 if not self.sealed:
                     raise InvalidRequest("vault is unsealed")
-                self._forget()
+                self._reset_progress()
                 return await self.status()
             share = decode_share(key)
             config = await self.share_config()
             if config is None:
                 raise InvalidRequest("Vault is not initialized")
             if self.sealed:
-                needs_migration = self.invitation is None and await self.root_key.is_left()
+                needs_migration = self.pending_join is None and await self.root_key.needs_migration()
                 if needs_migration and not migrate:
                     raise InvalidRequest(
                         f"the seal is to become {self.mechanism.type!r}: give every key with 'migrate' (-migrate)"
                     )
                 if migrate and not needs_migration:
                     raise InvalidRequest("can't perform a seal migration, no migration seal found")
-                await self._give(share, config)
+                await self._submit_share(share, config)
             return await self.status()
 
     @contextlib.asynccontextmanager
@@ -168,44 +170,44 @@ class SealCore:
         Raises StoreError if the seal cannot be reached. The caller can retry later.
         """
         async with self.lock:
-            if self.sealed and not self.by_shares and await self.share_config() is not None:
-                if await self.root_key.is_left():
+            if self.sealed and not self.uses_shamir and await self.share_config() is not None:
+                if await self.root_key.needs_migration():
                     log.warning("the seal is to be replaced: give the key shares with 'operator unseal -migrate'")
                 else:
-                    await self._open(await self.root_key.read())
+                    await self._open_barrier(await self.root_key.read())
             return not self.sealed
 
-    async def open_with(self, secret: bytes) -> None:
+    async def unseal_with_shares(self, secret: bytes) -> None:
         """Unseal with ``secret``, the shares that were submitted and combined while the store was still empty.
 
         Raises WrongShares if they are wrong.
         """
         async with self.lock:
             if self.sealed:
-                await self._open(await self.root_key.by_authority_of(secret))
+                await self._open_barrier(await self.root_key.unwrap_with_shares(secret))
 
-    async def open_with_root(self, root_key: bytes) -> None:
+    async def unseal_with_root_key(self, root_key: bytes) -> None:
         """Unseal with the root key, which another process or member of the cluster has provided."""
         async with self.lock:
             if self.sealed:
-                await self._open(root_key)
+                await self._open_barrier(root_key)
 
     async def initialized(self) -> bool:
         """Return whether the store has a keyring, or will receive one from a cluster that this node is joining."""
-        return self.invitation is not None or await self.barrier.initialized()
+        return self.pending_join is not None or await self.barrier.initialized()
 
     async def seal(self) -> None:
         """Seal the server, as for ``sys/seal``. Does nothing if it is already sealed."""
-        if self._reopening is not None:
-            self._reopening.cancel()
-            await asyncio.wait([self._reopening])
+        if self._auto_unseal_task is not None:
+            self._auto_unseal_task.cancel()
+            await asyncio.wait([self._auto_unseal_task])
         async with self.lock:
             await self.close_barrier()
 
     async def share_config(self) -> ShareConfig | None:
         """Return the share configuration of this server or of the cluster it is joining, or None if uninitialized."""
         config = await self.root_key.config()
-        return self.invitation.config if config is None and self.invitation is not None else config
+        return self.pending_join.config if config is None and self.pending_join is not None else config
 
     async def required_config(self) -> ShareConfig:
         """Return the share configuration of a server that is known to be initialized."""
@@ -219,7 +221,7 @@ class SealCore:
         Raises WrongShares, whose message begins with ``error_prefix``, if they are wrong.
         """
         try:
-            await self.root_key.by_authority_of(secret)
+            await self.root_key.unwrap_with_shares(secret)
         except WrongShares as error:
             raise WrongShares(f"{error_prefix}: {error}") from None
 
@@ -231,31 +233,33 @@ class SealCore:
             await self.hooks.on_seal()
         finally:
             self.barrier.seal()
-            self._forget()
-            self.abandon()
+            self._reset_progress()
+            self.cancel_operations()
 
-    async def outdated(self) -> None:
+    async def seal_for_stale_root_key(self) -> None:
         """Seal the server because another node replaced the root key, and this one has only the old key.
 
         With auto-unseal, the server then retries unsealing in the background. Call this with ``lock`` held.
         """
-        if self.by_shares:
+        if self.uses_shamir:
             log.error("the root key was replaced while this node could not see it: unseal it again")
         else:
             log.warning("the root key was replaced while this node could not see it; it is sealed, and unseals again")
         await self.close_barrier()
-        if not self.by_shares:
-            retry_unseal = tasks.until_done(self.auto_unseal, "the server could not be unsealed", *_REOPEN_SECONDS)
-            self._reopening = asyncio.create_task(retry_unseal, name="unseal again")
+        if not self.uses_shamir:
+            retry_unseal = tasks.retry_until_success(
+                self.auto_unseal, "the server could not be unsealed", *_UNSEAL_BACKOFF_SECONDS
+            )
+            self._auto_unseal_task = asyncio.create_task(retry_unseal, name="unseal again")
 
-    def abandon(self) -> None:
+    def cancel_operations(self) -> None:
         """Cancel any rekey or root token generation in progress. They can be started again on another node."""
-        for cancel in self._at_seal:
+        for cancel in self._cancel_callbacks:
             cancel()
 
-    def _forget(self) -> None:
+    def _reset_progress(self) -> None:
         """Discard the submitted shares, the unseal nonce, and the key kept for a pending seal migration."""
-        self._migrating = None
+        self._migration_key = None
         self._collector.clear()
         self._nonce = ""
 
@@ -267,16 +271,16 @@ class SealCore:
         async with self.lock:
             if self.sealed:
                 return
-            if writes and self._migrating is not None:
-                await self.root_key.migrate(self._migrating)
-                self._migrating = None
+            if writes and self._migration_key is not None:
+                await self.root_key.migrate(self._migration_key)
+                self._migration_key = None
         # The check runs without the lock, so that an unresponsive seal blocks no operation, least of all sealing.
-        if await self.root_key.examine() and writes:
+        if await self.root_key.check_seals() and writes:
             async with self.lock:
                 if not self.sealed:
-                    await self.root_key.renew()
+                    await self.root_key.rewrap()
 
-    async def _give(self, share: bytes, config: ShareConfig) -> None:
+    async def _submit_share(self, share: bytes, config: ShareConfig) -> None:
         """Add an unseal share. At the threshold, join the pending cluster, or unseal and migrate the seal if needed."""
         self._collector.add(share, "invalid key: ")
         self._nonce = self._nonce or str(uuid4())
@@ -285,26 +289,26 @@ class SealCore:
         try:
             secret = self._collector.combine("invalid key: failed to compute combined key")
         finally:
-            self._forget()
-        if self.invitation is not None:
-            await self.invitation.accept(secret)
+            self._reset_progress()
+        if self.pending_join is not None:
+            await self.pending_join.accept(secret)
             return
         try:
-            root_key = await self.root_key.by_authority_of(secret)
+            root_key = await self.root_key.unwrap_with_shares(secret)
         except WrongShares as error:
-            if await self.root_key.is_by_shares():
+            if await self.root_key.is_wrapped_by_shamir():
                 raise WrongShares(f"unable to retrieve stored keys: {error}") from None
             raise WrongShares(f"invalid key: failed to verify recovery key: {error}") from None
         if self.root_key.on_unseal_key is not None:
             await self.root_key.on_unseal_key(secret)
-        await self._open(root_key)
-        if await self.root_key.is_left():
-            self._migrating = secret
+        await self._open_barrier(root_key)
+        if await self.root_key.needs_migration():
+            self._migration_key = secret
             with contextlib.suppress(StoreError, Unavailable):  # ``maintain`` retries on the active node
                 await self.root_key.migrate(secret)
-                self._migrating = None
+                self._migration_key = None
 
-    async def _open(self, root_key: bytes) -> None:
+    async def _open_barrier(self, root_key: bytes) -> None:
         """Unseal the barrier and run the ``on_unseal`` hook. If the hook fails, seal again."""
         await self.barrier.unseal(root_key)
         try:

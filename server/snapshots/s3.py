@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any
 from urllib.parse import quote
 
-from ...clouds.aws.identity import OwnCredentials, has_role
-from ...clouds.aws.signature import EMPTY, Credentials, query_string, signed
+from ...clouds.aws.identity import AmbientCredentials, has_role
+from ...clouds.aws.signature import EMPTY_BODY_DIGEST, Credentials, query_string, sign_request
 from ...clouds.aws_hosts import PARTITIONS, partition_of
 from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest, StoreError
@@ -27,18 +27,18 @@ from ...framework.retries import AwsRetries
 if TYPE_CHECKING:
     from aiohttp import ClientResponse
 
-_PART = 1 << 20
-_SECONDS = 3600.0  # for a whole request, such as an upload
+_CHUNK_BYTES = 1 << 20
+_REQUEST_TIMEOUT_SECONDS = 3600.0  # for a whole request, such as an upload
 _RETRY_SECONDS = 60.0  # how long transient errors are retried
-_SILENT = 120.0  # without receiving any data
-_LONGEST = 4 << 20  # a listing has up to a thousand names
-_NAME = re.compile(r"[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]")
+_READ_TIMEOUT_SECONDS = 120.0  # without receiving any data
+_MAX_RESPONSE_BYTES = 4 << 20  # a listing has up to a thousand names
+_BUCKET_NAME = re.compile(r"[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]")
 _REGION = re.compile(r"[a-z0-9-]{1,64}")
 _HOST = re.compile(r"(\[[0-9a-f:.]+\]|[A-Za-z0-9.-]+)(:[0-9]{1,5})?")
 _NO_CREDENTIALS = "aws_access_key_id and aws_secret_access_key are required, here or in the environment"
 
 
-class _Denied(StoreError):
+class _AccessDenied(StoreError):
     """The credentials do not permit the operation."""
 
 
@@ -47,17 +47,17 @@ class Bucket:
     """An S3 bucket as a snapshot target."""
 
     name: str
-    folder: str  # key prefix of the snapshots; ends in a slash or is empty
+    key_prefix: str  # key prefix of the snapshots; ends in a slash or is empty
     region: str
     credentials: Credentials | None  # None: use the server's AWS role
     host: str  # with the port, unless it is AWS's default
     path_style: bool
     tls: bool
     encryption: Mapping[str, str]  # the headers that request encryption at rest
-    own: OwnCredentials = field(default_factory=OwnCredentials)
+    role_credentials: AmbientCredentials = field(default_factory=AmbientCredentials)
 
     def url(self, name: str) -> str:
-        return f"s3://{self.name}/{self.folder}{name}"
+        return f"s3://{self.name}/{self.key_prefix}{name}"
 
     async def put(self, clock: Clock, name: str, file: Path) -> None:
         """Upload a file with checksums for S3 to verify, and then check the size of the object."""
@@ -67,28 +67,28 @@ class Bucket:
                 "content-length": str(content.tell()), "content-type": "application/gzip", "content-md5": md5,
                 **self.encryption,
             }  # fmt: skip
-            async with self._ask(clock, "PUT", name, headers=headers, digest=digest, body=content):
+            async with self._request(clock, "PUT", name, headers=headers, digest=digest, body=content):
                 pass
-        with suppress(_Denied):  # the credentials may permit only writes
-            async with self._ask(clock, "HEAD", name) as response:
+        with suppress(_AccessDenied):  # the credentials may permit only writes
+            async with self._request(clock, "HEAD", name) as response:
                 if response.headers.get("Content-Length") != headers["content-length"]:
                     raise StoreError(f"{self.url(name)}: the object in the bucket has another size")
 
     async def delete(self, clock: Clock, name: str) -> None:
-        async with self._ask(clock, "DELETE", name):
+        async with self._request(clock, "DELETE", name):
             pass
 
     async def names(self, clock: Clock, prefix: str) -> list[str]:
         """List the names of all objects that begin with ``prefix``, following pagination."""
         keys: list[str] = []
-        query = {"list-type": "2", "prefix": self.folder + prefix}
+        query = {"list-type": "2", "prefix": self.key_prefix + prefix}
         while True:
-            async with self._ask(clock, "GET", "", query=query) as response:
-                text = (await _whole(response)).decode("utf-8", "replace")
+            async with self._request(clock, "GET", "", query=query) as response:
+                text = (await _read_response(response)).decode("utf-8", "replace")
             keys += map(html.unescape, re.findall(r"<Key>([^<]*)</Key>", text))
             next_page = re.search(r"<NextContinuationToken>([^<]+)</NextContinuationToken>", text)
             if next_page is None:
-                return [key.removeprefix(self.folder) for key in keys]
+                return [key.removeprefix(self.key_prefix) for key in keys]
             query["continuation-token"] = html.unescape(next_page[1])
 
     async def _credentials(self, clock: Clock, http: HttpClient) -> Credentials:
@@ -96,7 +96,7 @@ class Bucket:
         exist.
         """
         try:
-            credentials = self.credentials or await self.own.get(clock, http)
+            credentials = self.credentials or await self.role_credentials.get(clock, http)
         except ValueError as error:
             raise StoreError(str(error)) from None
         if credentials is None:
@@ -104,7 +104,7 @@ class Bucket:
         return credentials
 
     @asynccontextmanager
-    async def _ask(
+    async def _request(
         self,
         clock: Clock,
         method: str,
@@ -112,43 +112,43 @@ class Bucket:
         *,
         query: Mapping[str, str] | None = None,
         headers: Mapping[str, str] | None = None,
-        digest: str = EMPTY,
+        digest: str = EMPTY_BODY_DIGEST,
         body: IO[bytes] | None = None,
     ) -> AsyncIterator[ClientResponse]:
         """Send a signed request and yield the response, retrying transient errors. Raises StoreError on failure.
 
         See docs.aws.amazon.com/AmazonS3/latest/userguide/optimizing-performance-guidelines.html.
         """
-        key = self.folder + name if name else ""
+        key = self.key_prefix + name if name else ""
         host = self.host if self.path_style else f"{self.name}.{self.host}"
         path = f"/{self.name}/{key}" if self.path_style else f"/{key}"
         url = f"{'https' if self.tls else 'http'}://{host}{quote(path)}" + (f"?{query_string(query)}" if query else "")
         retries, http = AwsRetries(_RETRY_SECONDS), HttpClient()
         try:
-            signed_headers = signed(
+            signed_headers = sign_request(
                 await self._credentials(clock, http), self.region, clock.time(), method, path, query or {},
                 {"host": host, **(headers or {})}, digest,
             )  # fmt: skip
             while True:
                 async with (
-                    aclosing(_read(body)) as data,
+                    aclosing(_read_chunks(body)) as data,
                     http.stream(
                         method,
                         url,
                         headers=signed_headers,
                         body=data if body else None,
-                        timeout=_SECONDS,
-                        read_timeout=_SILENT,
+                        timeout=_REQUEST_TIMEOUT_SECONDS,
+                        read_timeout=_READ_TIMEOUT_SECONDS,
                     ) as response,
                 ):
                     if response.status < 300:
                         yield response
                         return
-                    text = await _whole(response)
-                    delay = retries.pause(response.status, response.headers.get("Retry-After", ""), text)
+                    text = await _read_response(response)
+                    delay = retries.next_delay(response.status, response.headers.get("Retry-After", ""), text)
                     if delay is None:
-                        error_class = _Denied if response.status == 403 else StoreError
-                        raise error_class(f"s3://{self.name}/{key}: {_refusal(response.status, text)}")
+                        error_class = _AccessDenied if response.status == 403 else StoreError
+                        raise error_class(f"s3://{self.name}/{key}: {_error_message(response.status, text)}")
                 await asyncio.sleep(delay)
         except TransportError as error:
             raise StoreError(f"s3://{self.name}/{key}: {error}") from None
@@ -156,10 +156,10 @@ class Bucket:
             await http.close()
 
 
-def bucket(options: Mapping[str, Any]) -> Bucket:
+def bucket_from_options(options: Mapping[str, Any]) -> Bucket:
     """Create a bucket from the fields of a schedule and AWS's environment variables. Raises InvalidRequest."""
     name, region = options["aws_s3_bucket"], options["aws_s3_region"] or os.environ.get("AWS_REGION", "us-east-1")
-    if not _NAME.fullmatch(name):
+    if not _BUCKET_NAME.fullmatch(name):
         raise InvalidRequest("aws_s3_bucket is missing or not a valid name")
     if not _REGION.fullmatch(region):
         raise InvalidRequest("aws_s3_region is not a valid name")
@@ -168,7 +168,7 @@ def bucket(options: Mapping[str, Any]) -> Bucket:
     host = host.rstrip("/") or f"s3.{region}.{PARTITIONS[partition_of(region)].domain}"
     if scheme not in ("", "http", "https") or not _HOST.fullmatch(host):
         raise InvalidRequest("aws_s3_endpoint must be a host with an optional port")
-    credentials, encryption = _given_credentials(options), _encryption(options)
+    credentials, encryption = _static_credentials(options), _encryption_headers(options)
     header_values = [*encryption.values(), *((credentials.key_id, credentials.session) if credentials else ())]
     if not all(text.isascii() and text.isprintable() for text in header_values):
         raise InvalidRequest(
@@ -181,7 +181,7 @@ def bucket(options: Mapping[str, Any]) -> Bucket:
     return Bucket(name, f"{prefix}/" if prefix else "", region, credentials, host, path_style, tls, encryption)
 
 
-def _given_credentials(options: Mapping[str, Any]) -> Credentials | None:
+def _static_credentials(options: Mapping[str, Any]) -> Credentials | None:
     """Return the credentials from a schedule or the environment, or None to use the server's AWS role.
 
     Raises InvalidRequest if they are incomplete, or if there is no role either.
@@ -197,7 +197,7 @@ def _given_credentials(options: Mapping[str, Any]) -> Credentials | None:
     return None
 
 
-def _encryption(options: Mapping[str, Any]) -> dict[str, str]:
+def _encryption_headers(options: Mapping[str, Any]) -> dict[str, str]:
     """Return the headers that request server-side encryption."""
     if options["aws_s3_enable_kms"]:
         key = options["aws_s3_kms_key"]
@@ -208,26 +208,26 @@ def _encryption(options: Mapping[str, Any]) -> dict[str, str]:
     return {}
 
 
-def _refusal(status: int, body: bytes) -> str:
+def _error_message(status: int, body: bytes) -> str:
     """Format an error message from the status and the Code and Message fields of an S3 error response."""
     text = body[:10_000].decode("utf-8", "replace")
     details = [html.unescape(detail) for detail in re.findall(r"<(?:Code|Message)>([^<]{1,500})", text)]
     return f"HTTP {status}" + "".join(f": {detail}" for detail in details)
 
 
-async def _whole(response: ClientResponse) -> bytes:
+async def _read_response(response: ClientResponse) -> bytes:
     """Read the whole body of a response. Raises StoreError if it is too large."""
-    text = await read_body(response, _LONGEST + 1)
-    if len(text) > _LONGEST:
+    text = await read_body(response, _MAX_RESPONSE_BYTES + 1)
+    if len(text) > _MAX_RESPONSE_BYTES:
         raise StoreError("the bucket's answer is too long")
     return text
 
 
-async def _read(content: IO[bytes] | None) -> AsyncGenerator[bytes, None]:
+async def _read_chunks(content: IO[bytes] | None) -> AsyncGenerator[bytes, None]:
     """Yield the content of a file in chunks, from its beginning."""
     if content is not None:
         content.seek(0)
-        while chunk := await asyncio.to_thread(content.read, _PART):
+        while chunk := await asyncio.to_thread(content.read, _CHUNK_BYTES):
             yield chunk
 
 
@@ -238,7 +238,7 @@ def _digests(content: IO[bytes]) -> tuple[str, str]:
     supports the latter.
     """
     sha256, md5 = hashlib.sha256(), hashlib.md5(usedforsecurity=False)
-    while chunk := content.read(_PART):
+    while chunk := content.read(_CHUNK_BYTES):
         sha256.update(chunk)
         md5.update(chunk)
     return sha256.hexdigest(), b64encode(md5.digest()).decode()

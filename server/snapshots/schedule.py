@@ -20,21 +20,21 @@ from ...framework.metrics import Metrics, Value, value
 from ...framework.records import dataclass
 from ...framework.storage import View
 from ...framework.stored_record import StoredRecord
-from ...storage.copying import Steady
-from ...storage.snapshots.scratch import create
-from ...storage.snapshots.trial import tried
+from ...storage.large_files import IncrementalSyncFile
+from ...storage.snapshots.scratch import create_private_file
+from ...storage.snapshots.verification import verify_snapshot
 from ...storage.store import Store
-from ..seal.root_key import BEFORE_UNSEALING
+from ..seal.root_key import UNENCRYPTED_KEYS
 from ..seal.unseal import SealCore
 from .server_snapshots import ServerSnapshots
-from .target import Target, file_name, prune, target
+from .target import Target, file_name, prune, target_from_options
 
 _log = logging.getLogger(__name__)
 
-CONFIGS, STATUSES = "core/snapshots/config/", "core/snapshots/status/"
-_RETRY = 300.0  # after a failure, unless the interval is shorter
-_LOOK = 60.0  # the longest sleep, because the wall clock may be changed
-_CLOCK_SECONDS = 600.0  # a machine without an RTC battery sets its clock over the network after boot
+CONFIG_PREFIX, STATUS_PREFIX = "core/snapshots/config/", "core/snapshots/status/"
+_RETRY_INTERVAL_SECONDS = 300.0  # after a failure, unless the interval is shorter
+_MAX_SLEEP_SECONDS = 60.0  # the longest sleep, because the wall clock may be changed
+_CLOCK_SYNC_SECONDS = 600.0  # a machine without an RTC battery sets its clock over the network after boot
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,9 +49,9 @@ class Schedule(StoredRecord):
 
     def target(self) -> Target:
         """Create the snapshot target. Raises InvalidRequest if its options are invalid."""
-        return target(self.options)
+        return target_from_options(self.options)
 
-    def shares_with(self, other: Schedule) -> bool:
+    def conflicts_with(self, other: Schedule) -> bool:
         """Return whether the retention of one schedule would delete the snapshots of the other."""
         if self.file_prefix != other.file_prefix or not (self.retain or other.retain):
             return False
@@ -80,27 +80,27 @@ class Status(StoredRecord):
         The exception is shortly after a start, when the clock may be behind instead: if every start caused a snapshot,
         a few power failures would replace all the old ones.
         """
-        return self.due <= now or (now < self.started and not unsealed_at <= now < unsealed_at + _CLOCK_SECONDS)
+        return self.due <= now or (now < self.started and not unsealed_at <= now < unsealed_at + _CLOCK_SYNC_SECONDS)
 
 
 class Schedules:
     """Holds all schedules and takes their snapshots. Runs on the active node while it is unsealed."""
 
-    def __init__(self, whole: ServerSnapshots, seal: SealCore, metrics: Metrics) -> None:
-        self._whole, self._seal, self._clock, self._metrics = whole, seal, seal.clock, metrics
+    def __init__(self, snapshots: ServerSnapshots, seal: SealCore, metrics: Metrics) -> None:
+        self._snapshots, self._seal, self._clock, self._metrics = snapshots, seal, seal.clock, metrics
         self._store: Store | None = None  # set while the server is unsealed
         self.all: dict[str, Schedule] = {}
         self.statuses: dict[str, Status] = {}
-        self.under_way: dict[str, tuple[float, str]] = {}  # start time and destination
+        self.in_progress: dict[str, tuple[float, str]] = {}  # start time and destination
         self._changed = asyncio.Event()
-        self._begun = 0.0
-        self._work: asyncio.Task[None] | None = None
+        self._unsealed_at = 0.0
+        self._task: asyncio.Task[None] | None = None
 
     async def load(self, store: Store) -> None:
         """Load the schedules, before anyone can change them."""
         self._store = store
-        for name in await store.list(CONFIGS):
-            raw, status = await store.get(CONFIGS + name), await store.get(STATUSES + name)
+        for name in await store.list(CONFIG_PREFIX):
+            raw, status = await store.get(CONFIG_PREFIX + name), await store.get(STATUS_PREFIX + name)
             if raw is not None:
                 self.all[name] = Schedule.load(raw)
                 self.statuses[name] = Status.load(status) if status else Status()
@@ -108,14 +108,14 @@ class Schedules:
     def start(self) -> None:
         """Start taking snapshots in the background. The server must be unsealed."""
         self._metrics.gauges("snapshots", self._gauges)
-        self._begun = self._clock.time()
-        self._work = asyncio.create_task(self._run(), name="scheduled snapshots")
+        self._unsealed_at = self._clock.time()
+        self._task = asyncio.create_task(self._run(), name="scheduled snapshots")
 
     async def close(self) -> None:
-        task, self._work = self._work, None
-        await tasks.end(task)
+        task, self._task = self._task, None
+        await tasks.cancel_and_wait(task)
         self._metrics.drop("snapshots")
-        self.all, self.statuses, self.under_way, self._store = {}, {}, {}, None
+        self.all, self.statuses, self.in_progress, self._store = {}, {}, {}, None
 
     # Configuration
 
@@ -123,17 +123,17 @@ class Schedules:
         """Store a schedule in a transaction, due immediately, and return its status. Call ``activate`` after the
         commit.
         """
-        view.put(CONFIGS + schedule.name, schedule.dump())
+        view.put(CONFIG_PREFIX + schedule.name, schedule.dump())
         status = replace(self.statuses.get(schedule.name, Status()), due=self._clock.time())
-        view.put(STATUSES + schedule.name, status.dump())
+        view.put(STATUS_PREFIX + schedule.name, status.dump())
         return status
 
-    def use(self, schedule: Schedule, status: Status) -> None:
+    def activate(self, schedule: Schedule, status: Status) -> None:
         """Put a committed schedule into effect, and wake the scheduler."""
         self.all[schedule.name], self.statuses[schedule.name] = schedule, status
         self._changed.set()
 
-    def forget(self, name: str) -> None:
+    def remove(self, name: str) -> None:
         """Remove a schedule and its status from memory."""
         self.all.pop(name, None)
         self.statuses.pop(name, None)
@@ -148,45 +148,45 @@ class Schedules:
         """Take snapshots as they become due, until cancelled."""
         while True:
             self._changed.clear()
-            await self.take_due()
+            await self.take_due_snapshots()
             timeout = None
             if self.all:
                 due = min(status.due for status in self.statuses.values())
-                timeout = min(max(due - self._clock.time(), 0.0), _LOOK)
+                timeout = min(max(due - self._clock.time(), 0.0), _MAX_SLEEP_SECONDS)
             await tasks.wait_at_most(timeout, self._changed)
 
-    async def take_due(self) -> None:
+    async def take_due_snapshots(self) -> None:
         """Take all snapshots that are due, one after the other."""
         for name, schedule in list(self.all.items()):
             if self.all.get(name) is not schedule:  # changed or deleted while another snapshot was taken
                 continue
-            if self.statuses[name].is_due(self._clock.time(), self._begun):
-                status = await self._take(schedule)
+            if self.statuses[name].is_due(self._clock.time(), self._unsealed_at):
+                status = await self._take_snapshot(schedule)
                 if self.all.get(name) is schedule:
                     self.statuses[name] = status
                     assert self._store is not None
                     try:
-                        await self._store.change({STATUSES + name: status.dump()})
+                        await self._store.change({STATUS_PREFIX + name: status.dump()})
                     except CaveauError as error:  # continue with the other schedules
                         _log.error("the status of the snapshot %r could not be stored: %s", name, error)
 
-    async def _take(self, schedule: Schedule) -> Status:
+    async def _take_snapshot(self, schedule: Schedule) -> Status:
         """Take a snapshot and return the schedule's new status, which records any failure."""
         clock, previous = self._clock, self.statuses[schedule.name]
         started, timer_start = clock.time(), perf_counter()
         name = file_name(schedule.file_prefix, started)
         try:
             destination = schedule.target()
-            self.under_way[schedule.name] = started, destination.url(name)
-            await self._put(destination, name)
+            self.in_progress[schedule.name] = started, destination.url(name)
+            await self._save_to_target(destination, name)
         except Exception as error:
             _log.error("the snapshot %r failed: %s", schedule.name, error, exc_info=not isinstance(error, CaveauError))
-            due = started + min(schedule.interval, _RETRY)
+            due = started + min(schedule.interval, _RETRY_INTERVAL_SECONDS)
             return replace(
                 previous, due=due, started=started, ended=clock.time(), error=str(error), errors=previous.errors + 1
             )
         finally:
-            self.under_way.pop(schedule.name, None)
+            self.in_progress.pop(schedule.name, None)
         self._metrics.observe("snapshot.auto", perf_counter() - timer_start, name=schedule.name)
         _log.info("the snapshot %r was stored at %s", schedule.name, destination.url(name))
         ended = clock.time()
@@ -204,17 +204,17 @@ class Schedules:
             return f"the snapshot is stored, but old ones could not be deleted: {error}"
         return ""
 
-    async def _put(self, destination: Target, name: str) -> None:
+    async def _save_to_target(self, destination: Target, name: str) -> None:
         """Save a snapshot to a scratch file, verify it, and store it at the target under ``name``."""
-        async with self._whole.scratch.folder() as directory:
+        async with self._snapshots.scratch.directory() as directory:
             path = directory / "snapshot"
-            with Steady(await asyncio.to_thread(create, path)) as file:
-                _, content = await self._whole.save()
+            with IncrementalSyncFile(await asyncio.to_thread(create_private_file, path)) as file:
+                _, content = await self._snapshots.save()
                 async with contextlib.aclosing(content):
                     async for chunk in content:
                         await asyncio.to_thread(file.write, chunk)
             root_key = self._seal.barrier.keyring.root_key
-            await tried(path, directory, root_key=root_key, but=BEFORE_UNSEALING)
+            await verify_snapshot(path, directory, root_key=root_key, skip_keys=UNENCRYPTED_KEYS)
             await destination.put(self._clock, name, path)
 
     def _gauges(self) -> Iterator[Value]:

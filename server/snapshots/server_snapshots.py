@@ -14,28 +14,28 @@ from typing import Any, Protocol
 from ... import __version__
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, Sealed, StoreError, UnsupportedPath
-from ...framework.listing import leaves
+from ...framework.listing import list_recursive
 from ...framework.storage import Snapshots
 from ...storage.barrier import CorruptEntry, WrongRootKey
-from ...storage.copying import Steady, give_back
-from ...storage.snapshots import Archive, Scratch, pieces
+from ...storage.large_files import IncrementalSyncFile, truncate_and_close
+from ...storage.snapshots import Archive, Scratch, archive_chunks
 from ...storage.snapshots.archive import SUMS_KEY
-from ...storage.snapshots.scratch import check_room, create
-from ...storage.snapshots.state import open_reader, read, remove_entry
-from ...storage.snapshots.trial import tried
+from ...storage.snapshots.scratch import check_free_space, create_private_file
+from ...storage.snapshots.state import open_reader, read_entries, remove_entry
+from ...storage.snapshots.verification import verify_snapshot
 from ..mounts.layout import NO_NAMESPACES
 from ..seal.root_key import SEAL_CONFIG, STORED_ROOT
 from ..seal.unseal import SealCore
 
 _log = logging.getLogger(__name__)
 
-OF_NODES = "core/raft/"
-_CHECKED = 32 << 20  # received bytes between checks of the free disk space
-_OLDER_SHARES = (
+NODE_DATA_PREFIX = "core/raft/"
+_SPACE_CHECK_INTERVAL_BYTES = 32 << 20  # received bytes between checks of the free disk space
+_OLD_SHARES_MESSAGE = (
     "the snapshot is using a different set of unseal keys: they were replaced after it was taken, and it "
     "opens with the old ones only; if you have those, use the snapshot-force API to bypass this check"
 )
-_OTHER_SEAL = (
+_WRONG_SEAL_MESSAGE = (
     "the seal in this server's configuration cannot open the snapshot: restore it on a new server that is "
     "configured with the seal, and its key, from the time of the snapshot"
 )
@@ -82,12 +82,12 @@ class ServerSnapshots:
         seal, store = self._seal, self.store
         if self._server.sealed:
             raise Sealed
-        opening: asyncio.Future[_Copy] | None = None
+        opening: asyncio.Future[_StateCopy] | None = None
         try:
-            async with self.scratch.folder() as directory:
+            async with self.scratch.directory() as directory:
                 path = directory / "state.sqlite3"
                 index = await store.snapshot(str(path))
-                opening = asyncio.ensure_future(asyncio.to_thread(_Copy, path))
+                opening = asyncio.ensure_future(asyncio.to_thread(_StateCopy, path))
                 copy = await asyncio.shield(opening)
         except BaseException:
             if opening is not None:
@@ -102,7 +102,7 @@ class ServerSnapshots:
             "caveau": __version__,
             "cluster_id": seal.hooks.cluster()["cluster_id"],
         }
-        return meta, _sent(copy, meta, lambda sums: seal.barrier.encrypt(SUMS_KEY, sums))
+        return meta, _stream_archive(copy, meta, lambda sums: seal.barrier.encrypt(SUMS_KEY, sums))
 
     async def restore(self, content: AsyncIterator[bytes], *, force: bool, new: bool) -> None:
         """Verify the snapshot in ``content``, and then replace the whole store with it.
@@ -115,15 +115,15 @@ class ServerSnapshots:
         ``new`` means that no token authorized the request, so the server must still be uninitialized at the switch.
         """
         seal = self._seal
-        async with self.scratch.folder() as directory:
+        async with self.scratch.directory() as directory:
             archive = await receive(content, directory / "snapshot")
             if force:
-                unpacked = await tried(archive, directory)
-                await _check(unpacked, seal.root_key.could_open, _OTHER_SEAL)
+                unpacked = await verify_snapshot(archive, directory)
+                await _check_seal(unpacked, seal.root_key.any_seal_unwraps, _WRONG_SEAL_MESSAGE)
             else:
-                unpacked = await tried(archive, directory, right=self._check_keys)
+                unpacked = await verify_snapshot(archive, directory, precheck=self._check_keys)
                 # A rekey does not change the keyring: an older snapshot passes the other checks, but needs old shares.
-                await _check(unpacked, seal.root_key.opens, _OLDER_SHARES)
+                await _check_seal(unpacked, seal.root_key.current_seal_unwraps, _OLD_SHARES_MESSAGE)
             await self._restore(str(unpacked.state), new=new)
             _log.warning("all data was replaced with the snapshot of %r", unpacked.meta.get("time"))
             if force:
@@ -150,19 +150,19 @@ class ServerSnapshots:
         async with self.store.restoring(path) as switch, seal.lock:
             if self._server.sealed:
                 raise Sealed
-            await self._replace(switch)
+            await self._switch_data(switch)
 
-    async def _replace(self, switch: Callable[[], Awaitable[int]]) -> None:
+    async def _switch_data(self, switch: Callable[[], Awaitable[int]]) -> None:
         """Suspend the server, switch the data and resume. Seal the server if its keys do not match the new data."""
         seal = self._seal
-        node_entries = await self._of_nodes()
+        node_entries = await self._read_node_entries()
         await self._server.suspend()
         try:
             await switch()
         finally:
             try:
                 await seal.barrier.reload()
-                await self._put_back(node_entries)
+                await self._restore_node_entries(node_entries)
                 await self._server.resume()
             except WrongRootKey:
                 _log.warning("the restored data has other keys: unseal with the keys from that time")
@@ -171,16 +171,16 @@ class ServerSnapshots:
                 await seal.close_barrier()
                 raise
 
-    async def _of_nodes(self) -> dict[str, bytes]:
+    async def _read_node_entries(self) -> dict[str, bytes]:
         """Return the decrypted entries about the cluster's nodes, which a restore must preserve."""
         store, barrier = self._seal.physical, self._seal.barrier
-        encrypted = {key: await store.get(key) for key in await leaves(store, OF_NODES)}
+        encrypted = {key: await store.get(key) for key in await list_recursive(store, NODE_DATA_PREFIX)}
         return {key: barrier.decrypt(key, entry) for key, entry in encrypted.items() if entry is not None}
 
-    async def _put_back(self, node_entries: dict[str, bytes]) -> None:
+    async def _restore_node_entries(self, node_entries: dict[str, bytes]) -> None:
         """Replace the restored entries about the cluster's nodes with ``node_entries``."""
         store, barrier = self._seal.physical, self._seal.barrier
-        deletions = dict.fromkeys(await leaves(store, OF_NODES))
+        deletions = dict.fromkeys(await list_recursive(store, NODE_DATA_PREFIX))
         encrypted = {key: barrier.encrypt(key, value) for key, value in node_entries.items()}
         if not deletions and not encrypted:
             return
@@ -216,27 +216,27 @@ class ServerSnapshots:
             raise Sealed
 
 
-async def _check(archive: Archive, can_unwrap: Callable[[bytes, bytes], Awaitable[bool]], message: str) -> None:
+async def _check_seal(archive: Archive, can_unwrap: Callable[[bytes, bytes], Awaitable[bool]], message: str) -> None:
     """Raise InvalidRequest with ``message`` unless ``can_unwrap`` accepts the snapshot's seal config and root key."""
-    config, root = await asyncio.to_thread(read, archive.state, SEAL_CONFIG, STORED_ROOT)
+    config, root = await asyncio.to_thread(read_entries, archive.state, SEAL_CONFIG, STORED_ROOT)
     if config is None or root is None or not await can_unwrap(config, root):
         raise InvalidRequest(message)
 
 
 async def receive(content: AsyncIterator[bytes], path: Path) -> Path:
     """Write the received data to a new file. Raises RequestTooLarge if the disk does not have enough space."""
-    with Steady(await asyncio.to_thread(create, path)) as file:
-        unchecked = _CHECKED
+    with IncrementalSyncFile(await asyncio.to_thread(create_private_file, path)) as file:
+        unchecked = _SPACE_CHECK_INTERVAL_BYTES
         async for chunk in content:
             unchecked += len(chunk)
-            if unchecked >= _CHECKED:
-                await asyncio.to_thread(check_room, path.parent, unchecked)
+            if unchecked >= _SPACE_CHECK_INTERVAL_BYTES:
+                await asyncio.to_thread(check_free_space, path.parent, unchecked)
                 unchecked = 0
             await asyncio.to_thread(file.write, chunk)
     return path
 
 
-class _Copy:
+class _StateCopy:
     """An open copy of the state. It is unlinked immediately, so that the file disappears when it is closed."""
 
     def __init__(self, path: Path) -> None:
@@ -247,12 +247,14 @@ class _Copy:
     def close(self) -> None:
         """Close the file and free its disk space in small steps, which takes seconds per gigabyte."""
         self.reader.close()
-        give_back(self._descriptor)
+        truncate_and_close(self._descriptor)
 
 
-async def _sent(copy: _Copy, meta: dict[str, Any], seal: Callable[[bytes], bytes]) -> AsyncGenerator[bytes, None]:
+async def _stream_archive(
+    copy: _StateCopy, meta: dict[str, Any], seal: Callable[[bytes], bytes]
+) -> AsyncGenerator[bytes, None]:
     """Yield the snapshot archive in chunks, and close ``copy`` at the end. ``seal`` encrypts the checksums."""
-    chunks = pieces(copy.reader, meta, seal)
+    chunks = archive_chunks(copy.reader, meta, seal)
     lock = threading.Lock()  # after a cancellation, a thread may still be reading
 
     def next_chunk() -> bytes:

@@ -15,25 +15,25 @@ from typing import Any, TypeVar
 
 from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest, StoreError
-from ...framework.files import problem, sync_path
+from ...framework.files import describe_os_error, sync_path
 from ...framework.records import dataclass
-from ...storage.copying import Steady, remove
-from ...storage.snapshots.scratch import create
-from .s3 import Bucket, bucket
+from ...storage.large_files import IncrementalSyncFile, remove_gradually
+from ...storage.snapshots.scratch import create_private_file
+from .s3 import Bucket, bucket_from_options
 
 T = TypeVar("T")
 
-_TIME = r"\d{8}T\d{6}Z"
+_TIMESTAMP_PATTERN = r"\d{8}T\d{6}Z"
 
 
-def target(options: Mapping[str, Any]) -> Target:
+def target_from_options(options: Mapping[str, Any]) -> Target:
     """Create the target from the fields of a schedule. Raises InvalidRequest."""
     if options["storage_type"] == "aws-s3":
-        return bucket(options)
+        return bucket_from_options(options)
     path = Path(options["path_prefix"])
     if not path.is_absolute():
         raise InvalidRequest("path_prefix of a local schedule must be an absolute path")
-    return InFolder(path, options["local_max_space"])
+    return LocalDirectory(path, options["local_max_space"])
 
 
 def file_name(file_prefix: str, time: float) -> str:
@@ -41,11 +41,11 @@ def file_name(file_prefix: str, time: float) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class InFolder:
+class LocalDirectory:
     """A local directory as a snapshot target."""
 
     path: Path
-    most: int = 0  # total size of the snapshots with the same prefix; 0 for no limit
+    max_bytes: int = 0  # total size of the snapshots with the same prefix; 0 for no limit
 
     def url(self, name: str) -> str:
         return str(self.path / name)
@@ -54,16 +54,16 @@ class InFolder:
         try:
             await asyncio.to_thread(self._put, name, file)
         except OSError as error:
-            raise StoreError(f"{self.url(name)}: {problem(error)}") from error
+            raise StoreError(f"{self.url(name)}: {describe_os_error(error)}") from error
 
-    def obstacle(self) -> str:
+    def write_error(self) -> str:
         """Create the directory, and return why no file can be written in it, or an empty string if one can."""
         try:
             self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
             with tempfile.TemporaryFile(dir=self.path):
                 return ""
         except OSError as error:
-            return f"{self.path}: {problem(error)}"
+            return f"{self.path}: {describe_os_error(error)}"
 
     def _put(self, name: str, file: Path) -> None:
         """Copy ``file`` into the directory atomically and durably. Raises StoreError if it would exceed the size
@@ -71,19 +71,19 @@ class InFolder:
         """
         self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
         size = file.stat().st_size
-        if self.most:
+        if self.max_bytes:
             prefix = name[: -len("-20000101T000000Z.snap")]
             used_bytes = sum(
                 existing.stat().st_size
                 for existing in self.path.glob("*.snap")
                 if existing.name.startswith(f"{prefix}-")
             )
-            if used_bytes + size > self.most:
-                raise StoreError(f"{self.path}: {size} more bytes would exceed local_max_space, {self.most}")
+            if used_bytes + size > self.max_bytes:
+                raise StoreError(f"{self.path}: {size} more bytes would exceed local_max_space, {self.max_bytes}")
         partial = self.path / f".{name}.part"
         partial.unlink(missing_ok=True)
         try:
-            with file.open("rb") as source, Steady(create(partial)) as copy:
+            with file.open("rb") as source, IncrementalSyncFile(create_private_file(partial)) as copy:
                 shutil.copyfileobj(source, copy, 1 << 20)
                 copy.sync()
             partial.rename(self.path / name)
@@ -93,12 +93,12 @@ class InFolder:
         sync_path(self.path)
 
     async def names(self, clock: Clock, prefix: str) -> list[str]:
-        return await self._clean_up(os.listdir, self.path)
+        return await self._run_pruning_step(os.listdir, self.path)
 
     async def delete(self, clock: Clock, name: str) -> None:
-        await self._clean_up(remove, self.path / name)
+        await self._run_pruning_step(remove_gradually, self.path / name)
 
-    async def _clean_up(self, step: Callable[[Path], T], path: Path) -> T:
+    async def _run_pruning_step(self, step: Callable[[Path], T], path: Path) -> T:
         """Run a file operation for pruning in a thread, converting OSError to StoreError."""
         try:
             return await asyncio.to_thread(step, path)
@@ -106,7 +106,7 @@ class InFolder:
             raise StoreError(f"{self.path}: an old snapshot cannot be removed: {error.strerror}") from error
 
 
-Target = InFolder | Bucket
+Target = LocalDirectory | Bucket
 """A snapshot destination. ``put`` stores a durable copy of a file, ``delete`` removes one, and ``names`` lists them.
 All raise StoreError.
 """
@@ -119,6 +119,6 @@ async def prune(destination: Target, clock: Clock, file_prefix: str, retain: int
     taken while the clock was ahead, and counts as older than all others.
     """
     names = await destination.names(clock, f"{file_prefix}-")
-    snapshots = [name for name in names if re.fullmatch(rf"{re.escape(file_prefix)}-{_TIME}\.snap", name)]
+    snapshots = [name for name in names if re.fullmatch(rf"{re.escape(file_prefix)}-{_TIMESTAMP_PATTERN}\.snap", name)]
     for name in sorted(snapshots, key=lambda name: (name <= newest, name))[:-retain]:
         await destination.delete(clock, name)

@@ -16,16 +16,16 @@ from typing import TYPE_CHECKING, Annotated, Any, Protocol
 import orjson
 
 from ...framework import Field, NoParams, Params, Response, read, update
+from ...framework.cooperative_yield import CooperativeYield
 from ...framework.errors import InvalidRequest
-from ...framework.slices import Slices
 from ...framework.wire import MAP
 from ..requests.request import CoreRequest
 from .base import CommonDependencies, SystemRoutes
 
 if TYPE_CHECKING:
-    from ..apply.status import FolderStatus
+    from ..apply.status import WatchStatus
 
-_MOST = 1000
+_MAX_OBJECTS = 1000
 
 
 class Objects(Params):
@@ -35,7 +35,7 @@ class Objects(Params):
 
 
 class Dependencies(CommonDependencies, Protocol):
-    watched_folders: list[FolderStatus]
+    watched_directories: list[WatchStatus]
 
 
 class AppliedRoutes(SystemRoutes):
@@ -46,56 +46,58 @@ class AppliedRoutes(SystemRoutes):
         """List the watched configuration directories for this namespace, and how the namespace differs from them."""
         namespace_path = req.tenant.namespace.path
         return {
-            "folders": [status.shown() for status in self.server.watched_folders if status.namespace == namespace_path]
+            "folders": [
+                status.to_dict() for status in self.server.watched_directories if status.namespace == namespace_path
+            ]
         }
 
     @update("applied", sudo=True, in_namespaces=True)
     async def note_applied(self, req: CoreRequest, p: Objects) -> None:
         """Record the applied values of fields, as keyed hashes. An object without fields is removed."""
-        key_path, prefix = _places(req)
+        key_path, prefix = _storage_paths(req)
         key = await req.root.get(key_path)
         if key is None:
             key = secrets.token_bytes(32)
             req.root.put(key_path, key)
-        yielder = Slices()
-        for name, fields in _checked(p).items():
+        yielder = CooperativeYield()
+        for name, fields in _validated_objects(p).items():
             path = prefix + _digest(key, name)
             if fields:
-                req.root.put(path, orjson.dumps(_hashes(key, name, fields)))
+                req.root.put(path, orjson.dumps(_hash_fields(key, name, fields)))
             else:
                 req.root.delete(path)
-            await yielder.next()
+            await yielder.maybe_yield()
 
     @update("applied/compare", writes=False, sudo=True, in_namespaces=True, node="any")
     async def compare_applied(self, req: CoreRequest, p: Objects) -> Response:
         """Report which fields have the same value as the one recorded."""
-        key_path, prefix = _places(req)
+        key_path, prefix = _storage_paths(req)
         key = await req.root.get(key_path)
         unchanged: dict[str, list[str]] = {}
-        yielder = Slices()
-        for name, fields in _checked(p).items():
+        yielder = CooperativeYield()
+        for name, fields in _validated_objects(p).items():
             if key is not None and (raw := await req.root.get(prefix + _digest(key, name))) is not None:
                 recorded: dict[str, str] = orjson.loads(raw)
-                hashes = _hashes(key, name, fields)
+                hashes = _hash_fields(key, name, fields)
                 unchanged[name] = [field for field, hashed in hashes.items() if recorded.get(field) == hashed]
-            await yielder.next()
+            await yielder.maybe_yield()
         return Response({"unchanged": unchanged})
 
 
-def _checked(p: Objects) -> Mapping[str, Mapping[str, Any]]:
+def _validated_objects(p: Objects) -> Mapping[str, Mapping[str, Any]]:
     """Return the request's objects. Raises InvalidRequest if there are too many, or if one is not a map of fields."""
-    if len(p.objects) > _MOST or not all(isinstance(fields, dict) for fields in p.objects.values()):
-        raise InvalidRequest(f"objects is a map with at most {_MOST} names, and a map of fields for each")
+    if len(p.objects) > _MAX_OBJECTS or not all(isinstance(fields, dict) for fields in p.objects.values()):
+        raise InvalidRequest(f"objects is a map with at most {_MAX_OBJECTS} names, and a map of fields for each")
     return p.objects
 
 
-def _places(req: CoreRequest) -> tuple[str, str]:
+def _storage_paths(req: CoreRequest) -> tuple[str, str]:
     """Return the storage path of the namespace's HMAC key, and the storage prefix of its hashes."""
     prefix = f"{req.tenant.namespace.prefix}sys/applied"
     return f"{prefix}-key", f"{prefix}/"
 
 
-def _hashes(key: bytes, name: str, fields: Mapping[str, Any]) -> dict[str, str]:
+def _hash_fields(key: bytes, name: str, fields: Mapping[str, Any]) -> dict[str, str]:
     """Return the HMAC of each field of the object ``name``, by field name."""
     return {field: _digest(key, [name, field, value]) for field, value in fields.items()}
 

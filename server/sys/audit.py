@@ -41,7 +41,7 @@ class HeaderName(Params):
     header: Annotated[str, Field("Name of the request header.", _HEADER_NAME)]
 
 
-class HeaderAsWritten(Params):
+class CasePreservingHeaderName(Params):
     header: Annotated[str, Field("Name of the request header.", ANY_CASE)]  # clients look for it in the response
 
 
@@ -60,7 +60,7 @@ class AuditRoutes(SystemRoutes):
     async def audit_devices(self, req: CoreRequest, p: NoParams) -> Response:
         """List the audit devices."""
         devices = self.server.audit.devices
-        return Response(data={path: device.entry.shown() for path, device in devices.items()}, flat=True)
+        return Response(data={path: device.entry.to_api() for path, device in devices.items()}, flat=True)
 
     @update("audit/{path:some}", sudo=True, writes=False, external=True)
     async def enable_audit_device(self, req: CoreRequest, p: EnableDevice) -> Response | None:
@@ -80,7 +80,7 @@ class AuditRoutes(SystemRoutes):
         if ignored := await broker.enable(req.tenant.store, entry):
             warnings.append(f"The audit device ignored these unrecognized options: {', '.join(ignored)[:200]}")
         if req.incoming.outcome.audit is None:
-            req.incoming.outcome.audit = Record.of_the_first_device(broker, req)
+            req.incoming.outcome.audit = Record.for_first_device(broker, req)
         return Response(warnings=warnings) if warnings else None
 
     @delete("audit/{path:some}", sudo=True, loses="details")
@@ -108,7 +108,7 @@ class AuditRoutes(SystemRoutes):
         return Response(data={"headers": headers}, flat=True)
 
     @read("config/auditing/request-headers/{header:some}", sudo=True, node="any")
-    async def audited_header(self, req: CoreRequest, p: HeaderAsWritten) -> Response:
+    async def audited_header(self, req: CoreRequest, p: CasePreservingHeaderName) -> Response:
         """Read whether a request header is recorded in audit entries, and whether it is hashed."""
         hashed = self.server.audit.headers.get(p.header.lower())
         if hashed is None:

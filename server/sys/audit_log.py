@@ -19,22 +19,22 @@ from ..anomalies.log import last_requests
 from ..audit.file import FileDevice
 from ..mounts.layout import ROOT
 from ..namespaces.tenant import Tenant
-from ..requests.further import may_below
 from ..requests.request import CoreRequest
+from ..requests.subrequests import is_allowed_in_namespace
 from .base import CommonDependencies, SystemRoutes
 
 if TYPE_CHECKING:
-    from ..anomalies.watcher import Watcher
+    from ..anomalies.watcher import AnomalyWatcher
     from ..audit import Broker
 
-_MOST_READERS: Final = 20
-_MOST_BYTES: Final = 128 << 20
-_MOST_REQUESTS: Final = 1000
+_MAX_READERS: Final = 20
+_MAX_SCAN_BYTES: Final = 128 << 20
+_MAX_REQUESTS: Final = 1000
 
-_OF_THE_SERVER = ("sys/", "auth/", "identity/", "cubbyhole/")
+_SYSTEM_PREFIXES = ("sys/", "auth/", "identity/", "cubbyhole/")
 # The paths at which clients read secrets in each engine type, as prefixes or patterns with "*". An engine's other paths
 # are configuration. For unlisted engines, and for mounts that no longer exist, every path counts as a secret.
-_SECRETS: Final[Mapping[str, tuple[str, ...]]] = {
+_SECRET_PATHS: Final[Mapping[str, tuple[str, ...]]] = {
     "kv-v2": ("data/",),
     "aws": ("creds/", "sts/", "static-creds/"),
     "azure": ("creds/", "static-creds/"),
@@ -55,15 +55,15 @@ _SECRETS: Final[Mapping[str, tuple[str, ...]]] = {
 
 def _is_read_of_secret(access: Access, engines: Mapping[str, str]) -> bool:
     """Return whether an audited request read a secret. ``engines`` maps full mount paths to engine types."""
-    if not access.read or access.path.startswith(_OF_THE_SERVER):
+    if not access.read or access.path.startswith(_SYSTEM_PREFIXES):
         return False
-    secrets = _SECRETS.get(engines.get(access.namespace + access.mount, ""))
+    secrets = _SECRET_PATHS.get(engines.get(access.namespace + access.mount, ""))
     path = access.path.removeprefix(access.mount)
     return secrets is None or path.startswith(secrets) or any(fnmatchcase(path, pattern) for pattern in secrets)
 
 
 # A predicate for each kind of request. The second argument maps full mount paths to engine types.
-_KINDS: Final[Mapping[str, Callable[[Access, Mapping[str, str]], bool]]] = {
+_KIND_FILTERS: Final[Mapping[str, Callable[[Access, Mapping[str, str]], bool]]] = {
     "all": lambda *_: True,
     "reads": _is_read_of_secret,
     "logins": lambda access, _: access.login,
@@ -83,7 +83,7 @@ class RequestFilter(Params):
 
 class Dependencies(CommonDependencies, Protocol):
     audit: Broker
-    anomalies: Watcher | None
+    anomalies: AnomalyWatcher | None
 
 
 class AuditLogRoutes(SystemRoutes):
@@ -99,24 +99,24 @@ class AuditLogRoutes(SystemRoutes):
         path = p.path.strip("/")
         if not path:
             raise InvalidRequest("path must be supplied")
-        reads = await asyncio.to_thread(_readers, self._requests_at(req, path))
-        return {"readers": [_shown(access) for access in reads]}
+        reads = await asyncio.to_thread(_latest_reads, self._audited_requests(req, path))
+        return {"readers": [_format_access(access) for access in reads]}
 
     @read("internal/audit/requests", sudo=True, in_namespaces=True)
     async def requests(self, req: CoreRequest, p: RequestFilter) -> dict[str, Any]:
         """List the most recent requests, newest first, from this node's audit log."""
-        is_kind = _KINDS.get(p.kind)
+        is_kind = _KIND_FILTERS.get(p.kind)
         if is_kind is None:
-            raise InvalidRequest(f"kind must be one of {', '.join(_KINDS)}")
-        if not 1 <= p.limit <= _MOST_REQUESTS:
-            raise InvalidRequest(f"limit must be 1 to {_MOST_REQUESTS}")
-        engines = _engines(req.tenant.namespaces.tenants())
-        matching = (access for access in self._requests_at(req, p.path.lstrip("/")) if is_kind(access, engines))
+            raise InvalidRequest(f"kind must be one of {', '.join(_KIND_FILTERS)}")
+        if not 1 <= p.limit <= _MAX_REQUESTS:
+            raise InvalidRequest(f"limit must be 1 to {_MAX_REQUESTS}")
+        engines = _engine_types(req.tenant.namespaces.tenants())
+        matching = (access for access in self._audited_requests(req, p.path.lstrip("/")) if is_kind(access, engines))
         accesses = await asyncio.to_thread(lambda: list(islice(matching, p.limit)))
         return {
             "requests": [
                 {
-                    **_shown(access),
+                    **_format_access(access),
                     "operation": access.operation,
                     "path": access.full_path.removeprefix(req.tenant.namespace.path),
                     "refused": access.refused,
@@ -130,9 +130,9 @@ class AuditLogRoutes(SystemRoutes):
         """List the last 1,000 anomalies detected since this node started, newest first."""
         if self.server.anomalies is None:
             raise InvalidRequest("anomaly_detection is disabled in the configuration of this server")
-        return {"anomalies": [anomaly.shown() for anomaly in reversed(self.server.anomalies.recent)]}
+        return {"anomalies": [anomaly.to_dict() for anomaly in reversed(self.server.anomalies.recent)]}
 
-    def _requests_at(self, req: CoreRequest, path: str) -> Iterator[Access]:
+    def _audited_requests(self, req: CoreRequest, path: str) -> Iterator[Access]:
         """Return an iterator over the audited requests for a path in the request's namespace, newest first.
 
         Requests to descendant namespaces are omitted unless the caller's policies allow the same query there. The
@@ -140,14 +140,14 @@ class AuditLogRoutes(SystemRoutes):
         """
         namespace = req.tenant.namespace
         # The log also has requests to deleted namespaces of the same name, which may have belonged to someone else.
-        ids = {namespace.id, *(child.id for child in req.tenant.namespaces.below(namespace, deep=True))}
+        ids = {namespace.id, *(child.id for child in req.tenant.namespaces.children(namespace, deep=True))}
         return (
             access
-            for access in _last_requests(self._log(), namespace.path + path)
-            if (namespace is ROOT or access.namespace_id in ids) and may_below(req, access.namespace)
+            for access in _last_requests(self._json_file_device(), namespace.path + path)
+            if (namespace is ROOT or access.namespace_id in ids) and is_allowed_in_namespace(req, access.namespace)
         )
 
-    def _log(self) -> FileDevice:
+    def _json_file_device(self) -> FileDevice:
         """Return the first file audit device that writes JSON. Raises InvalidRequest if there is none."""
         devices = (
             enabled.channel.device for enabled in self.server.audit.devices.values() if not enabled.formatter.is_xml
@@ -158,7 +158,7 @@ class AuditLogRoutes(SystemRoutes):
         return device
 
 
-def _shown(access: Access) -> dict[str, Any]:
+def _format_access(access: Access) -> dict[str, Any]:
     return {
         "time": rfc3339(access.time),
         "identity": access.name,
@@ -167,7 +167,7 @@ def _shown(access: Access) -> dict[str, Any]:
     }
 
 
-def _engines(tenants: Iterable[Tenant]) -> dict[str, str]:
+def _engine_types(tenants: Iterable[Tenant]) -> dict[str, str]:
     """Return the engine type of every mount, by full mount path."""
     mounts = {tenant.namespace.path + mount.point: mount.entry for tenant in tenants for mount in tenant.router}
     is_kv_v2 = {
@@ -176,12 +176,12 @@ def _engines(tenants: Iterable[Tenant]) -> dict[str, str]:
     return {path: "kv-v2" if is_kv_v2[path] else entry.type for path, entry in mounts.items()}
 
 
-def _readers(requests: Iterable[Access]) -> list[Access]:
+def _latest_reads(requests: Iterable[Access]) -> list[Access]:
     """Return the most recent read of each client and address, newest first."""
     latest: dict[tuple[str, str], Access] = {}
     for access in filter(lambda request: request.read, requests):
         latest.setdefault((access.client, access.address), access)
-        if len(latest) == _MOST_READERS:
+        if len(latest) == _MAX_READERS:
             break
     return list(latest.values())
 
@@ -189,4 +189,4 @@ def _readers(requests: Iterable[Access]) -> list[Access]:
 def _last_requests(device: FileDevice, path: str) -> Iterator[Access]:
     with suppress(OSError):  # rotation may delete a log meanwhile
         # rotation may delete a log file while it is being read
-        yield from last_requests(device.logs(), path, _MOST_BYTES)
+        yield from last_requests(device.logs(), path, _MAX_SCAN_BYTES)

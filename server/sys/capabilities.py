@@ -5,14 +5,14 @@ from __future__ import annotations
 from typing import Annotated
 
 from ...framework import Field, Params, Response, update
+from ...framework.cooperative_yield import CooperativeYield
 from ...framework.errors import InvalidRequest, MultipleErrors, PermissionDenied
-from ...framework.slices import Slices
-from ..logins.token_auth import by_accessor
+from ..logins.token_auth import token_by_accessor
 from ..mounts.canonical import resolve_any
 from ..requests.request import CoreRequest
 from ..tokens.tokens import TokenEntry
 from .base import SystemRoutes
-from .explain import located
+from .explain import split_namespace
 
 
 class PathsParams(Params):
@@ -34,23 +34,23 @@ class CapabilityRoutes(SystemRoutes):
         if not p.token:
             raise MultipleErrors("no token found")
         token = await req.tenant.tokens.lookup(req.root, p.token)
-        if token is None or not (req.tenant.holds(token) or req.tenant.reaches(token)):
+        if token is None or not (req.tenant.contains_token(token) or req.tenant.accepts_token(token)):
             raise MultipleErrors("invalid token")
-        return await self._answer(req, token, p)
+        return await self._capabilities_response(req, token, p)
 
     @update("capabilities-self", writes=False, in_namespaces=True, node="any")
     async def capabilities_self(self, req: CoreRequest, p: TokenPathsParams) -> Response:
         """Show the capabilities of the caller's token on paths."""
-        return await self._answer(req, req.caller, p)
+        return await self._capabilities_response(req, req.caller, p)
 
     @update("capabilities-accessor", writes=False, in_namespaces=True, node="any")
     async def capabilities_accessor(self, req: CoreRequest, p: AccessorPathsParams) -> Response:
         """Show the capabilities of a token on paths, given its accessor."""
         if not p.accessor:
             raise InvalidRequest("missing accessor")
-        return await self._answer(req, await by_accessor(req, p.accessor), p)
+        return await self._capabilities_response(req, await token_by_accessor(req, p.accessor), p)
 
-    async def _answer(self, req: CoreRequest, token: TokenEntry, p: PathsParams) -> Response:
+    async def _capabilities_response(self, req: CoreRequest, token: TokenEntry, p: PathsParams) -> Response:
         """Build the response with a token's capabilities on each requested path."""
         if not p.paths:
             raise InvalidRequest("paths must be supplied")
@@ -59,10 +59,10 @@ class CapabilityRoutes(SystemRoutes):
         except PermissionDenied:  # its entity is disabled or deleted
             raise MultipleErrors("invalid token") from None
         token_namespace = req.tenant.namespaces.of_token(token).path
-        by_path, yielder = dict[str, list[str]](), Slices()
+        by_path, yielder = dict[str, list[str]](), CooperativeYield()
         for path in p.paths:
-            await yielder.next()
-            tenant, relative_path = await located(req, path)
+            await yielder.maybe_yield()
+            tenant, relative_path = await split_namespace(req, path)
             resolved = await resolve_any(tenant.router, req.root, relative_path)
             full_path = tenant.namespace.path + resolved.path
             is_reachable = full_path.startswith(token_namespace)

@@ -18,27 +18,27 @@ from ...framework.errors import InvalidRequest
 from ...framework.wire import INT, MOMENT
 from ..clients import ledger
 from ..clients.config import CHOICES, CONFIG_KEY, ClientCounting
-from ..clients.ledger import Client, Group, Month, later, month_of, start_of
+from ..clients.ledger import Client, Group, Month, add_months, month_of, start_of
 from ..clients.report import Report
 from ..identity.records import Entity
 from ..mounts.layout import ROOT, Namespace
 from ..mounts.mounts import MountEntry
-from ..requests.further import may_below
 from ..requests.request import CoreRequest
+from ..requests.subrequests import is_allowed_in_namespace
 from .base import CommonDependencies, SystemRoutes
 
 if TYPE_CHECKING:
     from ..clients.counter import ClientCounter
 
-_LONGEST_RETENTION: Final = 60
-_LONG_AGO: Final = "0001-01"
-_MONTHLY: Final = "sys/internal/counters/activity/monthly"
-_COLUMNS: Final = (
+_MAX_RETENTION_MONTHS: Final = 60
+_EARLIEST_MONTH: Final = "0001-01"
+_MONTHLY_PATH: Final = "sys/internal/counters/activity/monthly"
+_CSV_COLUMNS: Final = (
     "entity_name", "entity_alias_name", "client_id", "client_type", "local_entity_alias", "namespace_id",
     "namespace_path", "mount_accessor", "mount_path", "mount_type", "token_creation_time", "client_first_used_time",
 )  # fmt: skip
-_NAMES: Final = ("entity_name", "entity_alias_name")
-_FORMULAS: Final = ("=", "+", "-", "@", "\t", "\r")
+_NAME_COLUMNS: Final = ("entity_name", "entity_alias_name")
+_FORMULA_PREFIXES: Final = ("=", "+", "-", "@", "\t", "\r")
 
 Row = dict[str, Any]
 
@@ -83,31 +83,31 @@ class ClientCountingRoutes(SystemRoutes):
 
         Each client counts once, regardless of how often and in how many of these months it was active.
         """
-        start = start_of(_LONG_AGO) if p.start_time is None else start_of(month_of(p.start_time))
-        last, warnings = self._month if p.end_time is None else month_of(p.end_time), []
+        start = start_of(_EARLIEST_MONTH) if p.start_time is None else start_of(month_of(p.start_time))
+        last, warnings = self._current_month if p.end_time is None else month_of(p.end_time), []
         if p.start_time is not None and p.end_time is not None:
             _check_order(p.start_time, p.end_time)
-        if last >= self._month:
-            last = later(self._month, -1)
-            warnings = [f"The current month is not over, so the report ends before it. It is in {_MONTHLY}."]
-        await self._save()
+        if last >= self._current_month:
+            last = add_months(self._current_month, -1)
+            warnings = [f"The current month is not over, so the report ends before it. It is in {_MONTHLY_PATH}."]
+        await self._flush_client_counts()
         stored_months = [month for month in await ledger.months(req.root) if month_of(start) <= month <= last]
         months, month = {}, min(stored_months, default="")
         while stored_months and month <= last:
             months[month] = await ledger.read(req.root, month)
-            month = later(month, 1)
-        report = await _report(req, months.values(), max(0, p.limit_namespaces))
-        period = {"start_time": rfc3339(start), "end_time": rfc3339(start_of(later(last, 1)) - 1)}
-        return Response(data=report.of_period(months) | period, warnings=warnings)
+            month = add_months(month, 1)
+        report = await _build_report(req, months.values(), max(0, p.limit_namespaces))
+        period = {"start_time": rfc3339(start), "end_time": rfc3339(start_of(add_months(last, 1)) - 1)}
+        return Response(data=report.for_period(months) | period, warnings=warnings)
 
     @read("internal/counters/activity/monthly", in_namespaces=True)
     async def count_clients_of_this_month(self, req: CoreRequest, p: NoParams) -> dict[str, Any] | None:
         """Count the clients of the current month, in this namespace and its descendants."""
-        if not self.server.client_counting.on:
+        if not self.server.client_counting.is_enabled:
             return None
-        await self._save()
-        groups = await ledger.read(req.root, self._month)
-        report = (await _report(req, [groups])).of_period({self._month: groups} if groups else {})
+        await self._flush_client_counts()
+        groups = await ledger.read(req.root, self._current_month)
+        report = (await _build_report(req, [groups])).for_period({self._current_month: groups} if groups else {})
         return {"by_namespace": report["by_namespace"], "months": report["months"], **report["total"]}
 
     @read("internal/counters/activity/export", sudo=True, in_namespaces=True)
@@ -116,15 +116,15 @@ class ClientCountingRoutes(SystemRoutes):
         if p.format not in _FORMATS:
             raise InvalidRequest(f"invalid format: use one of {', '.join(_FORMATS)}")
         end = self.clock.time() if p.end_time is None else p.end_time
-        start = start_of(_LONG_AGO) if p.start_time is None else p.start_time
+        start = start_of(_EARLIEST_MONTH) if p.start_time is None else p.start_time
         _check_order(start, end)
-        await self._save()
+        await self._flush_client_counts()
         if not any(month_of(start) <= month <= month_of(end) for month in await ledger.months(req.root)):
             return None
         content_type, write = _FORMATS[p.format]
         name = f"activity_export_{max(0, int(start))}_to_{int(end)}.{p.format}"
         return Response(
-            stream=write(_exported(req, month_of(start), month_of(end))),
+            stream=write(_export_rows(req, month_of(start), month_of(end))),
             headers={"Content-Type": content_type, "Content-Disposition": f'attachment; filename="{name}"'},
         )
 
@@ -133,11 +133,11 @@ class ClientCountingRoutes(SystemRoutes):
         """Read whether client counting is enabled, and how long the counts are retained."""
         config, months = self.server.client_counting, await ledger.months(req.root)
         return {
-            "billing_start_timestamp": rfc3339(start_of(_LONG_AGO)),
+            "billing_start_timestamp": rfc3339(start_of(_EARLIEST_MONTH)),
             "default_report_months": 12,
             "enabled": "default-disabled" if config.enabled == "default" else config.enabled,
             "minimum_retention_months": 0,
-            "queries_available": any(month < self._month for month in months),
+            "queries_available": any(month < self._current_month for month in months),
             "reporting_enabled": False,
             "retention_months": config.retention_months,
         }
@@ -155,27 +155,27 @@ class ClientCountingRoutes(SystemRoutes):
         if (months := p.retention_months) is not None:
             if months < 0:
                 raise InvalidRequest('"retention_months" must not be negative')
-            if months > _LONGEST_RETENTION:
-                months = _LONGEST_RETENTION
+            if months > _MAX_RETENTION_MONTHS:
+                months = _MAX_RETENTION_MONTHS
                 warnings.append(f'"retention_months" was set to {months}, which is the most that is possible.')
             config = replace(config, retention_months=months)
-        if config.on and not config.retention_months:
+        if config.is_enabled and not config.retention_months:
             raise InvalidRequest('"retention_months" cannot be 0 while clients are counted')
         req.root.put(CONFIG_KEY, config.dump())
-        req.on_commit(partial(self._use, config))
+        req.on_commit(partial(self._apply_counting_config, config))
         return Response(warnings=warnings) if warnings else None
 
-    def _use(self, config: ClientCounting) -> None:
+    def _apply_counting_config(self, config: ClientCounting) -> None:
         """Activate new client counting settings, and schedule the removal of counts that are past their retention."""
         self.server.client_counting = config
         if self.server.client_counter is not None:
-            self.server.client_counter.forget_soon()
+            self.server.client_counter.schedule_prune()
 
     @property
-    def _month(self) -> Month:
+    def _current_month(self) -> Month:
         return month_of(self.clock.time())
 
-    async def _save(self) -> None:
+    async def _flush_client_counts(self) -> None:
         """Write the client counts that are buffered in memory to storage."""
         if self.server.client_counter is not None:
             await self.server.client_counter.save()
@@ -186,66 +186,66 @@ def _check_order(start: float, end: float) -> None:
         raise InvalidRequest("start_time is later than end_time")
 
 
-async def _report(req: CoreRequest, months: Iterable[Counter[Group]], limit: int = 0) -> Report:
+async def _build_report(req: CoreRequest, months: Iterable[Counter[Group]], limit: int = 0) -> Report:
     """Prepare a report on the namespaces that the caller may see. ``limit`` caps the number of namespaces; 0 means no
     limit.
     """
     ids = {group.namespace for groups in months for group in groups}
-    namespaces = _visible(req, ids)
-    return Report(namespaces, await _origins(req, namespaces.values()), limit)
+    namespaces = _visible_namespaces(req, ids)
+    return Report(namespaces, await _mounts_by_accessor(req, namespaces.values()), limit)
 
 
-def _visible(req: CoreRequest, ids: Iterable[str]) -> dict[str, Namespace]:
+def _visible_namespaces(req: CoreRequest, ids: Iterable[str]) -> dict[str, Namespace]:
     """Return the namespaces that the caller may see, by ID.
 
     These are the request's namespace and the descendants in which the token's policies allow the same request. The root
     namespace also gets placeholders for those of ``ids`` that were deleted.
     """
     current, namespaces = req.tenant.namespace, req.tenant.namespaces
-    subtree = {namespace.id: namespace for namespace in (current, *namespaces.below(current, deep=True))}
-    visible = {id_: namespace for id_, namespace in subtree.items() if may_below(req, namespace.path)}
+    subtree = {namespace.id: namespace for namespace in (current, *namespaces.children(current, deep=True))}
+    visible = {id_: namespace for id_, namespace in subtree.items() if is_allowed_in_namespace(req, namespace.path)}
     if current.id == ROOT.id:
         visible |= {id_: Namespace(id_, f'deleted namespace "{id_}"') for id_ in ids if id_ not in subtree}
     return visible
 
 
-async def _origins(req: CoreRequest, namespaces: Iterable[Namespace]) -> dict[str, MountEntry]:
+async def _mounts_by_accessor(req: CoreRequest, namespaces: Iterable[Namespace]) -> dict[str, MountEntry]:
     """Return the mount entries of these namespaces by accessor, to identify the auth and PKI mounts that clients
     used.
     """
     entries: dict[str, MountEntry] = {}
-    for namespace in filter(partial(_exists, req), namespaces):
+    for namespace in filter(partial(_namespace_exists, req), namespaces):
         tenant = await req.tenant.namespaces.tenant(namespace)
         entries |= {mount.entry.accessor: mount.entry for mount in tenant.router}
     return entries
 
 
-def _exists(req: CoreRequest, namespace: Namespace) -> bool:
+def _namespace_exists(req: CoreRequest, namespace: Namespace) -> bool:
     return namespace.id == ROOT.id or namespace.id in req.tenant.namespaces.live
 
 
-async def _exported(req: CoreRequest, first: Month, last: Month) -> AsyncIterator[Row]:
+async def _export_rows(req: CoreRequest, first: Month, last: Month) -> AsyncIterator[Row]:
     """Yield an export row for each client of a period whose namespace the caller may see."""
     namespaces: dict[str, Namespace] = {}
     mounts: Mapping[str, MountEntry] = {}
     checked = set[str]()
-    async for client in ledger.between(req.tenant.store, first, last):
+    async for client in ledger.clients_between(req.tenant.store, first, last):
         if client.namespace not in checked:
             checked.add(client.namespace)
-            namespaces = _visible(req, checked)
-            mounts = await _origins(req, namespaces.values())
+            namespaces = _visible_namespaces(req, checked)
+            mounts = await _mounts_by_accessor(req, namespaces.values())
         if client.namespace in namespaces:
-            yield await _row(req, client, namespaces[client.namespace], mounts.get(client.accessor))
+            yield await _export_row(req, client, namespaces[client.namespace], mounts.get(client.accessor))
 
 
-async def _row(req: CoreRequest, client: Client, namespace: Namespace, mount: MountEntry | None) -> Row:
+async def _export_row(req: CoreRequest, client: Client, namespace: Namespace, mount: MountEntry | None) -> Row:
     """Build the export row of a client, including the details of its entity if it has one."""
     entity: Entity | None = None
     groups: list[str] = []
-    if client.kind == "entity" and _exists(req, namespace):
+    if client.kind == "entity" and _namespace_exists(req, namespace):
         identity = (await req.tenant.namespaces.tenant(namespace)).identity
         if (entity := await identity.entities.get(req.tenant.store, client.id)) is not None:
-            groups = await identity.groups.of_entity(req.tenant.store, client.id)
+            groups = await identity.groups.direct_group_ids(req.tenant.store, client.id)
     alias = entity.alias_on(client.accessor) if entity else None
     return {
         "entity_name": entity.name if entity else "",
@@ -275,11 +275,11 @@ async def _as_json(rows: AsyncIterator[Row]) -> AsyncIterator[bytes]:
 
 async def _as_csv(rows: AsyncIterator[Row]) -> AsyncIterator[bytes]:
     text = io.StringIO()
-    table = csv.DictWriter(text, _COLUMNS, extrasaction="ignore", lineterminator="\n")
+    table = csv.DictWriter(text, _CSV_COLUMNS, extrasaction="ignore", lineterminator="\n")
     table.writeheader()
     async for row in rows:
         # A spreadsheet would evaluate a name that looks like a formula, so such names are escaped.
-        names = {name: f"'{row[name]}" for name in _NAMES if row[name].startswith(_FORMULAS)}
+        names = {name: f"'{row[name]}" for name in _NAME_COLUMNS if row[name].startswith(_FORMULA_PREFIXES)}
         table.writerow(row | names | {"local_entity_alias": "false"})
         yield text.getvalue().encode()
         text.seek(0)

@@ -12,32 +12,32 @@ from ..tokens.tokens import TokenEntry
 from .base import SystemRoutes
 
 
-class WaitingRequest(Params):
+class PendingRequestParams(Params):
     accessor: Annotated[str, Field("Accessor of the wrapping token from the answer to the request.")] = ""
 
 
 class ControlGroupRoutes(SystemRoutes):
     @update("control-group/authorize", in_namespaces=True)
-    async def authorize(self, req: CoreRequest, p: WaitingRequest) -> Response:
+    async def authorize(self, req: CoreRequest, p: PendingRequestParams) -> Response:
         """Approve a pending request. The caller must be a member of one of the groups that the control group names."""
-        pending, problem = await control_group.approve(req, await _token_of(req, p))
-        approved = pending.approved(req.tenant.clock.time())
+        pending, problem = await control_group.approve(req, await _wrapping_token(req, p))
+        approved = pending.is_approved(req.tenant.clock.time())
         return Response({"approved": approved}, warnings=[problem] if problem else [])
 
     @update("control-group/request", writes=False, in_namespaces=True)
-    async def show_request(self, req: CoreRequest, p: WaitingRequest) -> dict[str, Any]:
+    async def show_request(self, req: CoreRequest, p: PendingRequestParams) -> dict[str, Any]:
         """Read the status of a pending request, with its requester and approvals.
 
         Only the requester and those who can approve the request see its data.
         """
-        entry = await _token_of(req, p)
-        pending = await control_group.waiting_of(req.root, entry)
-        pending = await control_group.with_present_approvals(req.tenant, pending)
-        may_see_data = await control_group.concerns(req, entry, pending)
-        requester = await control_group.person(req.tenant, pending, pending.entity_id)
+        entry = await _wrapping_token(req, p)
+        pending = await control_group.load_pending_request(req.root, entry)
+        pending = await control_group.with_valid_approvals(req.tenant, pending)
+        may_see_data = await control_group.is_participant(req, entry, pending)
+        requester = await control_group.entity_profile(req.tenant, pending, pending.entity_id)
         token = await req.tenant.tokens.lookup(req.root, pending.token)
         return {
-            "approved": pending.approved(req.tenant.clock.time()),
+            "approved": pending.is_approved(req.tenant.clock.time()),
             "request_operation": pending.operation,
             "request_path": pending.path,
             "request_data": (pending.data or None) if may_see_data else None,
@@ -49,12 +49,12 @@ class ControlGroupRoutes(SystemRoutes):
         }
 
 
-async def _token_of(req: CoreRequest, p: WaitingRequest) -> TokenEntry:
+async def _wrapping_token(req: CoreRequest, p: PendingRequestParams) -> TokenEntry:
     """Return the wrapping token of a pending request. Raises InvalidRequest if the accessor is invalid.
 
     The request may belong to a descendant namespace, in which approvers need no permissions.
     """
     entry = await req.tenant.tokens.by_accessor(req.root, p.accessor)
-    if entry is None or not req.tenant.holds(entry):
+    if entry is None or not req.tenant.contains_token(entry):
         raise MultipleErrors("invalid accessor")
     return entry

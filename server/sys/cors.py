@@ -46,14 +46,14 @@ class CorsRoutes(SystemRoutes):
             raise MultipleErrors("to allow all origins the '*' must be the only value for allowed_origins")
         # Clients write back what they have read, which includes the standard headers.
         headers = tuple(name for name in p.allowed_headers if name not in HEADERS)
-        self._set(req, Cors(p.enable, tuple(p.allowed_origins), headers, p.allow_credentials))
+        self._save_cors(req, Cors(p.enable, tuple(p.allowed_origins), headers, p.allow_credentials))
 
     @delete("config/cors", sudo=True)
     async def delete_cors(self, req: CoreRequest, p: NoParams) -> None:
         """Disable CORS, so that requests from other origins are no longer allowed."""
-        self._set(req, Cors())
+        self._save_cors(req, Cors())
 
-    def _set(self, req: CoreRequest, cors: Cors) -> None:
+    def _save_cors(self, req: CoreRequest, cors: Cors) -> None:
         """Store the CORS settings, and activate them when the request commits."""
         req.root.put(CORS_KEY, cors.dump())
         req.on_commit(partial(setattr, self.server, "cors", cors))

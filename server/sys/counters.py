@@ -14,7 +14,7 @@ from ...framework.storage import ReadView
 from ..requests.request import CoreRequest
 from .base import SystemRoutes, unsupported_path
 
-_PAGE = 5000
+_PAGE_SIZE = 5000
 
 
 class InspectTag(Params):
@@ -25,13 +25,13 @@ class CounterRoutes(SystemRoutes):
     @read("internal/counters/tokens", in_namespaces=True)
     async def count_tokens(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """Count the service tokens. Batch tokens are not stored, and therefore not counted."""
-        total = await count(req.tenant.store, f"{req.tenant.namespace.prefix}sys/token/id/")
+        total = await count_keys(req.tenant.store, f"{req.tenant.namespace.prefix}sys/token/id/")
         return {"counters": {"service_tokens": {"total": total}}}
 
     @read("internal/counters/entities", in_namespaces=True)
     async def count_entities(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """Count the entities."""
-        total = await count(req.tenant.store, f"{req.tenant.namespace.prefix}identity/entity/")
+        total = await count_keys(req.tenant.store, f"{req.tenant.namespace.prefix}identity/entity/")
         return {"counters": {"entities": {"total": total}}}
 
     @read("internal/counters/requests", in_namespaces=True)
@@ -59,10 +59,10 @@ class CounterRoutes(SystemRoutes):
         return {p.tag: entries}
 
 
-async def count(view: ReadView, prefix: str) -> int:
+async def count_keys(view: ReadView, prefix: str) -> int:
     """Count the keys under a storage prefix, page by page, so that other requests can run and memory use stays low."""
     total, after = 0, ""
-    while names := await view.list(prefix, after, _PAGE):
+    while names := await view.list(prefix, after, _PAGE_SIZE):
         total, after = total + len(names), names[-1]
         await asyncio.sleep(0)
     return total

@@ -9,13 +9,13 @@ from typing import Annotated, Any
 
 from ...framework import Field, NoParams, Params, delete, list_, update
 from ...framework.errors import InvalidRequest, NotFound, existing
-from ...framework.secret_keeper import nothing
+from ...framework.kv_backend import noop_handler
 from ..mounts.mounts import MountEntry, clean_path
 from ..namespaces.deletions import Deletion
-from ..requests.further import FurtherRequests, may_below
 from ..requests.request import CoreRequest
+from ..requests.subrequests import Subrequests, is_allowed_in_namespace
 from .base import SystemRoutes
-from .mounts import PROTECTED, ways_to_enable
+from .mounts import PROTECTED_PREFIXES, enable_request_bodies
 
 
 class DeletionId(Params):
@@ -41,8 +41,8 @@ class DeletionRoutes(SystemRoutes):
             namespace = namespaces.find(current_path, deletion.path.removeprefix(current_path))[0]
             if (
                 deletion.path.startswith(current_path)
-                and not namespaces.lock_above(namespace)
-                and may_below(req, namespace.path)
+                and not namespaces.locked_ancestor(namespace)
+                and is_allowed_in_namespace(req, namespace.path)
             ):
                 info[deletion.id] = deletion.describe(restorable=deletion.folder.startswith(tenant.namespace.prefix))
         return {"keys": existing(list(info)), "key_info": info}
@@ -54,16 +54,19 @@ class DeletionRoutes(SystemRoutes):
         Its previous leases and tokens are not restored. The caller must also be allowed to enable a mount with these
         settings and, to restore it at another path, to move it there with sys/remount.
         """
-        deletion = await _restorable(req, p.id)
+        deletion = await _restorable_deletion(req, p.id)
         old = deletion.mount
-        new = replace(old, path=_path(old, p.path)) if p.path else old
-        subrequests, path = FurtherRequests(req), f"sys/{new.table}/{new.path.rstrip('/')}"
-        bodies = ways_to_enable(new)
+        new = replace(old, path=_restore_path(old, p.path)) if p.path else old
+        subrequests, path = Subrequests(req), f"sys/{new.table}/{new.path.rstrip('/')}"
+        bodies = enable_request_bodies(new)
         await subrequests.ask(
-            "update", path, next((body for body in bodies if subrequests.may("update", path, body)), bodies[0]), nothing
+            "update",
+            path,
+            next((body for body in bodies if subrequests.may("update", path, body)), bodies[0]),
+            noop_handler,
         )
         if new != old:
-            await subrequests.ask("update", "sys/remount", {"from": old.point, "to": new.point}, nothing)
+            await subrequests.ask("update", "sys/remount", {"from": old.point, "to": new.point}, noop_handler)
         await req.tenant.mounts.restore(req.root, deletion, new)
         return {"path": new.point}
 
@@ -73,26 +76,26 @@ class DeletionRoutes(SystemRoutes):
 
         The caller must also be allowed to disable such a mount.
         """
-        deletion, deletions = await _restorable(req, p.id), req.tenant.namespaces.deletions
+        deletion, deletions = await _restorable_deletion(req, p.id), req.tenant.namespaces.deletions
         mount = deletion.mount
-        await FurtherRequests(req).ask("delete", f"sys/{mount.table}/{mount.path.rstrip('/')}", handler=nothing)
-        deletions.give_up(req.root, deletion)
+        await Subrequests(req).ask("delete", f"sys/{mount.table}/{mount.path.rstrip('/')}", handler=noop_handler)
+        deletions.mark_unrestorable(req.root, deletion)
         req.after_commit.append(partial(deletions.begin, deletion.id))
 
 
-def _path(mount: MountEntry, path: str) -> str:
+def _restore_path(mount: MountEntry, path: str) -> str:
     """Normalize the path at which a mount is restored, relative to its mount table. Raises InvalidRequest if the path
     is reserved.
     """
     path = clean_path(path)
     if mount.table == "auth":
         return clean_path(path.removeprefix("auth/"))
-    if path.startswith(PROTECTED):
+    if path.startswith(PROTECTED_PREFIXES):
         raise InvalidRequest(f'cannot mount "{path}"')
     return path
 
 
-async def _restorable(req: CoreRequest, id_: str) -> Deletion:
+async def _restorable_deletion(req: CoreRequest, id_: str) -> Deletion:
     """Return the deletion record of a mount in this namespace. Raises NotFound if the mount cannot be restored."""
     deletion = await req.tenant.namespaces.deletions.restorable(req.root, id_)
     if deletion is None or not deletion.folder.startswith(req.tenant.namespace.prefix):

@@ -13,7 +13,7 @@ from ..requests.request import CoreRequest
 from .base import SystemRoutes
 
 
-class Options(Params):
+class SubscriptionOptions(Params):
     filter: Annotated[str, Field('Only send events that pass this expression, such as operation != "delete".')] = ""
     json: Annotated[bool, Field("Must be true. Events in the format of Protocol Buffers are not supported.")] = False
     namespaces: Annotated[tuple[str, ...], Field(
@@ -21,11 +21,11 @@ class Options(Params):
     )] = ()  # fmt: skip
 
 
-class Subscribe(Options):
+class Subscribe(SubscriptionOptions):
     event_type: Annotated[str, Field("Type of the events, such as kv-v2/data-write. * stands for any text.", TRIMMED)]
 
 
-class SubscribeToAnomalies(Options):
+class SubscribeToAnomalies(SubscriptionOptions):
     kind: Annotated[str, Field("Kind of the unusual requests. * stands for any text.")]
 
 
@@ -39,15 +39,15 @@ class EventRoutes(SystemRoutes):
         """
         if not p.event_type:
             raise InvalidRequest("did not specify eventType to subscribe to")
-        return _stream(req, p.event_type, p)
+        return _event_stream(req, p.event_type, p)
 
     @read("events/subscribe/anomaly/{kind:path}", in_namespaces=True, node="this", hidden=True)
     async def subscribe_to_anomalies(self, req: CoreRequest, p: SubscribeToAnomalies) -> Response:
         """Stream the anomalies that this node detects."""
-        return _stream(req, f"anomaly/{p.kind}", p)
+        return _event_stream(req, f"anomaly/{p.kind}", p)
 
 
-def _stream(req: CoreRequest, event_type: str, p: Options) -> Response:
+def _event_stream(req: CoreRequest, event_type: str, p: SubscriptionOptions) -> Response:
     """Subscribe to an event type and return the streaming response. Raises InvalidRequest unless JSON is requested."""
     if not p.json:
         raise InvalidRequest("json must be true: this server only sends events as JSON")

@@ -10,18 +10,18 @@ from ...framework import Field, Params, Response, update
 from ...framework.errors import InvalidRequest, PermissionDenied
 from ...framework.wire import SECONDS
 from ..logins.logins import identity_policies
-from ..logins.token_auth import by_accessor
+from ..logins.token_auth import token_by_accessor
 from ..mounts.canonical import resolve
 from ..namespaces.tenant import Tenant
 from ..policy import Decision
-from ..policy.grant import OPERATIONS
+from ..policy.merged_rule import OPERATIONS
 from ..requests.request import CoreRequest
 from ..tokens.tokens import TokenEntry
 from .base import SystemRoutes
 
 _ANY_PATH = "{path:path}"
 """The catch-all route with which KV version 2 responds to clients that use the paths of version 1."""
-_NO_SUCH_REQUEST = (
+_UNKNOWN_OPERATION_WARNING = (
     "The server has no such operation at this path. To see the path that a command uses, add -output-policy to it."
 )
 
@@ -46,18 +46,18 @@ class ExplainRoutes(SystemRoutes):
 
         The response contains the path of the rule, and what each policy contributes to it.
         """
-        token, warnings = await _token(req, p), []
-        explanation = await explained(req, token, p.path, p.operation, p.parameters, p.wrap_ttl)
-        tenant, relative_path = await located(req, explanation["path"])
+        token, warnings = await _requested_token(req, p), []
+        explanation = await explain_decision(req, token, p.path, p.operation, p.parameters, p.wrap_ttl)
+        tenant, relative_path = await split_namespace(req, explanation["path"])
         route = (await resolve(tenant.router, req.root, explanation["operation"], relative_path)).route
         if route is None or (route.hidden and route.template == _ANY_PATH):
-            warnings.append(_NO_SUCH_REQUEST)
-        if not explanation["allowed"] and (missing := await _missing(req, token)):
+            warnings.append(_UNKNOWN_OPERATION_WARNING)
+        if not explanation["allowed"] and (missing := await _missing_policies(req, token)):
             warnings.append(f"The token has policies that do not exist: {', '.join(missing)}")
         return Response(explanation, warnings=warnings)
 
 
-async def explained(
+async def explain_decision(
     req: CoreRequest,
     token: TokenEntry,
     path: str,
@@ -76,7 +76,7 @@ async def explained(
         raise InvalidRequest("path must be supplied")
     if operation in ("list", "scan") and not path.endswith("/"):
         path += "/"
-    tenant, relative_path = await located(req, path)
+    tenant, relative_path = await split_namespace(req, path)
     resolved = await resolve(tenant.router, req.root, operation, relative_path)
     route = resolved.route
     result: dict[str, Any] = {"operation": operation, "path": path, "sudo_required": bool(route and route.sudo),
@@ -87,48 +87,48 @@ async def explained(
         acl = await tenant.acl(token)
     except PermissionDenied:
         return result | {"reason": "the entity of the token is disabled or deleted, or its policies cannot be compiled"}
-    if not tenant.reaches(token):
+    if not tenant.accepts_token(token):
         return result | {"reason": "the token belongs to another namespace, which is not a parent of this one"}
-    acl_path = tenant.below(token, resolved.path)
+    acl_path = tenant.acl_path(token, resolved.path)
     decision = acl.decide(operation, acl_path, route, names=resolved.names, data=parameters or {}, wrap_ttl=wrap_ttl)
-    granted = acl.granted(operation, acl_path)
+    granted = acl.kv_grant_sources(operation, acl_path)
     return result | {
         "allowed": decision.allowed,
         "rule": decision.path,
         "policies": {"root": ["root"]} if decision.root else acl.sources(decision.path) | granted,
-        "reason": decision.reason or _grounds(decision, operation, sudo=bool(route and route.sudo)),
+        "reason": decision.reason or _allow_reason(decision, operation, sudo=bool(route and route.sudo)),
     }
 
 
-def _grounds(decision: Decision, operation: str, *, sudo: bool) -> str:
+def _allow_reason(decision: Decision, operation: str, *, sudo: bool) -> str:
     """Describe why an operation is allowed, including any control group approvals that it needs."""
     if decision.root:
         return "the token is root"
-    factors = decision.control.of(sudo=sudo) if decision.control is not None else ()
+    factors = decision.control.required_factors(sudo=sudo) if decision.control is not None else ()
     names = ", ".join(factor.name for factor in factors)
     return f"the rule grants {operation}" + (f", after approval by: {names}" if names else "")
 
 
-async def _token(req: CoreRequest, p: ExplainParams) -> TokenEntry:
+async def _requested_token(req: CoreRequest, p: ExplainParams) -> TokenEntry:
     """Return the token that the request names by value or by accessor. Raises InvalidRequest if it is invalid."""
     if bool(p.token) == bool(p.accessor):
         raise InvalidRequest("provide either a token or an accessor")
     if p.accessor:
-        return await by_accessor(req, p.accessor)
+        return await token_by_accessor(req, p.accessor)
     token = await req.tenant.tokens.lookup(req.root, p.token)
-    if token is None or not (req.tenant.holds(token) or req.tenant.reaches(token)):
+    if token is None or not (req.tenant.contains_token(token) or req.tenant.accepts_token(token)):
         raise InvalidRequest("invalid token")
     return token
 
 
-async def _missing(req: CoreRequest, token: TokenEntry) -> list[str]:
+async def _missing_policies(req: CoreRequest, token: TokenEntry) -> list[str]:
     """Return the names of the token's and its entity's policies that do not exist."""
-    token_tenant = await req.tenant.home(token)
+    token_tenant = await req.tenant.token_tenant(token)
     names = dict.fromkeys(token.policies + await identity_policies(req, token))
     return [name for name in names if await token_tenant.policies.get(req.root, name) is None]
 
 
-async def located(req: CoreRequest, path: str) -> tuple[Tenant, str]:
+async def split_namespace(req: CoreRequest, path: str) -> tuple[Tenant, str]:
     """Split a path that may begin with a child namespace, and return that namespace's tenant and the remaining path."""
     namespaces = req.tenant.namespaces
     namespace, relative_path = namespaces.find(req.tenant.namespace.path, path)

@@ -11,12 +11,12 @@ from ...framework.errors import InvalidRequest, existing
 from ...framework.params import PageParams
 from ...framework.wire import PATH_NAME
 from ..external_keys.external_keys import StoredKey
-from ..external_keys.plugin import NAMES, check_moved
+from ..external_keys.plugin import PLUGIN_NAMES, check_address_change
 from ..requests.request import CoreRequest
 from .base import SystemRoutes
 
-_SECRET = ("client_secret", "credentials", "pin", "secret_key", "session_token", "token")
-_NOT_STORED = ("verify",)
+_REDACTED_SETTINGS = ("client_secret", "credentials", "pin", "secret_key", "session_token", "token")
+_TRANSIENT_SETTINGS = ("verify",)
 
 
 class ConfigName(Params):
@@ -28,7 +28,7 @@ class ConfigParams(ConfigName):
 
     open = True
 
-    plugin: Annotated[str, Field(f"Where the keys are: {', '.join(NAMES)}.")] = ""
+    plugin: Annotated[str, Field(f"Where the keys are: {', '.join(PLUGIN_NAMES)}.")] = ""
     verify: Annotated[bool, Field("Check whether the settings work before they are stored.")] = True
 
 
@@ -60,22 +60,22 @@ class ExternalKeyRoutes(SystemRoutes):
     @read("external-keys/configs/{config}", in_namespaces=True)
     async def read_key_config(self, req: CoreRequest, p: ConfigName) -> dict[str, Any]:
         """Read an external key configuration, with its secrets redacted."""
-        settings = await self._config(req, p.config)
-        return {name: "(redacted)" if name in _SECRET else value for name, value in settings.items()}
+        settings = await self._require_key_config(req, p.config)
+        return {name: "(redacted)" if name in _REDACTED_SETTINGS else value for name, value in settings.items()}
 
     @update("external-keys/configs/{config}", in_namespaces=True)
     async def write_key_config(self, req: CoreRequest, p: ConfigParams) -> None:
         """Configure the connection to an HSM or a key management service."""
-        await req.tenant.external_keys.put_config(req.root, p.config, _merged({}, p.extra), verify=p.verify)
+        await req.tenant.external_keys.put_config(req.root, p.config, _merge_settings({}, p.extra), verify=p.verify)
 
     @patch("external-keys/configs/{config}", in_namespaces=True)
     async def patch_key_config(self, req: CoreRequest, p: ConfigParams) -> None:
         """Update some settings of a configuration. Changing the address requires supplying the credentials for it
         again.
         """
-        old = await self._config(req, p.config)
-        check_moved(old, p.extra)
-        await req.tenant.external_keys.put_config(req.root, p.config, _merged(old, p.extra), verify=p.verify)
+        old = await self._require_key_config(req, p.config)
+        check_address_change(old, p.extra)
+        await req.tenant.external_keys.put_config(req.root, p.config, _merge_settings(old, p.extra), verify=p.verify)
 
     @delete("external-keys/configs/{config}", in_namespaces=True)
     async def delete_key_config(self, req: CoreRequest, p: ConfigName) -> None:
@@ -90,14 +90,14 @@ class ExternalKeyRoutes(SystemRoutes):
     @read("external-keys/configs/{config}/keys/{key}", in_namespaces=True)
     async def read_external_key(self, req: CoreRequest, p: KeyName) -> Mapping[str, Any]:
         """Read the settings that identify an external key."""
-        return (await self._key(req, p)).settings
+        return (await self._require_external_key(req, p)).settings
 
     @update("external-keys/configs/{config}/keys/{key}", in_namespaces=True)
     async def write_external_key(self, req: CoreRequest, p: KeyParams) -> None:
         """Register an external key under a name. Mounts that were already granted access keep it."""
         keys = req.tenant.external_keys
         old = await keys.key(req.root, p.config, p.key) or StoredKey({})
-        key = replace(old, settings=_merged({}, p.extra))
+        key = replace(old, settings=_merge_settings({}, p.extra))
         await keys.put_key(req.root, p.config, p.key, key, verify=p.verify)
 
     @patch("external-keys/configs/{config}/keys/{key}", in_namespaces=True)
@@ -105,8 +105,8 @@ class ExternalKeyRoutes(SystemRoutes):
         """Update some settings of an external key."""
         if await req.tenant.external_keys.config(req.root, p.config) is None:
             raise InvalidRequest(f'config "{p.config}" does not exist')
-        old = await self._key(req, p)
-        key = replace(old, settings=_merged(old.settings, p.extra))
+        old = await self._require_external_key(req, p)
+        key = replace(old, settings=_merge_settings(old.settings, p.extra))
         await req.tenant.external_keys.put_key(req.root, p.config, p.key, key, verify=p.verify)
 
     @delete("external-keys/configs/{config}/keys/{key}", in_namespaces=True)
@@ -117,24 +117,24 @@ class ExternalKeyRoutes(SystemRoutes):
     @list_("external-keys/configs/{config}/keys/{key}/grants", in_namespaces=True)
     async def list_key_grants(self, req: CoreRequest, p: KeyName) -> dict[str, Any]:
         """List the mounts that may use a key."""
-        return {"keys": existing(sorted((await self._key(req, p)).mounts))}
+        return {"keys": existing(sorted((await self._require_external_key(req, p)).mounts))}
 
     @update("external-keys/configs/{config}/keys/{key}/grants/{mount:some}", in_namespaces=True)
     @delete("external-keys/configs/{config}/keys/{key}/grants/{mount:some}", in_namespaces=True)
     async def change_key_grant(self, req: CoreRequest, p: Grant) -> None:
         """Grant a mount access to a key. Delete the grant to revoke the access."""
-        key, mount = await self._key(req, p), f"{p.mount}/"
+        key, mount = await self._require_external_key(req, p), f"{p.mount}/"
         mounts = [*(other for other in key.mounts if other != mount), *([mount] if req.op != "delete" else [])]
         await req.tenant.external_keys.put_key(req.root, p.config, p.key, replace(key, mounts=mounts), verify=False)
 
-    async def _config(self, req: CoreRequest, name: str) -> Mapping[str, Any]:
+    async def _require_key_config(self, req: CoreRequest, name: str) -> Mapping[str, Any]:
         """Return the settings of an external key configuration. Raises InvalidRequest if it does not exist."""
         settings = await req.tenant.external_keys.config(req.root, name)
         if settings is None:
             raise InvalidRequest(f'config "{name}" not found')
         return settings
 
-    async def _key(self, req: CoreRequest, p: KeyName) -> StoredKey:
+    async def _require_external_key(self, req: CoreRequest, p: KeyName) -> StoredKey:
         """Return a registered external key. Raises InvalidRequest if it does not exist."""
         key = await req.tenant.external_keys.key(req.root, p.config, p.key)
         if key is None:
@@ -142,7 +142,7 @@ class ExternalKeyRoutes(SystemRoutes):
         return key
 
 
-def _merged(old: Mapping[str, Any], new: Mapping[str, Any]) -> dict[str, Any]:
+def _merge_settings(old: Mapping[str, Any], new: Mapping[str, Any]) -> dict[str, Any]:
     """Merge the request body ``new`` into the stored settings. A null value removes a setting."""
     merged = {**old, **new}
-    return {name: value for name, value in merged.items() if value is not None and name not in _NOT_STORED}
+    return {name: value for name, value in merged.items() if value is not None and name not in _TRANSIENT_SETTINGS}

@@ -16,10 +16,10 @@ if TYPE_CHECKING:
     from ..namespaces.namespaces import Namespaces
     from ..namespaces.tenant import Tenant
     from ..requests.quotas import Quotas
-    from ..requests.request import UnderWay
+    from ..requests.request import InFlightRequest
     from ..seal.unseal import SealCore
 
-_TABLES = {"auth": "auth", "mounts": "logical"}
+_TABLE_LABELS = {"auth": "auth", "mounts": "logical"}
 
 
 class _Server(Protocol):
@@ -34,7 +34,7 @@ class _Server(Protocol):
     @property
     def quotas(self) -> Quotas: ...
 
-    def under_way(self) -> list[UnderWay]: ...
+    def in_flight_requests(self) -> list[InFlightRequest]: ...
 
 
 def register(metrics: Metrics, server: _Server, seal: SealCore, audit: Broker) -> None:
@@ -44,20 +44,20 @@ def register(metrics: Metrics, server: _Server, seal: SealCore, audit: Broker) -
         cluster = server.cluster["cluster_name"]
         yield value("core.active", float(server.namespaces is not None and server.namespaces.active), cluster=cluster)
         yield value("core.unsealed", float(server.namespaces is not None), cluster=cluster)
-        if not seal.by_shares:
+        if not seal.uses_shamir:
             for backend in seal.root_key.health()["backends"]:
                 yield value("seal.healthy", float(backend["healthy"]), seal=backend["name"])
-        yield value("core.in_flight_requests", float(sum(1 for _ in server.under_way())), cluster=cluster)
+        yield value("core.in_flight_requests", float(sum(1 for _ in server.in_flight_requests())), cluster=cluster)
         for path, device in audit.devices.items():
             yield value("audit.device_failing", float(bool(device.channel.failure)), device=path)
         if (namespaces := server.namespaces) is not None:
-            yield from _mount_tables(namespaces.tenants(), cluster)
+            yield from _mount_table_gauges(namespaces.tenants(), cluster)
             yield value("core.locked_users", server.lockout.count)
             yield value("expire.num_leases", float(namespaces.leases.total))
             yield value("expire.num_irrevocable_leases", float(namespaces.leases.irrevocable))
             for limit in server.quotas.leases:
                 yield value("quota.lease_count.max", limit.max_leases, name=limit.name)
-                yield value("quota.lease_count.counter", namespaces.leases_of(limit), name=limit.name)
+                yield value("quota.lease_count.counter", namespaces.lease_count(limit), name=limit.name)
 
     def collect_counters() -> Iterator[Value]:
         for path, device in audit.devices.items():
@@ -74,9 +74,9 @@ def register(metrics: Metrics, server: _Server, seal: SealCore, audit: Broker) -
             )
 
         for quota in server.quotas.rates:
-            yield value("quota.rate_limit.violation", server.quotas.meter(quota).refused, name=quota.name)
+            yield value("quota.rate_limit.violation", server.quotas.meter(quota).rejected, name=quota.name)
         for limit in server.quotas.leases:
-            yield value("quota.lease_count.violation", server.quotas.refused_leases[limit.name], name=limit.name)
+            yield value("quota.lease_count.violation", server.quotas.rejected_leases[limit.name], name=limit.name)
 
     for timing in getattr(seal.physical, "timings", ()):  # some stores measure timings themselves
         metrics.adopt(timing)
@@ -85,7 +85,7 @@ def register(metrics: Metrics, server: _Server, seal: SealCore, audit: Broker) -
     runtime.register(metrics)
 
 
-def _mount_tables(tenants: Iterable[Tenant], cluster: str) -> Iterator[Value]:
+def _mount_table_gauges(tenants: Iterable[Tenant], cluster: str) -> Iterator[Value]:
     """Yield the number of entries and the size in bytes of each mount table, summed over all namespaces."""
     entries = collections.Counter[tuple[str, bool]]()
     sizes = collections.Counter[tuple[str, bool]]()
@@ -93,7 +93,7 @@ def _mount_tables(tenants: Iterable[Tenant], cluster: str) -> Iterator[Value]:
         row = mount.entry.table, mount.entry.local
         entries[row] += 1
         sizes[row] += len(mount.entry.dump())
-    for table, type_label in _TABLES.items():
+    for table, type_label in _TABLE_LABELS.items():
         for local in (False, True):
             labels = {"cluster": cluster, "local": str(local).lower(), "type": type_label}
             yield value("core.mount_table.num_entries", entries[table, local], **labels)

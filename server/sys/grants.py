@@ -8,22 +8,22 @@ from typing import Annotated, Any, Final
 
 from ...framework import Field, NoParams, Params, Response, delete, list_, patch, read, update
 from ...framework.errors import InvalidRequest, NotFound, PermissionDenied, existing
-from ...framework.secret_keeper import nothing
+from ...framework.kv_backend import noop_handler
 from ...framework.wire import ANY_CASE
 from ..grants import holders
-from ..grants.generated import GeneratedPolicy, recognize
+from ..grants.generated_policies import GeneratedPolicy, recognize
 from ..grants.holders import Holder
-from ..identity.base import given_policies
-from ..identity.records import shown_policies
+from ..identity.base import policy_fields
+from ..identity.records import display_policies
 from ..policy.kv_grants import EDITOR, KvGrant, MountGrants, endpoints_of, is_folder
-from ..requests.further import FurtherRequests, answering
 from ..requests.request import CoreRequest
+from ..requests.subrequests import Subrequests, constant_handler
 from .base import SystemRoutes
 
 _KINDS: Final = ("entity", "group")
-_HOLDERS: Final = tuple(f"{kind}/{key}" for kind in _KINDS for key in ("id/{id}", "name/{name:some}"))
-_GRANTS: Final = tuple(f"grants/{holder}" for holder in _HOLDERS)
-_OPEN: Final[dict[str, Any]] = {"in_namespaces": True, "any_token": True}  # subrequests authorize these routes
+_HOLDER_PATHS: Final = tuple(f"{kind}/{key}" for kind in _KINDS for key in ("id/{id}", "name/{name:some}"))
+_GRANT_PATHS: Final = tuple(f"grants/{holder}" for holder in _HOLDER_PATHS)
+_ROUTE_OPTIONS: Final[dict[str, Any]] = {"in_namespaces": True, "any_token": True}  # subrequests authorize these routes
 _MAX_LISTED_GRANTS: Final = 10_000
 
 
@@ -48,7 +48,7 @@ class GrantSearchParams(Params):
 
 
 class GrantRoutes(SystemRoutes):
-    @read("grants", node="any", **_OPEN)
+    @read("grants", node="any", **_ROUTE_OPTIONS)
     async def search_grants(self, req: CoreRequest, p: GrantSearchParams) -> Response:
         """Show the grants of all entities and groups that the caller may read."""
         match = req.tenant.router.match(p.path)
@@ -68,7 +68,7 @@ class GrantRoutes(SystemRoutes):
                     continue
                 if len(grants) >= _MAX_LISTED_GRANTS:
                     return Response({"grants": grants}, warnings=["There are more grants. Specify a path."])
-                await FurtherRequests(req).ask("read", holder.path, handler=nothing)
+                await Subrequests(req).ask("read", holder.path, handler=noop_handler)
                 await holders.authorize_reading(req, holder)
                 holder_fields = {"kind": holder.directory.kind, "id": holder.record.id, "name": holder.record.name}
                 grants += [
@@ -76,10 +76,10 @@ class GrantRoutes(SystemRoutes):
                 ]
         return Response({"grants": grants})
 
-    @list_(*(f"grants/{kind}/name" for kind in _KINDS), node="any", **_OPEN)
+    @list_(*(f"grants/{kind}/name" for kind in _KINDS), node="any", **_ROUTE_OPTIONS)
     async def list_grant_holders(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """List the names of the entities or groups that have grants."""
-        kind = _kind(req)
+        kind = _holder_kind(req)
         directory = holders.directory_of(req, kind)
         names = {
             record.name
@@ -87,64 +87,64 @@ class GrantRoutes(SystemRoutes):
             if endpoints_of(mount)
             async for record in directory.with_grants(req.root, mount.entry.uuid)
         }
-        listing = answering({"keys": sorted(names)})
-        response = await FurtherRequests(req).ask("list", f"identity/{kind}/name/", handler=listing)
+        listing = constant_handler({"keys": sorted(names)})
+        response = await Subrequests(req).ask("list", f"identity/{kind}/name/", handler=listing)
         return {"keys": existing(response.data["keys"])}
 
-    @read(*_GRANTS, node="any", **_OPEN)
+    @read(*_GRANT_PATHS, node="any", **_ROUTE_OPTIONS)
     async def read_grants(self, req: CoreRequest, p: HolderParams) -> dict[str, Any]:
         """Show the grants of an entity or group.
 
         This requires the read capability on the entity or group, and on sys/policies/acl/grant-ID.
         """
-        holder = await _holder(req, p)
+        holder = await _requested_holder(req, p)
         await holders.authorize_reading(req, holder)
         return {"grants": holders.levels_by_path(req, holder.record.grants)}
 
-    @update(*_GRANTS, **_OPEN)
+    @update(*_GRANT_PATHS, **_ROUTE_OPTIONS)
     async def write_grants(self, req: CoreRequest, p: GrantsParams) -> Response:
         """Replace all grants of an entity or group. The response has a warning if a grant reduces its access.
 
         This requires the read and update capabilities on the entity or group, and update on sys/policies/acl/grant-ID.
         """
-        return await _change(req, p, keep_others=False)
+        return await _update_grants(req, p, keep_others=False)
 
-    @patch(*_GRANTS, **_OPEN)
+    @patch(*_GRANT_PATHS, **_ROUTE_OPTIONS)
     async def patch_grants(self, req: CoreRequest, p: GrantsParams) -> Response:
         """Add or change some grants of an entity or group, and keep the others. A level of null removes a grant.
 
         This requires the same capabilities as replacing all grants.
         """
-        return await _change(req, p, keep_others=True)
+        return await _update_grants(req, p, keep_others=True)
 
-    @delete(*_GRANTS, loses="nothing", **_OPEN)
+    @delete(*_GRANT_PATHS, loses="nothing", **_ROUTE_OPTIONS)
     async def delete_grants(self, req: CoreRequest, p: HolderParams) -> None:
         """Remove all grants of an entity or group.
 
         This requires the same capabilities as replacing all grants.
         """
         with suppress(NotFound):  # the grants were deleted with their holder
-            holder = await _holder(req, p)
+            holder = await _requested_holder(req, p)
             await holders.authorize_granting(req, holder)
             await holders.set_grants(req, holder, ())
 
-    @read(*(f"grants/generated-policies/{holder}" for holder in _HOLDERS), node="any", **_OPEN)
+    @read(*(f"grants/generated-policies/{holder}" for holder in _HOLDER_PATHS), node="any", **_ROUTE_OPTIONS)
     async def read_generated_policies(self, req: CoreRequest, p: HolderParams) -> dict[str, Any]:
         """Show the policies of an entity or group that the UI of earlier releases generated to share secrets.
 
         A policy with flags (wildcard, extra_rules, expires or invalid_path) does not have the effect of the grant that
         it was meant to be, and cannot be converted. Policies that the caller may not read are left out.
         """
-        generated = await _generated_policies(req, await _holder(req, p))
+        generated = await _generated_policies(req, await _requested_holder(req, p))
         return {"policies": {name: _describe(policy) for name, policy in generated.items()}}
 
-    @update(*(f"grants/convert/{holder}" for holder in _HOLDERS), **_OPEN)
+    @update(*(f"grants/convert/{holder}" for holder in _HOLDER_PATHS), **_ROUTE_OPTIONS)
     async def convert_generated_policies(self, req: CoreRequest, p: ConvertParams) -> Response:
         """Replace the generated policies of an entity or group with grants. The policies are detached, not deleted.
 
         This requires the same capabilities as replacing all grants, and read on the policies.
         """
-        holder = await _holder(req, p)
+        holder = await _requested_holder(req, p)
         await holders.authorize_granting(req, holder)
         grants = {(grant.mount, grant.path): grant for grant in holder.record.grants}
         converted, warnings = dict[str, KvGrant](), list[str]()
@@ -160,34 +160,34 @@ class GrantRoutes(SystemRoutes):
             else:
                 converted[name] = policy.grant
         if converted:
-            remaining = [name for name in shown_policies(holder.record) if name.lower() not in converted]
-            await FurtherRequests(req).ask("update", holder.path, {"policies": remaining}, nothing)
-            fields = given_policies(remaining)
+            remaining = [name for name in display_policies(holder.record) if name.lower() not in converted]
+            await Subrequests(req).ask("update", holder.path, {"policies": remaining}, noop_handler)
+            fields = policy_fields(remaining)
             warnings += await holders.set_grants(req, holder, grants.values(), dry_run=p.dry_run, **fields)
             warnings += _conversion_warnings({grant.level for grant in converted.values()})
         data = {"converted": list(converted), "grants": holders.levels_by_path(req, grants.values())}
         return Response(data, warnings=warnings)
 
 
-def _kind(req: CoreRequest) -> str:
+def _holder_kind(req: CoreRequest) -> str:
     """Return whether the request path refers to an ``entity`` or a ``group``, as that word."""
     return next(segment for segment in req.path.split("/") if segment in _KINDS)
 
 
-async def _holder(req: CoreRequest, p: HolderParams) -> Holder:
+async def _requested_holder(req: CoreRequest, p: HolderParams) -> Holder:
     """Return the entity or group that the request names. Raises NotFound if it does not exist."""
-    return await holders.find_holder(req, _kind(req), p.id, p.name)
+    return await holders.find_holder(req, _holder_kind(req), p.id, p.name)
 
 
-async def _change(req: CoreRequest, p: GrantsParams, *, keep_others: bool) -> Response:
+async def _update_grants(req: CoreRequest, p: GrantsParams, *, keep_others: bool) -> Response:
     """Authorize and apply a change to an entity's or group's grants. With ``keep_others``, grants that are not named
     are kept.
     """
-    holder = await _holder(req, p)
+    holder = await _requested_holder(req, p)
     await holders.authorize_granting(req, holder)
     if "grants" not in p.given:
         raise InvalidRequest("missing grants")
-    grants = holders.changed_grants(req, holder.record.grants if keep_others else (), p.grants)
+    grants = holders.apply_grant_changes(req, holder.record.grants if keep_others else (), p.grants)
     warnings = await holders.set_grants(req, holder, grants, dry_run=p.dry_run)
     return Response({"grants": holders.levels_by_path(req, grants)}, warnings=warnings)
 
@@ -199,7 +199,7 @@ async def _generated_policies(req: CoreRequest, holder: Holder) -> dict[str, Gen
         stored = await req.tenant.policies.get(req.root, name)
         if stored is not None and (policy := recognize(stored, req.tenant.router)) is not None:
             with suppress(PermissionDenied):
-                await FurtherRequests(req).ask("read", f"sys/policies/acl/{name}", handler=nothing)
+                await Subrequests(req).ask("read", f"sys/policies/acl/{name}", handler=noop_handler)
                 generated[name] = policy
     return generated
 

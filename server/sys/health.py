@@ -12,7 +12,7 @@ from ...framework import Field, NoParams, Params, Response, read
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, Sealed
 from ...framework.wire import parse_bool
-from ..cluster.turns import Turns
+from ..cluster.ha_lock import HaLock
 from ..requests.request import CoreRequest
 from .base import CommonDependencies, SystemRoutes
 
@@ -36,9 +36,17 @@ class HealthParams(Params):
     performancestandbycode: Annotated[str, Field("Status of a standby that answers reads.")] = ""
 
 
-_CODES = {"activecode": 200, "standbycode": 429, "sealedcode": 503, "uninitcode": 501, "drsecondarycode": 472,
-          "performancestandbycode": 473, "haunhealthycode": 474, "removedcode": 530}  # fmt: skip
-_NEVER = "0001-01-01T00:00:00Z"
+_DEFAULT_STATUS_CODES = {
+    "activecode": 200,
+    "standbycode": 429,
+    "sealedcode": 503,
+    "uninitcode": 501,
+    "drsecondarycode": 472,
+    "performancestandbycode": 473,
+    "haunhealthycode": 474,
+    "removedcode": 530,
+}
+_ZERO_TIME = "0001-01-01T00:00:00Z"
 _NO_CLUSTER = {"leader_cluster_address": "", "performance_standby": False, "performance_standby_last_remote_wal": 0}
 
 
@@ -61,15 +69,15 @@ class HealthRoutes(SystemRoutes):
     @read("health", auth=False, sealed=True, node="this")
     async def health(self, req: CoreRequest, p: HealthParams) -> Response:
         """Show whether the server is initialized, unsealed and active. The status code depends on this."""
-        codes = _codes(p)
+        codes = _status_codes(p)
         server, role = self.server, self.server.role
         initialized = await server.seal.initialized()
         mode = "unknown" if server.sealed else "disabled"
         body: dict[str, Any] = {
             "initialized": initialized,
             "sealed": server.sealed,
-            "standby": server.sealed or role.follows,
-            "performance_standby": role.follows and role.reads_here,
+            "standby": server.sealed or role.is_standby,
+            "performance_standby": role.is_standby and role.standby_reads,
             "replication_performance_mode": mode,
             "replication_dr_mode": mode,
             "server_time_utc": int(self.clock.time()),
@@ -84,15 +92,15 @@ class HealthRoutes(SystemRoutes):
             body |= server.cluster
         if role.removed:
             body["removed_from_cluster"] = True
-        elif role.out:
+        elif role.failure:
             body["ha_connection_healthy"] = False
         if server.seal.root_key.failing:
             body["seal_failing"] = sorted(server.seal.root_key.failing)
         if failing := server.audit.failures():
             body["audit_failing"] = failing
-        return Response(data=body, status=codes[self._state(initialized)], bare=True)
+        return Response(data=body, status=codes[self._health_state(initialized)], bare=True)
 
-    def _state(self, initialized: bool) -> str:
+    def _health_state(self, initialized: bool) -> str:
         """Return the name of the status code parameter that matches the server's current state, such as
         ``sealedcode``.
         """
@@ -101,30 +109,30 @@ class HealthRoutes(SystemRoutes):
             return "removedcode"
         if not initialized:
             return "uninitcode"
-        if server.sealed and not role.follows:
+        if server.sealed and not role.is_standby:
             return "sealedcode"
-        if role.out:
+        if role.failure:
             return "haunhealthycode"
-        if not role.follows:
+        if not role.is_standby:
             return "activecode"
-        return "performancestandbycode" if role.reads_here else "standbycode"
+        return "performancestandbycode" if role.standby_reads else "standbycode"
 
     @read("leader", auth=False, sealed=True, in_namespaces=True, node="this")
     async def leader(self, req: CoreRequest, p: NoParams) -> Response:
         """Show which node is active."""
         raft = self.server.raft
         if raft is None:
-            return Response(data=await self._leader_of_store(), bare=True)
+            return Response(data=await self._leader_without_raft(), bare=True)
         if self.server.sealed:
             raise Sealed
         status, is_self, role = raft.engine.status, raft.engine.is_leader, self.server.role
-        leader = None if status.leader is None else await raft.ask(status.leader, again=False)
+        leader = None if status.leader is None else await raft.fetch_node_info(status.leader, again=False)
         body = {
             "ha_enabled": True,
             "is_self": is_self,
             "leader_address": leader.api_addr if leader else "",
             "leader_cluster_address": leader.cluster_addr if leader else "",
-            "performance_standby": role.follows and role.reads_here,
+            "performance_standby": role.is_standby and role.standby_reads,
             "performance_standby_last_remote_wal": 0,
             "raft_committed_index": status.commit_index,
             "raft_applied_index": status.last_applied,
@@ -133,26 +141,32 @@ class HealthRoutes(SystemRoutes):
             body["active_time"] = rfc3339(raft.active_since)
         return Response(data=body, bare=True)
 
-    async def _leader_of_store(self) -> dict[str, Any]:
+    async def _leader_without_raft(self) -> dict[str, Any]:
         """Return the ``sys/leader`` response of a server without Raft, which is either standalone or uses an HA lock in
         shared storage.
         """
         role = self.server.role
-        if not isinstance(role, Turns):
-            return {"ha_enabled": False, "is_self": False, "active_time": _NEVER, "leader_address": "", **_NO_CLUSTER}
+        if not isinstance(role, HaLock):
+            return {
+                "ha_enabled": False,
+                "is_self": False,
+                "active_time": _ZERO_TIME,
+                "leader_address": "",
+                **_NO_CLUSTER,
+            }
         return {
             "ha_enabled": True,
-            "is_self": not role.follows,
+            "is_self": not role.is_standby,
             "leader_address": await role.leader_address(),
             **_NO_CLUSTER,
-        } | ({} if role.follows else {"active_time": rfc3339(role.since)})
+        } | ({} if role.is_standby else {"active_time": rfc3339(role.active_since)})
 
     @read("ha-status", in_namespaces=True)
     async def ha_status(self, req: CoreRequest, p: NoParams) -> Response:
         """List the nodes of the cluster."""
         config, raft = self.server.config, self.server.raft
         if raft is not None:
-            return Response(data={"nodes": await self._members(raft)}, flat=True)
+            return Response(data={"nodes": await self._ha_nodes(raft)}, flat=True)
         node = {
             "active_node": True,
             "api_address": config.api_addr,
@@ -163,10 +177,10 @@ class HealthRoutes(SystemRoutes):
         }
         return Response(data={"nodes": [node]}, flat=True)
 
-    async def _members(self, raft: Cluster) -> list[dict[str, Any]]:
+    async def _ha_nodes(self, raft: Cluster) -> list[dict[str, Any]]:
         """Query all cluster nodes concurrently, and return the ``sys/ha-status`` entries of those that respond."""
         members, leader = raft.engine.status.configuration.servers, raft.engine.leader
-        node_infos = await asyncio.gather(*map(raft.ask, members))
+        node_infos = await asyncio.gather(*map(raft.fetch_node_info, members))
         now = rfc3339(self.clock.time())
         return [
             {
@@ -190,11 +204,11 @@ class HealthRoutes(SystemRoutes):
         return Response(data=disabled | {"dr": disabled, "performance": disabled})
 
 
-def _codes(p: HealthParams) -> dict[str, int]:
+def _status_codes(p: HealthParams) -> dict[str, int]:
     """Return the HTTP status code for each server state, by parameter name. Raises InvalidRequest for an invalid
     parameter.
     """
-    codes = {name: _code(getattr(p, name), default) for name, default in _CODES.items()}
+    codes = {name: _parse_status_code(getattr(p, name), default) for name, default in _DEFAULT_STATUS_CODES.items()}
     for standby_ok, standby in ((p.standbyok, "standbycode"), (p.perfstandbyok, "performancestandbycode")):
         try:
             if parse_bool(standby_ok):
@@ -204,7 +218,7 @@ def _codes(p: HealthParams) -> dict[str, int]:
     return codes
 
 
-def _code(raw: str, default: int) -> int:
+def _parse_status_code(raw: str, default: int) -> int:
     """Parse an HTTP status code, or return ``default`` if ``raw`` is empty. Raises InvalidRequest unless it is 200 to
     599.
     """

@@ -29,7 +29,7 @@ class HostRoutes(SystemRoutes):
         """List the versions that have used this store, with the time of their first start."""
         info: dict[str, dict[str, Any]] = {}
         for entry in orjson.loads(await req.root.get(VERSIONS_KEY) or b"[]"):
-            version, _, caveau_version = entry["version"].partition(_OWN)
+            version, _, caveau_version = entry["version"].partition(_VERSION_SEPARATOR)
             installed = rfc3339(int(entry["installed"]))
             if version not in info:
                 info[version] = {
@@ -45,7 +45,7 @@ class HostRoutes(SystemRoutes):
     async def sanitized_config(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """Show the server's configuration without secrets."""
         config = self.server.config
-        data: dict[str, Any] = {**_FIXED}
+        data: dict[str, Any] = {**_FIXED_SETTINGS}
         for name in (
             "allow_audit_log_prefixing", "api_addr", "cache_size", "cluster_addr", "cluster_name", "disable_cache",
             "disable_clustering", "enable_response_header_hostname", "enable_response_header_raft_node_id",
@@ -56,7 +56,9 @@ class HostRoutes(SystemRoutes):
         for name in ("default_lease_ttl", "max_lease_ttl", "default_max_request_duration"):
             data[name] = int(getattr(config, name))
         data["enable_ui"] = config.ui
-        data["listeners"] = [{"type": listener.type, "config": _listener(listener)} for listener in config.listeners]
+        data["listeners"] = [
+            {"type": listener.type, "config": _sanitized_listener(listener)} for listener in config.listeners
+        ]
         data["seals"] = [
             {"type": seal.type, "name": seal.name or seal.type, "priority": seal.priority, "disabled": seal.disabled}
             for seal in config.seals or (SealConfig(type="shamir", priority=1),)
@@ -69,7 +71,7 @@ class HostRoutes(SystemRoutes):
                 "disable_clustering": config.disable_clustering,
             }
             if config.storage.type == "raft":
-                data["storage"]["raft"] = {name: config.storage.options.get(name, "") for name in _OF_RAFT}
+                data["storage"]["raft"] = {name: config.storage.options.get(name, "") for name in _RAFT_OPTIONS}
         if config.registration is not None:
             data["service_registration"] = {"type": "kubernetes"}
         data["telemetry"] = {
@@ -80,7 +82,7 @@ class HostRoutes(SystemRoutes):
         return data
 
 
-_FIXED: Mapping[str, Any] = {
+_FIXED_SETTINGS: Mapping[str, Any] = {
     "administrative_namespace_path": "", "cluster_cipher_suites": "", "detect_deadlocks": "", "disable_indexing": False,
     "disable_mlock": True, "disable_performance_standby": True, "disable_printable_check": False,
     "disable_sealwrap": True, "disable_sentinel_trace": True, "enable_post_unseal_trace": False, "experiments": None,
@@ -88,10 +90,10 @@ _FIXED: Mapping[str, Any] = {
     "post_unseal_trace_directory": "", "remove_irrevocable_lease_after": 0,
 }  # fmt: skip
 """Vault settings that cannot be configured here, with the values that describe this server's behaviour."""
-_OF_RAFT = ("max_entry_size", "node_id", "path")
+_RAFT_OPTIONS = ("max_entry_size", "node_id", "path")
 VERSIONS_KEY = "core/versions"
-_OWN = "+caveau."
-_RUNNING = f"{VAULT_VERSION}{_OWN}{__version__}"
+_VERSION_SEPARATOR = "+caveau."
+_RUNNING_VERSION = f"{VAULT_VERSION}{_VERSION_SEPARATOR}{__version__}"
 """The running version in the history. It includes Caveau's own version, which changes more often than the version that
 clients see."""
 
@@ -99,21 +101,21 @@ clients see."""
 def previous_versions(raw: bytes | None) -> list[dict[str, Any]]:
     """Return the other versions in the history, oldest first. Empty if the running version was the last active one."""
     entries: list[dict[str, Any]] = orjson.loads(raw or b"[]")
-    if entries and entries[-1]["version"] == _RUNNING:
+    if entries and entries[-1]["version"] == _RUNNING_VERSION:
         return []
-    return [entry for entry in entries if entry["version"] != _RUNNING]
+    return [entry for entry in entries if entry["version"] != _RUNNING_VERSION]
 
 
 def record_version(raw: bytes | None, build_date: str, now: float) -> bytes | None:
     """Return the serialized version history with the running version as its last entry, or None if it already is."""
     entries: list[dict[str, Any]] = orjson.loads(raw or b"[]")
-    if entries and entries[-1]["version"] == _RUNNING:
+    if entries and entries[-1]["version"] == _RUNNING_VERSION:
         return None
-    entries = [entry for entry in entries if entry["version"] != _RUNNING]
-    return orjson.dumps([*entries, {"version": _RUNNING, "installed": now, "build_date": build_date}])
+    entries = [entry for entry in entries if entry["version"] != _RUNNING_VERSION]
+    return orjson.dumps([*entries, {"version": _RUNNING_VERSION, "installed": now, "build_date": build_date}])
 
 
-def _listener(config: ListenerConfig) -> dict[str, Any]:
+def _sanitized_listener(config: ListenerConfig) -> dict[str, Any]:
     """Return the settings of a listener that are safe to expose."""
     data: dict[str, Any] = {"address": config.address, "tls_disable": config.tls_disable}
     if config.tls_acme_domains:  # The UI needs the certificate's issuer for the page that helps devices to trust it.

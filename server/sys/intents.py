@@ -39,4 +39,4 @@ class IntentRoutes(SystemRoutes):
         """Delete an intent without recovering it. Its effects in the external system may remain, and you must clean
         them up yourself.
         """
-        await req.tenant.intents.forget(req.root, p.id)
+        await req.tenant.intents.discard(req.root, p.id)

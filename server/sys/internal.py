@@ -20,10 +20,10 @@ from ..mounts.mounts import Mount
 from ..mounts.operation_names import operation_names
 from ..namespaces.tenant import Tenant
 from ..requests.request import CoreRequest
-from ..requests.wrapping import refusal
+from ..requests.wrapping import invalid_token_error
 from ..tokens.tokens import TokenEntry
 from .base import SystemRoutes
-from .explain import explained
+from .explain import explain_decision
 from .mounts import MountPath, describe
 
 _log = logging.getLogger(__name__)
@@ -43,16 +43,16 @@ class InternalRoutes(SystemRoutes):
     @read("internal/ui/mounts", auth=False, in_namespaces=True, node="any")
     async def ui_mounts(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """List the mounts that the caller may see. Without a token, these are the public ones."""
-        token = _caller(req)
+        token = _optional_token(req)
         data: dict[str, dict[str, Any]] = {"secret": {}, "auth": {}}
         for mount in req.tenant.router:
             entry = mount.entry
             visible = entry.config.listing_visibility == "unauth"
-            if not visible and (token is None or not await self._reaches(req.tenant, token, mount)):
+            if not visible and (token is None or not await self._has_mount_access(req.tenant, token, mount)):
                 continue
             kind = "auth" if entry.table == "auth" else "secret"
-            summary = {"description": entry.description, "options": entry.options, "type": entry.shown_type}
-            data[kind][entry.path] = summary if token is None else _described_with_ttls(req.tenant, mount)
+            summary = {"description": entry.description, "options": entry.options, "type": entry.display_type}
+            data[kind][entry.path] = summary if token is None else _describe_with_ttls(req.tenant, mount)
         return data
 
     @read("internal/ui/mounts/{path:some}", auth=False, in_namespaces=True, node="any")
@@ -60,18 +60,18 @@ class InternalRoutes(SystemRoutes):
         """Show which mount serves a path, and for how many seconds it can be restored after it was disabled."""
         token = req.token
         if token is None:
-            raise refusal(req.incoming)
+            raise invalid_token_error(req.incoming)
         namespaces, current = req.tenant.namespaces, req.tenant.namespace
         namespace, path = namespaces.find(current.path, p.path)
         namespaces.check_lock(namespace)
         tenant = await namespaces.tenant(namespace)
         match = tenant.router.match(path)
-        if match is None or not await self._reaches(tenant, token, match[0]):
+        if match is None or not await self._has_mount_access(tenant, token, match[0]):
             raise PermissionDenied(
                 "preflight capability check returned 403, please ensure client's policies grant access to path "
                 f'"{p.path.strip("/")}/"'
             )
-        data = _described_with_ttls(tenant, match[0]) | {
+        data = _describe_with_ttls(tenant, match[0]) | {
             "path": namespace.path.removeprefix(current.path) + match[0].entry.path
         }
         seconds = int(self.server.config.keep_deleted_for)
@@ -81,7 +81,7 @@ class InternalRoutes(SystemRoutes):
     async def resultant_acl(self, req: CoreRequest, p: ResultantParams) -> dict[str, Any]:
         """Read the combined ACL of the caller's token. With a path, return only the rule that decides access to it."""
         if p.path:
-            explanation = await explained(req, req.caller, p.path, p.operation)
+            explanation = await explain_decision(req, req.caller, p.path, p.operation)
             del explanation["sudo_required"]  # this would reveal the types of mounts that the caller may not see
             return explanation
         return {"chroot_namespace": "", **await asyncio.to_thread(req.permissions.resultant)}
@@ -90,10 +90,10 @@ class InternalRoutes(SystemRoutes):
     async def ui_namespaces(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """List the namespaces that the token may use."""
         if req.token is None:
-            raise refusal(req.incoming)
+            raise invalid_token_error(req.incoming)
         acl = await req.tenant.acl(req.token)
-        children = [child.name for child in req.tenant.namespaces.below(req.tenant.namespace) if not child.tainted]
-        keys = [name for name in children if acl.grants_under(req.tenant.below(req.token, name))]
+        children = [child.name for child in req.tenant.namespaces.children(req.tenant.namespace) if not child.tainted]
+        keys = [name for name in children if acl.grants_under(req.tenant.acl_path(req.token, name))]
         if not children:
             keys = [""]  # only the current namespace
         return {"keys": keys} if keys else {}
@@ -113,43 +113,43 @@ class InternalRoutes(SystemRoutes):
     @update("internal/specs/openapi", auth=False, writes=False, in_namespaces=True, node="any")
     async def openapi(self, req: CoreRequest, p: OpenApiParams) -> Response:
         """Generate an OpenAPI 3 document for the paths that the caller may use."""
-        token = _caller(req)
+        token = _optional_token(req)
         mounts = [
             mount
             for mount in req.tenant.router
-            if mount.point == "sys/" or (token is not None and await self._reaches(req.tenant, token, mount))
+            if mount.point == "sys/" or (token is not None and await self._has_mount_access(req.tenant, token, mount))
         ]
         plugin_documents = {
-            mount.point: await _own_description(mount.point, mount.engine)
+            mount.point: await _plugin_openapi(mount.point, mount.engine)
             for mount in mounts
             if isinstance(mount.engine, HostedEngine)
         }
-        document = await asyncio.to_thread(_described, mounts, plugin_documents, generic=p.generic_mount_paths)
+        document = await asyncio.to_thread(_build_openapi, mounts, plugin_documents, generic=p.generic_mount_paths)
         return Response(data=document, bare=True)
 
-    async def _reaches(self, tenant: Tenant, token: TokenEntry, mount: Mount) -> bool:
+    async def _has_mount_access(self, tenant: Tenant, token: TokenEntry, mount: Mount) -> bool:
         """Return whether a token's policies grant access to any path under a mount."""
         acl = await tenant.acl(token)
-        return acl.grants_under(tenant.below(token, mount.point))
+        return acl.grants_under(tenant.acl_path(token, mount.point))
 
 
-def _described_with_ttls(tenant: Tenant, mount: Mount) -> dict[str, Any]:
+def _describe_with_ttls(tenant: Tenant, mount: Mount) -> dict[str, Any]:
     """Describe a mount with its effective TTLs, where ``sys/mounts`` reports 0 for the server's default."""
     data = describe(mount)
     default, maximum = tenant.ttls(mount.point)
     return data | {"config": data["config"] | {"default_lease_ttl": default, "max_lease_ttl": maximum}}
 
 
-def _caller(req: CoreRequest) -> TokenEntry | None:
+def _optional_token(req: CoreRequest) -> TokenEntry | None:
     """Return the token of a request that does not require one, or None. Raises PermissionDenied if an invalid token was
     sent.
     """
     if req.token is None and req.incoming.token:
-        raise refusal(req.incoming)
+        raise invalid_token_error(req.incoming)
     return req.token
 
 
-async def _own_description(point: str, engine: HostedEngine) -> Mapping[str, Any]:
+async def _plugin_openapi(point: str, engine: HostedEngine) -> Mapping[str, Any]:
     """Return the OpenAPI document that a plugin provides, or an empty one if the plugin fails to respond."""
     try:
         return (await engine.describe("")).get("openapi") or {}
@@ -158,7 +158,7 @@ async def _own_description(point: str, engine: HostedEngine) -> Mapping[str, Any
         return {}
 
 
-def _described(
+def _build_openapi(
     mounts: Iterable[Mount], plugin_documents: Mapping[str, Mapping[str, Any]], *, generic: bool
 ) -> dict[str, Any]:
     """Build the OpenAPI document for ``mounts``, which takes about half a millisecond per mount.
@@ -169,15 +169,15 @@ def _described(
     items: dict[str, Any] = {}
     for mount in mounts:
         if (plugin_document := plugin_documents.get(mount.point)) is not None:
-            items |= openapi.included(plugin_document, _prefix(mount, generic), mount.entry.type)
+            items |= openapi.mounted_paths(plugin_document, _openapi_prefix(mount, generic), mount.entry.type)
             continue
         names = operation_names(mount.entry)
-        items |= openapi.paths(type(mount.engine), _prefix(mount, generic), mount.entry.tag, names=names)
+        items |= openapi.paths(type(mount.engine), _openapi_prefix(mount, generic), mount.entry.tag, names=names)
     document = openapi.document(items, VAULT_VERSION)
     return document | {"paths": {path: orjson.Fragment(dumps(item)) for path, item in document["paths"].items()}}
 
 
-def _prefix(mount: Mount, generic: bool) -> str:
+def _openapi_prefix(mount: Mount, generic: bool) -> str:
     """Return a mount's path prefix in the OpenAPI document: its mount path or, if ``generic``, a path parameter."""
     if not generic or mount.entry.type.removeprefix("ns_") in ("system", "token", "cubbyhole", "identity"):
         return mount.point

@@ -13,7 +13,7 @@ from ..mounts.canonical import LEASE_ID, LEASE_PREFIX, resolve_lease_path
 from ..requests.request import CoreRequest
 from .base import SystemRoutes, measured
 
-_SHOWN = 10_000  # irrevocable leases per response
+_DEFAULT_LIMIT = 10_000  # irrevocable leases per response
 
 
 class LookupParams(Params):
@@ -58,7 +58,7 @@ class CountParams(Params):
 
 
 class IrrevocableParams(CountParams):
-    limit: Annotated[str, Field(f'Maximum number of leases; "none" for all. The default is {_SHOWN}.')] = ""
+    limit: Annotated[str, Field(f'Maximum number of leases; "none" for all. The default is {_DEFAULT_LIMIT}.')] = ""
 
 
 class LeaseRoutes(SystemRoutes):
@@ -83,7 +83,7 @@ class LeaseRoutes(SystemRoutes):
     async def list_leases(self, req: CoreRequest, p: ListParams) -> dict[str, Any]:
         """List the IDs of the leases under a path."""
         children = req.tenant.leases.index.children
-        keys = [key for prefix in await _spellings(req, p.prefix) for key in await children(prefix)]
+        keys = [key for prefix in await _stored_prefixes(req, p.prefix) for key in await children(prefix)]
         return {"keys": existing(sorted(set(keys)))}
 
     @update("leases/renew[/{url_lease_id:some}]", "renew[/{url_lease_id:some}]", writes=False, in_namespaces=True)
@@ -115,7 +115,7 @@ class LeaseRoutes(SystemRoutes):
     async def revoke_prefix(self, req: CoreRequest, p: PrefixParams) -> Response | None:
         """Revoke all leases under a path."""
         revocations = req.tenant.revocations
-        for prefix in await _spellings(req, p.prefix):
+        for prefix in await _stored_prefixes(req, p.prefix):
             await (revocations.revoke_prefix if p.sync else revocations.revoke_prefix_later)(prefix)
         return None if p.sync else Response(status=202, body=b"")
 
@@ -124,7 +124,7 @@ class LeaseRoutes(SystemRoutes):
     @measured("expire.revoke-force")
     async def revoke_force(self, req: CoreRequest, p: ForcedParams) -> None:
         """Delete all leases under a path, even if their revocation fails."""
-        for prefix in await _spellings(req, p.prefix):
+        for prefix in await _stored_prefixes(req, p.prefix):
             await req.tenant.revocations.revoke_prefix(prefix, force=True)
 
     @update("leases/tidy", writes=False, in_namespaces=True)
@@ -137,11 +137,11 @@ class LeaseRoutes(SystemRoutes):
         """List irrevocable leases, each with the error that prevented its revocation."""
         if p.type != "irrevocable":
             raise NotFound
-        limit = _limit(p.limit)
+        limit = _parse_limit(p.limit)
         leases = req.tenant.leases
-        entries = await leases.irrevocable(limit + 1 if limit else 0)
+        entries = await leases.list_irrevocable(limit + 1 if limit else 0)
         items = [
-            {"lease_id": entry.id, "mount_id": leases.accessor(entry.id), "error": entry.error}
+            {"lease_id": entry.id, "mount_id": leases.mount_accessor(entry.id), "error": entry.error}
             for entry in entries[: limit or None]
         ]
         warnings = []
@@ -155,11 +155,11 @@ class LeaseRoutes(SystemRoutes):
         if p.type != "irrevocable":
             raise NotFound
         leases = req.tenant.leases
-        counts = Counter(map(leases.accessor, await leases.index.given_up()))
+        counts = Counter(map(leases.mount_accessor, await leases.index.list_irrevocable()))
         return {"lease_count": counts.total(), "counts": dict(counts)}
 
 
-async def _spellings(req: CoreRequest, prefix: str) -> list[str]:
+async def _stored_prefixes(req: CoreRequest, prefix: str) -> list[str]:
     """Return the prefixes under which the leases of a path may be stored.
 
     These are the canonical prefix, which was authorized, and the one that the client sent, because earlier releases
@@ -175,10 +175,10 @@ async def _stored_id(req: CoreRequest, id_: str) -> str:
     return id_ if canonical == id_ or await req.root.get(req.tenant.leases.index.key(id_)) is not None else canonical
 
 
-def _limit(text: str) -> int:
+def _parse_limit(text: str) -> int:
     """Parse the ``limit`` parameter into the maximum number of leases to return, where 0 means all."""
     if not text:
-        return _SHOWN
+        return _DEFAULT_LIMIT
     if text == "none":
         return 0
     if not text.isascii() or not text.isdigit() or not int(text[:9]):

@@ -8,9 +8,9 @@ from typing import Annotated, Any
 from ...framework import Field, Params, read, update
 from ...framework.errors import NotFound, PermissionDenied
 from ...framework.wire import name_wire
-from ..logins.lockout import lockout_name, stored
-from ..requests.further import may_below
+from ..logins.lockout import lockout_name, namespaces_with_lockouts
 from ..requests.request import CoreRequest
+from ..requests.subrequests import is_allowed_in_namespace
 from .base import SystemRoutes
 
 
@@ -28,13 +28,13 @@ class LockedUserRoutes(SystemRoutes):
     async def list_locked_users(self, req: CoreRequest, p: LockedParams) -> dict[str, Any]:
         """Show locked users, by namespace and auth mount."""
         current, namespaces = req.tenant.namespace, req.tenant.namespaces
-        for namespace in await stored(req.root, namespaces.below(current, deep=True)):
+        for namespace in await namespaces_with_lockouts(req.root, namespaces.children(current, deep=True)):
             with contextlib.suppress(NotFound):  # it is being deleted
                 await namespaces.tenant(namespace)  # loads its lockouts
         locked = [
             entry
-            for entry in req.tenant.current.lockout.locked(current, p.mount_accessor)
-            if may_below(req, entry[0].path)
+            for entry in req.tenant.current.lockout.list_locked(current, p.mount_accessor)
+            if is_allowed_in_namespace(req, entry[0].path)
         ]
         by_namespace: list[dict[str, Any]] = []
         for namespace, mounts in locked or [(current, {})]:
@@ -55,6 +55,6 @@ class LockedUserRoutes(SystemRoutes):
     async def unlock_user(self, req: CoreRequest, p: LockedUser) -> None:
         """Unlock a user."""
         for namespace in req.tenant.current.lockout.namespaces_of(p.mount_accessor, p.alias_identifier):
-            if namespace.startswith(req.tenant.namespace.path) and not may_below(req, namespace):
+            if namespace.startswith(req.tenant.namespace.path) and not is_allowed_in_namespace(req, namespace):
                 raise PermissionDenied(hint=f"the user belongs to {namespace}, where your policies do not allow this")
         await req.tenant.current.lockout.unlock(req.tenant, p.mount_accessor, p.alias_identifier)

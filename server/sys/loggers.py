@@ -8,7 +8,7 @@ from ...framework import Field, NoParams, Params, Response, delete, read, update
 from ...framework.errors import InvalidRequest
 from ...framework.messages import JSON_LINES
 from ..logs import log_levels, logs
-from ..logs.log_levels import SHOWN
+from ..logs.log_levels import LEVEL_NAMES
 from ..requests.request import CoreRequest
 from ..telemetry.monitor import Monitor
 from .base import CommonDependencies, SystemRoutes
@@ -23,12 +23,12 @@ class LoggerName(Params):
     name: Annotated[str, Field("Name of the logger, as in log lines.")]
 
 
-class LevelOf(Params):
+class LogLevelParams(Params):
     name: Annotated[str, Field("Name of the logger, as in log lines.", path=True)] = ""
     level: Annotated[str, Field("trace, debug, info, warn or error.")] = ""
 
 
-class Watch(Params):
+class MonitorParams(Params):
     log_level: Annotated[str, Field("The lowest level to show; info by default.")] = ""
     log_format: Annotated[str, Field("standard or json.")] = ""
 
@@ -46,31 +46,31 @@ class LoggerRoutes(SystemRoutes):
     @read("loggers", node="this")
     async def read_loggers(self, req: CoreRequest, p: NoParams) -> dict[str, str]:
         """Show all loggers with their levels."""
-        return {name: SHOWN[level] for name, level in log_levels.each().items()}
+        return {name: LEVEL_NAMES[level] for name, level in log_levels.logger_levels().items()}
 
     @read("loggers/{name:segment}", node="this")
     async def read_logger(self, req: CoreRequest, p: LoggerName) -> dict[str, str]:
         """Show the level of a logger."""
-        level = log_levels.one(p.name)
-        return {} if level is None else {p.name: SHOWN[level]}
+        level = log_levels.logger_level(p.name)
+        return {} if level is None else {p.name: LEVEL_NAMES[level]}
 
     @update("loggers[/{name:segment}]", writes=False, node="this")
-    async def update_loggers(self, req: CoreRequest, p: LevelOf) -> None:
+    async def update_loggers(self, req: CoreRequest, p: LogLevelParams) -> None:
         """Set the level of a logger and the loggers below it, or of all loggers."""
         if not p.level:
             raise InvalidRequest("level is required")
         try:
-            _set(p.name, log_levels.parse(p.level))
+            _set_level(p.name, log_levels.parse(p.level))
         except ValueError as error:
             raise InvalidRequest(f"invalid level provided: {error}") from None
 
     @delete("loggers[/{name:segment}]", writes=False, node="this")
-    async def delete_loggers(self, req: CoreRequest, p: LevelOf) -> None:
+    async def delete_loggers(self, req: CoreRequest, p: LogLevelParams) -> None:
         """Reset a logger, or all of them, to the configured level."""
-        _set(p.name, None)
+        _set_level(p.name, None)
 
     @read("monitor", node="this")
-    async def monitor(self, req: CoreRequest, p: Watch) -> Response:
+    async def monitor(self, req: CoreRequest, p: MonitorParams) -> Response:
         """Stream the log until the client disconnects.
 
         Clients that read too slowly are disconnected.
@@ -86,12 +86,12 @@ class LoggerRoutes(SystemRoutes):
         return Response(stream=lines, headers={"Content-Type": content_type})
 
 
-def _set(name: str, level: int | None) -> None:
+def _set_level(name: str, level: int | None) -> None:
     """Set the level of one logger, or of all if ``name`` is empty. A level of None restores the configured level."""
     if not name:
-        log_levels.set_all(level)
+        log_levels.set_all_levels(level)
         return
     try:
-        log_levels.set_one(name, level)
+        log_levels.set_logger_level(name, level)
     except KeyError:
         raise InvalidRequest(f'logger "{name[:128]}" not found') from None

@@ -11,7 +11,7 @@ from ..telemetry.exposition import expose
 from .base import CommonDependencies, SystemRoutes
 
 if TYPE_CHECKING:
-    from ..requests.request import UnderWay
+    from ..requests.request import InFlightRequest
 
 
 class MetricsFormat(Params):
@@ -19,7 +19,7 @@ class MetricsFormat(Params):
 
 
 class Dependencies(CommonDependencies, Protocol):
-    def under_way(self) -> list[UnderWay]: ...
+    def in_flight_requests(self) -> list[InFlightRequest]: ...
 
 
 class MetricsRoutes(SystemRoutes):
@@ -49,6 +49,6 @@ class MetricsRoutes(SystemRoutes):
                 "request_method": request.method,
                 "client_id": "",
             }
-            for request in self.server.under_way()
+            for request in self.server.in_flight_requests()
         }
         return Response(data=requests, bare=True)

@@ -16,27 +16,37 @@ from ...plugins import Kind
 from ..config.model import LOCKOUT_TYPES
 from ..mounts import catalog
 from ..mounts.mounts import SINGLETONS, Mount, MountConfig, MountEntry, clean_path
-from ..mounts.plugin_versions import normalized
+from ..mounts.plugin_versions import normalize_version
 from ..namespaces.mount_table import has_leases
 from ..requests.handler_checks import authorize_as
 from ..requests.request import CoreRequest
 from .base import SystemRoutes
 
-_OWN_TYPES = frozenset(prefix + name for prefix in ("", "ns_") for name in ("system", "token", "cubbyhole", "identity"))
-PROTECTED = (*SINGLETONS, "auth/", "audit/")
-_ALIASES = {"generic": ("kv", {}), "kv-v1": ("kv", {"version": "1"}), "kv-v2": ("kv", {"version": "2"})}
+_SYSTEM_TYPES = frozenset(
+    prefix + name for prefix in ("", "ns_") for name in ("system", "token", "cubbyhole", "identity")
+)
+PROTECTED_PREFIXES = (*SINGLETONS, "auth/", "audit/")
+_TYPE_ALIASES = {"generic": ("kv", {}), "kv-v1": ("kv", {"version": "1"}), "kv-v2": ("kv", {"version": "2"})}
 """Mount types that are aliases for another type with certain options."""
 _TOKEN_TYPES = ("default-service", "default-batch", "service", "batch", "")
 _VISIBILITIES = ("", "unauth", "hidden")
-_FIXED = frozenset({
+_UNTUNABLE_SETTINGS = frozenset({
     "default_lease_ttl", "max_lease_ttl", "listing_visibility", "description", "options", "passthrough_request_headers",
     "allowed_response_headers",
 })  # fmt: skip
 """Settings of ``sys/`` and ``cubbyhole/`` that cannot be changed."""
-_BUILTIN = "+builtin"
+_BUILTIN_SUFFIX = "+builtin"
 """The version suffix of built-in engines. In Vault, each has its own version, such as ``v0.26.2+builtin``."""
-_SHOWN = ("accessor", "description", "external_entropy_access", "local", "options", "plugin_version", "seal_wrap",
-          "uuid")  # fmt: skip
+_DESCRIBED_FIELDS = (
+    "accessor",
+    "description",
+    "external_entropy_access",
+    "local",
+    "options",
+    "plugin_version",
+    "seal_wrap",
+    "uuid",
+)
 
 
 class MountPath(Params):
@@ -71,7 +81,7 @@ class TuneParams(ConfigFields, MountPath):
     plugin_version: Annotated[str, Field("Version of the plugin to use; empty takes the one installed.")] = ""
 
 
-def _place(req: CoreRequest, p: MountPath) -> tuple[str, str]:
+def _table_and_point(req: CoreRequest, p: MountPath) -> tuple[str, str]:
     """Return the mount table and mount point that a request addresses. Auth methods are at both ``sys/auth/PATH`` and
     ``sys/mounts/auth/PATH``.
     """
@@ -90,7 +100,7 @@ class MountRoutes(SystemRoutes):
     @read("auth/{path:some}", sudo=True, in_namespaces=True, node="any")
     async def read_mount(self, req: CoreRequest, p: MountPath) -> Response:
         """Read the configuration of a mount."""
-        table, point = _place(req, p)
+        table, point = _table_and_point(req, p)
         mount = req.tenant.router.get(point)
         if mount is None:
             label = "auth engine" if table == "auth" else "secret engine mount"
@@ -101,24 +111,24 @@ class MountRoutes(SystemRoutes):
     @update("auth/{path:some}", sudo=True, in_namespaces=True)
     async def enable_mount(self, req: CoreRequest, p: EnableParams) -> Response | None:
         """Mount a secrets engine or an auth method at a path."""
-        is_auth = _place(req, p)[0] == "auth"
+        is_auth = _table_and_point(req, p)[0] == "auth"
         type_ = (p.plugin_name or str(p.config.get("plugin_name") or "")) if p.type == "plugin" else p.type
         if not type_:
             if p.type:
                 raise InvalidRequest("plugin_name must be provided for plugin backend")
             raise InvalidRequest("backend type must be specified as a string")
         path = clean_path(p.path)
-        if not is_auth and path.startswith(PROTECTED):
+        if not is_auth and path.startswith(PROTECTED_PREFIXES):
             raise InvalidRequest(f'cannot mount "{path}"')
-        if type_ in _OWN_TYPES:
+        if type_ in _SYSTEM_TYPES:
             if is_auth:
                 raise InvalidRequest(f"{type_} credential backend cannot be instantiated")
             raise InvalidRequest(f'mount type of "{type_}" is not mountable')
         version = str(p.config.get("plugin_version") or "")
         kind: Kind = "auth" if is_auth else "secret"
-        registered = await _version_for_new(req.root, kind, type_, version or p.plugin_version)
+        registered = await _plugin_version_for_enable(req.root, kind, type_, version or p.plugin_version)
         old_type = "generic" if type_ == "generic" and registered is None else ""
-        type_, extra = _ALIASES.get(type_, (type_, {})) if registered is None else (type_, {})
+        type_, extra = _TYPE_ALIASES.get(type_, (type_, {})) if registered is None else (type_, {})
         entry = MountEntry.new(
             path,
             type_,
@@ -128,14 +138,14 @@ class MountRoutes(SystemRoutes):
             local=p.local,
             seal_wrap=p.seal_wrap,
             external_entropy_access=p.external_entropy_access,
-            plugin_version=(_if_builtin(version) or p.plugin_version) if registered is None else registered,
+            plugin_version=(_builtin_version(version) or p.plugin_version) if registered is None else registered,
             registered=registered is not None,
             old_type=old_type,
-            config=_new_config("auth" if is_auth else "mounts"),
+            config=_default_config("auth" if is_auth else "mounts"),
         )
         if p.config:
             settings, _ = ConfigFields.load(p.config, {})
-            entry = self._configured(entry, settings, tuning=False)
+            entry = self._apply_mount_config(entry, settings, tuning=False)
         mount = await req.tenant.mounts.enable(req.root, entry)
         if registered is None and not _has_version(mount, version):
             ignored = f'plugin_version "{version[:64]}" was ignored: the built-in {type_} has version {mount.version}'
@@ -150,10 +160,10 @@ class MountRoutes(SystemRoutes):
 
         If keep_deleted_for is configured, the mount can be restored during that time.
         """
-        path, is_auth = clean_path(p.path), _place(req, p)[0] == "auth"
+        path, is_auth = clean_path(p.path), _table_and_point(req, p)[0] == "auth"
         if is_auth and path == "token/":
             raise InvalidRequest("token credential backend cannot be disabled")
-        if not is_auth and path.startswith(PROTECTED):
+        if not is_auth and path.startswith(PROTECTED_PREFIXES):
             raise InvalidRequest(f'cannot unmount "{path}"')
         point = f"auth/{path}" if is_auth else path
         if point.endswith("/tune/"):
@@ -167,7 +177,7 @@ class MountRoutes(SystemRoutes):
         if has_leases(req.tenant.router.get(point)):
             await req.tenant.revocations.revoke_prefix(point.rstrip("/"), tokens=False, persist=False)
         await req.tenant.intents.recover_mount(point)
-        await req.tenant.current.quotas.follow(req.root, req.tenant.namespace.path, point, "")
+        await req.tenant.current.quotas.move_mount(req.root, req.tenant.namespace.path, point, "")
 
         response = Response()
 
@@ -192,7 +202,7 @@ class MountRoutes(SystemRoutes):
     @read("auth/{path:some}/tune", sudo=True, in_namespaces=True, node="any")
     async def read_tuning(self, req: CoreRequest, p: MountPath) -> Response:
         """Read the tunable settings of a mount."""
-        _, point = _place(req, p)
+        _, point = _table_and_point(req, p)
         mount = req.tenant.router.get(point)
         if mount is None:
             raise InvalidRequest(f'cannot fetch sysview for path "{point}"')
@@ -212,7 +222,7 @@ class MountRoutes(SystemRoutes):
     @update("auth/{path:some}/tune", sudo=True, in_namespaces=True)
     async def tune(self, req: CoreRequest, p: TuneParams) -> Response | None:
         """Update the given settings of a mount."""
-        table, point = _place(req, p)
+        table, point = _table_and_point(req, p)
         # Terraform changes the description of auth/gcp through auth/gcp/config, so that path is accepted. Vault accepts
         # any path inside a mount, but then a caller who may only tune the mounts under team/ could also tune team/
         # itself.
@@ -221,23 +231,25 @@ class MountRoutes(SystemRoutes):
         if table == "mounts" and method.startswith("auth/") and router.get(point) is None and router.get(method):
             point = method
             authorize_as(req, f"sys/mounts/{point}tune")
-        mount = _tunable(req, p, point)
-        version = await _version_for_tuned(req.root, mount, p.plugin_version) if "plugin_version" in p.given else ""
+        mount = _require_tunable(req, p, point)
+        version = (
+            await _plugin_version_for_tune(req.root, mount, p.plugin_version) if "plugin_version" in p.given else ""
+        )
         old = await req.tenant.mounts.stored_entry(req.root, mount)
-        entry = self._configured(old, p, tuning=True)
+        entry = self._apply_mount_config(old, p, tuning=True)
         if "description" in p.given:
             entry = replace(entry, description=p.description)
         if "plugin_version" in p.given:
             entry = replace(entry, plugin_version=version)
         warnings: list[str] = []
         if p.options:
-            warnings = _check_version(old, p.options)
+            warnings = _check_kv_version(old, p.options)
             entry = replace(entry, options={**(old.options or {}), **p.options})
         if entry != old:
             await req.tenant.mounts.replace(req.root, mount, entry)
         return Response(warnings=warnings) if warnings else None
 
-    def _configured(self, entry: MountEntry, p: ConfigFields, *, tuning: bool) -> MountEntry:
+    def _apply_mount_config(self, entry: MountEntry, p: ConfigFields, *, tuning: bool) -> MountEntry:
         """Return ``entry`` with the requested settings applied. Raises InvalidRequest if they are invalid.
 
         ``tuning`` is true for an existing mount and false for a new one, for which Vault's TTL checks differ.
@@ -258,7 +270,7 @@ class MountRoutes(SystemRoutes):
                                  "default-service, default-batch")  # fmt: skip
         if "user_lockout_config" in changes:
             old = entry.config.user_lockout_config or {}
-            changes["user_lockout_config"] = {**old, **_lockout(changes["user_lockout_config"])}
+            changes["user_lockout_config"] = {**old, **_parse_lockout_config(changes["user_lockout_config"])}
         if changes.get("listing_visibility") == "":
             changes["listing_visibility"] = None
         tuned = entry.tuned(**changes)
@@ -277,38 +289,40 @@ class MountRoutes(SystemRoutes):
 def describe(mount: Mount) -> dict[str, Any]:
     """Describe a mount in the format of ``sys/mounts``."""
     entry = mount.entry
-    data = {name: getattr(entry, name) for name in _SHOWN} | {
-        "type": entry.shown_type,
+    data = {name: getattr(entry, name) for name in _DESCRIBED_FIELDS} | {
+        "type": entry.display_type,
         "config": entry.config.wire(),
         "running_plugin_version": mount.version,
         "running_sha256": mount.sha256,
     }
-    if entry.type not in _OWN_TYPES and not entry.registered:
+    if entry.type not in _SYSTEM_TYPES and not entry.registered:
         data["deprecation_status"] = "supported"
     return data
 
 
-def ways_to_enable(entry: MountEntry) -> list[dict[str, Any]]:
+def enable_request_bodies(entry: MountEntry) -> list[dict[str, Any]]:
     """Return the request bodies that would enable a mount with the settings of ``entry``.
 
     There are several if the type and options also have an alias, such as kv-v2.
     """
-    defaults = _new_config(entry.table).wire()
+    defaults = _default_config(entry.table).wire()
     config = {name: value for name, value in entry.config.wire().items() if value != defaults.get(name)}
     names = ("description", "external_entropy_access", "local", "plugin_version", "seal_wrap")
     fields = {name: value for name in names if (value := getattr(entry, name))} | ({"config": config} if config else {})
     options = dict(entry.options or {})
     bodies = [{"type": entry.type, **fields} | ({"options": options} if options else {})]
     if not entry.registered:
-        bodies += [{"type": alias, **fields} for alias, target in _ALIASES.items() if target == (entry.type, options)]
+        bodies += [
+            {"type": alias, **fields} for alias, target in _TYPE_ALIASES.items() if target == (entry.type, options)
+        ]
     return bodies
 
 
-def _new_config(table: str) -> MountConfig:
+def _default_config(table: str) -> MountConfig:
     return MountConfig(token_type="default-service" if table == "auth" else None)
 
 
-def _tunable(req: CoreRequest, p: TuneParams, point: str) -> Mount:
+def _require_tunable(req: CoreRequest, p: TuneParams, point: str) -> Mount:
     """Return the mount at ``point``. Raises InvalidRequest if there is none, or if a requested setting cannot be tuned
     on it.
     """
@@ -318,7 +332,7 @@ def _tunable(req: CoreRequest, p: TuneParams, point: str) -> Mount:
         if point == "auth/token/":
             raise InvalidRequest("'token_type' cannot be set for 'token' or 'ns_token' auth mounts")
     if point in SINGLETONS:
-        fixed = _FIXED if point != "identity/" else {"options"} if p.options else frozenset[str]()
+        fixed = _UNTUNABLE_SETTINGS if point != "identity/" else {"options"} if p.options else frozenset[str]()
         for name in TuneParams.specs:
             if name in p.given & fixed:
                 raise InvalidRequest(f"cannot tune parameter {name} of {point}")
@@ -330,7 +344,7 @@ def _tunable(req: CoreRequest, p: TuneParams, point: str) -> Mount:
     return mount
 
 
-def _check_version(entry: MountEntry, options: Mapping[str, str]) -> list[str]:
+def _check_kv_version(entry: MountEntry, options: Mapping[str, str]) -> list[str]:
     """Validate a change of a KV mount's version, and return warnings. Raises InvalidRequest for a downgrade or an
     unknown version.
     """
@@ -348,7 +362,7 @@ def _check_version(entry: MountEntry, options: Mapping[str, str]) -> list[str]:
     ]
 
 
-def _lockout(raw: Mapping[str, Any]) -> dict[str, Any]:
+def _parse_lockout_config(raw: Mapping[str, Any]) -> dict[str, Any]:
     """Parse a ``user_lockout_config`` parameter, omitting empty values. Raises InvalidRequest if it is invalid."""
     # Empty values leave a setting unchanged.
     raw = {name: value for name, value in raw.items() if value not in ("", None)}
@@ -371,37 +385,37 @@ def _lockout(raw: Mapping[str, Any]) -> dict[str, Any]:
     return settings
 
 
-def _if_builtin(version: str) -> str:
+def _builtin_version(version: str) -> str:
     """Return ``version`` if it is a built-in engine's version, and "" otherwise. A mount must not report a version that
     it does not run.
     """
-    return version if _BUILTIN in version else ""
+    return version if _BUILTIN_SUFFIX in version else ""
 
 
 def _has_version(mount: Mount, version: str) -> bool:
     """Return whether a mount with a built-in engine satisfies ``version``. An empty version and any built-in version
     match.
     """
-    return version in ("", mount.version) or _BUILTIN in version
+    return version in ("", mount.version) or _BUILTIN_SUFFIX in version
 
 
-async def _version_for_new(view: ReadView, kind: Kind, name: str, version: str) -> str | None:
+async def _plugin_version_for_enable(view: ReadView, kind: Kind, name: str, version: str) -> str | None:
     """Return the external plugin version for a new mount, or None if the mount uses a built-in engine.
 
     That is the case if no plugin is registered under ``name``, or if ``version`` is a built-in version. Raises
     InvalidRequest if the version cannot be used.
     """
     plugin = await catalog.find(view, kind, name)
-    if plugin is None or _BUILTIN in version:
+    if plugin is None or _BUILTIN_SUFFIX in version:
         return None
     if (kind, name) == ("secret", "kv"):  # as in Vault, because clients rely on the built-in engine's behaviour
         if version:
             raise InvalidRequest("cannot select non-builtin version of secrets plugin kv")
         return None
-    return plugin.choose(normalized(version))
+    return plugin.select_version(normalize_version(version))
 
 
-async def _version_for_tuned(view: ReadView, mount: Mount, version: str) -> str:
+async def _plugin_version_for_tune(view: ReadView, mount: Mount, version: str) -> str:
     """Validate a tuned ``plugin_version``, and return the version that the mount uses from its next start. Raises
     InvalidRequest if it cannot be used.
     """
@@ -419,7 +433,7 @@ async def _version_for_tuned(view: ReadView, mount: Mount, version: str) -> str:
             f'plugin_version cannot be set for {kind} plugin "{entry.type}" as a pinned version {plugin.pinned} is in '
             "effect."
         )
-    plugin.registration(version := normalized(version))
+    plugin.registration(version := normalize_version(version))
     if not entry.registered:
         raise InvalidRequest(
             f"the program cannot read the data of {mount.point}, which the server's own engine has written: enable "

@@ -9,25 +9,25 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Annotated, NamedTuple, Protocol
 
 from ...framework import Field, Params, Response, update
+from ...framework.cooperative_yield import CooperativeYield
 from ...framework.errors import InvalidRequest, NotFound, PermissionDenied
-from ...framework.jsonpieces import AT_ONCE
-from ...framework.secret_keeper import SecretKeeper
-from ...framework.slices import Slices
+from ...framework.jsonpieces import MAX_PIECE_BYTES
+from ...framework.kv_backend import KvBackend
 from ...framework.storage import View
 from ...storage.prefix import PrefixView
 from ..grants.moving import GrantMove, Location
-from ..http.body_budget import BodyBudget, Share
+from ..http.body_budget import BodyBudget, BodyReservation
 from ..mounts.canonical import path_problem
 from ..mounts.mounts import Mount
-from ..requests.further import FurtherRequests
 from ..requests.request import CoreRequest
+from ..requests.subrequests import Subrequests
 from .base import CommonDependencies, SystemRoutes
 
 if TYPE_CHECKING:
     from ..http.body_budget import BodyBudgets
 
-_MOST, _MOST_BYTES = 10_000, 32 << 20  # limits per request; the bytes are those of the secrets' data
-_NAMED = 5  # further warnings are only counted
+_MAX_SECRETS, _MAX_BYTES = 10_000, 32 << 20  # limits per request; the bytes are those of the secrets' data
+_MAX_WARNINGS = 5  # further warnings are only counted
 
 
 class MoveParams(Params):
@@ -35,17 +35,17 @@ class MoveParams(Params):
     to: Annotated[str, Field("Its new path. A slash at the end: into this folder, under the same name.")] = ""
 
 
-class _Place(NamedTuple):
+class _KvLocation(NamedTuple):
     """A secret or folder in a KV mount. ``point`` is the mount path, and ``name`` is relative to it."""
 
-    engine: SecretKeeper
+    engine: KvBackend
     storage: View
     point: str
     name: str
-    caller: FurtherRequests
+    caller: Subrequests
     mount: Mount
 
-    def inside(self, name: str) -> _Place:
+    def appended(self, name: str) -> _KvLocation:
         """Return the location whose name is this one's with ``name`` appended."""
         return self._replace(name=self.name + name)
 
@@ -85,31 +85,33 @@ class MoveRoutes(SystemRoutes):
 
     async def _transfer(self, req: CoreRequest, p: MoveParams, *, remove: bool) -> Response:
         """Copy the requested secret or folder. With ``remove``, also delete the source and move its grants."""
-        source, target = self._place(req, "from", p.from_), self._place(req, "to", p.to)
+        source, target = self._resolve_location(req, "from", p.from_), self._resolve_location(req, "to", p.to)
         if source.engine.family != target.engine.family:
             raise InvalidRequest(f"{source.point} and {target.point} have engines that cannot exchange secrets")
         owner = req.caller.entity_id or req.caller.key
-        transfer = _Transfer(self.server.bodies.of(_MOST_BYTES, authenticated=True), owner, remove=remove)
+        transfer = _Transfer(self.server.bodies.for_body(_MAX_BYTES, authenticated=True), owner, remove=remove)
         try:
-            source, target = await self._all(transfer, source, target, remove=remove)
+            source, target = await self._transfer_secret_or_folder(transfer, source, target, remove=remove)
         finally:
-            transfer.end()
+            transfer.release_memory()
         response = transfer.response()
         if remove:
             old, new = (Location(place.mount, place.engine, place.name) for place in (source, target))
             grants = GrantMove(req, old, new, transfer.new_names)
             response.warnings = [*response.warnings, *await grants.run()]
-            if grants.followed:
-                response.data = {**response.data, "grants": grants.followed}
+            if grants.moved_count:
+                response.data = {**response.data, "grants": grants.moved_count}
         return response
 
-    async def _all(self, transfer: _Transfer, source: _Place, target: _Place, *, remove: bool) -> tuple[_Place, _Place]:
+    async def _transfer_secret_or_folder(
+        self, transfer: _Transfer, source: _KvLocation, target: _KvLocation, *, remove: bool
+    ) -> tuple[_KvLocation, _KvLocation]:
         """Transfer a secret or, if there is none of that name, a folder. Returns the resolved source and target."""
         denied: PermissionDenied | None = None
         if not source.is_folder:
-            new = target.inside(source.name.rpartition("/")[2]) if target.is_folder else target
+            new = target.appended(source.name.rpartition("/")[2]) if target.is_folder else target
             try:
-                await transfer.one(source, new)
+                await transfer.transfer_secret(source, new)
                 return source, new
             except NotFound:
                 pass
@@ -117,20 +119,20 @@ class MoveRoutes(SystemRoutes):
                 denied = error  # The caller may still have access to a folder of this name.
                 if not source.caller.may("list", source.engine.metadata_path(source.name)):
                     raise
-            source = source.inside("/")
-        target = target if target.is_folder else target.inside("/")
-        names = await _names(source)
+            source = source.appended("/")
+        target = target if target.is_folder else target.appended("/")
+        names = await _list_recursively(source)
         if not names:
             raise denied or InvalidRequest(f"there is no secret or folder at {source.path.rstrip('/')}")
         if remove and target.path.startswith(source.path):
             raise InvalidRequest(f"{source.path} cannot be moved into itself")
-        yielder = Slices()
+        yielder = CooperativeYield()
         for name in names:
-            await yielder.next()
-            await transfer.one(source.inside(name), target.inside(name))
+            await yielder.maybe_yield()
+            await transfer.transfer_secret(source.appended(name), target.appended(name))
         return source, target
 
-    def _place(self, req: CoreRequest, parameter: str, path: str) -> _Place:
+    def _resolve_location(self, req: CoreRequest, parameter: str, path: str) -> _KvLocation:
         """Resolve the ``from`` or ``to`` parameter to a location in a KV mount.
 
         Raises InvalidRequest for an unsuitable path, and PermissionDenied for a caller who must not learn whether the
@@ -141,17 +143,17 @@ class MoveRoutes(SystemRoutes):
             raise InvalidRequest(f"{parameter} must be the path of a secret with its mount, such as secret/app")
         match = req.tenant.router.match(path if path.count("/") else f"{path}/")
         checked_path = match[0].point if match else path
-        if not req.permissions.grants_under(req.tenant.below(req.caller, checked_path)):
+        if not req.permissions.grants_under(req.tenant.acl_path(req.caller, checked_path)):
             raise PermissionDenied(f"permission denied: your policies have no rule for {path}")
         if match is None:
             raise InvalidRequest(f"{parameter} must be the path of a secret with its mount, such as secret/app")
         mount, name = match
-        if not isinstance(mount.engine, SecretKeeper):
+        if not isinstance(mount.engine, KvBackend):
             raise InvalidRequest(f"{mount.point} is a mount of type {mount.entry.type}, whose data cannot be moved")
         if parameter == "to" and name and not all(name.removesuffix("/").split("/")):
             raise InvalidRequest(f"{parameter}: a name in the path is empty")
-        caller = FurtherRequests(req, mount.point, stored_names=parameter == "from")
-        return _Place(mount.engine, PrefixView(req.root, mount.prefix), mount.point, name, caller, mount)
+        caller = Subrequests(req, mount.point, stored_names=parameter == "from")
+        return _KvLocation(mount.engine, PrefixView(req.root, mount.prefix), mount.point, name, caller, mount)
 
 
 class _Transfer:
@@ -162,52 +164,52 @@ class _Transfer:
     def __init__(self, budget: BodyBudget, owner: str, *, remove: bool) -> None:
         self._budget = budget
         self._owner = owner
-        self._memory: Share | None = None
+        self._memory: BodyReservation | None = None
         self._remove = remove
         self._size = 0
         self.new_names: dict[str, str] = {}  # by old name
         self._warnings = list[str]()
 
-    async def one(self, old: _Place, new: _Place) -> None:
+    async def transfer_secret(self, old: _KvLocation, new: _KvLocation) -> None:
         """Copy or move a single secret.
 
         Raises NotFound if it does not exist, PermissionDenied if the caller lacks access or a move would lose data,
         InvalidRequest if the new name is invalid or the size limit is exceeded, and Busy if no memory is available.
         """
-        secret = await old.engine.give(old.storage, old.name, old.caller)
+        secret = await old.engine.export_secret(old.storage, old.name, old.caller)
         # Checked here, because the subrequest's error would not name the secret.
         if problem := path_problem("create", new.path):
             raise InvalidRequest(f"{new.path[:256]!a} is not a valid name for a secret: {problem}")
         self._size += secret.size
-        if self._size > _MOST_BYTES:
-            raise _too_much()
-        if self._size > AT_ONCE:  # Wait until the budget has room for everything that was read so far.
+        if self._size > _MAX_BYTES:
+            raise _too_large_error()
+        if self._size > MAX_PIECE_BYTES:  # Wait until the budget has room for everything that was read so far.
             if self._memory is None:
-                self._memory = await self._budget.share(self._owner, self._size, lambda error: None)
-            await self._memory.hold(self._size)
-        omitted = ", ".join((*secret.left_out, *await new.engine.receive(new.name, secret, new.caller)))
+                self._memory = await self._budget.acquire(self._owner, self._size, lambda error: None)
+            await self._memory.record_received(self._size)
+        omitted = ", ".join((*secret.omitted, *await new.engine.import_secret(new.name, secret, new.caller)))
         if omitted and self._remove:
             raise PermissionDenied(f"permission denied: {old.path} would lose what you cannot read or write: {omitted}")
         if omitted:
             self._warnings.append(f"{new.path} lacks what you cannot read or write: {omitted}")
         if self._remove:
-            await old.engine.give_away(old.name, old.caller)
+            await old.engine.delete_moved_secret(old.name, old.caller)
         self.new_names[old.name] = new.name
 
-    def end(self) -> None:
+    def release_memory(self) -> None:
         """Release the memory that was reserved from the budget."""
         if self._memory is not None:
-            self._memory.end()
+            self._memory.release()
 
     def response(self) -> Response:
-        extra_count = len(self._warnings) - _NAMED
-        warnings = self._warnings[:_NAMED] + (
+        extra_count = len(self._warnings) - _MAX_WARNINGS
+        warnings = self._warnings[:_MAX_WARNINGS] + (
             [f"The same is true for {extra_count} more secrets."] if extra_count > 0 else []
         )
         return Response(data={"secrets": len(self.new_names)}, warnings=warnings)
 
 
-async def _names(source: _Place) -> list[str]:
+async def _list_recursively(source: _KvLocation) -> list[str]:
     """Return the relative names of all secrets in a folder and its subfolders that the caller can list.
 
     Raises InvalidRequest if there are too many, and PermissionDenied if a folder cannot be listed.
@@ -215,14 +217,14 @@ async def _names(source: _Place) -> list[str]:
     names, folders = list[str](), [""]
     while folders:
         folder = folders.pop()
-        for name in await _listed(source.inside(folder)):
+        for name in await _list_folder(source.appended(folder)):
             (folders if name.endswith("/") else names).append(folder + name)
-        if len(names) > _MOST:
-            raise _too_much()
+        if len(names) > _MAX_SECRETS:
+            raise _too_large_error()
     return names
 
 
-async def _listed(folder: _Place) -> list[str]:
+async def _list_folder(folder: _KvLocation) -> list[str]:
     """Return the keys that the caller can list in a folder. Pages through the list, because a policy can limit the size
     of a response.
     """
@@ -242,7 +244,8 @@ async def _listed(folder: _Place) -> list[str]:
         after = {"after": names[-1]}
 
 
-def _too_much() -> InvalidRequest:
+def _too_large_error() -> InvalidRequest:
     return InvalidRequest(
-        f"this is more than {_MOST} secrets or {_MOST_BYTES >> 20} MiB: move the folders in it one after the other"
+        f"this is more than {_MAX_SECRETS} secrets or {_MAX_BYTES >> 20} MiB: move the folders in it one after the "
+        "other"
     )

@@ -17,9 +17,9 @@ from ..requests.request import CoreRequest
 from ..tokens.tokens import random_id
 from .base import SystemRoutes, measured
 
-_RESERVED = frozenset({"root", "sys", "audit", "auth", "cubbyhole", "identity"})
-_LONGEST_NAME, _LONGEST_PATH = 128, 1024
-_MOST_METADATA, _LONGEST_METADATA_KEY, _LONGEST_METADATA = 64, 128, 512
+_RESERVED_NAMES = frozenset({"root", "sys", "audit", "auth", "cubbyhole", "identity"})
+_MAX_NAME_LENGTH, _MAX_PATH_LENGTH = 128, 1024
+_MAX_METADATA_ENTRIES, _MAX_KEY_LENGTH, _MAX_VALUE_LENGTH = 64, 128, 512
 
 
 class NamespacePath(Params):
@@ -53,15 +53,15 @@ class NamespaceRoutes(SystemRoutes):
     async def list_namespaces(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """List the direct children of this namespace. A scan lists all its descendants."""
         current = req.tenant.namespace
-        children = req.tenant.namespaces.below(current, deep=req.op == "scan")
-        info = existing({child.path.removeprefix(current.path): _described(child) for child in children})
+        children = req.tenant.namespaces.children(current, deep=req.op == "scan")
+        info = existing({child.path.removeprefix(current.path): _format_namespace(child) for child in children})
         return {"keys": list(info), "key_info": info}
 
     @read("namespaces/{path:some}", in_namespaces=True, node="any")
     @measured("namespace.get_namespace_by_path")
     async def read_namespace(self, req: CoreRequest, p: NamespacePath) -> dict[str, Any]:
         """Show a namespace."""
-        return _described(existing(_child(req, p.path)))
+        return _format_namespace(existing(_find_child(req, p.path)))
 
     @update("namespaces/{path:some}", in_namespaces=True)
     @measured("namespace.modify_namespace")
@@ -69,18 +69,18 @@ class NamespaceRoutes(SystemRoutes):
         """Create a namespace, or set the custom metadata of an existing one."""
         if p.seal or p.pgp_keys:
             raise InvalidRequest("separate seals for namespaces are not supported")
-        metadata = _metadata(p.custom_metadata)
-        namespaces, child = req.tenant.namespaces, _child(req, p.path)
+        metadata = _validate_metadata(p.custom_metadata)
+        namespaces, child = req.tenant.namespaces, _find_child(req, p.path)
         if child is None:
-            name = _new_name(req, p.path)
-            return _described(await namespaces.create(req.root, req.tenant, name, metadata, str(uuid.uuid4())))
-        return _described(await namespaces.change(req.root, child, custom_metadata=metadata))
+            name = _validate_name(req, p.path)
+            return _format_namespace(await namespaces.create(req.root, req.tenant, name, metadata, str(uuid.uuid4())))
+        return _format_namespace(await namespaces.update(req.root, child, custom_metadata=metadata))
 
     @patch("namespaces/{path:some}", in_namespaces=True)
     @measured("namespace.modify_namespace")
     async def patch_namespace(self, req: CoreRequest, p: NamespaceParams) -> dict[str, Any]:
         """Change the custom metadata of a namespace with a JSON merge patch (RFC 7396)."""
-        namespaces, child = req.tenant.namespaces, _child(req, p.path)
+        namespaces, child = req.tenant.namespaces, _find_child(req, p.path)
         if p.seal or p.pgp_keys:
             raise InvalidRequest("separate seals for namespaces are not supported")
         if child is None:
@@ -89,14 +89,14 @@ class NamespaceRoutes(SystemRoutes):
         if not all(value is None or isinstance(value, str) for value in changes.values()):
             raise InvalidRequest("metadata patch can only have string or null values")
         merged = {**(await namespaces.stored(req.root, child)).custom_metadata, **changes}
-        metadata = _metadata({name: value for name, value in merged.items() if value is not None})
-        return _described(await namespaces.change(req.root, child, custom_metadata=metadata))
+        metadata = _validate_metadata({name: value for name, value in merged.items() if value is not None})
+        return _format_namespace(await namespaces.update(req.root, child, custom_metadata=metadata))
 
     @delete("namespaces/{path:some}", in_namespaces=True)
     @measured("namespace.delete_namespace")
     async def delete_namespace(self, req: CoreRequest, p: NamespacePath) -> Response:
         """Delete a namespace and everything in it, in the background."""
-        child = _child(req, p.path)
+        child = _find_child(req, p.path)
         if child is None:
             return Response(warnings=["requested namespace does not exist"])
         await req.tenant.namespaces.delete(req.root, child)
@@ -108,45 +108,45 @@ class NamespaceRoutes(SystemRoutes):
     @measured("namespace.lock_namespace")
     async def lock(self, req: CoreRequest, p: LockParams) -> dict[str, Any]:
         """Lock a namespace and its descendants. They reject requests until the namespace is unlocked."""
-        namespaces, target = req.tenant.namespaces, _to_lock(req, p.path)
+        namespaces, target = req.tenant.namespaces, _lock_target(req, p.path)
         if target.unlock_key:
             raise InvalidRequest(f'cannot lock namespace "{target.path}": is already locked')
         key = random_id()
-        await namespaces.change(req.root, target, unlock_key=hash_unlock_key(key))
+        await namespaces.update(req.root, target, unlock_key=hash_unlock_key(key))
         return {"unlock_key": key}
 
     @update("namespaces/api-lock/unlock[/{path:some}]", in_namespaces=True)
     @measured("namespace.unlock_namespace")
     async def unlock(self, req: CoreRequest, p: UnlockParams) -> Response | None:
         """Unlock a namespace, with the key that was returned when it was locked, or with the sudo capability."""
-        namespaces, target = req.tenant.namespaces, _to_lock(req, p.path)
+        namespaces, target = req.tenant.namespaces, _lock_target(req, p.path)
         if not target.unlock_key:
             raise InvalidRequest(f'namespace "{target.path}" is not locked')
-        locked_ancestor = namespaces.lock_above(target)
+        locked_ancestor = namespaces.locked_ancestor(target)
         if locked_ancestor is not None and locked_ancestor.path != target.path:
             raise InvalidRequest(f'cannot unlock "{target.path}" with namespace "{locked_ancestor.path}" being locked')
         if not p.unlock_key and not uses_sudo(req):
             raise InvalidRequest("provided empty key")
         if p.unlock_key and not hmac.compare_digest(hash_unlock_key(p.unlock_key), target.unlock_key):
             raise InvalidRequest("incorrect unlock key")
-        await namespaces.change(req.root, target, unlock_key="")
+        await namespaces.update(req.root, target, unlock_key="")
         return None if p.unlock_key else Response(warnings=["Namespace unlocked using sudo capabilities"])
 
 
-def _child(req: CoreRequest, name: str) -> Namespace | None:
+def _find_child(req: CoreRequest, name: str) -> Namespace | None:
     """Return the child namespace with this name, or None. Raises InvalidRequest if the name is reserved or contains a
     slash.
     """
     if "/" in name:
         raise InvalidRequest("namespace name cannot contain /")
-    if name in _RESERVED:
+    if name in _RESERVED_NAMES:
         raise InvalidRequest(f'"{name}/" is a reserved path and cannot be used as a namespace name')
-    return req.tenant.namespaces.at(f"{req.tenant.namespace.path}{name}/")
+    return req.tenant.namespaces.by_path(f"{req.tenant.namespace.path}{name}/")
 
 
-def _new_name(req: CoreRequest, name: str) -> str:
+def _validate_name(req: CoreRequest, name: str) -> str:
     """Return ``name`` if it is valid for a new child namespace, or raise InvalidRequest."""
-    truncated = name[:_LONGEST_NAME]
+    truncated = name[:_MAX_NAME_LENGTH]
     if any(character.isspace() for character in name):
         raise InvalidRequest(f'"{truncated}" contains space characters that cannot be used in a namespace name')
     for wildcard in "+*":
@@ -154,35 +154,35 @@ def _new_name(req: CoreRequest, name: str) -> str:
             raise InvalidRequest(
                 f"\"{truncated}\" contains wildcard characters that cannot be used in a namespace name: '{wildcard}'"
             )
-    if not name or len(name) > _LONGEST_NAME or len(req.tenant.namespace.path) + len(name) >= _LONGEST_PATH:
+    if not name or len(name) > _MAX_NAME_LENGTH or len(req.tenant.namespace.path) + len(name) >= _MAX_PATH_LENGTH:
         raise InvalidRequest(
-            f"a namespace name has 1 to {_LONGEST_NAME} characters, and its path at most {_LONGEST_PATH}"
+            f"a namespace name has 1 to {_MAX_NAME_LENGTH} characters, and its path at most {_MAX_PATH_LENGTH}"
         )
     return name
 
 
-def _metadata(raw: Mapping[str, Any]) -> dict[str, str]:
+def _validate_metadata(raw: Mapping[str, Any]) -> dict[str, str]:
     """Return a copy of a namespace's custom metadata. Raises InvalidRequest if a value is not a string or a limit is
     exceeded.
     """
     if not all(isinstance(value, str) for value in raw.values()):
         raise InvalidRequest("custom_metadata values must be strings")
-    if len(raw) > _MOST_METADATA:
-        raise InvalidRequest(f"custom_metadata has at most {_MOST_METADATA} entries")
+    if len(raw) > _MAX_METADATA_ENTRIES:
+        raise InvalidRequest(f"custom_metadata has at most {_MAX_METADATA_ENTRIES} entries")
     for name, value in raw.items():
-        if not name or len(name) > _LONGEST_METADATA_KEY or len(value) > _LONGEST_METADATA:
+        if not name or len(name) > _MAX_KEY_LENGTH or len(value) > _MAX_VALUE_LENGTH:
             raise InvalidRequest(
-                f"custom_metadata has names of 1 to {_LONGEST_METADATA_KEY} characters and values of at most "
-                f"{_LONGEST_METADATA}"
+                f"custom_metadata has names of 1 to {_MAX_KEY_LENGTH} characters and values of at most "
+                f"{_MAX_VALUE_LENGTH}"
             )
     return dict(raw)
 
 
-def _to_lock(req: CoreRequest, path: str) -> Namespace:
+def _lock_target(req: CoreRequest, path: str) -> Namespace:
     """Return the namespace to lock or unlock: the request's, or the descendant at ``path``. Raises InvalidRequest if it
     is the root or does not exist.
     """
-    target = req.tenant.namespaces.at(f"{req.tenant.namespace.path}{path}/" if path else req.tenant.namespace.path)
+    target = req.tenant.namespaces.by_path(f"{req.tenant.namespace.path}{path}/" if path else req.tenant.namespace.path)
     if target is None or target.tainted:
         raise InvalidRequest("requested namespace does not exist")
     if not target.path:
@@ -190,6 +190,6 @@ def _to_lock(req: CoreRequest, path: str) -> Namespace:
     return target
 
 
-def _described(namespace: Namespace) -> dict[str, Any]:
+def _format_namespace(namespace: Namespace) -> dict[str, Any]:
     data = {name: getattr(namespace, name) for name in ("custom_metadata", "id", "path", "tainted", "uuid")}
     return data | {"locked": bool(namespace.unlock_key)}

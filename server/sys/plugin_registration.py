@@ -11,7 +11,7 @@ from ...framework.errors import CaveauError, InvalidRequest
 from ...framework.wire import STRINGS
 from ...plugins import Kind
 from ..mounts import catalog
-from ..mounts.plugin_versions import normalized
+from ..mounts.plugin_versions import normalize_version
 from ..namespaces.registered_plugins import RegisteredPlugins
 
 
@@ -35,10 +35,10 @@ class RegisterParams(Params):
 
 
 # Auth plugins are started in the same way as secrets plugins, so they need no probe of their own.
-_TRIED: tuple[Kind, ...] = ("secret", "database")
+_PROBED_KINDS: tuple[Kind, ...] = ("secret", "database")
 
 
-def checked(p: RegisterParams) -> tuple[Kind | None, str, catalog.Registered]:
+def parse_registration(p: RegisterParams) -> tuple[Kind | None, str, catalog.PluginRegistration]:
     """Validate a registration request, and return the plugin type (None if unspecified), the version and the catalog
     entry.
 
@@ -56,7 +56,7 @@ def checked(p: RegisterParams) -> tuple[Kind | None, str, catalog.Registered]:
         raise InvalidRequest("Could not decode SHA-256 value from Hex")
     if len(sha256) != 64:
         raise InvalidRequest("Decoded SHA-256 value is not 32 bytes")
-    version = normalized(p.version)
+    version = normalize_version(p.version)
     if "builtin" in version.partition("+")[2].split("."):
         raise InvalidRequest(
             f"version \"{version}\" is not allowed because 'builtin' is a reserved metadata identifier"
@@ -65,11 +65,11 @@ def checked(p: RegisterParams) -> tuple[Kind | None, str, catalog.Registered]:
     if args and p.args:
         raise InvalidRequest("must not specify args in command and args field")
     kind = next((kind for number, kind in enumerate(catalog.KINDS, 1) if p.type in (kind, str(number))), None)
-    return kind, version, catalog.Registered(command.lstrip("/"), sha256, tuple(args or p.args), tuple(p.env))
+    return kind, version, catalog.PluginRegistration(command.lstrip("/"), sha256, tuple(args or p.args), tuple(p.env))
 
 
-async def recognized(
-    registered: RegisteredPlugins, name: str, kind: Kind | None, version: str, registration: catalog.Registered
+async def detect_type_and_version(
+    registered: RegisteredPlugins, name: str, kind: Kind | None, version: str, registration: catalog.PluginRegistration
 ) -> tuple[Kind, str, list[str]]:
     """Start a plugin binary to detect the type and version that the client omitted. Returns the type, the version and
     warnings.
@@ -78,10 +78,10 @@ async def recognized(
     missing, if it reports a different version, or if its type cannot be determined.
     """
     last_error = CaveauError()
-    for candidate in (kind,) if kind else _TRIED:
-        plugin = catalog.Listed(candidate, name, {version: registration})
-        binary = await asyncio.to_thread(registered.directory.program, plugin, version)
-        await asyncio.to_thread(lambda: registered.programs)
+    for candidate in (kind,) if kind else _PROBED_KINDS:
+        plugin = catalog.CatalogEntry(candidate, name, {version: registration})
+        binary = await asyncio.to_thread(registered.directory.plugin_spec, plugin, version)
+        await asyncio.to_thread(lambda: registered.process_pool)
         from ...plugins.probe import probe
 
         try:
@@ -89,7 +89,7 @@ async def recognized(
         except CaveauError as error:
             last_error = error
             continue
-        reported = normalized(info.version)
+        reported = normalize_version(info.version)
         if version and reported and reported != version:
             raise InvalidRequest(
                 f"plugin version mismatch: {name} reported version ({reported}) did not match requested version "

@@ -12,14 +12,14 @@ from ...framework.errors import InvalidRequest, MultipleErrors, NotFound, Unsupp
 from ...plugins import Kind
 from ..mounts import catalog, plugins
 from ..mounts.mounts import Mount
-from ..mounts.plugin_versions import normalized, order
+from ..mounts.plugin_versions import normalize_version, version_sort_key
 from ..namespaces import kept_mounts
 from ..requests.handler_checks import authorize_as
 from ..requests.request import CoreRequest
 from .base import SystemRoutes, unsupported_path
-from .plugin_registration import RegisterParams, checked, recognized
+from .plugin_registration import RegisterParams, detect_type_and_version, parse_registration
 
-_INTERNAL = frozenset({"cubbyhole", "identity"})
+_INTERNAL_PLUGINS = frozenset({"cubbyhole", "identity"})
 
 
 class PluginType(Params):
@@ -53,33 +53,33 @@ class ReloadTypeParams(Params):
     scope: Annotated[str, Field("global: on all nodes.")] = ""
 
 
-_TABLES = {"auth": ("auth",), "secret": ("mounts",), "unknown": ("auth", "mounts")}
+_MOUNT_TABLES = {"auth": ("auth",), "secret": ("mounts",), "unknown": ("auth", "mounts")}
 """The mount tables to search for each plugin type."""
 
 
-async def _available(kind: str) -> dict[str, EntryPoint]:
+async def _python_plugins(kind: str) -> dict[str, EntryPoint]:
     """Return the entry points of the built-in and installed Python plugins of one type, by name."""
     installed = await asyncio.to_thread(plugins.installed, kind)  # the first call reads files
-    return {name: point for name, point in sorted(installed.items()) if name not in _INTERNAL}
+    return {name: point for name, point in sorted(installed.items()) if name not in _INTERNAL_PLUGINS}
 
 
-def kind_of(text: str) -> Kind | None:
+def parse_kind(text: str) -> Kind | None:
     """Return ``text`` as a plugin type, or None if it is not one."""
     return next((kind for kind in catalog.KINDS if kind == text), None)
 
 
-def _kind(p: PluginName) -> Kind:
+def _require_kind(p: PluginName) -> Kind:
     """Return the plugin type in the request path. Raises UnsupportedPath if it is not valid."""
-    if (kind := kind_of(p.type)) is None:
+    if (kind := parse_kind(p.type)) is None:
         raise unsupported_path()
     return kind
 
 
-def _pin(listed: catalog.Listed) -> dict[str, Any]:
+def _format_pin(listed: catalog.CatalogEntry) -> dict[str, Any]:
     return {"name": listed.name, "type": listed.kind, "version": listed.pinned}
 
 
-def _detail(kind: str, name: str, point: EntryPoint) -> dict[str, Any]:
+def _describe_python_plugin(kind: str, name: str, point: EntryPoint) -> dict[str, Any]:
     """Describe a Python plugin for the catalog listing."""
     builtin = plugins.is_builtin(point)
     return {
@@ -91,22 +91,22 @@ def _detail(kind: str, name: str, point: EntryPoint) -> dict[str, Any]:
     }
 
 
-def _registered(listed: catalog.Listed, version: str) -> dict[str, Any]:
+def _describe_external_plugin(listed: catalog.CatalogEntry, version: str) -> dict[str, Any]:
     """Describe one version of an external plugin for the catalog listing."""
     sha256 = listed.versions[version].sha256
     return {"builtin": False, "name": listed.name, "sha256": sha256, "type": listed.kind, "version": version}
 
 
-def _unsupported() -> UnsupportedOperation:
+def _unsupported_operation() -> UnsupportedOperation:
     return UnsupportedOperation(MultipleErrors("unsupported operation").args[0])
 
 
-def _without_type(name: str, action: str) -> Response:
+def _untyped_response(name: str, action: str) -> Response:
     """Return Vault's deprecation warning for a catalog path without a plugin type. Raises UnsupportedOperation if
     ``name`` is itself a type.
     """
     if name in catalog.KINDS:
-        raise _unsupported()
+        raise _unsupported_operation()
     return Response(warnings=[f'Deprecated API endpoint, cannot {action} catalog for "{name}"'])
 
 
@@ -116,12 +116,18 @@ class PluginRoutes(SystemRoutes):
     @read("plugins/catalog[/]", in_namespaces=True, node="any")
     async def list_catalog(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """List all plugins that can be mounted."""
-        available = {kind: await _available(kind) for kind in catalog.KINDS}
+        available = {kind: await _python_plugins(kind) for kind in catalog.KINDS}
         detailed = await asyncio.to_thread(
-            lambda: [_detail(kind, name, point) for kind, points in available.items() for name, point in points.items()]
+            lambda: [
+                _describe_python_plugin(kind, name, point)
+                for kind, points in available.items()
+                for name, point in points.items()
+            ]
         )
-        for plugin in await catalog.everything(req.root):
-            detailed += [_registered(plugin, version) for version in sorted(plugin.versions, key=order)]
+        for plugin in await catalog.list_all(req.root):
+            detailed += [
+                _describe_external_plugin(plugin, version) for version in sorted(plugin.versions, key=version_sort_key)
+            ]
         detailed.sort(key=lambda item: (item["type"], item["name"]))
         names = {kind: sorted({item["name"] for item in detailed if item["type"] == kind}) for kind in catalog.KINDS}
         return {**{kind: values for kind, values in names.items() if values}, "detailed": detailed}
@@ -130,9 +136,9 @@ class PluginRoutes(SystemRoutes):
     async def list_type(self, req: CoreRequest, p: PluginType) -> dict[str, Any]:
         """List the plugins of one type."""
         if p.type not in catalog.KINDS:
-            raise _unsupported()
-        registered = {plugin.name for plugin in await catalog.everything(req.root) if plugin.kind == p.type}
-        return {"keys": sorted(registered | (await _available(p.type)).keys())}
+            raise _unsupported_operation()
+        registered = {plugin.name for plugin in await catalog.list_all(req.root) if plugin.kind == p.type}
+        return {"keys": sorted(registered | (await _python_plugins(p.type)).keys())}
 
     @read("plugins/catalog/{type}/{name:some}", sudo=True, in_namespaces=True, node="any")
     async def read_plugin(self, req: CoreRequest, p: PluginVersion) -> Response | dict[str, Any]:
@@ -141,18 +147,27 @@ class PluginRoutes(SystemRoutes):
         Without a version, this returns the unversioned external plugin, or else the built-in or installed one, or else
         the latest registered version.
         """
-        if (kind := kind_of(p.type)) is None:
-            return _without_type(f"{p.type}/{p.name}", "read plugin information from")
-        version = normalized(p.version)
+        if (kind := parse_kind(p.type)) is None:
+            return _untyped_response(f"{p.type}/{p.name}", "read plugin information from")
+        version = normalize_version(p.version)
         plugin = await catalog.find(req.root, kind, p.name)
-        if plugin is not None and not version and p.name not in await _available(kind):
+        if plugin is not None and not version and p.name not in await _python_plugins(kind):
             version = plugin.latest()
         if plugin is not None and version in plugin.versions:
             registration = plugin.versions[version]
-            data = {**_registered(plugin, version), "args": list(registration.args), "command": registration.command}
+            data = {
+                **_describe_external_plugin(plugin, version),
+                "args": list(registration.args),
+                "command": registration.command,
+            }
         else:
-            point = existing((await _available(kind)).get(p.name))
-            data = {"args": None, "command": "", "sha256": "", **await asyncio.to_thread(_detail, kind, p.name, point)}
+            point = existing((await _python_plugins(kind)).get(p.name))
+            data = {
+                "args": None,
+                "command": "",
+                "sha256": "",
+                **await asyncio.to_thread(_describe_python_plugin, kind, p.name, point),
+            }
             if version not in ("", data["version"]):
                 raise NotFound
         del data["type"]
@@ -161,7 +176,7 @@ class PluginRoutes(SystemRoutes):
     @read("plugins/catalog/{name}", sudo=True, in_namespaces=True, node="any")
     async def read_untyped(self, req: CoreRequest, p: UntypedName) -> Response:
         """Return a deprecation warning only, because plugins are identified by type and name."""
-        return _without_type(p.name, "read plugin information from")
+        return _untyped_response(p.name, "read plugin information from")
 
     @update("plugins/catalog/{type}/{name:some}", "plugins/catalog/{name}", sudo=True)
     async def register(self, req: CoreRequest, p: RegisterParams) -> Response | None:
@@ -171,10 +186,12 @@ class PluginRoutes(SystemRoutes):
         In a cluster, each node needs the binary in its own plugin directory.
         """
         if p.name in catalog.KINDS:
-            raise _unsupported()
-        kind, requested_version, registration = checked(p)
+            raise _unsupported_operation()
+        kind, requested_version, registration = parse_registration(p)
         plugin_kind, version, warnings = await req.once(
-            lambda: recognized(req.tenant.namespaces.plugins, p.name, kind, requested_version, registration)
+            lambda: detect_type_and_version(
+                req.tenant.namespaces.plugins, p.name, kind, requested_version, registration
+            )
         )
         authorize_as(req, f"sys/plugins/catalog/{plugin_kind}/{p.name}")  # the type can be a number, or be detected
         await catalog.register(req.root, plugin_kind, p.name, version, registration)
@@ -193,56 +210,56 @@ class PluginRoutes(SystemRoutes):
 
         Plugins that are Python packages must be uninstalled on the server instead.
         """
-        if (kind := kind_of(p.type)) is None:
-            return _without_type(f"{p.type}/{p.name}", "deregister plugin from")
+        if (kind := parse_kind(p.type)) is None:
+            return _untyped_response(f"{p.type}/{p.name}", "deregister plugin from")
         listed = await catalog.find(req.root, kind, p.name)
-        point = (await _available(kind)).get(p.name)
+        point = (await _python_plugins(kind)).get(p.name)
         if listed is None and point is not None and not plugins.is_builtin(point):
             raise InvalidRequest(
                 f"plugin {p.name!r} is an installed Python package: uninstall it on the server and restart it"
             )
-        await catalog.remove(req.root, kind, p.name, normalized(p.version))
+        await catalog.remove(req.root, kind, p.name, normalize_version(p.version))
         return None
 
     @delete("plugins/catalog/{name}", sudo=True, writes=False, in_namespaces=True)
     async def deregister_untyped(self, req: CoreRequest, p: UntypedName) -> Response:
         """Return a deprecation warning only, because plugins are identified by type and name."""
-        return _without_type(p.name, "deregister plugin from")
+        return _untyped_response(p.name, "deregister plugin from")
 
     # Pinned versions
 
     @read("plugins/pins", node="any")
     async def list_pins(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """List the plugins with a pinned version."""
-        registered = await catalog.everything(req.root)
-        return {"pinned_versions": [_pin(plugin) for plugin in registered if plugin.pinned is not None]}
+        registered = await catalog.list_all(req.root)
+        return {"pinned_versions": [_format_pin(plugin) for plugin in registered if plugin.pinned is not None]}
 
     @read("plugins/pins/{type}/{name:some}", node="any")
     async def read_pin(self, req: CoreRequest, p: PluginName) -> dict[str, Any]:
         """Show the pinned version of a plugin."""
-        listed = await catalog.find(req.root, _kind(p), p.name)
+        listed = await catalog.find(req.root, _require_kind(p), p.name)
         if listed is None or listed.pinned is None:
             raise NotFound(MultipleErrors("no pinned version for this plugin").args[0])
-        return _pin(listed)
+        return _format_pin(listed)
 
     @update("plugins/pins/{type}/{name:some}")
     async def pin(self, req: CoreRequest, p: PluginVersion) -> Response:
         """Pin all mounts of a plugin to one version. Mounts that run another version switch when the plugin is
         reloaded.
         """
-        kind = _kind(p)
+        kind = _require_kind(p)
         if not p.version:
             raise InvalidRequest("missing plugin version")
-        if p.version == plugins.OWN_VERSION:
+        if p.version == plugins.BUILTIN_VERSION:
             raise InvalidRequest(f'cannot pin a builtin plugin: "{p.version}"')
-        await catalog.pin(req.root, kind, p.name, normalized(p.version))
+        await catalog.pin(req.root, kind, p.name, normalize_version(p.version))
         return Response(status=200)
 
     @delete("plugins/pins/{type}/{name:some}", loses="nothing")
     async def unpin(self, req: CoreRequest, p: PluginName) -> Response:
         """Remove the pin of a plugin, if it has one. Each mount then uses its own version again, when the plugin is
         reloaded."""
-        await catalog.pin(req.root, _kind(p), p.name, None)
+        await catalog.pin(req.root, _require_kind(p), p.name, None)
         return Response(status=200)
 
     # Reloading
@@ -260,7 +277,7 @@ class PluginRoutes(SystemRoutes):
             if mount is None:
                 raise InvalidRequest(f"cannot reload: no mount at {path[:128]!r}")
             mounts.append(mount)
-        return await _reload(req, mounts, p.plugin)
+        return await _reload_mounts(req, mounts, p.plugin)
 
     @read("plugins/reload/backend/status", in_namespaces=True, node="any")
     async def reload_status(self, req: CoreRequest, p: ReloadId) -> None:
@@ -274,12 +291,12 @@ class PluginRoutes(SystemRoutes):
         """Reload the secrets engines, auth methods or database connections that use a plugin."""
         if p.type not in (*catalog.KINDS, "unknown"):
             raise unsupported_path()
-        tables = _TABLES.get(p.type, ())
+        tables = _MOUNT_TABLES.get(p.type, ())
         mounts = [m for m in req.tenant.router if m.entry.type == p.name and m.entry.table in tables]
-        return await _reload(req, mounts, p.name if p.type in ("database", "unknown") else "")
+        return await _reload_mounts(req, mounts, p.name if p.type in ("database", "unknown") else "")
 
 
-async def _reload(req: CoreRequest, mounts: list[Mount], database: str) -> Response:
+async def _reload_mounts(req: CoreRequest, mounts: list[Mount], database: str) -> Response:
     """Rebuild the engines of ``mounts``, and reset the database connections that use the plugin ``database``, if one is
     named.
 
@@ -289,5 +306,5 @@ async def _reload(req: CoreRequest, mounts: list[Mount], database: str) -> Respo
         await req.tenant.mounts.rebuild(req.root, mount)
     reloaded = len(mounts)
     for mount in [candidate for candidate in req.tenant.router if database and candidate.entry.type == "database"]:
-        reloaded += (await mount.ask(req.root, "update", f"reload/{database}")).data["count"]
+        reloaded += (await mount.call_engine(req.root, "update", f"reload/{database}")).data["count"]
     return Response({"reload_id": str(uuid.uuid4())}, warnings=[] if reloaded else ["no plugins were reloaded"])

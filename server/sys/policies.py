@@ -8,9 +8,9 @@ from typing import Annotated, Any
 from ...framework import Field, NoParams, Params, Response, delete, list_, patch, read, update
 from ...framework.base64text import decode_text
 from ...framework.clock import rfc3339
+from ...framework.cooperative_yield import CooperativeYield
 from ...framework.errors import InvalidRequest, MultipleErrors, existing
-from ...framework.secret_keeper import SecretKeeper
-from ...framework.slices import Slices
+from ...framework.kv_backend import KvBackend
 from ...framework.wire import INT, MOMENT, SECONDS, name_wire
 from ..mounts.mounts import Mount, Router
 from ..policy import Policy
@@ -18,13 +18,13 @@ from ..policy.policies import StoredPolicy
 from ..requests.request import CoreRequest
 from .base import SystemRoutes, measured
 
-_MAX_NAME = 512
-_SOURCES = ("", "platform", "seal")
-_MOST_WARNINGS = 10
+_MAX_NAME_LENGTH = 512
+_ENTROPY_SOURCES = ("", "platform", "seal")
+_MAX_WARNINGS = 10
 # Policies from Vault Enterprise name paths in these mounts that do not exist here, which should not cause warnings.
-_OF_THE_SERVER = ("sys/", "identity/", "cubbyhole/")
-_NO_TEXT = "'policy' parameter not supplied or empty"
-_SETTINGS = {
+_SYSTEM_MOUNTS = ("sys/", "identity/", "cubbyhole/")
+_MISSING_POLICY_MESSAGE = "'policy' parameter not supplied or empty"
+_STORED_SETTING_NAMES = {
     "cas_required": "cas_required",
     "allow_slashes_in_identity_templates": "template_slashes",
     "allow_wildcards_in_identity_templates": "template_wildcards",
@@ -86,11 +86,11 @@ class PolicyRoutes(SystemRoutes):
     async def list_detailed_policies(self, req: CoreRequest, p: PolicyFolder) -> dict[str, Any]:
         """List the ACL policies with their contents."""
         info: dict[str, Any] = {}
-        yielder = Slices()
+        yielder = CooperativeYield()
         for name in await p.names(req):
             if (stored := await req.tenant.policies.get(req.root, name)) is not None:
-                info[name] = _shown(name, stored)
-            await yielder.next()
+                info[name] = _format_policy(name, stored)
+            await yielder.maybe_yield()
         return {"keys": list(existing(info)), "key_info": info}
 
     @read("policy[/]", in_namespaces=True, node="any")
@@ -104,7 +104,7 @@ class PolicyRoutes(SystemRoutes):
     @read("policies/acl/{name:some}", in_namespaces=True, node="any")
     async def read_policy(self, req: CoreRequest, p: PolicyName) -> dict[str, Any]:
         """Show an ACL policy."""
-        return _shown(p.name, existing(await req.tenant.policies.get(req.root, p.name)))
+        return _format_policy(p.name, existing(await req.tenant.policies.get(req.root, p.name)))
 
     @read("policy/{name:some}", in_namespaces=True, node="any")
     async def read_old_policy(self, req: CoreRequest, p: PolicyName) -> Response:
@@ -116,38 +116,38 @@ class PolicyRoutes(SystemRoutes):
     @measured("policy.set_policy")
     async def write_policy(self, req: CoreRequest, p: PolicyParams) -> Response | None:
         """Create or replace an ACL policy."""
-        return await self._write(req, p, decode_text(p.policy), [])
+        return await self._store_policy(req, p, decode_text(p.policy), [])
 
     @update("policy/{name:some}", in_namespaces=True)
     @measured("policy.set_policy")
     async def write_old_policy(self, req: CoreRequest, p: OldPolicyParams) -> Response | None:
         """Create or replace an ACL policy, in the older format."""
         warnings = ["'rules' is deprecated, please use 'policy' instead"] if p.rules and not p.policy else []
-        return await self._write(req, p, p.policy or p.rules, warnings)
+        return await self._store_policy(req, p, p.policy or p.rules, warnings)
 
     @patch("policies/acl/{name:some}", in_namespaces=True)
     @measured("policy.set_policy")
     async def patch_policy(self, req: CoreRequest, p: PolicyParams) -> Response:
         """Update an ACL policy. Omitted fields keep their values."""
         if "policy" in p.given and not p.policy:
-            raise InvalidRequest(_NO_TEXT)
+            raise InvalidRequest(_MISSING_POLICY_MESSAGE)
         stored = await req.tenant.policies.get(req.root, p.name)
         if stored is None:
             raise InvalidRequest("policy not found")
         text = decode_text(p.policy) or stored.text
-        policy = await req.tenant.policies.put(req.root, p.name, text, cas=p.cas, **_settings(req, p, stored))
+        policy = await req.tenant.policies.put(req.root, p.name, text, cas=p.cas, **_policy_settings(req, p, stored))
         warnings = [*policy.warnings, *await rules_without_effect(req.tenant.router, policy)]
         return Response(status=200, warnings=warnings)
 
-    async def _write(self, req: CoreRequest, p: PolicyParams, text: str, warnings: list[str]) -> Response | None:
+    async def _store_policy(self, req: CoreRequest, p: PolicyParams, text: str, warnings: list[str]) -> Response | None:
         """Validate and store an ACL policy, and return a response with ``warnings`` and the policy's own, if there are
         any.
         """
         if not text:
-            raise InvalidRequest(_NO_TEXT)
-        if len(p.name) > _MAX_NAME:
-            raise InvalidRequest(f"the name of a policy has at most {_MAX_NAME} characters")
-        policy = await req.tenant.policies.put(req.root, p.name, text, cas=p.cas, **_settings(req, p))
+            raise InvalidRequest(_MISSING_POLICY_MESSAGE)
+        if len(p.name) > _MAX_NAME_LENGTH:
+            raise InvalidRequest(f"the name of a policy has at most {_MAX_NAME_LENGTH} characters")
+        policy = await req.tenant.policies.put(req.root, p.name, text, cas=p.cas, **_policy_settings(req, p))
         warnings = [*warnings, *policy.warnings, *await rules_without_effect(req.tenant.router, policy)]
         return Response(warnings=warnings) if warnings else None
 
@@ -177,7 +177,7 @@ class PolicyRoutes(SystemRoutes):
         """Create or replace a password policy."""
         if not p.policy:
             raise MultipleErrors("missing policy")
-        if p.entropy_source not in _SOURCES:
+        if p.entropy_source not in _ENTROPY_SOURCES:
             raise InvalidRequest(f"unsupported entropy source {p.entropy_source[:64]}")
         req.tenant.passwords.put(req.root, p.name, decode_text(p.policy), p.entropy_source)
         if p.entropy_source == "seal":
@@ -195,7 +195,7 @@ class PolicyRoutes(SystemRoutes):
         return {"password": await req.tenant.passwords.generate(req.root, p.name)}
 
 
-def _shown(name: str, stored: StoredPolicy) -> dict[str, Any]:
+def _format_policy(name: str, stored: StoredPolicy) -> dict[str, Any]:
     policy = stored.policy
     data = {
         "name": name,
@@ -212,7 +212,7 @@ def _shown(name: str, stored: StoredPolicy) -> dict[str, Any]:
     return data
 
 
-def _settings(req: CoreRequest, p: PolicyParams, old: StoredPolicy | None = None) -> dict[str, Any]:
+def _policy_settings(req: CoreRequest, p: PolicyParams, old: StoredPolicy | None = None) -> dict[str, Any]:
     """Return the policy settings that result from a request. Omitted settings keep their values from ``old``.
 
     Raises InvalidRequest if both ``expiration`` and ``ttl`` are given.
@@ -221,7 +221,7 @@ def _settings(req: CoreRequest, p: PolicyParams, old: StoredPolicy | None = None
     if old is not None:
         settings = {"cas_required": old.cas_required, "expiration": old.policy.expiration}
         settings |= {name: getattr(old.policy, name) for name in ("template_slashes", "template_wildcards")}
-    settings |= {name: getattr(p, param) for param, name in _SETTINGS.items() if param in p.given}
+    settings |= {name: getattr(p, param) for param, name in _STORED_SETTING_NAMES.items() if param in p.given}
     if p.expiration is not None:
         settings["expiration"] = p.expiration
     if "ttl" in p.given:
@@ -239,15 +239,15 @@ async def rules_without_effect(router: Router, policy: Policy) -> list[str]:
     has no effect, since the API path is ``secret/data/app``.
     """
     warnings: list[str] = []
-    yielder = Slices()
+    yielder = CooperativeYield()
     for rule in policy.rules:
-        if len(warnings) == _MOST_WARNINGS:
+        if len(warnings) == _MAX_WARNINGS:
             break
-        await yielder.next()
+        await yielder.maybe_yield()
         literal_prefix = re.split(r"\*|(?:^|/)\+", rule.path, maxsplit=1)[0]  # the part before wildcards
         match = None if "{{" in rule.path else router.match(literal_prefix)
         if match is not None and not _may_match(*match, ends=literal_prefix == rule.path):
-            warnings.append(_warning(match[0], rule.path))
+            warnings.append(_ineffective_rule_warning(match[0], rule.path))
     return warnings
 
 
@@ -257,17 +257,17 @@ def _may_match(mount: Mount, relative_path: str, *, ends: bool) -> bool:
     ``ends`` is true if the rule has no wildcard after the prefix.
     """
     segments = mount.engine.first_segments()
-    if not relative_path or "" in segments or mount.point in _OF_THE_SERVER:
+    if not relative_path or "" in segments or mount.point in _SYSTEM_MOUNTS:
         return True
     first, slash, _ = relative_path.partition("/")
     return first in segments if slash or ends else any(segment.startswith(first) for segment in segments)
 
 
-def _warning(mount: Mount, path: str) -> str:
+def _ineffective_rule_warning(mount: Mount, path: str) -> str:
     """Return the warning for a rule without effect, with the correct paths if the mount is KV version 2."""
     engine, point = mount.engine, mount.point
     rest = path.removeprefix(point)
-    if isinstance(engine, SecretKeeper):
+    if isinstance(engine, KvBackend):
         data, metadata = (point + api_path for api_path in (engine.data_path(rest), engine.metadata_path(rest)))
         return (
             f'The rule for "{path}" has no effect, because {point} has version 2 of the kv engine. Use "{data}" for '

@@ -12,14 +12,14 @@ from ..requests.request import CoreRequest
 from ..telemetry import profiles
 from .base import SystemRoutes, unsupported_path
 
-_LONGEST = 60.0
-_OFFERED = {
+_MAX_PROFILE_SECONDS = 60.0
+_AVAILABLE_PROFILES = {
     "goroutine": "stacks of all tasks and threads",
     "heap": "number of objects by type",
     "profile": "CPU time by stack; the parameter seconds is its duration (default 30, at most 60)",
 }
-_GO = frozenset({"allocs", "block", "cmdline", "mutex", "symbol", "threadcreate", "trace"})
-_profiling = asyncio.Lock()
+_GO_ONLY_PROFILES = frozenset({"allocs", "block", "cmdline", "mutex", "symbol", "threadcreate", "trace"})
+_profile_lock = asyncio.Lock()
 
 
 class ProfileName(Params):
@@ -34,17 +34,17 @@ class ProfileRoutes(SystemRoutes):
     @read("pprof[/]", node="this", setting="unauthenticated_pprof_access")
     async def profiles(self, req: CoreRequest, p: NoParams) -> Response:
         """List the available profiles."""
-        return _text("".join(f"{name}: {description}\n" for name, description in _OFFERED.items()))
+        return _text_response("".join(f"{name}: {description}\n" for name, description in _AVAILABLE_PROFILES.items()))
 
     @read("pprof/goroutine", node="this", setting="unauthenticated_pprof_access")
     async def tasks(self, req: CoreRequest, p: NoParams) -> Response:
         """Show the stacks of all tasks and threads."""
-        return _text(profiles.tasks())
+        return _text_response(profiles.tasks())
 
     @read("pprof/heap", node="this", setting="unauthenticated_pprof_access")
     async def heap(self, req: CoreRequest, p: NoParams) -> Response:
         """Show the number of objects by type."""
-        return _text(await asyncio.to_thread(profiles.heap))
+        return _text_response(await asyncio.to_thread(profiles.heap))
 
     @read("pprof/profile", node="this", setting="unauthenticated_pprof_access")
     async def profile(self, req: CoreRequest, p: ProfileTime) -> Response:
@@ -52,20 +52,22 @@ class ProfileRoutes(SystemRoutes):
 
         This is the "folded" format for flame graphs.
         """
-        if not 0 < p.seconds <= _LONGEST:
-            raise InvalidRequest(f"seconds must be more than 0 and at most {_LONGEST:g}")
-        if _profiling.locked():
+        if not 0 < p.seconds <= _MAX_PROFILE_SECONDS:
+            raise InvalidRequest(f"seconds must be more than 0 and at most {_MAX_PROFILE_SECONDS:g}")
+        if _profile_lock.locked():
             raise RateLimited("a profile is being taken; try again when it is ready")
-        async with _profiling:
-            return _text(await asyncio.to_thread(profiles.processor, p.seconds))
+        async with _profile_lock:
+            return _text_response(await asyncio.to_thread(profiles.cpu_profile, p.seconds))
 
     @read("pprof/{name:segment}", node="this", setting="unauthenticated_pprof_access")
     async def other(self, req: CoreRequest, p: ProfileName) -> Response:
         """Reject a request for an unavailable profile, and list the available ones."""
-        if p.name not in _GO:
+        if p.name not in _GO_ONLY_PROFILES:
             raise unsupported_path()
-        raise InvalidRequest(f"{p.name} is only available in Go's runtime; available here: {', '.join(_OFFERED)}")
+        raise InvalidRequest(
+            f"{p.name} is only available in Go's runtime; available here: {', '.join(_AVAILABLE_PROFILES)}"
+        )
 
 
-def _text(text: str) -> Response:
+def _text_response(text: str) -> Response:
     return Response(status=200, body=text.encode(), content_type="text/plain; charset=utf-8")

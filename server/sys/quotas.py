@@ -8,11 +8,11 @@ from typing import Annotated, Any
 from ...framework import Engine, Field, NoParams, Params, delete, list_, read, update
 from ...framework.errors import InvalidRequest, existing
 from ...framework.wire import STRINGS
-from ..requests.quotas import CONFIG_KEY, FOLDER, LeaseCount, Quota, QuotaConfig, RateLimit, stored
+from ..requests.quotas import CONFIG_KEY, FOLDER, LeaseCount, Quota, QuotaConfig, RateLimit, stored_quotas
 from ..requests.request import CoreRequest
 from .base import SystemRoutes
 
-_MAX_EXEMPT = 1000
+_MAX_EXEMPT_PATHS = 1000
 
 
 class QuotaName(Params):
@@ -58,8 +58,8 @@ class QuotaRoutes(SystemRoutes):
     @update("quotas/config")
     async def write_quota_config(self, req: CoreRequest, p: QuotaConfigParams) -> None:
         """Replace the settings that apply to all rate limit quotas. Omitted settings are reset to their defaults."""
-        if len(p.rate_limit_exempt_paths) + len(p.absolute_rate_limit_exempt_paths) > _MAX_EXEMPT:
-            raise InvalidRequest(f"at most {_MAX_EXEMPT} paths can be exempt; end one in * to cover more")
+        if len(p.rate_limit_exempt_paths) + len(p.absolute_rate_limit_exempt_paths) > _MAX_EXEMPT_PATHS:
+            raise InvalidRequest(f"at most {_MAX_EXEMPT_PATHS} paths can be exempt; end one in * to cover more")
         config = QuotaConfig(
             tuple(p.rate_limit_exempt_paths),
             p.enable_rate_limit_audit_logging,
@@ -73,19 +73,19 @@ class QuotaRoutes(SystemRoutes):
     @list_("quotas/lease-count")
     async def list_quotas(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """List the quotas of this type."""
-        return {"keys": existing(await req.root.list(f"{FOLDER}{_kind(req)}/"))}
+        return {"keys": existing(await req.root.list(f"{FOLDER}{_quota_kind(req)}/"))}
 
     @delete("quotas/rate-limit/{name}", "quotas/lease-count/{name}", loses="nothing")
     async def delete_quota(self, req: CoreRequest, p: QuotaName) -> None:
         """Delete a quota."""
-        kind = _kind(req)
+        kind = _quota_kind(req)
         req.root.delete(f"{FOLDER}{kind}/{p.name}")
         req.on_commit(lambda: req.tenant.current.quotas.remove(kind, p.name))
 
     @read("quotas/rate-limit/{name}", node="any")
     async def read_rate_limit(self, req: CoreRequest, p: QuotaName) -> dict[str, Any]:
         """Read a rate limit quota."""
-        return _shown(existing(req.tenant.current.quotas.rates.get(p.name)))
+        return _format_quota(existing(req.tenant.current.quotas.rates.get(p.name)))
 
     @update("quotas/rate-limit/{name}")
     async def write_rate_limit(self, req: CoreRequest, p: RateLimitParams) -> None:
@@ -104,7 +104,7 @@ class QuotaRoutes(SystemRoutes):
             namespace, _ = req.tenant.namespaces.find(quota.namespace, "")
             index = (await req.tenant.namespaces.tenant(namespace)).leases.index
             await index.watch(quota, quota.mount, quota.suffix, quota.role)
-        return _shown(quota) | {"counter": req.tenant.namespaces.leases_of(quota)}
+        return _format_quota(quota) | {"counter": req.tenant.namespaces.lease_count(quota)}
 
     @update("quotas/lease-count/{name}")
     async def write_lease_count(self, req: CoreRequest, p: LeaseCountParams) -> None:
@@ -115,20 +115,20 @@ class QuotaRoutes(SystemRoutes):
         """Resolve a quota's scope, store the quota, and activate it on commit. Raises InvalidRequest if another quota
         has the same scope.
         """
-        quota = await _placed(req, quota, p)
-        for other in await stored(req.root, quota.kind):
+        quota = await _resolve_scope(req, quota, p)
+        for other in await stored_quotas(req.root, quota.kind):
             if other.scope == quota.scope and other.name != quota.name:
                 raise InvalidRequest(f'quota rule with similar properties exists under the name "{other.name}"')
         req.root.put(quota.key, quota.dump())
         req.on_commit(lambda: req.tenant.current.quotas.put(quota))
 
 
-def _kind(req: CoreRequest) -> str:
+def _quota_kind(req: CoreRequest) -> str:
     """Return the quota type in the request path: ``rate-limit`` or ``lease-count``."""
     return req.path.split("/")[1]
 
 
-def _shown(quota: Quota) -> dict[str, Any]:
+def _format_quota(quota: Quota) -> dict[str, Any]:
     """Format a quota for a response. Whole rates are returned as integers, since some clients cannot parse ``1.0`` as
     one.
     """
@@ -140,7 +140,7 @@ def _shown(quota: Quota) -> dict[str, Any]:
     return data | {"type": quota.kind, "path": quota.path}
 
 
-async def _placed(req: CoreRequest, quota: Quota, p: ScopeParams) -> Quota:
+async def _resolve_scope(req: CoreRequest, quota: Quota, p: ScopeParams) -> Quota:
     """Return ``quota`` with the namespace, mount and path suffix that the request names.
 
     Raises InvalidRequest if that scope does not exist, or does not support the quota's role.

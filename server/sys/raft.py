@@ -11,8 +11,8 @@ from ...framework.clock import rfc3339
 from ...framework.errors import CaveauError, InvalidRequest, NeedsLeader, StoreError, UnsupportedPath
 from ...framework.params import specs_of
 from ...framework.wire import BOOL, INT, SECONDS, format_duration
-from ..cluster.autopilot import AutopilotSettings, Health
-from ..cluster.proof import Answer
+from ..cluster.autopilot import AutopilotSettings, MemberHealth
+from ..cluster.proof import JoinRequest
 from ..cluster.settings import JoinTarget
 from ..requests.request import CoreRequest
 from .base import CommonDependencies, SystemRoutes
@@ -21,9 +21,9 @@ if TYPE_CHECKING:
     from ..cluster.cluster import Cluster
     from ..cluster.role import Role
 
-_TOKEN_SECONDS = 3600
+_JOIN_TOKEN_TTL_SECONDS = 3600
 
-_ALONE = (
+_ALREADY_INITIALIZED_WARNING = (
     "this node was initialized before, as a cluster of its own, and has not joined another one: for that, stop it,"
     " empty its data directory, and start it again"
 )
@@ -34,11 +34,11 @@ class JoinParams(Params, fields_of=JoinTarget):
     non_voter: Annotated[bool, Field("Join as a non-voter.", BOOL)] = False
 
 
-class AnswerParams(Params, fields_of=Answer): ...
+class AnswerParams(Params, fields_of=JoinRequest): ...
 
 
 class TokenParams(Params):
-    ttl: Annotated[int, Field("Lifetime of the token.", SECONDS)] = _TOKEN_SECONDS
+    ttl: Annotated[int, Field("Lifetime of the token.", SECONDS)] = _JOIN_TOKEN_TTL_SECONDS
 
 
 class PeerParams(Params):
@@ -83,10 +83,12 @@ class RaftRoutes(SystemRoutes):
         raft = self.raft
         if (status := raft.engine.status).removed:
             raise InvalidRequest(status.failure)
-        if raft.joining.member:
+        if raft.joining.is_member:
             single_node = len(status.configuration.servers) == 1
-            return Response(data={"joined": True} | ({"warnings": [_ALONE]} if single_node else {}), bare=True)
-        target = JoinTarget.of({name: getattr(p, name) or "" for name in specs_of(JoinTarget)})
+            return Response(
+                data={"joined": True} | ({"warnings": [_ALREADY_INITIALIZED_WARNING]} if single_node else {}), bare=True
+            )
+        target = JoinTarget.from_options({name: getattr(p, name) or "" for name in specs_of(JoinTarget)})
         try:
             await raft.joining.join(target, non_voter=p.non_voter)
         except InvalidRequest:
@@ -94,26 +96,26 @@ class RaftRoutes(SystemRoutes):
         except CaveauError as error:
             if not p.retry:
                 raise StoreError(f"failed to join raft cluster: {error}") from None
-            raft.joining.begin(target, non_voter=p.non_voter)
+            raft.joining.start_retry_join(target, non_voter=p.non_voter)
             return Response(data={"joined": False}, bare=True)
         return Response(data={"joined": True}, bare=True)
 
     @update("storage/raft/bootstrap/challenge", auth=False, writes=False)
     async def challenge(self, req: CoreRequest, p: PeerParams) -> dict[str, Any]:
         """Return a challenge for a node that wants to join. Solving it needs the unseal keys."""
-        return await self.raft.admission.challenge(p.server_id)
+        return await self.raft.admission.create_challenge(p.server_id)
 
     @update("storage/raft/bootstrap/answer", auth=False, writes=False)
     async def answer(self, req: CoreRequest, p: AnswerParams) -> dict[str, Any]:
         """Admit a node that has solved its challenge or presents a join token."""
-        return await self.raft.admission.admit(Answer.given(p))
+        return await self.raft.admission.admit(JoinRequest.given(p))
 
     @update("storage/raft/join-token", sudo=True, writes=False)
     async def make_join_token(self, req: CoreRequest, p: TokenParams) -> dict[str, Any]:
         """Create a token that lets one new node join without the unseal keys."""
         if not 0 < p.ttl <= 7 * 86400:
             raise InvalidRequest("ttl: up to seven days")
-        token = await self.raft.admission.make_token(p.ttl)
+        token = await self.raft.admission.create_join_token(p.ttl)
         return {"join_token": token, "ttl": p.ttl}
 
     # Members
@@ -138,29 +140,29 @@ class RaftRoutes(SystemRoutes):
     @update("storage/raft/remove-peer", writes=False)
     async def remove_peer(self, req: CoreRequest, p: RemoveParams) -> None:
         """Remove a node from the cluster. Does nothing if it is not a member."""
-        node = _named(p)
-        await self._let_another_lead(node)
+        node = _require_server_id(p)
+        await self._step_down_if_target(node)
         await self.raft.remove(node)
 
     @update("storage/raft/promote", sudo=True, writes=False)
     async def promote(self, req: CoreRequest, p: PeerParams) -> None:
         """Make a non-voter a voter."""
-        await self.raft.promote(_named(p))
+        await self.raft.promote(_require_server_id(p))
 
     @update("storage/raft/demote", sudo=True, writes=False)
     async def demote(self, req: CoreRequest, p: PeerParams) -> None:
         """Make a voter a non-voter."""
-        node = _named(p)
-        await self._let_another_lead(node)
+        node = _require_server_id(p)
+        await self._step_down_if_target(node)
         await self.raft.demote(node)
 
-    async def _let_another_lead(self, node: str) -> None:
+    async def _step_down_if_target(self, node: str) -> None:
         """If ``node`` is this node and it is the leader, transfer leadership and raise NeedsLeader, because a leader
         cannot remove or demote itself.
         """
         role = self.server.role
-        if node == role.node and role.leads and not role.alone:
-            await role.step_down(asking=1)
+        if node == role.node and role.is_leader and not role.is_sole_writer:
+            await role.step_down(waiting_requests=1)
             with suppress(StoreError):
                 # Wait for the new leader, which may not know yet that it has been elected.
                 await self.raft.engine.read_index()
@@ -203,12 +205,12 @@ class RaftRoutes(SystemRoutes):
         if not raft.engine.is_leader:
             return {}
         settings = await raft.autopilot.settings()
-        members = raft.autopilot.look(settings)
+        members = raft.autopilot.check_health(settings)
         term = raft.engine.status.term
         servers = {}
         for member in members:
-            info = await raft.ask(member.server, again=False) if member.connected else None
-            servers[member.server.id] = _state(member, raft.node, term, info.version if info else "")
+            info = await raft.fetch_node_info(member.server, again=False) if member.connected else None
+            servers[member.server.id] = _format_member_state(member, raft.node, term, info.version if info else "")
         non_voters = [member.server.id for member in members if not member.server.voter]
         return {
             "healthy": all(member.healthy for member in members),
@@ -232,13 +234,13 @@ class RaftRoutes(SystemRoutes):
         return {"commits": [asdict(commit) for commit in commits[-p.limit :]]}
 
 
-def _named(p: PeerParams) -> str:
+def _require_server_id(p: PeerParams) -> str:
     if not p.server_id:
         raise InvalidRequest("server_id must be provided")
     return p.server_id
 
 
-def _state(health: Health, leader: str, term: int, version: str) -> dict[str, Any]:
+def _format_member_state(health: MemberHealth, leader: str, term: int, version: str) -> dict[str, Any]:
     """Format a member's health for the autopilot state response."""
     server = health.server
     kind = "voter" if server.voter else "non-voter"
@@ -247,18 +249,18 @@ def _state(health: Health, leader: str, term: int, version: str) -> dict[str, An
         "name": server.id,
         "address": server.address,
         "node_status": "alive" if health.connected else "left",
-        "last_contact": _short(health.silent),
+        "last_contact": _format_precise_duration(health.seconds_since_contact),
         "last_term": term,
-        "last_index": health.last,
+        "last_index": health.last_index,
         "healthy": health.healthy,
-        "stable_since": rfc3339(health.stable),
+        "stable_since": rfc3339(health.stable_since),
         "status": "leader" if server.id == leader else kind,
         "version": version,
         "node_type": kind,
     }
 
 
-def _short(seconds: float) -> str:
+def _format_precise_duration(seconds: float) -> str:
     """Format a duration as Go does, with fractions for durations under a minute."""
     if seconds >= 1:
         return f"{seconds:.3f}".rstrip("0").rstrip(".") + "s" if seconds < 60 else format_duration(int(seconds))

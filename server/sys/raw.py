@@ -18,15 +18,17 @@ from ...framework.params import PageParams
 from ...framework.wire import name_wire
 from ...storage.barrier import KEYRING, ROOT
 from ..requests.request import CoreRequest
-from ..seal.rekey import BACKUPS
+from ..seal.rekey import BACKUP_KEYS
 from ..seal.root_key import RECOVERY_KEY, SEAL_CONFIG, SHAMIR_KEY, STORED_ROOT
 from .base import SystemRoutes, unsupported_path
 
-_KEPT: Final = frozenset((KEYRING, ROOT, SEAL_CONFIG, STORED_ROOT, SHAMIR_KEY, RECOVERY_KEY, *BACKUPS.values()))
+_PROTECTED_KEYS: Final = frozenset(
+    (KEYRING, ROOT, SEAL_CONFIG, STORED_ROOT, SHAMIR_KEY, RECOVERY_KEY, *BACKUP_KEYS.values())
+)
 """The storage keys of the seal. They are never returned, and only the seal can change them."""
-_GZIP: Final = b"G\x1f\x8b"  # Vault's prefix for compressed values, and gzip's magic number (RFC 1952)
-_MAX_PLAIN = 32 << 20  # maximum size of a decompressed value
-_MAX_KEY = 1024
+_GZIP_PREFIX: Final = b"G\x1f\x8b"  # Vault's prefix for compressed values, and gzip's magic number (RFC 1952)
+_MAX_DECOMPRESSED_BYTES = 32 << 20  # maximum size of a decompressed value
+_MAX_KEY_LENGTH = 1024
 
 
 class RawPath(Params):
@@ -51,7 +53,7 @@ class RawRoutes(SystemRoutes):
     @list_("raw", "raw/{path:some}", sudo=True, node="any")
     async def list_raw(self, req: CoreRequest, p: RawListParams) -> dict[str, Any]:
         """List the storage keys under a prefix."""
-        self._serves_raw()
+        self._require_raw_enabled()
         return {"keys": existing(await req.root.list(f"{p.path}/" if p.path else "", p.after, max(p.limit, 0)))}
 
     @read("raw[/]", "raw/{path:some}", sudo=True, node="any")
@@ -60,23 +62,25 @@ class RawRoutes(SystemRoutes):
         value = await self._raw_value(req, p)
         if value is None:
             raise NotFound("")
-        if p.compressed and value.startswith(_GZIP):
-            value = _decompressed(value)
+        if p.compressed and value.startswith(_GZIP_PREFIX):
+            value = _decompress(value)
         return {"value": base64.b64encode(value).decode() if p.encoding else value.decode("utf-8", "replace")}
 
     @update("raw[/]", "raw/{path:some}", sudo=True, exists="raw_exists")
     async def write_raw(self, req: CoreRequest, p: RawWriteParams) -> None:
         """Write a storage entry."""
         old = await self._raw_value(req, p)
-        if not p.path or len(p.path) > _MAX_KEY:
-            raise InvalidRequest(f"the key of an entry has 1 to {_MAX_KEY} characters")
+        if not p.path or len(p.path) > _MAX_KEY_LENGTH:
+            raise InvalidRequest(f"the key of an entry has 1 to {_MAX_KEY_LENGTH} characters")
         if p.compression_type not in ("", "none", "gzip"):
             raise InvalidRequest(f'invalid compression type "{p.compression_type[:64]}"')
         value = p.value.encode("utf-8", "surrogatepass")
         if p.encoding:
             value = decode(p.value, "the value is not base64")
-        if p.compression_type == "gzip" or (not p.compression_type and old is not None and old.startswith(_GZIP)):
-            value = _GZIP[:1] + gzip.compress(value, mtime=0)
+        if p.compression_type == "gzip" or (
+            not p.compression_type and old is not None and old.startswith(_GZIP_PREFIX)
+        ):
+            value = _GZIP_PREFIX[:1] + gzip.compress(value, mtime=0)
         req.root.put(p.path, value)
 
     async def raw_exists(self, req: CoreRequest, p: RawWriteParams) -> bool:
@@ -85,37 +89,37 @@ class RawRoutes(SystemRoutes):
     @delete("raw[/]", "raw/{path:some}", sudo=True)
     async def delete_raw(self, req: CoreRequest, p: RawPath) -> None:
         """Delete a storage entry."""
-        self._serves_raw()
-        _check(p.path)
+        self._require_raw_enabled()
+        _check_not_protected(p.path)
         req.root.delete(p.path)
 
     async def _raw_value(self, req: CoreRequest, p: RawReadParams) -> bytes | None:
         """Validate a raw request, and return the stored value at its path, or None."""
-        self._serves_raw()
+        self._require_raw_enabled()
         if p.encoding not in ("", "base64"):
             raise InvalidRequest(f'invalid encoding "{p.encoding[:64]}"')
-        _check(p.path)
+        _check_not_protected(p.path)
         return await req.root.get(p.path) if p.path else None
 
-    def _serves_raw(self) -> None:
+    def _require_raw_enabled(self) -> None:
         """Raise UnsupportedPath unless ``raw_storage_endpoint`` is enabled."""
         if not self.server.config.raw_storage_endpoint:
             raise unsupported_path()
 
 
-def _check(key: str) -> None:
+def _check_not_protected(key: str) -> None:
     """Raise InvalidRequest if the storage key belongs to the seal."""
-    if key in _KEPT:
+    if key in _PROTECTED_KEYS:
         raise InvalidRequest(f'cannot access "{key}"')
 
 
-def _decompressed(value: bytes) -> bytes:
+def _decompress(value: bytes) -> bytes:
     """Decompress a value in Vault's gzip format. Raises InvalidRequest if it is corrupt or too large."""
     reader = zlib.decompressobj(wbits=31)  # 31: gzip
     try:
-        plain = reader.decompress(value[1:], _MAX_PLAIN)
+        plain = reader.decompress(value[1:], _MAX_DECOMPRESSED_BYTES)
     except zlib.error:
         raise InvalidRequest("the value cannot be decompressed; read it with compressed=false") from None
     if reader.unconsumed_tail:
-        raise InvalidRequest(f"the value has more than {_MAX_PLAIN} bytes; read it with compressed=false")
+        raise InvalidRequest(f"the value has more than {_MAX_DECOMPRESSED_BYTES} bytes; read it with compressed=false")
     return plain

@@ -15,12 +15,12 @@ from ...framework.errors import InvalidRequest
 from ..requests.request import CoreRequest
 from ..seal.rekey import Rekey, rotate_status
 from .base import CommonDependencies, SystemRoutes
-from .seal import PGP_KEYS, ShareParams, used
+from .seal import PGP_KEYS, ShareParams, supplied_params
 
 if TYPE_CHECKING:
     from ..namespaces.tenant import Tenant
 
-_BY_SHARES: Final[Mapping[str, Any]] = {
+_SHARE_AUTH_OPTIONS: Final[Mapping[str, Any]] = {
     "auth": False, "sealed": True, "by_shares": "rekey", "setting": "disable_unauthed_rekey_endpoints",
 }  # fmt: skip
 
@@ -48,26 +48,28 @@ class Dependencies(CommonDependencies, Protocol):
 class RekeyRoutes(SystemRoutes):
     server: Dependencies
 
-    def _rekey(self, req: CoreRequest) -> Rekey:
+    def _rekey_operation(self, req: CoreRequest) -> Rekey:
         """Return the rekey operation for unseal keys or recovery keys, depending on the path. Raises Sealed if the
         server is sealed.
         """
         self.server.unsealed()
         return self.server.rekey_recovery if "recovery" in req.path else self.server.rekey
 
-    @read("rekey/init", "rekey-recovery-key/init", **_BY_SHARES)
+    @read("rekey/init", "rekey-recovery-key/init", **_SHARE_AUTH_OPTIONS)
     @read("rotate/root/init", "rotate/recovery/init")
     async def read_rekey(self, req: CoreRequest, p: NoParams) -> Response:
         """Show the progress of a rekey operation."""
-        return _answer(req, await self._rekey(req).status())
+        return _status_response(req, await self._rekey_operation(req).status())
 
-    @update("rekey/init", "rekey-recovery-key/init", **_BY_SHARES, writes=False)
+    @update("rekey/init", "rekey-recovery-key/init", **_SHARE_AUTH_OPTIONS, writes=False)
     @update("rotate/root/init", "rotate/recovery/init", writes=False)
     async def start_rekey(self, req: CoreRequest, p: RekeyParams) -> Response:
         """Start a rekey operation."""
-        return _answer(req, await self._rekey(req).init(**used(p), by_token=_by_token(req)))
+        return _status_response(
+            req, await self._rekey_operation(req).init(**supplied_params(p), by_token=_is_rotate_path(req))
+        )
 
-    @delete("rekey/init", "rekey-recovery-key/init", **_BY_SHARES, writes=False)
+    @delete("rekey/init", "rekey-recovery-key/init", **_SHARE_AUTH_OPTIONS, writes=False)
     @delete("rotate/root/init", "rotate/recovery/init", writes=False)
     async def cancel_rekey(self, req: CoreRequest, p: CancelParams) -> None:
         """Cancel a rekey operation.
@@ -75,63 +77,65 @@ class RekeyRoutes(SystemRoutes):
         If ``enable_unauthenticated_access`` is configured, a request without a token needs the nonce in the first ten
         minutes.
         """
-        rekey = self._rekey(req)
-        if _by_token(req):
+        rekey = self._rekey_operation(req)
+        if _is_rotate_path(req):
             rekey.cancel()
             return
         rekey.check_supported()
         needs_nonce = self.server.config.enable_unauthenticated_access is not None and req.token is None
-        rekey.cancel_named(p.nonce, needs_nonce=needs_nonce)
+        rekey.cancel_with_nonce(p.nonce, needs_nonce=needs_nonce)
 
-    @update("rekey/update", "rekey-recovery-key/update", **_BY_SHARES, writes=False)
+    @update("rekey/update", "rekey-recovery-key/update", **_SHARE_AUTH_OPTIONS, writes=False)
     @update("rotate/root/update", "rotate/recovery/update", writes=False)
     async def update_rekey(self, req: CoreRequest, p: ShareParams) -> Response:
         """Submit one current key share. Once the threshold is reached, the response contains the new shares."""
-        return _answer(req, await self._rekey(req).update(_key(req, p), p.nonce))
+        return _status_response(req, await self._rekey_operation(req).update(_key_share(req, p), p.nonce))
 
-    @read("rekey/verify", "rekey-recovery-key/verify", **_BY_SHARES)
+    @read("rekey/verify", "rekey-recovery-key/verify", **_SHARE_AUTH_OPTIONS)
     @read("rotate/root/verify", "rotate/recovery/verify")
     async def read_verification(self, req: CoreRequest, p: NoParams) -> Response:
         """Show the progress of verifying new shares."""
-        return Response(data=await self._rekey(req).verify_status(), bare=not _by_token(req))
+        return Response(data=await self._rekey_operation(req).verify_status(), bare=not _is_rotate_path(req))
 
-    @update("rekey/verify", "rekey-recovery-key/verify", **_BY_SHARES, writes=False)
+    @update("rekey/verify", "rekey-recovery-key/verify", **_SHARE_AUTH_OPTIONS, writes=False)
     @update("rotate/root/verify", "rotate/recovery/verify", writes=False)
     async def verify_rekey(self, req: CoreRequest, p: ShareParams) -> Response:
         """Submit one new key share for verification. Once the threshold is reached, the new shares become active."""
-        return Response(data=await self._rekey(req).verify(_key(req, p), p.nonce), bare=not _by_token(req))
+        return Response(
+            data=await self._rekey_operation(req).verify(_key_share(req, p), p.nonce), bare=not _is_rotate_path(req)
+        )
 
-    @delete("rekey/verify", "rekey-recovery-key/verify", **_BY_SHARES, writes=False)
+    @delete("rekey/verify", "rekey-recovery-key/verify", **_SHARE_AUTH_OPTIONS, writes=False)
     @delete("rotate/root/verify", "rotate/recovery/verify", writes=False)
     async def restart_verification(self, req: CoreRequest, p: NoParams) -> Response:
         """Restart the verification of new shares."""
-        return Response(data=await self._rekey(req).cancel_verify(), bare=not _by_token(req))
+        return Response(data=await self._rekey_operation(req).cancel_verify(), bare=not _is_rotate_path(req))
 
     @read("rekey/backup", "rekey/recovery-key-backup", "rotate/root/backup", "rotate/recovery/backup")
     async def read_backup(self, req: CoreRequest, p: NoParams) -> Response:
         """Return the backup of the encrypted shares."""
-        return Response(data=await self._rekey(req).backup(), flat=True)
+        return Response(data=await self._rekey_operation(req).backup(), flat=True)
 
     @delete("rekey/backup", "rekey/recovery-key-backup", "rotate/root/backup", "rotate/recovery/backup", writes=False)
     async def delete_backup(self, req: CoreRequest, p: NoParams) -> None:
         """Delete the backup of the encrypted shares."""
-        await self._rekey(req).delete_backup()
+        await self._rekey_operation(req).delete_backup()
 
 
-def _by_token(req: CoreRequest) -> bool:
+def _is_rotate_path(req: CoreRequest) -> bool:
     """Return whether the request uses a ``sys/rotate/`` path. These require a token, and have the usual response
     envelope.
     """
     return req.path.startswith("rotate/")
 
 
-def _answer(req: CoreRequest, status: Mapping[str, Any]) -> Response:
+def _status_response(req: CoreRequest, status: Mapping[str, Any]) -> Response:
     """Build a rekey status response in the format that the request's path uses."""
-    return Response(data=rotate_status(status)) if _by_token(req) else Response(data=status, bare=True)
+    return Response(data=rotate_status(status)) if _is_rotate_path(req) else Response(data=status, bare=True)
 
 
-def _key(req: CoreRequest, p: ShareParams) -> str:
+def _key_share(req: CoreRequest, p: ShareParams) -> str:
     """Return the submitted key share. Raises InvalidRequest if it is missing on a ``sys/rotate/`` path."""
-    if _by_token(req) and not p.key:
+    if _is_rotate_path(req) and not p.key:
         raise InvalidRequest("missing required field 'key'")
     return p.key

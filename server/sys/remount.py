@@ -14,9 +14,9 @@ from ..mounts.mounts import SINGLETONS, Mount, clean_path
 from ..namespaces.mount_table import has_leases
 from ..requests.request import CoreRequest
 from .base import SystemRoutes
-from .mounts import PROTECTED
+from .mounts import PROTECTED_PREFIXES
 
-_MOVES_KEPT = 1000
+_MAX_MOVE_HISTORY = 1000
 
 
 class RemountParams(Params):
@@ -36,21 +36,21 @@ class RemountRoutes(SystemRoutes):
     @update("remount", sudo=True, in_namespaces=True)
     async def remount(self, req: CoreRequest, p: RemountParams) -> Response:
         """Move a mount and its data to another path."""
-        source, target = _paths(p)
-        mount = await _movable(req, source, target)
+        source, target = _parse_paths(p)
+        mount = await _require_movable(req, source, target)
         entry = await req.tenant.mounts.stored_entry(req.root, mount)
         # Lease IDs contain the old path, which will become invalid. Tokens are revoked after this transaction, as when
         # a mount is disabled.
         if has_leases(mount):
             await req.tenant.revocations.revoke_prefix(source.rstrip("/"), tokens=False, persist=False)
         if mount.entry.table == "auth":
-            req.after_commit.append(req.tenant.revocations.end_tokens(req.root, source))
+            req.after_commit.append(req.tenant.revocations.revoke_mount_tokens(req.root, source))
         # Also revoke the leases that were issued in the meantime.
         req.after_commit.append(partial(req.tenant.revocations.revoke_prefix_later, source.rstrip("/")))
         await req.tenant.mounts.replace(req.root, mount, replace(entry, path=target.removeprefix("auth/")))
-        await req.tenant.current.quotas.follow(req.root, req.tenant.namespace.path, source, target)
+        await req.tenant.current.quotas.move_mount(req.root, req.tenant.namespace.path, source, target)
         migration_id = str(uuid.uuid4())
-        req.on_commit(lambda: self._moved(migration_id, source, target))
+        req.on_commit(lambda: self._record_move(migration_id, source, target))
         return Response(
             data={"migration_id": migration_id},
             warnings=[
@@ -60,9 +60,9 @@ class RemountRoutes(SystemRoutes):
             flat=True,
         )
 
-    def _moved(self, migration_id: str, source: str, target: str) -> None:
+    def _record_move(self, migration_id: str, source: str, target: str) -> None:
         """Record a completed move in memory for ``remount/status``, evicting the oldest record at the limit."""
-        if len(self._moves) >= _MOVES_KEPT:
+        if len(self._moves) >= _MAX_MOVE_HISTORY:
             del self._moves[next(iter(self._moves))]
         self._moves[migration_id] = {"source_mount": source, "target_mount": target, "status": "success"}
 
@@ -72,7 +72,7 @@ class RemountRoutes(SystemRoutes):
         return {"migration_id": p.migration_id, "migration_info": existing(self._moves.get(p.migration_id))}
 
 
-def _paths(p: RemountParams) -> tuple[str, str]:
+def _parse_paths(p: RemountParams) -> tuple[str, str]:
     """Return the normalized source and target paths. Raises InvalidRequest if one is missing or invalid."""
     if not p.from_ or not p.to:
         raise InvalidRequest("both 'from' and 'to' path must be specified as a string")
@@ -82,7 +82,7 @@ def _paths(p: RemountParams) -> tuple[str, str]:
     return clean_path(p.from_), clean_path(p.to)
 
 
-async def _movable(req: CoreRequest, source: str, target: str) -> Mount:
+async def _require_movable(req: CoreRequest, source: str, target: str) -> Mount:
     """Return the mount at ``source``. Raises InvalidRequest if it cannot be moved to ``target``."""
     if source.startswith(SINGLETONS) or source == "auth/token/":
         raise InvalidRequest(f'cannot remount "{source}"')
@@ -99,10 +99,10 @@ async def _movable(req: CoreRequest, source: str, target: str) -> Mount:
     relative = target.removeprefix("auth/")
     if mount.entry.table == "auth" and relative in ("", target):
         raise InvalidRequest(f'cannot remount auth mount to non-auth mount "{target}"')
-    if mount.entry.table == "mounts" and (relative != target or target.startswith(PROTECTED)):
+    if mount.entry.table == "mounts" and (relative != target or target.startswith(PROTECTED_PREFIXES)):
         raise InvalidRequest(f"cannot remount to destination {target}")
-    if (other_mount := await req.tenant.mounts.in_the_way(req.root, target)) is not None:
+    if (other_mount := await req.tenant.mounts.find_conflict(req.root, target)) is not None:
         raise InvalidRequest(f'path already in use at "{other_mount.point}"')
-    if (child := await req.tenant.namespaces.in_the_way(req.root, req.tenant.namespace, target)) is not None:
+    if (child := await req.tenant.namespaces.find_conflict(req.root, req.tenant.namespace, target)) is not None:
         raise InvalidRequest(f'path already in use at "{child.path}"')
     return mount

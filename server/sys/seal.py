@@ -13,7 +13,7 @@ from ...framework import Field, NoParams, Params, Response, delete, read, update
 from ...framework.errors import Unavailable
 from ...framework.wire import BOOL, INT, SECONDS
 from ..requests.request import CoreRequest
-from ..seal.generate_root import decode_token, token_shape
+from ..seal.generate_root import decode_token, to_openbao_format
 from ..seal.init import init_status, initialize
 from ..seal.rotation import configure_rotation, key_status, rotate, rotation_config
 from .base import CommonDependencies, SystemRoutes, measured
@@ -65,12 +65,12 @@ class RotationParams(Params):
     max_operations: Annotated[int | None, Field("Rotate after this many encryptions.", INT)] = None
 
 
-def used(p: Params) -> dict[str, Any]:
+def supplied_params(p: Params) -> dict[str, Any]:
     """Return the parameters that the request sets, except the ignored legacy parameter ``stored_shares``."""
     return {name: getattr(p, name) for name in p.given if name != "stored_shares"}
 
 
-_BY_SHARES: Final[Mapping[str, Any]] = {
+_SHARE_AUTH_OPTIONS: Final[Mapping[str, Any]] = {
     "auth": False, "sealed": True, "by_shares": "generate-root", "setting": "disable_unauthed_generate_root_endpoints",
 }  # fmt: skip
 
@@ -97,13 +97,13 @@ class SealRoutes(SystemRoutes):
     @update("init", auth=False, sealed=True, writes=False, node="this")
     async def init(self, req: CoreRequest, p: InitParams) -> Response:
         """Initialize the server: create its keys and the first root token."""
-        return Response(data=await initialize(self.server.seal, **used(p)), bare=True)
+        return Response(data=await initialize(self.server.seal, **supplied_params(p)), bare=True)
 
     @read("seal-status", auth=False, sealed=True, in_namespaces=True, node="this")
     async def seal_status(self, req: CoreRequest, p: NoParams) -> Response:
         """Show the status of the seal."""
         server, status = self.server, await self.server.seal.status()
-        if server.sealed and not server.role.follows:
+        if server.sealed and not server.role.is_standby:
             status["sealed"] = True  # The server may already have its keys, but still be loading its data.
         if server.role.removed:
             status["removed_from_cluster"] = True
@@ -136,7 +136,7 @@ class SealRoutes(SystemRoutes):
     @measured("core.step_down")
     async def step_down(self, req: CoreRequest, p: NoParams) -> None:
         """Make the active node step down, if another node can become active."""
-        await self.server.role.step_down(asking=1)
+        await self.server.role.step_down(waiting_requests=1)
 
     # The keyring
 
@@ -165,37 +165,37 @@ class SealRoutes(SystemRoutes):
     @update("rotate/config", "rotate/keyring/config", writes=False)
     async def write_rotation(self, req: CoreRequest, p: RotationParams) -> None:
         """Set when the encryption key is rotated automatically."""
-        await configure_rotation(self.server.seal, **used(p))
+        await configure_rotation(self.server.seal, **supplied_params(p))
 
     # Generating root tokens
 
-    @read("generate-root/attempt", "generate-root", **_BY_SHARES)
+    @read("generate-root/attempt", "generate-root", **_SHARE_AUTH_OPTIONS)
     @read("generate-root-token/attempt")
     async def read_attempt(self, req: CoreRequest, p: NoParams) -> Response:
         """Show the progress of generating a root token."""
         self.server.unsealed()
-        return _attempt(req, await self.server.generate_root.status())
+        return _attempt_response(req, await self.server.generate_root.status())
 
-    @update("generate-root/attempt", "generate-root", **_BY_SHARES, writes=False)
+    @update("generate-root/attempt", "generate-root", **_SHARE_AUTH_OPTIONS, writes=False)
     @update("generate-root-token/attempt", writes=False)
     async def start_attempt(self, req: CoreRequest, p: AttemptParams) -> Response:
         """Start generating a root token."""
         self.server.unsealed()
-        return _attempt(req, await self.server.generate_root.init(p.otp, p.pgp_key))
+        return _attempt_response(req, await self.server.generate_root.init(p.otp, p.pgp_key))
 
-    @delete("generate-root/attempt", "generate-root", **_BY_SHARES, writes=False)
+    @delete("generate-root/attempt", "generate-root", **_SHARE_AUTH_OPTIONS, writes=False)
     @delete("generate-root-token/attempt", writes=False)
     async def cancel_attempt(self, req: CoreRequest, p: NoParams) -> None:
         """Cancel generating a root token."""
         self.server.unsealed()
         self.server.generate_root.cancel()
 
-    @update("generate-root/update", **_BY_SHARES, writes=False)
+    @update("generate-root/update", **_SHARE_AUTH_OPTIONS, writes=False)
     @update("generate-root-token/update", writes=False)
     async def update_attempt(self, req: CoreRequest, p: ShareParams) -> Response:
         """Submit one key share. Once the threshold is reached, the response contains the encoded token."""
         self.server.unsealed()
-        return _attempt(req, await self.server.generate_root.update(p.key, p.nonce))
+        return _attempt_response(req, await self.server.generate_root.update(p.key, p.nonce))
 
     @update("decode-token", auth=False, writes=False, in_namespaces=True, node="any")
     async def decode(self, req: CoreRequest, p: DecodeParams) -> dict[str, str]:
@@ -203,8 +203,8 @@ class SealRoutes(SystemRoutes):
         return decode_token(p.encoded_token, p.otp)
 
 
-def _attempt(req: CoreRequest, status: dict[str, Any]) -> Response:
+def _attempt_response(req: CoreRequest, status: dict[str, Any]) -> Response:
     """Build a root token generation response. Paths that require a token have the usual response envelope."""
     if not req.path.startswith("generate-root-token/"):
         return Response(data=status, bare=True)
-    return Response(data=token_shape(status, update=req.path.endswith("/update")))
+    return Response(data=to_openbao_format(status, update=req.path.endswith("/update")))

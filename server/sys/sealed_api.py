@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from ...framework import Context, Response
 from ...framework.errors import Sealed
-from ..requests.request import CoreRequest, Incoming
-from ..requests.uncancelled import run_to_end
+from ..requests.request import CoreRequest, LogicalRequest
+from ..requests.uncancelled import run_to_completion
 from . import health, metrics, pprof, raft, rekey, seal, snapshots
 
 if TYPE_CHECKING:
@@ -58,7 +58,7 @@ class SealedApi:
         operation = self._by_shares.get(path)
         return operation is None or not self._server.config.needs_token(operation)
 
-    async def handle(self, incoming: Incoming) -> Response:
+    async def handle(self, incoming: LogicalRequest) -> Response:
         """Handle a request for a ``sys/`` path. Raises CaveauError if it fails.
 
         No token is checked, and the server may be unsealed by the time the handler runs. The handler of a route that
@@ -71,7 +71,7 @@ class SealedApi:
         request = CoreRequest(op, path, _NoStorage(), incoming.data, incoming.id, "sys/", incoming=incoming)
         request.headers = {"accept": incoming.headers.get("accept", "")}  # as for the mount of an unsealed server
         work = self._engine.handle(request)
-        result = await (work if op == "read" else run_to_end(work))
+        result = await (work if op == "read" else run_to_completion(work))
         return result if isinstance(result, Response) else Response(data=result)
 
 

@@ -14,22 +14,22 @@ from typing import Annotated, Any
 
 from ...framework import Field, Params, Response, read
 from ...framework.clock import rfc3339
+from ...framework.cooperative_yield import CooperativeYield
 from ...framework.errors import InvalidRequest
+from ...framework.kv_backend import KvBackend, expiry, noop_handler
 from ...framework.messages import NOTHING
 from ...framework.records import dataclass
-from ...framework.secret_keeper import SecretKeeper, expiry, nothing
-from ...framework.slices import Slices
 from ...framework.wire import SECONDS
 from ...storage.prefix import PrefixView
 from ..mounts.canonical import path_problem
 from ..policy import Decision
-from ..requests.further import FurtherRequests, answering
 from ..requests.request import CoreRequest
+from ..requests.subrequests import Subrequests, constant_handler
 from .base import SystemRoutes
-from .who_can import Reader
+from .who_can import EntityAccess
 
-_MOST = 1000
-_LONGEST_QUERY = 1000
+_MAX_RESULTS = 1000
+_MAX_QUERY_LENGTH = 1000
 
 
 class SearchParams(Params):
@@ -49,17 +49,17 @@ class SearchParams(Params):
     readable_by: Annotated[str, Field(
         "Find only secrets that the entity with this ID can read. This needs the permissions of who-can."
     )] = ""  # fmt: skip
-    limit: Annotated[int, Field(f"Find at most this many secrets, up to {_MOST}.")] = 100
+    limit: Annotated[int, Field(f"Find at most this many secrets, up to {_MAX_RESULTS}.")] = 100
 
 
 @dataclass(frozen=True, slots=True)
-class _Found:
+class _SearchResult:
     """A secret that the caller may see, with the custom metadata that the caller may read."""
 
     path: str
-    notes: Mapping[str, str]
+    custom_metadata: Mapping[str, str]
     expiry: float | None
-    view: _View
+    view: _MountAccess
     data: Mapping[str, str] = NOTHING  # set only if the query matched the secret's data
 
 
@@ -67,24 +67,26 @@ class SearchRoutes(SystemRoutes):
     @read("search", in_namespaces=True, any_token=True, node="any")
     async def search(self, req: CoreRequest, p: SearchParams) -> Response:
         """Find secrets by name and custom metadata, in all mounts. Secrets that the caller may not see are left out."""
-        if not 1 <= p.limit <= _MOST:
-            raise InvalidRequest(f"limit must be 1 to {_MOST}")
-        if len(p.query) > _LONGEST_QUERY:
-            raise InvalidRequest(f"query has more than {_LONGEST_QUERY} characters")
+        if not 1 <= p.limit <= _MAX_RESULTS:
+            raise InvalidRequest(f"limit must be 1 to {_MAX_RESULTS}")
+        if len(p.query) > _MAX_QUERY_LENGTH:
+            raise InvalidRequest(f"query has more than {_MAX_QUERY_LENGTH} characters")
         words = p.query.lower().split()
         latest = self.clock.time() + p.expires_within if "expires_within" in p.given else None
-        results, warnings = list[_Found](), list[str]()
-        reader = await Reader.of(req, p.readable_by) if p.readable_by else None
+        results, warnings = list[_SearchResult](), list[str]()
+        reader = await EntityAccess.of(req, p.readable_by) if p.readable_by else None
         if reader is not None and reader.reaches_child_namespaces():
             warnings.append("The entity also has permissions in child namespaces, whose secrets are not listed.")
-        async for result in _secrets(req, p.folder.strip("/")):
+        async for result in _visible_secrets(req, p.folder.strip("/")):
             if reader is not None and not reader.can_read(result.view.data_path(result.path)):
                 continue
             if latest is not None and (result.expiry is None or result.expiry > latest):
                 continue
             if p.invalid_names and not path_problem("create", result.path):
                 continue
-            text = "\n".join((result.path, *(f"{name}={value}" for name, value in result.notes.items()))).lower()
+            text = "\n".join(
+                (result.path, *(f"{name}={value}" for name, value in result.custom_metadata.items()))
+            ).lower()
             if not all(word in text for word in words):
                 logins = await result.view.logins(result.path) if p.data else ""
                 text += "\n" + logins.lower()
@@ -95,53 +97,53 @@ class SearchRoutes(SystemRoutes):
                 warnings.append(f"There are more than {p.limit} such secrets.")
                 break
             results.append(result)
-        await _record(results)
+        await _audit_results(results)
         results.sort(
             key=lambda result: (inf if latest is None or result.expiry is None else result.expiry, result.path)
         )
-        info = {result.path: _shown(result) for result in results}
+        info = {result.path: _format_result(result) for result in results}
         return Response({"keys": list(info), "key_info": info}, warnings=warnings)
 
 
-async def _secrets(req: CoreRequest, folder: str) -> AsyncIterator[_Found]:
+async def _visible_secrets(req: CoreRequest, folder: str) -> AsyncIterator[_SearchResult]:
     """Yield all secrets under a folder that the caller may see, with their custom metadata if the caller may read
     it.
     """
-    yielder = Slices()
+    yielder = CooperativeYield()
     for mount in list(req.tenant.router):
         engine = mount.engine
         relative_folder = f"{folder}/".removeprefix(mount.point) if folder else ""
-        if not isinstance(engine, SecretKeeper) or (folder and not f"{folder}/".startswith(mount.point)):
+        if not isinstance(engine, KvBackend) or (folder and not f"{folder}/".startswith(mount.point)):
             continue
         storage = PrefixView(req.root, mount.prefix)
-        view = _View(req, mount.point, engine, storage)
+        view = _MountAccess(req, mount.point, engine, storage)
         async for name in engine.names(storage, relative_folder, view.may_enter):
-            await yielder.next()
-            if not (view.may_list(name) or view.named(name)):
+            await yielder.maybe_yield()
+            if not (view.may_list(name) or view.exactly_named_path(name)):
                 continue
             # Most secrets have no custom metadata, and then need no policy check.
-            metadata = await engine.notes(storage, name)
+            metadata = await engine.get_custom_metadata(storage, name)
             if metadata and not view.may_read(engine.metadata_path(name)):
                 metadata = {}
             try:
                 expires = expiry(metadata) if metadata else None
             except ValueError:
                 expires = None
-            yield _Found(mount.point + name, metadata, expires, view)
+            yield _SearchResult(mount.point + name, metadata, expires, view)
 
 
-class _View:
+class _MountAccess:
     """Decides what the caller may see in one KV mount, and caches the decisions per folder."""
 
-    def __init__(self, req: CoreRequest, point: str, engine: SecretKeeper, storage: PrefixView) -> None:
+    def __init__(self, req: CoreRequest, point: str, engine: KvBackend, storage: PrefixView) -> None:
         self._req = req
         self._acl = req.permissions
         self.point = point
         self.engine = engine
         self._storage = storage
-        self.caller = FurtherRequests(req, point, stored_names=True)
-        self._lists: dict[str, Decision | None] = {}  # by folder
-        self._reads: dict[str, bool | None] = {}  # by folder; None if each path needs its own check
+        self.caller = Subrequests(req, point, stored_names=True)
+        self._list_decisions: dict[str, Decision | None] = {}  # by folder
+        self._read_decisions: dict[str, bool | None] = {}  # by folder; None if each path needs its own check
 
     def data_path(self, path: str) -> str:
         """Return the API path at which clients read the secret with this full name."""
@@ -150,17 +152,17 @@ class _View:
     def may_enter(self, folder: str) -> bool:
         """Return whether the caller's policies grant anything under a folder, so that it is worth descending into."""
         paths = (self.engine.metadata_path(folder), self.engine.data_path(folder))
-        return any(self._acl.grants_under(self._path(path)) for path in paths)
+        return any(self._acl.grants_under(self._acl_path(path)) for path in paths)
 
     def may_read(self, path: str) -> bool:
         """Return whether the caller may read an API path. The result is cached if the same rules apply to the whole
         folder.
         """
         folder = path[: path.rfind("/") + 1]
-        if folder not in self._reads:
-            uniform = self._acl.is_uniform(self._path(folder))
-            self._reads[folder] = self.caller.may("read", path) if uniform else None
-        cached = self._reads[folder]
+        if folder not in self._read_decisions:
+            uniform = self._acl.is_uniform(self._acl_path(folder))
+            self._read_decisions[folder] = self.caller.may("read", path) if uniform else None
+        cached = self._read_decisions[folder]
         return self.caller.may("read", path) if cached is None else cached
 
     async def logins(self, path: str) -> str:
@@ -169,58 +171,66 @@ class _View:
         They are not even looked up in that case, so that timing does not reveal whether a word is among them.
         """
         name = path.removeprefix(self.point)
-        return await self.engine.logins(self._storage, name) if self.may_read(self.engine.data_path(name)) else ""
+        return (
+            await self.engine.searchable_logins(self._storage, name)
+            if self.may_read(self.engine.data_path(name))
+            else ""
+        )
 
     def may_list(self, name: str) -> bool:
         """Return whether the caller would see a name when listing its folder."""
         folder, slash, last = name.rpartition("/")
         path = self.engine.metadata_path(folder + slash)
-        if path not in self._lists:
-            self._lists[path] = self.caller.decision("list", path)
-        decision = self._lists[path]
+        if path not in self._list_decisions:
+            self._list_decisions[path] = self.caller.decision("list", path)
+        decision = self._list_decisions[path]
         if decision is None or not decision.allowed:
             return False
-        return not decision.filter_path or bool(self._acl.visible(decision.filter_path, self._path(path), [last]))
+        return not decision.filter_path or bool(
+            self._acl.visible_keys(decision.filter_path, self._acl_path(path), [last])
+        )
 
-    def named(self, name: str) -> str:
+    def exactly_named_path(self, name: str) -> str:
         """Return the API path at which the caller may read a secret if a policy rule names exactly that path, and ""
         otherwise.
 
         A wildcard rule does not count, because it does not reveal which secrets exist.
         """
         for path in (self.engine.data_path(name), self.engine.metadata_path(name)):
-            if self._acl.names(self._path(path)) and self.caller.may("read", path):
+            if self._acl.has_exact_rule(self._acl_path(path)) and self.caller.may("read", path):
                 return path
         return ""
 
-    def _path(self, relative_path: str) -> str:
+    def _acl_path(self, relative_path: str) -> str:
         """Convert a path in this mount to the path that the caller's ACL is checked against."""
-        return self._req.tenant.below(self._req.caller, self.point + relative_path)
+        return self._req.tenant.acl_path(self._req.caller, self.point + relative_path)
 
 
-async def _record(results: Iterable[_Found]) -> None:
+async def _audit_results(results: Iterable[_SearchResult]) -> None:
     """Make subrequests for everything that the results reveal, so that it is audited: folder lists, custom metadata and
     data.
     """
-    folders: dict[tuple[str, str], tuple[_View, list[str]]] = {}
+    folders: dict[tuple[str, str], tuple[_MountAccess, list[str]]] = {}
     for result in results:
         view, name = result.view, result.path.removeprefix(result.view.point)
         folder, slash, last = name.rpartition("/")
         if not view.may_list(name):
-            await view.caller.ask("read", view.named(name), handler=nothing)
+            await view.caller.ask("read", view.exactly_named_path(name), handler=noop_handler)
         else:
             folders.setdefault((view.point, folder + slash), (view, []))[1].append(last)
-        if result.notes:
+        if result.custom_metadata:
             await view.caller.ask(
-                "read", view.engine.metadata_path(name), handler=answering({"custom_metadata": result.notes})
+                "read",
+                view.engine.metadata_path(name),
+                handler=constant_handler({"custom_metadata": result.custom_metadata}),
             )
         if result.data:
-            await view.caller.ask("read", view.engine.data_path(name), handler=answering({"data": result.data}))
+            await view.caller.ask("read", view.engine.data_path(name), handler=constant_handler({"data": result.data}))
     for (_, folder), (view, names) in folders.items():
-        await view.caller.ask("list", view.engine.metadata_path(folder), handler=answering({"keys": names}))
+        await view.caller.ask("list", view.engine.metadata_path(folder), handler=constant_handler({"keys": names}))
 
 
-def _shown(result: _Found) -> dict[str, Any]:
-    parts = {"custom_metadata": result.notes, "data": result.data}
+def _format_result(result: _SearchResult) -> dict[str, Any]:
+    parts = {"custom_metadata": result.custom_metadata, "data": result.data}
     info: dict[str, Any] = {name: part for name, part in parts.items() if part}
     return info if result.expiry is None else info | {"expires": rfc3339(result.expiry)}

@@ -8,25 +8,25 @@ from dataclasses import asdict
 from typing import TYPE_CHECKING, Annotated, Any, Protocol
 
 from ...framework import Field, NoParams, Params, Response, delete, list_, read, update
-from ...framework.clock import moment
+from ...framework.clock import optional_rfc3339
 from ...framework.errors import InvalidRequest, existing
 from ...framework.wire import SECONDS
 from ..requests.request import CoreRequest
-from ..snapshots.schedule import CONFIGS, STATUSES, Schedule
-from ..snapshots.target import InFolder
+from ..snapshots.schedule import CONFIG_PREFIX, STATUS_PREFIX, Schedule
+from ..snapshots.target import LocalDirectory
 from .base import CommonDependencies, SystemRoutes
 
 if TYPE_CHECKING:
     from ..snapshots.schedule import Schedules
     from ..snapshots.server_snapshots import ServerSnapshots
 
-_TYPES = ("local", "aws-s3")
-_SECRETS = ("aws_access_key_id", "aws_secret_access_key", "aws_session_token")
-_SECRET = "aws_secret_access_key"
-_OWN = ("name", "interval", "retain", "file_prefix")
-_SHORTEST = 60
-_MOST = 10_000
-_PREFIX = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
+_STORAGE_TYPES = ("local", "aws-s3")
+_CREDENTIAL_FIELDS = ("aws_access_key_id", "aws_secret_access_key", "aws_session_token")
+_SECRET_FIELD = "aws_secret_access_key"
+_SCHEDULE_FIELDS = ("name", "interval", "retain", "file_prefix")
+_MIN_INTERVAL_SECONDS = 60
+_MAX_RETAINED = 10_000
+_FILE_PREFIX_PATTERN = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}")
 
 
 class ScheduleName(Params):
@@ -78,7 +78,7 @@ class SnapshotAutoRoutes(SystemRoutes):
         return {
             key: value
             for key, value in settings.items()
-            if key not in ("name", "options", *_SECRETS) and not key.startswith(unused_prefix)
+            if key not in ("name", "options", *_CREDENTIAL_FIELDS) and not key.startswith(unused_prefix)
         }
 
     @update("storage/raft/snapshot-auto/config/{name}", sudo=True)
@@ -91,22 +91,22 @@ class SnapshotAutoRoutes(SystemRoutes):
         old = schedules.all.get(p.name)
         previous: dict[str, Any] = {**asdict(old), **old.options} if old else {}
         values = {key: previous[key] if key in previous and key not in p.given else getattr(p, key) for key in p.specs}
-        _check(values)
+        _validate_schedule(values)
         if (
-            previous.get(_SECRET)
+            previous.get(_SECRET_FIELD)
             and values["aws_s3_endpoint"] != previous["aws_s3_endpoint"]
-            and _SECRET not in p.given
+            and _SECRET_FIELD not in p.given
         ):
             raise InvalidRequest(
-                f"aws_s3_endpoint has changed: the same request must also contain {_SECRET}, which is used there"
+                f"aws_s3_endpoint has changed: the same request must also contain {_SECRET_FIELD}, which is used there"
             )
-        fields = {key: values.pop(key) for key in _OWN}
+        fields = {key: values.pop(key) for key in _SCHEDULE_FIELDS}
         schedule = Schedule(**fields, options=values)
         target = schedule.target()
         status = await schedules.set(req.root, schedule)
-        req.on_commit(lambda: schedules.use(schedule, status))
+        req.on_commit(lambda: schedules.activate(schedule, status))
         others = [
-            other.name for other in schedules.all.values() if other.name != p.name and other.shares_with(schedule)
+            other.name for other in schedules.all.values() if other.name != p.name and other.conflicts_with(schedule)
         ]
         warnings = []
         if others:
@@ -114,16 +114,16 @@ class SnapshotAutoRoutes(SystemRoutes):
                 f"The schedule {others[0]} has the same place and file_prefix, so each deletes the other's snapshots: "
                 "give one of them another file_prefix."
             )
-        if isinstance(target, InFolder) and (obstacle := await asyncio.to_thread(target.obstacle)):
+        if isinstance(target, LocalDirectory) and (obstacle := await asyncio.to_thread(target.write_error)):
             warnings.append(f"No snapshot can be stored there now: {obstacle}.")
         return Response(warnings=warnings) if warnings else None
 
     @delete("storage/raft/snapshot-auto/config/{name}", sudo=True, loses="nothing")
     async def delete_schedule(self, req: CoreRequest, p: ScheduleName) -> None:
         """Delete a schedule. Its snapshots remain."""
-        req.root.delete(CONFIGS + p.name)
-        req.root.delete(STATUSES + p.name)
-        req.on_commit(lambda: self.server.schedules.forget(p.name))
+        req.root.delete(CONFIG_PREFIX + p.name)
+        req.root.delete(STATUS_PREFIX + p.name)
+        req.on_commit(lambda: self.server.schedules.remove(p.name))
 
     @read("storage/raft/snapshot-auto/status/{name}", sudo=True)
     async def schedule_status(self, req: CoreRequest, p: ScheduleName) -> dict[str, Any]:
@@ -131,33 +131,33 @@ class SnapshotAutoRoutes(SystemRoutes):
         schedules = self.server.schedules
         schedules.find(p.name)
         status = schedules.statuses[p.name]
-        since, url = schedules.under_way.get(p.name, (0.0, ""))
+        since, url = schedules.in_progress.get(p.name, (0.0, ""))
         return {
             "consecutive_errors": status.errors,
-            "last_snapshot_start": moment(status.started),
-            "last_snapshot_end": moment(status.ended),
+            "last_snapshot_start": optional_rfc3339(status.started),
+            "last_snapshot_end": optional_rfc3339(status.ended),
             "last_snapshot_error": status.error,
             "last_snapshot_url": status.url,
-            "last_good_snapshot": moment(status.good),
-            "next_snapshot_start": moment(status.due),
-            "snapshot_start": moment(since),
+            "last_good_snapshot": optional_rfc3339(status.good),
+            "next_snapshot_start": optional_rfc3339(status.due),
+            "snapshot_start": optional_rfc3339(since),
             "snapshot_url": url,
         }
 
 
-def _check(values: dict[str, Any]) -> None:
+def _validate_schedule(values: dict[str, Any]) -> None:
     """Validate the settings of a schedule. Raises InvalidRequest if one is invalid."""
-    if values["storage_type"] not in _TYPES:
+    if values["storage_type"] not in _STORAGE_TYPES:
         raise InvalidRequest(
-            f"storage_type must be {' or '.join(_TYPES)}; for other S3-compatible clouds, set aws_s3_endpoint"
+            f"storage_type must be {' or '.join(_STORAGE_TYPES)}; for other S3-compatible clouds, set aws_s3_endpoint"
         )
-    if values["interval"] < _SHORTEST:
-        raise InvalidRequest(f"interval must be at least {_SHORTEST} seconds")
-    if not 0 <= values["retain"] <= _MOST:
-        raise InvalidRequest(f"retain must be 1 to {_MOST}, or 0 to keep all")
+    if values["interval"] < _MIN_INTERVAL_SECONDS:
+        raise InvalidRequest(f"interval must be at least {_MIN_INTERVAL_SECONDS} seconds")
+    if not 0 <= values["retain"] <= _MAX_RETAINED:
+        raise InvalidRequest(f"retain must be 1 to {_MAX_RETAINED}, or 0 to keep all")
     if values["local_max_space"] < 0:
         raise InvalidRequest("local_max_space must not be negative; 0 means no limit")
-    if not _PREFIX.fullmatch(values["file_prefix"]):
+    if not _FILE_PREFIX_PATTERN.fullmatch(values["file_prefix"]):
         raise InvalidRequest(
             "file_prefix must be 1 to 64 letters, digits, '.', '_' or '-', and begin with a letter or digit"
         )

@@ -15,7 +15,7 @@ from .base import CommonDependencies, SystemRoutes
 
 if TYPE_CHECKING:
     from ..namespaces.tenant import Tenant
-    from ..requests.request import Incoming
+    from ..requests.request import LogicalRequest
     from ..snapshots.server_snapshots import ServerSnapshots
 
 
@@ -24,7 +24,7 @@ class Dependencies(CommonDependencies, Protocol):
 
     def unsealed(self) -> Tenant: ...
 
-    async def check_sender(self, incoming: Incoming) -> str: ...
+    async def check_sender(self, incoming: LogicalRequest) -> str: ...
 
 
 class SnapshotRoutes(SystemRoutes):

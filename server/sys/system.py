@@ -53,14 +53,14 @@ class AllDependencies(
     """Everything that the routes of ``sys/`` use. Through this, the type checker verifies that the server has it."""
 
 
-def _resources() -> list[type[SystemRoutes]]:
+def _route_classes() -> list[type[SystemRoutes]]:
     """Import all modules in this package, and return their route classes."""
     for module in iter_modules([str(Path(__file__).parent)]):
         import_module(f".{module.name}", __package__)
     return [cls for cls in SystemRoutes.__subclasses__() if cls.__module__.startswith(f"{__package__}.")]
 
 
-class System(*_resources(), SystemRoutes):  # type: ignore[misc]
+class System(*_route_classes(), SystemRoutes):  # type: ignore[misc]
     help = "The server itself: its seal, mounts, policies and state."
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ...framework import Response, update
-from ...framework.tools import HashParams, RandomParams, hashed, random_bytes
+from ...framework.tools import HashParams, RandomParams, hash_input, random_bytes
 from ..requests.request import CoreRequest
 from .base import SystemRoutes
 
@@ -12,7 +12,7 @@ class ToolRoutes(SystemRoutes):
     @update("tools/hash[/{urlalgorithm}]", writes=False, in_namespaces=True, node="any")
     async def hash(self, req: CoreRequest, p: HashParams) -> dict[str, str]:
         """Hash the input."""
-        return await hashed(p)
+        return await hash_input(p)
 
     @update(
         "tools/random[/{urlbytes}]", "tools/random/{source}/{urlbytes}", writes=False, in_namespaces=True, node="any"

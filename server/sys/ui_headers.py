@@ -18,7 +18,7 @@ from ..requests.request import CoreRequest
 from .base import CommonDependencies, SystemRoutes
 
 UI_HEADERS_KEY: Final = "core/ui-headers"
-_UNSAFE = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")  # RFC 9110, section 5.5
+_CONTROL_CHARACTERS = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")  # RFC 9110, section 5.5
 _MAX_HEADERS, _MAX_BYTES = 100, 8 << 10
 _HEADER_NAME = name_wire(lambda name: capwords(name, "-"), ignores_case=True)
 
@@ -62,7 +62,7 @@ class UiHeaderRoutes(SystemRoutes):
             raise InvalidRequest("header and values must be specified")
         if name.startswith("X-Vault-"):
             raise InvalidRequest("X-Vault headers cannot be set")
-        if any(_UNSAFE.search(value) for value in p.values) or sum(map(len, p.values)) > _MAX_BYTES:
+        if any(_CONTROL_CHARACTERS.search(value) for value in p.values) or sum(map(len, p.values)) > _MAX_BYTES:
             raise InvalidRequest(f"values must not have control characters, or more than {_MAX_BYTES} bytes in total")
         headers = await load_ui_headers(req.root)
         headers[name] = list(p.values)
@@ -81,7 +81,7 @@ class UiHeaderRoutes(SystemRoutes):
 
     def _put_ui_headers(self, req: CoreRequest, headers: dict[str, list[str]]) -> None:
         req.root.put(UI_HEADERS_KEY, orjson.dumps(headers))
-        req.on_commit(partial(setattr, self.server, "ui_headers", _as_sent(headers)))
+        req.on_commit(partial(setattr, self.server, "ui_headers", _join_values(headers)))
 
 
 async def load_ui_headers(view: ReadView) -> dict[str, list[str]]:
@@ -94,9 +94,9 @@ async def load_sent_headers(view: ReadView, before: Mapping[str, str]) -> Mappin
     """Load the custom UI headers from storage in the form in which they are sent. ``before``, the previous value, is
     unused.
     """
-    return _as_sent(await load_ui_headers(view))
+    return _join_values(await load_ui_headers(view))
 
 
-def _as_sent(headers: Mapping[str, list[str]]) -> dict[str, str]:
+def _join_values(headers: Mapping[str, list[str]]) -> dict[str, str]:
     """Join the values of each header into one line, as they are sent in responses (RFC 9110, section 5.3)."""
     return {name: ", ".join(values) for name, values in headers.items()}

@@ -17,17 +17,17 @@ from ...framework.metrics import Value, value
 from ...framework.wire import parse_duration
 from ...storage.prefix import PrefixView
 from ..mounts.layout import ROOT
-from .counters import count
+from .counters import count_keys
 
 if TYPE_CHECKING:
     from ...framework.metrics import Metrics
     from ..namespaces.namespaces import Namespaces
 
 _log = logging.getLogger("caveau.server.telemetry.usage")
-_TIME = "%Y-%m-%d %H:%M:%S +0000 UTC"
+_TIME_FORMAT = "%Y-%m-%d %H:%M:%S +0000 UTC"
 
 
-def period(text: str) -> float:
+def parse_period(text: str) -> float:
     """Parse ``usage_gauge_period`` into seconds. Returns 0 for ``none``."""
     return 0.0 if text in ("", "none") else parse_duration(text)
 
@@ -44,18 +44,20 @@ async def measure(namespaces: Namespaces | None) -> list[Value]:
     cluster = namespaces.current.cluster["cluster_name"]
     for namespace in covered:
         labels = {"cluster": cluster, "namespace": namespace.path or "root"}
-        values.append(value("token.count", await count(namespaces.store, f"{namespace.prefix}sys/token/id/"), **labels))
-        entity_count = await count(namespaces.store, f"{namespace.prefix}identity/entity/")
+        values.append(
+            value("token.count", await count_keys(namespaces.store, f"{namespace.prefix}sys/token/id/"), **labels)
+        )
+        entity_count = await count_keys(namespaces.store, f"{namespace.prefix}identity/entity/")
         values.append(value("identity.entity.count", entity_count, **labels))
         entities += entity_count
     for tenant in namespaces.tenants()[: len(covered)]:
         for mount in tenant.router:
             values += await mount.engine.usage(PrefixView(tenant.store, mount.prefix))
-    values += await _expirations(namespaces)
+    values += await _expiration_gauges(namespaces)
     return [*values, value("identity.num_entities", entities)]
 
 
-async def _expirations(namespaces: Namespaces) -> list[Value]:
+async def _expiration_gauges(namespaces: Namespaces) -> list[Value]:
     """Count the leases and tokens by expiry time, rounded to the nearest multiple of ``lease_metrics_epsilon``."""
     telemetry = namespaces.current.config.telemetry
     step, labelled = telemetry.lease_metrics_epsilon, telemetry.add_lease_metrics_namespace_labels
@@ -69,7 +71,7 @@ async def _expirations(namespaces: Namespaces) -> list[Value]:
     for (when, path), number in counts.most_common(telemetry.maximum_gauge_cardinality):
         labels = {
             "cluster": namespaces.current.cluster["cluster_name"],
-            "expiring": f"{datetime.fromtimestamp(when, UTC):{_TIME}}",
+            "expiring": f"{datetime.fromtimestamp(when, UTC):{_TIME_FORMAT}}",
         }
         if labelled:
             labels["namespace"] = path

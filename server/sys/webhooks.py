@@ -12,12 +12,12 @@ from ...framework.params import PageParams
 from ..requests.handler_checks import uses_sudo
 from ..requests.request import CoreRequest
 from ..tokens.tokens import random_id
-from ..webhooks.gate import Owner, described, objection, owns
+from ..webhooks.authorization import Owner, authorization_problem, describe_owner, is_owner
 from ..webhooks.webhook import Webhook
-from ..webhooks.webhooks import Webhooks, stored
+from ..webhooks.webhooks import Webhooks, stored_webhooks
 from .base import CommonDependencies, SystemRoutes
 
-_MOST: Final = 100  # per namespace
+_MAX_WEBHOOKS: Final = 100  # per namespace
 _ID_LENGTH: Final = 12
 
 
@@ -47,19 +47,21 @@ class WebhookRoutes(SystemRoutes):
     @list_("events/webhooks", in_namespaces=True)
     async def list_webhooks(self, req: CoreRequest, p: PageParams) -> dict[str, Any]:
         """List the webhooks."""
-        return {"keys": existing(await req.root.list(stored(req.tenant.namespace).path, p.after, max(p.limit, 0)))}
+        return {
+            "keys": existing(await req.root.list(stored_webhooks(req.tenant.namespace).path, p.after, max(p.limit, 0)))
+        }
 
     @read("events/webhooks/{name}", in_namespaces=True)
     async def read_webhook(self, req: CoreRequest, p: WebhookName) -> Response:
         """Read a webhook's settings (without its secret), its owner and its delivery status."""
         delivery = self._webhooks.delivery(req.tenant.namespace, p.name)
         webhook = delivery.webhook
-        data = {**webhook.wire(), **delivery.describe(), "owner": await described(req.tenant, webhook)}
-        problem = await objection(req.tenant, webhook)
+        data = {**webhook.wire(), **delivery.describe(), "owner": await describe_owner(req.tenant, webhook)}
+        problem = await authorization_problem(req.tenant, webhook)
         return Response(data, warnings=[problem] if problem else [])
 
     async def webhook_exists(self, req: CoreRequest, p: WebhookName) -> Webhook | None:
-        return await stored(req.tenant.namespace).get(req.root, p.name)
+        return await stored_webhooks(req.tenant.namespace).get(req.root, p.name)
 
     @update("events/webhooks/{name}", exists="webhook_exists", in_namespaces=True)
     async def write_webhook(self, req: CoreRequest, p: WebhookParams) -> Response:
@@ -70,8 +72,10 @@ class WebhookRoutes(SystemRoutes):
         whether it is enabled.
         """
         webhooks, namespace, old = self._webhooks, req.tenant.namespace, req.existing
-        if old is None and len(await stored(namespace).names(req.root)) >= _MOST:
-            raise InvalidRequest(f"there are {_MOST} webhooks already: delete one, or give one more event_types")
+        if old is None and len(await stored_webhooks(namespace).names(req.root)) >= _MAX_WEBHOOKS:
+            raise InvalidRequest(
+                f"there are {_MAX_WEBHOOKS} webhooks already: delete one, or give one more event_types"
+            )
         webhook = (old or Webhook()).changed(p)
         if old is None or p.take_over:
             caller = req.caller
@@ -82,11 +86,11 @@ class WebhookRoutes(SystemRoutes):
                 entity_id=caller.entity_id,
                 creator=caller.creator or (),
             )
-            owner = await Owner.of(req.tenant, webhook)
+            owner = await Owner.load(req.tenant, webhook)
             if missing := set(webhook.event_types) - set(owner.types if owner else ()):
                 raise PermissionDenied(hint=f"this needs read for sys/events/subscribe/{min(missing)}")
         elif replace(webhook, enabled=old.enabled) != old:
-            await _check_right(req, old)
+            await _require_owner_or_sudo(req, old)
         warnings = []
         if old is None or webhook.url != old.url:
             webhook = replace(webhook, id=random_id(_ID_LENGTH))
@@ -95,30 +99,30 @@ class WebhookRoutes(SystemRoutes):
         new = not webhook.secret
         if new:
             webhook = webhook.with_new_secret()
-        stored(namespace).put(req.root, p.name, webhook)
-        req.on_commit(partial(webhooks.use, namespace, p.name, webhook))
+        stored_webhooks(namespace).put(req.root, p.name, webhook)
+        req.on_commit(partial(webhooks.activate, namespace, p.name, webhook))
         if webhook.url.startswith("http:"):
             warnings.append("url has no TLS: others on the network can read the events")
-        if problem := await objection(req.tenant, webhook):
+        if problem := await authorization_problem(req.tenant, webhook):
             warnings.append(f"{problem}; take_over=true makes you the owner")
-        data = {"owner": await described(req.tenant, webhook)} | ({"secret": webhook.secret} if new else {})
+        data = {"owner": await describe_owner(req.tenant, webhook)} | ({"secret": webhook.secret} if new else {})
         return Response(data, warnings=warnings)
 
     @delete("events/webhooks/{name}", in_namespaces=True, loses="details")
     async def delete_webhook(self, req: CoreRequest, p: WebhookName) -> None:
         """Delete a webhook, and the events that it has not posted yet."""
         namespace = req.tenant.namespace
-        if await stored(namespace).get(req.root, p.name) is not None:
-            stored(namespace).delete(req.root, p.name)
-            req.on_commit(partial(self._webhooks.forget, namespace, p.name))
+        if await stored_webhooks(namespace).get(req.root, p.name) is not None:
+            stored_webhooks(namespace).delete(req.root, p.name)
+            req.on_commit(partial(self._webhooks.deactivate, namespace, p.name))
 
 
-async def _check_right(req: CoreRequest, webhook: Webhook) -> None:
+async def _require_owner_or_sudo(req: CoreRequest, webhook: Webhook) -> None:
     """Raise PermissionDenied unless the caller owns the webhook or has sudo.
 
     Otherwise, anyone who may write webhooks could redirect another user's events to their own server.
     """
-    if not await owns(req.tenant, webhook, req.caller) and not uses_sudo(req):
+    if not await is_owner(req.tenant, webhook, req.caller) and not uses_sudo(req):
         raise PermissionDenied(
             hint="this webhook gets the events that somebody else may see: write take_over=true to become its owner, "
             "or use a token with sudo for this path"

@@ -8,6 +8,7 @@ from contextlib import suppress
 from typing import Annotated, Any, Final
 
 from ...framework import Field, Params, Response, read
+from ...framework.cooperative_yield import CooperativeYield
 from ...framework.errors import (
     CaveauError,
     InvalidRequest,
@@ -17,30 +18,29 @@ from ...framework.errors import (
     UnsupportedPath,
     existing,
 )
+from ...framework.kv_backend import KvBackend, noop_handler
 from ...framework.records import dataclass
-from ...framework.secret_keeper import SecretKeeper, nothing
-from ...framework.slices import Slices
 from ..identity.sessions import tokens_of
 from ..mounts.canonical import ResolvedPath, resolve, resolve_by_route
 from ..mounts.mounts import Mount
 from ..namespaces.tenant import Tenant
 from ..policy import ACL
-from ..policy.grant import OPERATIONS
-from ..policy.policies import normalise
-from ..requests.further import FurtherRequests, answering
+from ..policy.merged_rule import OPERATIONS
+from ..policy.policies import normalize_policy_names
 from ..requests.request import CoreRequest
+from ..requests.subrequests import Subrequests, constant_handler
 from .base import SystemRoutes
-from .explain import located
+from .explain import split_namespace
 
-_FOLDERS: Final[Mapping[str, str]] = {
+_LIST_PATHS: Final[Mapping[str, str]] = {
     "entity": "identity/entity/name", "group": "identity/group/name", "token": "auth/token/accessors",
 }  # fmt: skip
 """The API path that lists the holders of each kind. Any other kind is itself such a path."""
-_OF_GITHUB: Final = ("map/teams", "map/users")
-_POLICIES: Final = ("token_policies", "policies", "value")
+_GITHUB_FOLDERS: Final = ("map/teams", "map/users")
+_POLICY_FIELDS: Final = ("token_policies", "policies", "value")
 """The response fields in which auth methods return the policies of a role."""
-_MOST: Final = 10_000
-_BARRED: Final = 20  # warnings about holders whom a template value excludes from a rule
+_MAX_HOLDERS: Final = 10_000
+_MAX_EXCLUDED: Final = 20  # warnings about holders whom a template value excludes from a rule
 
 
 class WhoCanParams(Params):
@@ -58,12 +58,12 @@ class WhoCanRoutes(SystemRoutes):
         policy, it also contains groups.
         """
         if p.policy:
-            return await _who_has(req, p)
+            return await _policy_holders_response(req, p)
         if p.operation not in OPERATIONS:
             raise InvalidRequest(f"operation must be one of {', '.join(sorted(OPERATIONS))}")
         if not p.path.strip("/"):
             raise InvalidRequest("path must be supplied")
-        target, relative_path = await located(req, p.path.lstrip("/"))
+        target, relative_path = await split_namespace(req, p.path.lstrip("/"))
         relative_path = _api_path(target, p.operation, relative_path)
         resolved = await resolve(target.router, req.root, p.operation, relative_path)
         full_path = target.namespace.path + resolved.path
@@ -74,26 +74,28 @@ class WhoCanRoutes(SystemRoutes):
         # Tokens of these namespaces can reach the path.
         ancestors = [
             namespace
-            for namespace in reversed(req.tenant.namespaces.above(target.namespace))
-            if current.holds(namespace)
+            for namespace in reversed(req.tenant.namespaces.ancestors(target.namespace))
+            if current.contains(namespace)
         ]
         tenants = [await req.tenant.namespaces.tenant(namespace) for namespace in ancestors]
-        granted = _granted(tenants, full_path, p.operation, resolved)
-        return await _answer(req, data, granted, "can do this")
+        granted = _holders_with_access(tenants, full_path, p.operation, resolved)
+        return await _holders_response(req, data, granted, "can do this")
 
 
-async def _who_has(req: CoreRequest, p: WhoCanParams) -> Response:
+async def _policy_holders_response(req: CoreRequest, p: WhoCanParams) -> Response:
     """Build the response that lists the holders of a policy."""
     if p.path:
         raise InvalidRequest("supply either path or policy")
-    policy, holders = p.policy.strip().lower(), _holders(req.tenant, _groups)
+    policy, holders = p.policy.strip().lower(), _all_holders(req.tenant, _group_holders)
     matching = (
-        _shown(req.tenant, holder) | {"policies": [policy]} async for holder in holders if policy in holder.policies
+        _format_holder(req.tenant, holder) | {"policies": [policy]}
+        async for holder in holders
+        if policy in holder.policies
     )
-    return await _answer(req, {"policy": policy}, matching, "have this policy")
+    return await _holders_response(req, {"policy": policy}, matching, "have this policy")
 
 
-async def _answer(
+async def _holders_response(
     req: CoreRequest, data: Mapping[str, Any], holders: AsyncIterator[dict[str, Any]], phrase: str
 ) -> Response:
     """Build a response from ``data`` and those ``holders`` that the caller may list.
@@ -105,20 +107,22 @@ async def _answer(
     async for holder in holders:
         if holder["policies"]:
             allowed.append(holder)
-        elif len(excluded) < _BARRED:
+        elif len(excluded) < _MAX_EXCLUDED:
             excluded.append(holder)
-        if len(allowed) == _MOST:
-            warnings = [f"There are more than {_MOST}."]
+        if len(allowed) == _MAX_HOLDERS:
+            warnings = [f"There are more than {_MAX_HOLDERS}."]
             break
-    visible = await _known(req, allowed)
+    visible = await _filter_listable(req, allowed)
     if hidden := len(allowed) - len(visible):
         warnings.append(f"{hidden} more {phrase}, but you may not list them.")
-    warnings += [f"Not {holder['kind']} {holder['name']}: {holder['why']}" for holder in await _known(req, excluded)]
+    warnings += [
+        f"Not {holder['kind']} {holder['name']}: {holder['why']}" for holder in await _filter_listable(req, excluded)
+    ]
     return Response({**data, "holders": visible}, warnings=warnings)
 
 
 @dataclass(frozen=True, slots=True)
-class Reader:
+class EntityAccess:
     """The effective read access of an entity. ``acls`` has one ACL for each set of policies that its tokens and logins
     have.
     """
@@ -127,22 +131,24 @@ class Reader:
     acls: tuple[ACL, ...]
 
     @classmethod
-    async def of(cls, req: CoreRequest, entity_id: str) -> Reader:
+    async def of(cls, req: CoreRequest, entity_id: str) -> EntityAccess:
         """Collect the ACLs of an entity, even if it is disabled. Raises PermissionDenied unless the caller may use
         who-can and read the entity."""
-        tenant, subrequests = req.tenant, FurtherRequests(req)
+        tenant, subrequests = req.tenant, Subrequests(req)
         if not tenant.namespaces.active:  # only the active node can find an entity's tokens
             raise NeedsLeader
-        await subrequests.ask("read", "sys/internal/acl/who-can", handler=nothing)
+        await subrequests.ask("read", "sys/internal/acl/who-can", handler=noop_handler)
         if not entity_id.replace("-", "").isalnum():
             raise InvalidRequest("readable_by must be the ID of an entity")
-        await subrequests.ask("read", f"identity/entity/id/{entity_id}", handler=nothing)
+        await subrequests.ask("read", f"identity/entity/id/{entity_id}", handler=noop_handler)
         profile = existing(await tenant.identity.profile(tenant.store, entity_id))
         policy_sets = {("default",), *(token.policies for token in await tokens_of(req, profile.entity))}
         for mount in tenant.router:
-            if (alias := profile.aliases.get(mount.entry.accessor)) is not None and "users" in _folders(mount):
+            if (alias := profile.aliases.get(mount.entry.accessor)) is not None and "users" in _role_folders(mount):
                 with suppress(NotFound, UnsupportedPath):
-                    policy_sets.add(_policies((await mount.ask(req.root, "read", f"users/{alias.name}")).data or {}))
+                    policy_sets.add(
+                        _role_policies((await mount.call_engine(req.root, "read", f"users/{alias.name}")).data or {})
+                    )
         return cls(tenant, tuple([await tenant.policies.acl(tenant.store, names, profile) for names in policy_sets]))
 
     def can_read(self, path: str) -> bool:
@@ -153,7 +159,7 @@ class Reader:
         """Return whether the entity has permissions in any child namespace."""
         current = self.tenant.namespace
         children = [
-            child.path.removeprefix(current.path) for child in self.tenant.namespaces.below(current, deep=False)
+            child.path.removeprefix(current.path) for child in self.tenant.namespaces.children(current, deep=False)
         ]
         return any(acl.grants_under(path) for acl in self.acls for path in children if path)
 
@@ -172,7 +178,7 @@ class _Holder:
     acl: ACL
 
 
-async def _entities(tenant: Tenant) -> AsyncIterator[_Holder]:
+async def _entity_holders(tenant: Tenant) -> AsyncIterator[_Holder]:
     """Yield the enabled entities of a namespace, with the ACL that the default policy and their identity policies
     give.
     """
@@ -183,41 +189,45 @@ async def _entities(tenant: Tenant) -> AsyncIterator[_Holder]:
             yield _Holder("entity", entity.name, ("default", *profile.policies), acl)
 
 
-async def _groups(tenant: Tenant) -> AsyncIterator[_Holder]:
+async def _group_holders(tenant: Tenant) -> AsyncIterator[_Holder]:
     """Yield the groups of a namespace. Their members are reported separately, as entities."""
     async for _, group in tenant.identity.groups.items(tenant.store):
         yield _Holder("group", group.name, group.policies, await tenant.policies.acl(tenant.store, group.policies))
 
 
-async def _roles(tenant: Tenant) -> AsyncIterator[_Holder]:
+async def _role_holders(tenant: Tenant) -> AsyncIterator[_Holder]:
     """Yield the roles, users and groups of all auth methods, whose policies a login receives.
 
     Users who have logged in before have an entity, which provides the values for policy templates.
     """
-    yielder = Slices()
+    yielder = CooperativeYield()
     for mount in [
         candidate for candidate in tenant.router if candidate.entry.table == "auth" and candidate.entry.type != "token"
     ]:
-        for folder in _folders(mount):
+        for folder in _role_folders(mount):
             try:
-                names = (await mount.ask(tenant.store, "list", folder)).data["keys"]
+                names = (await mount.call_engine(tenant.store, "list", folder)).data["keys"]
             except CaveauError:  # the folder is empty
                 continue
             for name in names:
-                role = (await mount.ask(tenant.store, "read", f"{folder}/{name}")).data or {}
+                role = (await mount.call_engine(tenant.store, "read", f"{folder}/{name}")).data or {}
                 is_user = folder.rpartition("/")[2] == "users"
-                profile = await tenant.identity.owner(tenant.store, mount.entry.accessor, name) if is_user else None
-                policies = _policies(role)
+                profile = (
+                    await tenant.identity.profile_by_alias(tenant.store, mount.entry.accessor, name)
+                    if is_user
+                    else None
+                )
+                policies = _role_policies(role)
                 acl = await tenant.policies.acl(tenant.store, policies, profile)
                 yield _Holder(mount.point + folder, name, policies + (profile.policies if profile else ()), acl)
-                await yielder.next()
+                await yielder.maybe_yield()
 
 
-async def _tokens(tenant: Tenant) -> AsyncIterator[_Holder]:
+async def _token_holders(tenant: Tenant) -> AsyncIterator[_Holder]:
     """Yield the tokens that were not issued by a login and have no entity."""
-    yielder = Slices()
+    yielder = CooperativeYield()
     for accessor in await tenant.tokens.accessors(tenant.store, tenant.namespace):
-        await yielder.next()
+        await yielder.maybe_yield()
         token = await tenant.tokens.by_accessor(tenant.store, accessor)
         if token is not None and token.path.startswith("auth/token/") and not token.entity_id:
             try:
@@ -227,12 +237,12 @@ async def _tokens(tenant: Tenant) -> AsyncIterator[_Holder]:
             yield _Holder("token", accessor, token.policies, acl)
 
 
-def _folders(mount: Mount) -> Iterable[str]:
+def _role_folders(mount: Mount) -> Iterable[str]:
     """Return the folders in which an auth method keeps roles: those that can be listed, and whose entries can be read
     by name.
     """
     if mount.entry.type == "github":
-        return _OF_GITHUB
+        return _GITHUB_FOLDERS
     listable = {
         re.sub(r"\[?/.*", "", template) for template in mount.engine.templates(lambda route: route.op == "list")
     }
@@ -240,27 +250,27 @@ def _folders(mount: Mount) -> Iterable[str]:
     return sorted(listable & readable)
 
 
-def _policies(role: Mapping[str, Any]) -> tuple[str, ...]:
+def _role_policies(role: Mapping[str, Any]) -> tuple[str, ...]:
     """Return the normalized policy names of an auth method role, including default unless the role excludes it."""
-    names = next((role[field] for field in _POLICIES if role.get(field)), ())
+    names = next((role[field] for field in _POLICY_FIELDS if role.get(field)), ())
     names = names.split(",") if isinstance(names, str) else names
-    return normalise(names, default=not role.get("token_no_default_policy"))
+    return normalize_policy_names(names, default=not role.get("token_no_default_policy"))
 
 
-async def _holders(
+async def _all_holders(
     tenant: Tenant, *extra_sources: Callable[[Tenant], AsyncIterator[_Holder]]
 ) -> AsyncIterator[_Holder]:
     """Yield the entities, roles and tokens of a namespace, and the holders from ``extra_sources``."""
-    for source in (_entities, *extra_sources, _roles, _tokens):
+    for source in (_entity_holders, *extra_sources, _role_holders, _token_holders):
         async for holder in source(tenant):
             yield holder
 
 
-def _shown(tenant: Tenant, holder: _Holder) -> dict[str, Any]:
+def _format_holder(tenant: Tenant, holder: _Holder) -> dict[str, Any]:
     return {"kind": holder.kind, "name": holder.name, "namespace": tenant.namespace.path}
 
 
-async def _granted(
+async def _holders_with_access(
     tenants: list[Tenant], full_path: str, operation: str, resolved: ResolvedPath
 ) -> AsyncIterator[dict[str, Any]]:
     """Yield the holders in these namespaces whose policies allow an operation on ``full_path``, which includes its
@@ -271,26 +281,26 @@ async def _granted(
     """
     for tenant in tenants:
         path = full_path.removeprefix(tenant.namespace.path)
-        async for holder in _holders(tenant):
+        async for holder in _all_holders(tenant):
             decision = holder.acl.decide(operation, path, resolved.route, names=resolved.names)
             if decision.allowed and decision.policies:
-                yield _shown(tenant, holder) | {"policies": sorted(decision.policies)}
-            elif barred := holder.acl.barred_rule(operation, path):
-                yield _shown(tenant, holder) | {"policies": [], "why": barred.told()}
+                yield _format_holder(tenant, holder) | {"policies": sorted(decision.policies)}
+            elif barred := holder.acl.blocked_rule(operation, path):
+                yield _format_holder(tenant, holder) | {"policies": [], "why": barred.explain()}
 
 
-async def _known(req: CoreRequest, entries: list[dict[str, Any]]) -> list[dict[str, Any]]:
+async def _filter_listable(req: CoreRequest, entries: list[dict[str, Any]]) -> list[dict[str, Any]]:
     """Return the entries that the caller could also find by listing their folders."""
-    subrequests, current_path = FurtherRequests(req), req.tenant.namespace.path
+    subrequests, current_path = Subrequests(req), req.tenant.namespace.path
     folders: dict[str, list[dict[str, Any]]] = {}
     for entry in entries:
-        folder = entry["namespace"].removeprefix(current_path) + _FOLDERS.get(entry["kind"], entry["kind"])
+        folder = entry["namespace"].removeprefix(current_path) + _LIST_PATHS.get(entry["kind"], entry["kind"])
         folders.setdefault(folder, []).append(entry)
     visible = list[dict[str, Any]]()
     for folder, holders in folders.items():
         with suppress(PermissionDenied):
             names = {"keys": [entry["name"] for entry in holders]}
-            listed = set((await subrequests.ask("list", folder + "/", handler=answering(names))).data["keys"])
+            listed = set((await subrequests.ask("list", folder + "/", handler=constant_handler(names))).data["keys"])
             visible += [entry for entry in holders if entry["name"] in listed]
     return visible
 
@@ -300,7 +310,7 @@ def _api_path(tenant: Tenant, operation: str, path: str) -> str:
     unchanged.
     """
     match = tenant.router.match(path)
-    if match is None or not isinstance(match[0].engine, SecretKeeper):
+    if match is None or not isinstance(match[0].engine, KvBackend):
         return path
     (mount, name), engine = match, match[0].engine
     if not name or name.partition("/")[0] in engine.first_segments():

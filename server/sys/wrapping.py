@@ -32,7 +32,7 @@ class WrappingRoutes(SystemRoutes):
     @update("wrapping/lookup", auth=False, writes=False, in_namespaces=True, node="any")
     async def lookup(self, req: CoreRequest, p: WrappedToken) -> dict[str, Any]:
         """Read when and through which path a wrapping token was created, without consuming it."""
-        token = wrapping.token_of(req.incoming)
+        token = wrapping.wrapping_token_of(req.incoming)
         entry = await req.tenant.tokens.lookup(req.root, token)
         if entry is not None and entry.policies == (wrapping.CONTROL_POLICY,):
             path, created, ttl = entry.path, entry.creation_time, entry.creation_ttl
@@ -44,7 +44,7 @@ class WrappingRoutes(SystemRoutes):
     @update("wrapping/unwrap", in_namespaces=True)
     async def unwrap(self, req: CoreRequest, p: WrappedToken) -> Response:
         """Return the wrapped response, and consume the wrapping token."""
-        token = wrapping.token_of(req.incoming)
+        token = wrapping.wrapping_token_of(req.incoming)
         is_caller = token == req.incoming.token
         token_entry = req.caller if is_caller else await req.tenant.tokens.lookup(req.root, token)
         if token_entry is not None and token_entry.policies == (wrapping.CONTROL_POLICY,):
@@ -52,12 +52,12 @@ class WrappingRoutes(SystemRoutes):
         if is_caller:  # its only use is already counted, so it is revoked after this request
             if req.caller.policies != (wrapping.WRAPPING_POLICY,):
                 raise InvalidRequest("wrapping token is not valid or does not exist")
-            return await wrapping.unwrapped(req, await wrapping.contents(req.root, req.caller))
+            return await wrapping.unwrap_response(req, await wrapping.load_wrapped(req.root, req.caller))
         entry, wrapped = await wrapping.look_up(req.tenant, req.root, token)
         await req.tenant.tokens.trees.revoke(req.root, entry.key)
-        return await wrapping.unwrapped(req, wrapped)
+        return await wrapping.unwrap_response(req, wrapped)
 
     @update("wrapping/rewrap", in_namespaces=True)
     async def rewrap(self, req: CoreRequest, p: WrappedToken) -> Response:
         """Exchange a wrapping token for a new one with the same lifetime."""
-        return await wrapping.rewrap(req.tenant, req.root, wrapping.token_of(req.incoming))
+        return await wrapping.rewrap(req.tenant, req.root, wrapping.wrapping_token_of(req.incoming))

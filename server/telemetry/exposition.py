@@ -22,16 +22,17 @@ from . import runtime
 _OPEN_METRICS = "application/openmetrics-text"  # requested by Prometheus servers
 QUANTILES = (0.5, 0.9, 0.99)
 _TOTAL = re.compile(rb"^(# (?:HELP|TYPE) \S+)_total ", re.MULTILINE)
-_SINCE_THE_START = frozenset({"core.leadership_lost", "core.leadership_setup_failed", "core.step_down"})
+_ALWAYS_EXPORTED = frozenset({"core.leadership_lost", "core.leadership_setup_failed", "core.step_down"})
 """Rare events, which are exported even with a count of 0, because Prometheus only detects changes in a count."""
-_STEPS = {"token.create": ("token.create", "token.createAccessor", "token.store")}
+_TIMING_ALIASES = {"token.create": ("token.create", "token.createAccessor", "token.store")}
 """Timings that have several names, because Vault measures several steps where Caveau has one. Alerts compare them."""
 _Sample = tuple[str, dict[str, str], float]
 """Suffix of the name, additional labels, value."""
-_UNUSABLE = re.compile(r"[^a-zA-Z0-9_:]")  # in a name: see "Metric names and labels" in Prometheus' documentation
+# in a name: see "Metric names and labels" in Prometheus' documentation
+_INVALID_NAME_CHARACTERS = re.compile(r"[^a-zA-Z0-9_:]")
 
 
-class Exposed(NamedTuple):
+class MetricsResponse(NamedTuple):
     """The HTTP response to a metrics request."""
 
     status: int
@@ -39,22 +40,22 @@ class Exposed(NamedTuple):
     content_type: str = "text/plain"
 
 
-async def expose(metrics: Metrics, config: TelemetryConfig, format: str, accept: str, now: float) -> Exposed:
+async def expose(metrics: Metrics, config: TelemetryConfig, format: str, accept: str, now: float) -> MetricsResponse:
     """Render all metrics as JSON, or as Prometheus text if ``format`` or the Accept header selects that.
 
     The status is 400 for an unknown format, or if Prometheus is disabled.
     """
     prometheus = format == "prometheus" or (not format and accept.startswith(_OPEN_METRICS))
     if format not in ("", "prometheus"):
-        return Exposed(400, f'metric response format "{format[:64]}" unknown'.encode())
+        return MetricsResponse(400, f'metric response format "{format[:64]}" unknown'.encode())
     if prometheus and not config.prometheus_retention_time:
-        return Exposed(400, b"prometheus is not enabled")
+        return MetricsResponse(400, b"prometheus is not enabled")
     memory = await asyncio.to_thread(runtime.memory)
     collected = collect(metrics, Naming(config, socket.gethostname()), now, memory)
     if prometheus:
         text = await asyncio.to_thread(as_prometheus, collected)
-        return Exposed(200, text, "text/plain; version=0.0.4; charset=utf-8")
-    return Exposed(200, jsontext.dumps(as_json(collected)), "application/json")
+        return MetricsResponse(200, text, "text/plain; version=0.0.4; charset=utf-8")
+    return MetricsResponse(200, jsontext.dumps(as_json(collected)), "application/json")
 
 
 class _Timing(NamedTuple):
@@ -68,10 +69,10 @@ class _Timing(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Collected:
+class MetricsSnapshot:
     """A snapshot of all metrics under their exported names. ``started_at`` is the interval's start, as Unix time."""
 
-    began: float
+    started_at: float
     gauges: list[tuple[str, dict[str, str], float]]  # name, labels, value
     counters: list[tuple[str, dict[str, str], float, float]]  # name, labels, total, growth in the interval
     timings: list[_Timing]
@@ -107,23 +108,23 @@ class Collected:
             yield "summary", timing.name, timing.labels, samples
 
 
-def collect(metrics: Metrics, naming: Naming, now: float, extra_gauges: Iterable[Value] = ()) -> Collected:
+def collect(metrics: Metrics, naming: Naming, now: float, extra_gauges: Iterable[Value] = ()) -> MetricsSnapshot:
     """Take a snapshot of the last complete interval, or of the current one if there is none yet.
 
     ``extra_gauges`` are added to the registered gauges.
     """
-    has_full_interval = bool(metrics.turned)
-    return Collected(
-        began=((metrics.turned or now) - (INTERVAL if has_full_interval else 0)) // INTERVAL * INTERVAL,
+    has_full_interval = bool(metrics.interval_ended_at)
+    return MetricsSnapshot(
+        started_at=((metrics.interval_ended_at or now) - (INTERVAL if has_full_interval else 0)) // INTERVAL * INTERVAL,
         gauges=[
             (*exported, value)
             for key, value in (*metrics.all_gauges(), *extra_gauges)
-            if (exported := naming.shown(key, gauge=True))
+            if (exported := naming.exported_name(key, gauge=True))
         ],
         counters=[
             (*exported, counter.value, counter.last if has_full_interval else counter.current)
             for counter in metrics.all_counters()
-            if (exported := naming.shown(counter.key))
+            if (exported := naming.exported_name(counter.key))
         ],
         timings=[
             _Timing(
@@ -132,28 +133,30 @@ def collect(metrics: Metrics, naming: Naming, now: float, extra_gauges: Iterable
                 timing.count,
                 timing.total,
                 timing.last if has_full_interval else timing.current,
-                timing.lately,
+                timing.recent_samples,
             )
             for timing in metrics.all_timings()
-            if timing.count or timing.key.name in _SINCE_THE_START
-            for name in _STEPS.get(timing.key.name, (timing.key.name,))
-            if (exported := naming.shown(timing.key._replace(name=name)))
+            if timing.count or timing.key.name in _ALWAYS_EXPORTED
+            for name in _TIMING_ALIASES.get(timing.key.name, (timing.key.name,))
+            if (exported := naming.exported_name(timing.key._replace(name=name)))
         ],
     )
 
 
-def as_json(collected: Collected) -> dict[str, Any]:
+def as_json(collected: MetricsSnapshot) -> dict[str, Any]:
     """Format a snapshot like go-metrics: all gauges, but only the counters and timings that changed in the interval."""
     return {
-        "Timestamp": datetime.fromtimestamp(collected.began, UTC).strftime("%Y-%m-%d %H:%M:%S +0000 UTC"),
-        "Gauges": _sorted({"Name": name, "Value": value, "Labels": labels} for name, labels, value in collected.gauges),
+        "Timestamp": datetime.fromtimestamp(collected.started_at, UTC).strftime("%Y-%m-%d %H:%M:%S +0000 UTC"),
+        "Gauges": _sort_rows(
+            {"Name": name, "Value": value, "Labels": labels} for name, labels, value in collected.gauges
+        ),
         "Points": [],
-        "Counters": _sorted(
-            _aggregate(name, labels, _increments(increase), 1.0)
+        "Counters": _sort_rows(
+            _aggregate(name, labels, _summarize_increase(increase), 1.0)
             for name, labels, _, increase in collected.counters
             if increase
         ),
-        "Samples": _sorted(
+        "Samples": _sort_rows(
             _aggregate(timing.name, timing.labels, timing.summary, timing.scale)
             for timing in collected.timings
             if timing.summary.count
@@ -161,11 +164,11 @@ def as_json(collected: Collected) -> dict[str, Any]:
     }
 
 
-def _sorted(rows: Iterable[dict[str, Any]]) -> list[dict[str, Any]]:
+def _sort_rows(rows: Iterable[dict[str, Any]]) -> list[dict[str, Any]]:
     return sorted(rows, key=lambda row: (row["Name"], sorted(row["Labels"].items())))
 
 
-def _increments(increase: float) -> Summary:
+def _summarize_increase(increase: float) -> Summary:
     """Summarize a counter's increase as if it consisted of increments of 1, which is mostly true."""
     count = max(1, round(increase))
     return Summary(count, increase, increase / count, increase / count)
@@ -186,7 +189,7 @@ def _aggregate(name: str, labels: dict[str, str], summary: Summary, scale: float
     }
 
 
-def as_prometheus(collected: Collected) -> bytes:
+def as_prometheus(collected: MetricsSnapshot) -> bytes:
     """Format a snapshot as Prometheus text (version 0.0.4), after the library's own process metrics. This reads
     files.
     """
@@ -210,14 +213,14 @@ class Naming:
         self._default = config.filter_default
         self._filters = sorted(config.prefix_filter, key=lambda rule: -len(rule))
 
-    def shown(self, key: Key, *, gauge: bool = False) -> tuple[str, dict[str, str]] | None:
+    def exported_name(self, key: Key, *, gauge: bool = False) -> tuple[str, dict[str, str]] | None:
         """Return a metric's exported name and labels, or None if the filter excludes it."""
         plain = self._prefix + key.name
-        if not self._passes(plain):
+        if not self._is_allowed(plain):
             return None
         return (self._gauge_prefix + key.name if gauge else plain), dict(key.labels) | self._host
 
-    def _passes(self, name: str) -> bool:
+    def _is_allowed(self, name: str) -> bool:
         """Return whether ``prefix_filter`` allows a metric. The longest matching prefix wins."""
         for rule in self._filters:
             if name.startswith(rule[1:]):
@@ -228,5 +231,5 @@ class Naming:
 @lru_cache(4096)
 def prometheus_name(dotted: str) -> str:
     """Convert a dotted name to a valid Prometheus metric or label name."""
-    name = _UNUSABLE.sub("_", dotted)
+    name = _INVALID_NAME_CHARACTERS.sub("_", dotted)
     return f"_{name}" if name[:1].isdigit() else name

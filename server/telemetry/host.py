@@ -15,7 +15,7 @@ _CPU_KEYS = {
     "model name": "modelName", "physical id": "physicalId", "core id": "coreId", "cpu MHz": "mhz",
     "cache size": "cacheSize", "microcode": "microcode", "flags": "flags",
 }  # fmt: skip
-_MEMORY = (
+_MEMINFO_FIELDS = (
     "Active", "Buffers", "Cached", "CommitLimit", "Committed_AS", "Dirty", "HighFree", "HighTotal",
     "HugePages_Free", "Hugepagesize", "HugePages_Total", "Inactive", "LowFree", "LowTotal", "Mapped", "PageTables",
     "Slab", "SReclaimable", "SUnreclaim", "SwapCached", "SwapFree", "SwapTotal", "VmallocChunk", "VmallocTotal",
@@ -30,19 +30,19 @@ def describe() -> dict[str, Any]:
 
 def _cpus() -> list[dict[str, Any]]:
     cpus = []
-    text = _of_linux("/proc/cpuinfo").strip()
+    text = _read_linux_file("/proc/cpuinfo").strip()
     for number, block in enumerate(text.split("\n\n") if text else [""] * (psutil.cpu_count() or 1)):
         cpuinfo = {key.strip(): value.strip() for key, _, value in (line.partition(":") for line in block.splitlines())}
         cpu: dict[str, Any] = {"cpu": number, "cores": 1}
         cpu |= {api_key: cpuinfo.get(cpuinfo_key, "") for cpuinfo_key, api_key in _CPU_KEYS.items()}
-        cpu["stepping"], cpu["cacheSize"] = _int(cpu["stepping"]), _int(cpu["cacheSize"])
+        cpu["stepping"], cpu["cacheSize"] = _parse_leading_int(cpu["stepping"]), _parse_leading_int(cpu["cacheSize"])
         cpu["mhz"] = float(cpu["mhz"] or 0)
         cpu["flags"] = cpu["flags"].split()
         cpus.append(cpu)
     return cpus
 
 
-def _of_linux(path: str) -> str:
+def _read_linux_file(path: str) -> str:
     """Read a Linux-specific file, or return an empty string if it is unavailable."""
     try:
         return Path(path).read_text()
@@ -50,7 +50,7 @@ def _of_linux(path: str) -> str:
         return ""
 
 
-def _int(text: str) -> int:
+def _parse_leading_int(text: str) -> int:
     """Parse the leading integer of a value such as ``512 KB``, or return 0 if there is none."""
     digits = text.split()[0] if text.split() else ""
     return int(digits) if digits.isdigit() else 0
@@ -108,15 +108,15 @@ def _host() -> dict[str, Any]:
         "kernelArch": platform.machine(),
         "virtualizationSystem": "",
         "virtualizationRole": "",
-        "hostid": _of_linux("/etc/machine-id").strip(),
+        "hostid": _read_linux_file("/etc/machine-id").strip(),
     }
 
 
 def _memory() -> dict[str, Any]:
     meminfo = {}
-    for line in _of_linux("/proc/meminfo").splitlines():
+    for line in _read_linux_file("/proc/meminfo").splitlines():
         name, _, value = line.partition(":")
-        meminfo[name] = _int(value) * (1024 if value.endswith("kB") else 1)
+        meminfo[name] = _parse_leading_int(value) * (1024 if value.endswith("kB") else 1)
     memory = psutil.virtual_memory()
     return {
         "total": memory.total,
@@ -127,5 +127,5 @@ def _memory() -> dict[str, Any]:
         "laundry": 0,
         "wired": getattr(memory, "wired", 0),  # macOS
         "shared": meminfo.get("Shmem", 0),
-        **{name.replace("_", "").lower(): meminfo.get(name, 0) for name in _MEMORY},
+        **{name.replace("_", "").lower(): meminfo.get(name, 0) for name in _MEMINFO_FIELDS},
     }

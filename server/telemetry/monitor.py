@@ -10,9 +10,9 @@ from collections.abc import AsyncIterator, Callable
 from ...framework.tasks import wait_at_most
 from ..logs import log_levels
 
-_WAITING = 1024
+_MAX_BUFFERED_LINES = 1024
 """Maximum number of buffered lines. A client that falls further behind is disconnected."""
-_BREATH = 1.0  # how often to check that the client is still connected
+_HEARTBEAT_SECONDS = 1.0  # how often to check that the client is still connected
 
 
 class Monitor(logging.Handler):
@@ -24,19 +24,19 @@ class Monitor(logging.Handler):
         self.addFilter(lambda record: record.name.startswith("caveau.") or record.levelno >= logging.WARNING)
         self.overrun = False
         self._loop = asyncio.get_running_loop()
-        self._waiting: deque[str] = deque()
-        self._come = asyncio.Event()
+        self._buffer: deque[str] = deque()
+        self._has_lines = asyncio.Event()
 
     def emit(self, record: logging.LogRecord) -> None:
         if self.overrun:
             return
-        if len(self._waiting) >= _WAITING:
+        if len(self._buffer) >= _MAX_BUFFERED_LINES:
             self.overrun = True
-            self._waiting.clear()
+            self._buffer.clear()
         else:
-            self._waiting.append(self.format(record))
+            self._buffer.append(self.format(record))
         try:
-            self._loop.call_soon_threadsafe(self._come.set)
+            self._loop.call_soon_threadsafe(self._has_lines.set)
         except RuntimeError:  # the loop is closed
             self.overrun = True
 
@@ -49,10 +49,10 @@ class Monitor(logging.Handler):
         log_levels.watch(self.level)
         try:
             while not ended() and not self.overrun:
-                self._come.clear()
-                if not self._waiting:
-                    await wait_at_most(_BREATH, self._come)
-                lines = [self._waiting.popleft() + "\n" for _ in range(len(self._waiting))]
+                self._has_lines.clear()
+                if not self._buffer:
+                    await wait_at_most(_HEARTBEAT_SECONDS, self._has_lines)
+                lines = [self._buffer.popleft() + "\n" for _ in range(len(self._buffer))]
                 yield "".join(lines).encode("utf-8", "backslashreplace")
         finally:
             root.removeHandler(self)

@@ -18,7 +18,7 @@ _NANOSECONDS = 1e9
 
 
 @contextmanager
-def collections_measured(metrics: Metrics) -> Iterator[None]:
+def measure_gc_pauses(metrics: Metrics) -> Iterator[None]:
     """Record the duration of each garbage collection in ``runtime.gc_pause_ns`` while the block runs."""
     pauses, started_at = metrics.timing("runtime.gc_pause_ns", _NANOSECONDS), 0.0
 
@@ -44,7 +44,7 @@ def register(metrics: Metrics) -> None:
         yield value("runtime.num_goroutines", len(asyncio.all_tasks()))  # the closest equivalent is tasks
         yield value("runtime.heap_objects", sys.getallocatedblocks())
         yield value("runtime.total_gc_runs", sum(generation["collections"] for generation in gc.get_stats()))
-        pauses.fold()
+        pauses.flush()
         yield value("runtime.total_gc_pause_ns", pauses.total * _NANOSECONDS)
 
     metrics.gauges("runtime", read)

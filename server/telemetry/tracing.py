@@ -24,8 +24,8 @@ if TYPE_CHECKING:
     from ..config import ServerConfig
     from ..mounts.mounts import Mount
 
-_SECONDS = 3  # shutdown waits for the last batch
-_PATH = "/v1/traces"  # OTLP specification, "OTLP/HTTP Request"
+_EXPORT_TIMEOUT_SECONDS = 3  # shutdown waits for the last batch
+_TRACES_PATH = "/v1/traces"  # OTLP specification, "OTLP/HTTP Request"
 
 
 def tracing(config: ServerConfig) -> Tracing | None:
@@ -42,8 +42,8 @@ def tracing(config: ServerConfig) -> Tracing | None:
         from opentelemetry.sdk.trace import TracerProvider
         from opentelemetry.sdk.trace.export import BatchSpanProcessor
     provider = TracerProvider(resource=Resource.create({"service.name": "caveau", "service.version": __version__}))
-    url = endpoint if urlsplit(endpoint).path.strip("/") else endpoint.rstrip("/") + _PATH
-    provider.add_span_processor(BatchSpanProcessor(OTLPSpanExporter(endpoint=url, timeout=_SECONDS)))
+    url = endpoint if urlsplit(endpoint).path.strip("/") else endpoint.rstrip("/") + _TRACES_PATH
+    provider.add_span_processor(BatchSpanProcessor(OTLPSpanExporter(endpoint=url, timeout=_EXPORT_TIMEOUT_SECONDS)))
     return Tracing(provider)
 
 
@@ -75,12 +75,12 @@ class Tracing:
 class RequestSpan:
     """The span of one request. Its methods are called at the end of each step."""
 
-    __slots__ = ("_span", "_stepped", "_tracer")
+    __slots__ = ("_last_step_at", "_span", "_tracer")
 
     def __init__(self, tracer: Any, span: Span) -> None:
         self._tracer = tracer
         self._span = span
-        self._stepped = perf_counter()
+        self._last_step_at = perf_counter()
 
     def handled(self, mount: Mount, route: Route, started_at: float) -> None:
         """Record that the engine has handled the request, starting at the ``perf_counter`` value ``started_at``."""
@@ -88,11 +88,11 @@ class RequestSpan:
         self._span.set_attribute("http.route", f"/v1/{mount.point}{route.template}")
         self._span.set_attribute("caveau.mount", mount.point)
         self._span.set_attribute("caveau.mount_type", mount.entry.type)
-        self._step(f"engine {mount.entry.type}", started_at)
+        self._add_child_span(f"engine {mount.entry.type}", started_at)
 
     def committed(self) -> None:
         """Add a child span for the commit, which began when the previous step ended."""
-        self._step("commit", self._stepped)
+        self._add_child_span("commit", self._last_step_at)
 
     def end(self, error: BaseException | None) -> None:
         """End the span. Only the type of ``error`` is recorded, because its message can contain secrets."""
@@ -104,10 +104,10 @@ class RequestSpan:
                 self._span.set_status(Status(StatusCode.ERROR))
         self._span.end()
 
-    def _step(self, name: str, started_at: float) -> None:
+    def _add_child_span(self, name: str, started_at: float) -> None:
         """Add a finished child span, from the ``perf_counter`` value ``started_at`` until now."""
         from opentelemetry.trace import set_span_in_context
 
-        now, self._stepped = time.time_ns(), perf_counter()
-        start = now - int((self._stepped - started_at) * 1e9)
+        now, self._last_step_at = time.time_ns(), perf_counter()
+        start = now - int((self._last_step_at - started_at) * 1e9)
         self._tracer.start_span(name, set_span_in_context(self._span), start_time=start).end(now)

@@ -18,7 +18,7 @@ _ACCESSOR = re.compile(r"[0-9a-f]{32}(\..*)?", re.ASCII | re.DOTALL)
 _RANDOM = re.compile(r"([0-9A-Za-z]{24}|[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12})(\..*)?", re.ASCII | re.DOTALL)
 
 
-def is_random(accessor: str) -> bool:
+def is_migrated_accessor(accessor: str) -> bool:
     """Return whether this is a Vault or OpenBao accessor, which must be looked up."""
     return _RANDOM.fullmatch(accessor) is not None
 
@@ -31,11 +31,11 @@ class Accessors:
         cipher = Cipher(algorithms.AES(key), modes.ECB())  # noqa: S305 (single blocks, none of them twice)
         self._encrypt, self._decrypt = cipher.encryptor().update, cipher.decryptor().update
 
-    def of(self, key: str) -> str:
+    def from_key(self, key: str) -> str:
         """Return the accessor for a token key: 32 hex digits, plus the key's namespace suffix (``.<id>``)."""
         return self._encrypt(bytes.fromhex(key[:_DIGITS])).hex() + key[_DIGITS:]
 
-    def key(self, accessor: str) -> str:
+    def to_key(self, accessor: str) -> str:
         """Return the token key for an accessor, even if no such token exists, or an empty string if it is malformed."""
         if not _ACCESSOR.fullmatch(accessor):
             return ""

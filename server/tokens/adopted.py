@@ -21,12 +21,12 @@ from .entry import TokenEntry
 
 BATCH_PREFIX = "b."
 """The prefix of OpenBao's batch tokens. Those of Vault have the same one as ours."""
-LONGEST_ID = 35
+MAX_TOKEN_ID_LENGTH = 35
 """Length of the longest id that a server chooses, with a namespace."""
 _NANOSECONDS = 1_000_000_000
 _OIDC = "oidc/provider/"
 """The path of access tokens of the OIDC provider begins with this. They only give access to userinfo."""
-_HEAD, _NONCE = 5, 12  # bytes: the key term and version; the nonce
+_HEADER_BYTES, _NONCE_BYTES = 5, 12  # bytes: the key term and version; the nonce
 
 
 class _SignedToken(Message):
@@ -57,7 +57,7 @@ class _BatchToken(Message):
     no_identity_policies: bool = field(21)
 
 
-def id_in(text: str) -> str:
+def extract_token_id(text: str) -> str:
     """Extract the token ID from a signed Vault token or a JWT wrapping token. Any other text is returned unchanged.
 
     Only call this for tokens longer than `MAX_TOKEN_ID_LENGTH`. Signatures are not verified: forging one gains nothing,
@@ -65,7 +65,7 @@ def id_in(text: str) -> str:
     """
     try:
         if text.startswith("hvs."):
-            return _Token.decode(_SignedToken.decode(decoded(text[4:])).token).random or text
+            return _Token.decode(_SignedToken.decode(decode_base64url(text[4:])).token).random or text
         if text.startswith("eyJ") and text.count(".") == 2:
             return str(WebToken.parse(text).claims.get("jti") or text)
     except (ValueError, AttributeError):
@@ -73,7 +73,7 @@ def id_in(text: str) -> str:
     return text
 
 
-def decoded(text: str) -> bytes:
+def decode_base64url(text: str) -> bytes:
     """Decode base64url without padding. Raises ValueError."""
     return base64.b64decode(text + "=" * (-len(text) % 4), altchars=b"-_", validate=True)
 
@@ -88,7 +88,7 @@ def dump_keys(keys: Mapping[int, bytes]) -> bytes:
     return orjson.dumps({str(term): base64.b64encode(key).decode() for term, key in keys.items()})
 
 
-async def open_batch(
+async def decrypt_batch_token(
     view: ReadView, prefix: str, namespace: str, sealed: bytes, hash_: Callable[[str], str]
 ) -> TokenEntry | None:
     """Decrypt a batch token that the old server issued, or return None if it is not valid for this namespace.
@@ -101,13 +101,15 @@ async def open_batch(
     if key is None:
         return None
     try:
-        plain = AESGCM(base64.b64decode(key)).decrypt(sealed[_HEAD : _HEAD + _NONCE], sealed[_HEAD + _NONCE :], None)
+        plain = AESGCM(base64.b64decode(key)).decrypt(
+            sealed[_HEADER_BYTES : _HEADER_BYTES + _NONCE_BYTES], sealed[_HEADER_BYTES + _NONCE_BYTES :], None
+        )
     except (InvalidTag, ValueError):
         return None
-    return _entry(plain, namespace, hash_)
+    return _to_entry(plain, namespace, hash_)
 
 
-def _entry(plain: bytes, namespace: str, hash_: Callable[[str], str]) -> TokenEntry | None:
+def _to_entry(plain: bytes, namespace: str, hash_: Callable[[str], str]) -> TokenEntry | None:
     """Convert the plaintext of a Vault batch token to an entry. Return None for another namespace or an unsupported
     kind.
     """

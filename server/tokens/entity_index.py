@@ -10,9 +10,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable
 
-from ...framework.slices import Slices
+from ...framework.cooperative_yield import CooperativeYield
 from ...framework.storage import ReadView, View
-from ..mounts.layout import prefix_of
+from ..mounts.layout import token_namespace_prefix
 from .entry import TokenEntry
 
 _PAGE_SIZE = 500
@@ -51,14 +51,14 @@ class EntityIndex:
 async def _scan(store: ReadView, prefix: str) -> dict[str, list[str]]:
     """Return the keys of the tokens that are missing from the index, by entity id."""
     missing: dict[str, list[str]] = {}
-    folder, after, yielder = f"{prefix}sys/token/id/", "", Slices()
+    folder, after, yielder = f"{prefix}sys/token/id/", "", CooperativeYield()
     while keys := await store.list(folder, after, _PAGE_SIZE):
         for key in keys:
             if (raw := await store.get(folder + key)) is not None:
                 token = TokenEntry.load(key, raw)
                 if token.entity_id and await store.get(_index_key(token)) is None:
                     missing.setdefault(token.entity_id, []).append(key)
-            await yielder.next()
+            await yielder.maybe_yield()
         after = keys[-1]
     return missing
 
@@ -68,4 +68,4 @@ def _folder(prefix: str, entity_id: str) -> str:
 
 
 def _index_key(token: TokenEntry) -> str:
-    return _folder(prefix_of(token.key), token.entity_id) + token.key
+    return _folder(token_namespace_prefix(token.key), token.entity_id) + token.key

@@ -89,7 +89,7 @@ class TokenEntry(NamedTuple):
         return self.entity_id or _client_id(self.policies, self.namespace)
 
     @property
-    def granted(self) -> int:
+    def granted_ttl(self) -> int:
         """Lifetime in seconds that the token got at its creation or last renewal."""
         return round(self.expire_time - (self.last_renewal or self.creation_time)) if self.expire_time else 0
 
@@ -137,7 +137,7 @@ def lease_id(entry: TokenEntry) -> str:
     return entry.lease or f"{entry.path}/h{int(entry.creation_time * 1000):012x}{entry.key}"
 
 
-def key_of_lease(id_: str, record: bytes) -> str:
+def token_key_of_lease(id_: str, record: bytes) -> str:
     """Return the token key for a token's lease, given its ID and record, or an empty string for a secret's lease."""
     if record.startswith(b"{"):
         return ""

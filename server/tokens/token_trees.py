@@ -15,25 +15,26 @@ from dataclasses import field
 from time import perf_counter
 from typing import Protocol
 
+from ...framework.cooperative_yield import CooperativeYield
 from ...framework.errors import Sealed
 from ...framework.metrics import Timing
 from ...framework.records import dataclass
-from ...framework.slices import Slices
 from ...framework.storage import ReadView, View
-from ...storage.store import ATTEMPTS, Store, Transaction
+from ...storage.store import MAX_ATTEMPTS, Store, Transaction
 from ...storage.transaction import on_commit
 from ..expiry.lease_index import escape, unescape
 from ..mounts.layout import ROOT, Namespace
 from .entry import TokenEntry
 
 _log = logging.getLogger("caveau.server.token_trees")
-ENDING = f"{ROOT.prefix}sys/token/ending/"
-DISABLED = f"{ROOT.prefix}sys/token/disabled/"
+FRONTIER_PREFIX = f"{ROOT.prefix}sys/token/ending/"
+DISABLED_MOUNTS_PREFIX = f"{ROOT.prefix}sys/token/disabled/"
 """``<namespace id>.<mount point>`` here has the time until which the mount has issued tokens, in milliseconds since the
 epoch."""
-_MOST = 64  # maximum number of descendants that are deleted in one transaction
-_SPARE = b"spare"  # stored value for a frontier token whose children become orphans; otherwise the value is empty
-_AGAIN_SECONDS = 5.0
+_MAX_DESCENDANTS_PER_TXN = 64  # maximum number of descendants that are deleted in one transaction
+# stored value for a frontier token whose children become orphans; otherwise the value is empty
+_ORPHAN_MARKER = b"spare"
+_RETRY_SECONDS = 5.0
 
 
 @dataclass(slots=True, eq=False)
@@ -43,9 +44,9 @@ class _Tree:
     """
 
     root: str
-    spare: bool
-    left: set[str] = field(default_factory=set)
-    ended: asyncio.Event = field(default_factory=asyncio.Event)
+    orphan_children: bool
+    remaining: set[str] = field(default_factory=set)
+    done: asyncio.Event = field(default_factory=asyncio.Event)
 
 
 class StoredTokens(Protocol):
@@ -68,26 +69,28 @@ class TokenTrees:
         self._tokens = tokens
         self.frontier: dict[str, _Tree] = {}
         self._trees: dict[str, _Tree] = {}
-        self._more = asyncio.Event()
+        self._wakeup = asyncio.Event()
 
     async def open(self, store: Store) -> None:
         """Resume the revocations that were interrupted by a seal or a crash."""
-        for key in await store.list(ENDING):
-            self._moved(_Tree(key, await store.get(ENDING + key) == _SPARE), key, [key])
+        for key in await store.list(FRONTIER_PREFIX):
+            self._advance_frontier(_Tree(key, await store.get(FRONTIER_PREFIX + key) == _ORPHAN_MARKER), key, [key])
         await self._tokens.disabled.load(store)
 
-    async def follow(self, store: Store) -> None:
+    async def sync_from_store(self, store: Store) -> None:
         """Load the frontier that another node is working on."""
-        stored = [(key, await store.get(ENDING + key)) for key in await store.list(ENDING)]
-        self.frontier = {key: _Tree(key, raw == _SPARE) for key, raw in stored if raw is not None}
+        stored = [(key, await store.get(FRONTIER_PREFIX + key)) for key in await store.list(FRONTIER_PREFIX)]
+        self.frontier = {key: _Tree(key, raw == _ORPHAN_MARKER) for key, raw in stored if raw is not None}
         await self._tokens.disabled.load(store)
 
     def close(self) -> None:
         """Wake up all callers of ``wait_until_revoked``, because no more work will be done."""
         for tree in self._trees.values():
-            tree.ended.set()
+            tree.done.set()
 
-    async def revoke(self, view: View, key: str, *, spare_children: bool = False, most: int = _MOST) -> bool:
+    async def revoke(
+        self, view: View, key: str, *, orphan_children: bool = False, limit: int = _MAX_DESCENDANTS_PER_TXN
+    ) -> bool:
         """Delete a token and everything that depends on it. Return False if it does not exist.
 
         Its descendants are revoked too, unless ``orphan_children`` is set. Up to ``limit`` of them are processed in
@@ -97,57 +100,57 @@ class TokenTrees:
         first = await self._tokens.by_key(view, key)
         if first is None:
             return False
-        await self._end(view, _Tree(key, spare_children), key, first, most)
+        await self._revoke_batch(view, _Tree(key, orphan_children), key, first, limit)
         self._tokens.revocations.observe(perf_counter() - began)
         return True
 
-    async def ended(self, key: str) -> None:
+    async def wait_until_revoked(self, key: str) -> None:
         """Wait until all descendants of a revoked token are processed. Raises Sealed if the server is sealed before."""
         tree = self._trees.get(key)
         if tree is not None:
-            await tree.ended.wait()
-            if tree.left:
+            await tree.done.wait()
+            if tree.remaining:
                 raise Sealed
 
-    async def outside(self, view: ReadView, entry: TokenEntry | None) -> TokenEntry | None:
+    async def unless_revoked(self, view: ReadView, entry: TokenEntry | None) -> TokenEntry | None:
         """Return ``entry``, or None if it or an ancestor is being revoked, including through a disabled mount.
 
         This check is only needed while ``TokenStore.is_revoking``.
         """
-        yielder, current = Slices(), entry
+        yielder, current = CooperativeYield(), entry
         while current is not None:
             if self._tokens.disabled.covers(current):
                 return None
             if not current.parent:
                 break
             tree = self.frontier.get(current.parent)
-            if tree is not None and not tree.spare:
+            if tree is not None and not tree.orphan_children:
                 return None
             current = await self._tokens.by_key(view, current.parent)
-            await yielder.next()
+            await yielder.maybe_yield()
         return entry
 
     async def work(self, store: Store) -> None:
         """Process the frontier in the background, newest token first, so that its size is bounded by the tree depth."""
         while True:
             if not self.frontier:
-                self._more.clear()
-                await self._more.wait()
+                self._wakeup.clear()
+                await self._wakeup.wait()
             key, tree = next(reversed(self.frontier.items()))
             try:
-                await store.run(self._end, ATTEMPTS, tree, key)
+                await store.run(self._revoke_batch, MAX_ATTEMPTS, tree, key)
             except Sealed:
                 return
             except Exception:
                 _log.exception("revoking the descendants of a token failed; trying again")
                 self.frontier = {key: self.frontier.pop(key), **self.frontier}
-                await asyncio.sleep(_AGAIN_SECONDS)
+                await asyncio.sleep(_RETRY_SECONDS)
 
-    async def _end(
-        self, view: View, tree: _Tree, key: str, first: TokenEntry | None = None, limit: int = _MOST
+    async def _revoke_batch(
+        self, view: View, tree: _Tree, key: str, first: TokenEntry | None = None, limit: int = _MAX_DESCENDANTS_PER_TXN
     ) -> None:
         """Delete the ``first`` token, process up to ``limit`` descendants of ``key``, and update the frontier."""
-        tokens, yielder, to_delete = self._tokens, Slices(), [] if first is None else [first]
+        tokens, yielder, to_delete = self._tokens, CooperativeYield(), [] if first is None else [first]
         to_orphan: list[TokenEntry] = []
         pointers, remaining, parents = list[str](), list[str](), [key]
         # Read everything before writing, since listing in a transaction takes longer the more it has written.
@@ -161,13 +164,13 @@ class TokenTrees:
             for name in names[:capacity]:
                 pointers.append(folder + name)
                 child = await tokens.by_key(view, name)
-                if child is not None and tree.spare:
+                if child is not None and tree.orphan_children:
                     to_orphan.append(child)
                 elif child is not None:
                     to_delete.append(child)
                     parents.append(name)
-                await yielder.next()
-            await yielder.next()
+                await yielder.maybe_yield()
+            await yielder.maybe_yield()
         for cleanup in tokens.on_revoke:
             await cleanup(view, to_delete)
         for pointer in pointers:
@@ -177,25 +180,25 @@ class TokenTrees:
         for entry in to_delete:
             tokens.remove(view, entry)
         if key in self.frontier and key not in remaining:
-            view.delete(ENDING + key)
+            view.delete(FRONTIER_PREFIX + key)
         for pending_key in remaining:
             if pending_key not in self.frontier:
-                view.put(ENDING + pending_key, _SPARE if tree.spare else b"")
-        if remaining or tree.left:
-            on_commit(view, lambda: self._moved(tree, key, remaining))
+                view.put(FRONTIER_PREFIX + pending_key, _ORPHAN_MARKER if tree.orphan_children else b"")
+        if remaining or tree.remaining:
+            on_commit(view, lambda: self._advance_frontier(tree, key, remaining))
 
-    def _moved(self, tree: _Tree, done: str, remaining: Sequence[str]) -> None:
+    def _advance_frontier(self, tree: _Tree, done: str, remaining: Sequence[str]) -> None:
         """Replace ``done`` with ``remaining`` in the frontier, and signal completion if the tree has no keys left."""
         self.frontier.pop(done, None)
-        tree.left.discard(done)
-        tree.left.update(remaining)
+        tree.remaining.discard(done)
+        tree.remaining.update(remaining)
         self.frontier.update((key, tree) for key in remaining)
-        if tree.left:
+        if tree.remaining:
             self._trees[tree.root] = tree
-            self._more.set()
+            self._wakeup.set()
         else:
             del self._trees[tree.root]
-            tree.ended.set()
+            tree.done.set()
 
 
 class DisabledMounts:
@@ -205,27 +208,27 @@ class DisabledMounts:
     """
 
     def __init__(self) -> None:
-        self._until: dict[str, dict[str, int]] = {}  # milliseconds, by id of the namespace and by mount point
+        self._cutoffs_ms: dict[str, dict[str, int]] = {}  # milliseconds, by id of the namespace and by mount point
 
     def __bool__(self) -> bool:
-        return bool(self._until)
+        return bool(self._cutoffs_ms)
 
     async def load(self, view: ReadView) -> None:
         cutoffs: dict[str, dict[str, int]] = {}
-        for name in await view.list(DISABLED):
-            if (raw := await view.get(DISABLED + name)) is not None:
+        for name in await view.list(DISABLED_MOUNTS_PREFIX):
+            if (raw := await view.get(DISABLED_MOUNTS_PREFIX + name)) is not None:
                 namespace, _, point = name.partition(".")
                 cutoffs.setdefault(namespace, {})[unescape(point)] = int(raw)
-        self._until = cutoffs
+        self._cutoffs_ms = cutoffs
 
     def add(self, view: View, namespace: Namespace, point: str, now: float) -> float:
         """Invalidate all tokens that the mount at ``point`` has issued, and return the cutoff time for ``remove``.
 
         A new mount at the same point can issue tokens immediately.
         """
-        until = max(int(now * 1000), self._until.get(namespace.id, {}).get(point, 0) + 1)
+        until = max(int(now * 1000), self._cutoffs_ms.get(namespace.id, {}).get(point, 0) + 1)
         view.put(self._key(namespace, point), b"%d" % until)
-        on_commit(view, lambda: self._until.setdefault(namespace.id, {}).update({point: until}))
+        on_commit(view, lambda: self._cutoffs_ms.setdefault(namespace.id, {}).update({point: until}))
         return (until + 0.5) / 1000
 
     async def remove(self, txn: Transaction, namespace: Namespace, point: str, until: float) -> None:
@@ -233,37 +236,37 @@ class DisabledMounts:
         key = self._key(namespace, point)
         if await txn.get(key) == b"%d" % int(until * 1000):  # otherwise another mount was disabled there
             txn.delete(key)
-            txn.on_commit(lambda: self._forget(namespace.id, point))
+            txn.on_commit(lambda: self._drop(namespace.id, point))
 
-    def forget(self, view: View, namespace: Namespace) -> None:
+    def drop_namespace(self, view: View, namespace: Namespace) -> None:
         """Drop the records of a namespace that is being deleted with all its tokens."""
-        for point in self._until.pop(namespace.id, {}):
+        for point in self._cutoffs_ms.pop(namespace.id, {}):
             view.delete(self._key(namespace, point))
 
     def covers(self, token: TokenEntry) -> bool:
         """Return whether a disabled mount issued the token. Always false for batch tokens, which cannot be revoked."""
-        return token.type != "batch" and int(token.creation_time * 1000) <= self._last(token)
+        return token.type != "batch" and int(token.creation_time * 1000) <= self._cutoff_ms(token)
 
-    def later(self, token: TokenEntry) -> TokenEntry:
+    def adjust_creation_time(self, token: TokenEntry) -> TokenEntry:
         """Move a new token's creation time past the cutoff of a former mount at its path, in case the clock was set
         back.
         """
-        last = self._last(token)
+        last = self._cutoff_ms(token)
         return token._replace(creation_time=(last + 1.5) / 1000) if int(token.creation_time * 1000) <= last else token
 
-    def _last(self, token: TokenEntry) -> int:
+    def _cutoff_ms(self, token: TokenEntry) -> int:
         """Return the latest cutoff in milliseconds of the disabled mounts for the token's path, or -1 if there is
         none.
         """
-        points = self._until.get(token.namespace or ROOT.id, {})
+        points = self._cutoffs_ms.get(token.namespace or ROOT.id, {})
         return max((until for point, until in points.items() if token.path.startswith(point)), default=-1)
 
     @staticmethod
     def _key(namespace: Namespace, point: str) -> str:
-        return f"{DISABLED}{namespace.id}.{escape(point)}"
+        return f"{DISABLED_MOUNTS_PREFIX}{namespace.id}.{escape(point)}"
 
-    def _forget(self, namespace: str, point: str) -> None:
-        points = self._until.get(namespace, {})
+    def _drop(self, namespace: str, point: str) -> None:
+        points = self._cutoffs_ms.get(namespace, {})
         points.pop(point, None)
         if not points:
-            self._until.pop(namespace, None)
+            self._cutoffs_ms.pop(namespace, None)

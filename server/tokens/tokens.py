@@ -21,7 +21,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import lru_cache
 from time import perf_counter
 
-from ...framework.base64text import for_url
+from ...framework.base64text import encode_urlsafe
 from ...framework.clock import Clock
 from ...framework.errors import CaveauError, InvalidRequest
 from ...framework.memo import Memo
@@ -30,19 +30,19 @@ from ...framework.metrics import Metrics
 from ...framework.storage import ReadView, View
 from ...framework.stored_record import check_known
 from ...storage.barrier import Barrier
-from ...storage.clearing import clear
+from ...storage.prefix_deletion import delete_prefix
 from ...storage.store import Store, Transaction
-from ..expiry.expiry_index import ExpiryIndex, is_over
+from ..expiry.expiry_index import ExpiryIndex, is_due
 from ..expiry.lease_index import LeaseIndexes
-from ..mounts.layout import Namespace, cubbyholes, prefix_of
+from ..mounts.layout import Namespace, cubbyholes_prefix, token_namespace_prefix
 from . import adopted
-from .accessors import KEY_SIZE, Accessors, is_random
-from .adopted import LONGEST_ID
+from .accessors import KEY_SIZE, Accessors, is_migrated_accessor
+from .adopted import MAX_TOKEN_ID_LENGTH
 from .entity_index import EntityIndex
-from .entry import ROOT_PATH, ROOT_POLICY, TokenEntry, key_of_lease, lease_id
+from .entry import ROOT_PATH, ROOT_POLICY, TokenEntry, lease_id, token_key_of_lease
 from .token_trees import DisabledMounts, TokenTrees
 
-__all__ = ["ROOT_PATH", "ROOT_POLICY", "TokenEntry", "key_of_lease"]  # others import them from here
+__all__ = ["ROOT_PATH", "ROOT_POLICY", "TokenEntry", "token_key_of_lease"]  # others import them from here
 
 SERVICE_PREFIX, BATCH_PREFIX = "hvs.", "hvb."
 EXPIRY_KIND = "token"
@@ -51,9 +51,9 @@ _BASE_62 = bytes(_LETTERS[byte % 62] for byte in range(256))
 _BIASED = bytes(range(248, 256))  # 256 values do not map evenly to 62 letters, so the last 8 are dropped
 _ID_LENGTH = 24
 # maximum number of descendants deleted with an expired token, since a transaction can contain several of these
-_FEW = 8
+_MAX_DESCENDANTS_ON_EXPIRY = 8
 _BATCH_KEY = "sys/token/batch"  # associated data for encrypting batch tokens
-_SHORTEST = len(SERVICE_PREFIX)  # minimum length of the text before the dot and the namespace's id
+_MIN_NAMESPACE_DOT_INDEX = len(SERVICE_PREFIX)  # minimum length of the text before the dot and the namespace's id
 
 
 def random_id(length: int = _ID_LENGTH) -> str:
@@ -105,8 +105,8 @@ class TokenStore:
 
     def hash(self, text: str) -> str:
         """Return a token's key: a 128-bit keyed BLAKE2b hash (RFC 7693) in hex, plus ``.<id>`` of its namespace."""
-        if len(text) > LONGEST_ID:
-            text = adopted.id_in(text)
+        if len(text) > MAX_TOKEN_ID_LENGTH:
+            text = adopted.extract_token_id(text)
         keyed = self._keyed.copy()
         keyed.update(text.encode("utf-8", "surrogatepass"))  # clients can send any text
         hashed = keyed.hexdigest()
@@ -115,11 +115,11 @@ class TokenStore:
     def namespace_of(self, text: str) -> str:
         """Return the namespace ID in a token's suffix, or ``""`` for the root namespace."""
         dot = text.rfind(".")
-        return text[dot + 1 :] if dot >= _SHORTEST and text[dot + 1 :] in self._namespaces else ""
+        return text[dot + 1 :] if dot >= _MIN_NAMESPACE_DOT_INDEX and text[dot + 1 :] in self._namespaces else ""
 
-    def record(self, key: str) -> str:
+    def storage_key(self, key: str) -> str:
         """Return the storage key of the token with this hash."""
-        return _at("id", key)
+        return _storage_key("id", key)
 
     async def lookup(self, view: ReadView, text: str) -> TokenEntry | None:
         """Look up a client token. Return None if it does not exist, or is expired, used up or being revoked.
@@ -127,19 +127,19 @@ class TokenStore:
         Raises StoredByNewer if it has a restriction that only later versions understand.
         """
         if text.startswith(BATCH_PREFIX):
-            return await self._open_batch(view, text)
+            return await self._lookup_batch(view, text)
         key = self.hash(text)
-        raw = await view.get(_at("id", key))
+        raw = await view.get(_storage_key("id", key))
         if raw is None:
-            return await self._open_batch(view, text) if text.startswith(adopted.BATCH_PREFIX) else None
-        entry = self._live(self._decoded(key, raw))
+            return await self._lookup_batch(view, text) if text.startswith(adopted.BATCH_PREFIX) else None
+        entry = self._if_valid(self._decoded(key, raw))
         if entry is not None and entry.later:
             check_known(entry.later)
-        return await self.trees.outside(view, entry) if self.is_revoking else entry
+        return await self.trees.unless_revoked(view, entry) if self.is_revoking else entry
 
     async def by_key(self, view: ReadView, key: str) -> TokenEntry | None:
         """Return the token with this hash, even if it has expired, or None."""
-        raw = await view.get(_at("id", key))
+        raw = await view.get(_storage_key("id", key))
         return None if raw is None else self._decoded(key, raw)
 
     async def by_accessor(self, view: ReadView, accessor: str) -> TokenEntry | None:
@@ -147,16 +147,16 @@ class TokenStore:
         _, dot, namespace = accessor.partition(".")
         if dot and namespace not in self._namespaces:
             return None
-        if is_random(accessor):
-            key = (await view.get(_at("accessor", accessor)) or b"").decode()
+        if is_migrated_accessor(accessor):
+            key = (await view.get(_storage_key("accessor", accessor)) or b"").decode()
         else:
-            key = self._accessors.key(accessor)
+            key = self._accessors.to_key(accessor)
         if not key:
             return None
-        entry = self._live(await self.by_key(view, key))
-        return await self.trees.outside(view, entry) if self.is_revoking else entry
+        entry = self._if_valid(await self.by_key(view, key))
+        return await self.trees.unless_revoked(view, entry) if self.is_revoking else entry
 
-    def _live(self, entry: TokenEntry | None) -> TokenEntry | None:
+    def _if_valid(self, entry: TokenEntry | None) -> TokenEntry | None:
         """Return ``entry``, or None if it is expired or used up."""
         if entry is None or entry.num_uses < 0 or (entry.expire_time and entry.expire_time <= self._clock.time()):
             return None
@@ -164,10 +164,13 @@ class TokenStore:
 
     async def accessors(self, view: ReadView, namespace: Namespace) -> list[str]:
         """List the accessors of all stored tokens in a namespace."""
-        folder, migrated = _place(namespace.prefix, "accessor"), dict[str, str]()
+        folder, migrated = _storage_prefix(namespace.prefix, "accessor"), dict[str, str]()
         for accessor in await view.list(folder):
             migrated[(await view.get(folder + accessor) or b"").decode()] = accessor
-        return [migrated.get(key) or self._accessors.of(key) for key in await view.list(_place(namespace.prefix, "id"))]
+        return [
+            migrated.get(key) or self._accessors.from_key(key)
+            for key in await view.list(_storage_prefix(namespace.prefix, "id"))
+        ]
 
     async def create(self, view: View, entry: TokenEntry, text: str = "") -> tuple[TokenEntry, str]:
         """Store and index a new token, and return its entry and value: ``text``, or a random one if that is empty.
@@ -180,18 +183,18 @@ class TokenStore:
             entry = entry._replace(expire_time=entry.creation_time + entry.creation_ttl)
         if entry.type == "batch":
             entry = entry._replace(explicit_max_ttl=0, period=0, renewable=False, internal=NOTHING)
-            return entry, BATCH_PREFIX + for_url(self._barrier.encrypt(_BATCH_KEY, entry.dump())) + suffix
+            return entry, BATCH_PREFIX + encode_urlsafe(self._barrier.encrypt(_BATCH_KEY, entry.dump())) + suffix
         began = perf_counter()
         random = not text
         text = text or SERVICE_PREFIX + random_id() + suffix
         key = self.hash(text)
-        prefix = prefix_of(key)
-        storage_key = _place(prefix, "id") + key
+        prefix = token_namespace_prefix(key)
+        storage_key = _storage_prefix(prefix, "id") + key
         if not random and await view.get(storage_key) is not None:
             raise InvalidRequest("cannot create a token with a duplicate ID")
-        entry = TokenEntry(self._accessors.of(key), *entry[1:-1], key)
+        entry = TokenEntry(self._accessors.from_key(key), *entry[1:-1], key)
         if self.disabled:
-            entry = self.disabled.later(entry)
+            entry = self.disabled.adjust_creation_time(entry)
         self._add(view, entry, prefix)
         self._creations.observe(perf_counter() - began)
         if "root" in entry.policies:
@@ -200,15 +203,15 @@ class TokenStore:
 
     def adopt(self, view: View, entry: TokenEntry) -> None:
         """Store a migrated token under its ``key``, keeping its accessor and lease ID."""
-        if is_random(entry.accessor):
-            view.put(_at("accessor", entry.accessor), entry.key.encode(), new=True)
+        if is_migrated_accessor(entry.accessor):
+            view.put(_storage_key("accessor", entry.accessor), entry.key.encode(), new=True)
         else:
-            entry = entry._replace(accessor=self._accessors.of(entry.key))
-        self._add(view, entry, prefix_of(entry.key), entry.key.encode() if entry.lease else b"")
+            entry = entry._replace(accessor=self._accessors.from_key(entry.key))
+        self._add(view, entry, token_namespace_prefix(entry.key), entry.key.encode() if entry.lease else b"")
 
     def _add(self, view: View, entry: TokenEntry, prefix: str, lease: bytes = b"") -> None:
         """Store a new token. ``lease`` is the record of its lease."""
-        view.put(_place(prefix, "id") + entry.key, entry.dump(), new=True)
+        view.put(_storage_prefix(prefix, "id") + entry.key, entry.dump(), new=True)
         self.by_entity.add(view, entry)
         if entry.parent:
             view.put(self.children(entry.parent) + entry.key, b"", new=True)
@@ -218,11 +221,11 @@ class TokenStore:
             self._leases[prefix].add(view, id_, lease, entry.login_role)
 
     def put(self, view: View, entry: TokenEntry) -> None:
-        view.put(_at("id", entry.key), entry.dump())
+        view.put(_storage_key("id", entry.key), entry.dump())
 
     def extend(self, view: View, entry: TokenEntry, ttl: int, now: float) -> TokenEntry:
         """Set a new expiration time, ``ttl`` seconds from ``now``."""
-        prefix = prefix_of(entry.key)
+        prefix = token_namespace_prefix(entry.key)
         self._expiry_index.remove(view, prefix, entry.expire_time, EXPIRY_KIND, entry.key)
         renewed = entry._replace(expire_time=now + ttl, last_renewal=now)
         self._expiry_index.add(view, prefix, renewed.expire_time, EXPIRY_KIND, entry.key)
@@ -231,7 +234,7 @@ class TokenStore:
 
     async def use(self, view: View, key: str) -> TokenEntry | None:
         """Count one use of a token with limited uses. Returns None if none is left."""
-        entry = self._live(await self.by_key(view, key))
+        entry = self._if_valid(await self.by_key(view, key))
         if entry is None:
             return None
         if entry.num_uses > 0:
@@ -240,7 +243,7 @@ class TokenStore:
             self.put(view, entry)
         return entry
 
-    async def end_spent(self, view: View, key: str) -> None:
+    async def revoke_if_used_up(self, view: View, key: str) -> None:
         """Revoke a token if it has no uses left."""
         entry = await self.by_key(view, key)
         if entry is not None and entry.num_uses < 0:
@@ -248,26 +251,28 @@ class TokenStore:
 
     def children(self, key: str) -> str:
         """Return the storage prefix under which the children of a token are recorded."""
-        return f"{_at('parent', key)}/"
+        return f"{_storage_key('parent', key)}/"
 
     def remove(self, view: View, entry: TokenEntry) -> None:
         """Delete one token's entry and index entries, but not its children, cubbyhole or leases."""
-        view.delete(_at("id", entry.key))
+        view.delete(_storage_key("id", entry.key))
         self.by_entity.remove(view, entry)
-        if is_random(entry.accessor):
-            view.delete(_at("accessor", entry.accessor))
+        if is_migrated_accessor(entry.accessor):
+            view.delete(_storage_key("accessor", entry.accessor))
         if entry.parent:
             view.delete(self.children(entry.parent) + entry.key)
         if entry.expire_time:
-            self._expiry_index.remove(view, prefix_of(entry.key), entry.expire_time, EXPIRY_KIND, entry.key)
+            self._expiry_index.remove(
+                view, token_namespace_prefix(entry.key), entry.expire_time, EXPIRY_KIND, entry.key
+            )
         if id_ := lease_id(entry):
-            self._leases[prefix_of(entry.key)].remove(view, id_, entry.login_role)
+            self._leases[token_namespace_prefix(entry.key)].remove(view, id_, entry.login_role)
 
     async def expire(self, view: View, key: str) -> None:
         """Revoke an expired token. Does nothing if it was renewed in the meantime."""
         entry = await self.by_key(view, key)
-        if entry is not None and entry.expire_time and is_over(entry.expire_time, self._clock.time()):
-            await self.trees.revoke(view, key, most=_FEW)
+        if entry is not None and entry.expire_time and is_due(entry.expire_time, self._clock.time()):
+            await self.trees.revoke(view, key, limit=_MAX_DESCENDANTS_ON_EXPIRY)
 
     async def tidy(self, store: Store, namespace: Namespace) -> tuple[int, int]:
         """Delete a namespace's child pointers and cubbyholes of deleted tokens, and return the number of each.
@@ -275,18 +280,18 @@ class TokenStore:
         Each pointer is deleted in its own transaction.
         """
         removed = cubbyhole_count = 0
-        parents = _place(namespace.prefix, "parent")
+        parents = _storage_prefix(namespace.prefix, "parent")
         for folder in await store.list(parents):
             for child in await store.list(parents + folder):
-                removed += await self._forget(store, parents + folder + child, child)
-        for name in await store.list(cubbyholes(namespace)):
+                removed += await self._delete_stale_pointer(store, parents + folder + child, child)
+        for name in await store.list(cubbyholes_prefix(namespace)):
             if await self.by_key(store, name.rstrip("/")) is None:
-                await clear(store, cubbyholes(namespace) + name)
+                await delete_prefix(store, cubbyholes_prefix(namespace) + name)
                 cubbyhole_count += 1
             await asyncio.sleep(0)
         return removed, cubbyhole_count
 
-    async def _forget(self, store: Store, pointer: str, key: str) -> bool:
+    async def _delete_stale_pointer(self, store: Store, pointer: str, key: str) -> bool:
         """Delete ``pointer`` unless its token exists."""
 
         async def delete_pointer(txn: Transaction) -> bool:
@@ -298,32 +303,34 @@ class TokenStore:
         await asyncio.sleep(0)  # give other requests a turn
         return await self.by_key(store, key) is None and await store.run(delete_pointer)
 
-    async def _open_batch(self, view: ReadView, text: str) -> TokenEntry | None:
+    async def _lookup_batch(self, view: ReadView, text: str) -> TokenEntry | None:
         """Decrypt a native or migrated batch token. Return None if it or its parent is not valid."""
         body, _, namespace = text.partition(".")[2].partition(".")
         if namespace and namespace not in self._namespaces:
             return None
         entry: TokenEntry | None
         try:
-            sealed = adopted.decoded(body)
+            sealed = adopted.decode_base64url(body)
             entry = TokenEntry.load("", self._barrier.decrypt(_BATCH_KEY, sealed))
         except ValueError:
             return None
         except CaveauError:
-            entry = await adopted.open_batch(view, prefix_of(text.partition(".")[2]), namespace, sealed, self.hash)
+            entry = await adopted.decrypt_batch_token(
+                view, token_namespace_prefix(text.partition(".")[2]), namespace, sealed, self.hash
+            )
         if entry is None or entry.namespace != namespace:
             return None
         check_known(entry.later)
-        if entry.parent and self._live(await self.by_key(view, entry.parent)) is None:
+        if entry.parent and self._if_valid(await self.by_key(view, entry.parent)) is None:
             return None
-        return self._live(await self.trees.outside(view, entry) if self.is_revoking else entry)
+        return self._if_valid(await self.trees.unless_revoked(view, entry) if self.is_revoking else entry)
 
 
 @lru_cache(256)
-def _at(kind: str, key: str) -> str:
+def _storage_key(kind: str, key: str) -> str:
     """Return the storage key of a token's entry of this kind."""
-    return _place(prefix_of(key), kind) + key
+    return _storage_prefix(token_namespace_prefix(key), kind) + key
 
 
-def _place(prefix: str, kind: str) -> str:
+def _storage_prefix(prefix: str, kind: str) -> str:
     return f"{prefix}sys/token/{kind}/"

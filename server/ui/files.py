@@ -9,7 +9,7 @@ from functools import cache
 from pathlib import Path
 from typing import Final, NamedTuple
 
-_FOLDER = Path(__file__).parent / "static"
+_STATIC_DIRECTORY = Path(__file__).parent / "static"
 _INDEX: Final = "index.html"
 _HEADERS: Final = {
     "Content-Security-Policy": "default-src 'none'; connect-src 'self'; img-src 'self'; script-src 'self'; "
@@ -28,13 +28,13 @@ class File(NamedTuple):
 
 
 @cache
-def _files() -> dict[str, tuple[File, File]]:
+def _load_files() -> dict[str, tuple[File, File]]:
     """Load all static files, by name, each uncompressed and gzipped.
 
     All names except ``index.html`` contain a content hash, so browsers can cache those files indefinitely.
     """
     files = {}
-    for path in _FOLDER.iterdir():
+    for path in _STATIC_DIRECTORY.iterdir():
         cache_control = "no-cache" if path.name == _INDEX else "public, max-age=31536000, immutable"
         type_ = mimetypes.guess_type(path.name)[0] or "application/octet-stream"
         if type_.startswith("text/"):
@@ -53,6 +53,6 @@ def find(path: str, encodings: str = "") -> File | None:
     event loop.
     """
     name = path.rpartition("/")[2]
-    variants = _files().get(name if "." in name and not path.startswith("/ui/vault/") else _INDEX)
+    variants = _load_files().get(name if "." in name and not path.startswith("/ui/vault/") else _INDEX)
     use_gzip = "gzip" in encodings and "gzip;q=0" not in encodings
     return variants and variants[use_gzip]

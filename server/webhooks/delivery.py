@@ -12,27 +12,27 @@ from secrets import randbelow
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-from ...framework.clock import moment
+from ...framework.clock import optional_rfc3339
 from ...framework.errors import CaveauError, NotActive, Sealed
 from ...framework.http_client import HttpClient, TransportError
 from ...framework.tasks import wait_at_most
 from ..events.events import Event
-from ..events.subscription import Selection, path_names
+from ..events.subscription import EventSelector, path_names
 from ..mounts.layout import ROOT, Namespace
 from ..namespaces.namespaces import Namespaces
-from .gate import Owner
+from .authorization import Owner
 from .webhook import Webhook
 
 _log = logging.getLogger(__name__)
 
-EVENTS: Final = "core/webhooks/events/"
+EVENTS_PREFIX: Final = "core/webhooks/events/"
 """The folder with the events to post: one folder for each webhook, named by its id."""
-MOST: Final = 10_000  # further events are dropped
-_PAUSES: Final = (5, 60, 300, 1800, 7200, 18_000, 28_800)  # delays between delivery attempts
-_DAY: Final = 86_400  # after this time, an undelivered event is dropped
-_ANSWER_SECONDS: Final = 20.0
-_LOOK_SECONDS: Final = 60.0  # the wall clock may be changed, so it is checked regularly
-_TOKEN_SECONDS: Final = 60
+MAX_PENDING_EVENTS: Final = 10_000  # further events are dropped
+_RETRY_DELAYS_SECONDS: Final = (5, 60, 300, 1800, 7200, 18_000, 28_800)  # delays between delivery attempts
+_MAX_EVENT_AGE_SECONDS: Final = 86_400  # after this time, an undelivered event is dropped
+_RESPONSE_TIMEOUT_SECONDS: Final = 20.0
+_POLL_INTERVAL_SECONDS: Final = 60.0  # the wall clock may be changed, so it is checked regularly
+_TOKEN_TTL_SECONDS: Final = 60
 _GONE: Final = 410
 
 
@@ -49,39 +49,39 @@ class Delivery:
         disable: Callable[[], Awaitable[None]],
     ) -> None:
         self.name = name
-        self.coming = 0  # events that are queued but not stored yet
+        self.unstored = 0  # events that are queued but not stored yet
         self.lost = 0
-        self.ended = False  # whether the webhook has been deleted or its URL has changed
+        self.removed = False  # whether the webhook has been deleted or its URL has changed
         self.task: asyncio.Task[None] | None = None
         self._namespaces, self._namespace, self._disable = namespaces, namespace, disable
         self._store, self._clock, self._http = namespaces.store, namespaces.clock, http
-        self._folder = f"{EVENTS}{webhook.id}/"
-        self._waiting: list[tuple[float, int, str]] = []  # a heap of (due time, previous attempts, key)
+        self._folder = f"{EVENTS_PREFIX}{webhook.id}/"
+        self._queue: list[tuple[float, int, str]] = []  # a heap of (due time, previous attempts, key)
         self._posting = False
-        self._number = 0
-        self._news = asyncio.Event()
-        self._good = self._bad = 0.0  # times of the last success and the last failure
+        self._sequence = 0
+        self._wakeup = asyncio.Event()
+        self._last_success = self._last_failure = 0.0  # times of the last success and the last failure
         self._error = ""  # of the last attempt
-        self.use(webhook)
+        self.configure(webhook)
 
-    def key(self, id_: str) -> str:
+    def new_event_key(self, id_: str) -> str:
         """Return the storage key for a new event, made of the current time, a sequence number and its ID."""
-        self._number = (self._number + 1) % 1_000_000
-        return f"{self._folder}{int(self._clock.time() * 1000):013d}.{self._number:06d}.{id_}"
+        self._sequence = (self._sequence + 1) % 1_000_000
+        return f"{self._folder}{int(self._clock.time() * 1000):013d}.{self._sequence:06d}.{id_}"
 
-    def use(self, webhook: Webhook) -> None:
+    def configure(self, webhook: Webhook) -> None:
         """Apply new webhook settings. All pending events become due, since the change may have fixed their failure."""
         self.webhook = webhook
-        self.selection = Selection(self._namespace.path, webhook.event_types, webhook.namespaces, webhook.filter)
-        self._recorded: dict[str, str] = {}  # by audited subscription type: the last error at that time
-        self._waiting = [(0.0, 0, key) for _, _, key in self._waiting]
-        heapify(self._waiting)
-        self._news.set()
+        self.selector = EventSelector(self._namespace.path, webhook.event_types, webhook.namespaces, webhook.filter)
+        self._audited: dict[str, str] = {}  # by audited subscription type: the last error at that time
+        self._queue = [(0.0, 0, key) for _, _, key in self._queue]
+        heapify(self._queue)
+        self._wakeup.set()
 
     def add(self, key: str) -> None:
         """Queue a stored event for delivery."""
-        heappush(self._waiting, (0.0, 0, key))
-        self._news.set()
+        heappush(self._queue, (0.0, 0, key))
+        self._wakeup.set()
 
     def overflow(self) -> None:
         """Count an event that is dropped because too many are pending."""
@@ -92,44 +92,44 @@ class Delivery:
     @property
     def pending(self) -> int:
         """The number of stored events."""
-        return len(self._waiting) + self._posting
+        return len(self._queue) + self._posting
 
     def describe(self) -> dict[str, Any]:
         """Return the delivery status for the API."""
-        due = self._waiting[0][0] if self._waiting and self.webhook.enabled else 0.0
+        due = self._queue[0][0] if self._queue and self.webhook.enabled else 0.0
         return {
             "pending": self.pending,
             "lost": self.lost,
-            "last_success": moment(self._good),
-            "last_failure": moment(self._bad),
+            "last_success": optional_rfc3339(self._last_success),
+            "last_failure": optional_rfc3339(self._last_failure),
             "last_error": self._error,
-            "next_attempt": moment(due),
+            "next_attempt": optional_rfc3339(due),
         }
 
     async def run(self) -> None:
         """Post events until this is cancelled."""
         while True:
-            self._news.clear()
-            pause = _LOOK_SECONDS
-            while self.webhook.enabled and self._waiting:
-                wait = self._waiting[0][0] - self._clock.time()
+            self._wakeup.clear()
+            pause = _POLL_INTERVAL_SECONDS
+            while self.webhook.enabled and self._queue:
+                wait = self._queue[0][0] - self._clock.time()
                 if wait > 0:
                     pause = min(pause, wait)
                     break
                 self._posting = True
                 try:
-                    await self._post(*heappop(self._waiting)[1:])
+                    await self._deliver(*heappop(self._queue)[1:])
                 finally:
                     self._posting = False
-            await wait_at_most(pause, self._news)
+            await wait_at_most(pause, self._wakeup)
 
-    async def _post(self, attempts: int, key: str) -> None:
+    async def _deliver(self, attempts: int, key: str) -> None:
         """Try to deliver one event. Delete it on success, and otherwise schedule a retry or drop it after a day."""
         now, webhook = self._clock.time(), self.webhook
         accepted, _, id_ = key.removeprefix(self._folder).split(".")
-        deadline = int(accepted) / 1000 + _DAY
+        deadline = int(accepted) / 1000 + _MAX_EVENT_AGE_SECONDS
         try:
-            error = await self._ask(id_, key) if now < deadline else "this has failed for a day"
+            error = await self._send(id_, key) if now < deadline else "this has failed for a day"
             if not error:
                 await self._store.remove(key)
         except (Sealed, NotActive):  # the event stays stored for the next active server
@@ -141,26 +141,27 @@ class Delivery:
         if not error:
             if self._error:
                 _log.info("the webhook %s works again", self.name)
-            self._good, self._error = now, ""
+            self._last_success, self._error = now, ""
         elif now < deadline:
             if not self._error and self.webhook.enabled:
                 _log.warning("the webhook %s has failed; its events will be posted again: %s", self.name, error)
-            self._bad, self._error = now, error
-            pause = _PAUSES[min(attempts, len(_PAUSES) - 1)] * (1 + randbelow(100) / 1000)  # with jitter
+            self._last_failure, self._error = now, error
+            # with jitter
+            pause = _RETRY_DELAYS_SECONDS[min(attempts, len(_RETRY_DELAYS_SECONDS) - 1)] * (1 + randbelow(100) / 1000)
             due = min(now + pause, deadline) if self.webhook is webhook else 0.0
-            heappush(self._waiting, (due, attempts + 1, key))
+            heappush(self._queue, (due, attempts + 1, key))
         else:
             self.lost += 1
             _log.error("the webhook %s has lost an event: %s", self.name, error)
             with suppress(CaveauError):
                 await self._store.remove(key)
 
-    async def _ask(self, id_: str, key: str) -> str | None:
+    async def _send(self, id_: str, key: str) -> str | None:
         """Post an event. Return the error message, an empty string on success, or None if it is no longer to be
         sent.
         """
         body = await self._store.get(key)
-        if body is None or not await self._admits(Event.load(body)):
+        if body is None or not await self._is_authorized(Event.load(body)):
             return None
         webhook = self.webhook  # no ``await`` between this last read of the settings and the request
         if not webhook.enabled:
@@ -168,7 +169,7 @@ class Delivery:
         headers = webhook.headers(id_, int(self._clock.time()), body)
         try:
             response = await self._http.request(
-                "POST", webhook.url, headers=headers, body=body, timeout=_ANSWER_SECONDS
+                "POST", webhook.url, headers=headers, body=body, timeout=_RESPONSE_TIMEOUT_SECONDS
             )
         except TransportError as error:
             return f"no answer: {error}"
@@ -185,12 +186,12 @@ class Delivery:
         """
         while self._namespace is ROOT or self._namespace.id in self._namespaces.live:
             webhook = self.webhook
-            owner = await Owner.of(await self._namespaces.tenant(self._namespace), webhook)
+            owner = await Owner.load(await self._namespaces.tenant(self._namespace), webhook)
             if webhook is self.webhook:  # otherwise it was changed in the meantime
                 return owner
         return None
 
-    async def _admits(self, event: Event) -> bool:
+    async def _is_authorized(self, event: Event) -> bool:
         """Return whether the webhook may receive an event now.
 
         Before the first event, and after each change of the last error, the server makes a subscription request as the
@@ -199,10 +200,10 @@ class Delivery:
         names = await path_names(self._namespaces.root, event)
         while True:
             owner = await self.owner()
-            type_ = owner.type_for(event, names) if owner is not None and self.selection.fits(event) else ""
-            if not type_ or self._recorded.get(type_) == self._error:
+            type_ = owner.matching_type(event, names) if owner is not None and self.selector.matches(event) else ""
+            if not type_ or self._audited.get(type_) == self._error:
                 return bool(type_)
-            recorded = self._recorded
+            recorded = self._audited
             await self._subscribe(type_)
             recorded[type_] = self._error
 
@@ -213,8 +214,8 @@ class Delivery:
         receiver = f"{url.scheme}://{url.netloc.rpartition('@')[2]}"  # the part that contains no secrets
         metadata = {"webhook": self.name, "receiver": receiver} | ({"failure": self._error} if self._error else {})
         token = webhook.owner()._replace(
-            type="batch", display_name="webhook", meta=metadata, creation_time=now, expire_time=now + _TOKEN_SECONDS
+            type="batch", display_name="webhook", meta=metadata, creation_time=now, expire_time=now + _TOKEN_TTL_SECONDS
         )
-        text = await root.text_of(token)
+        text = await root.encode_batch_token(token)
         request = replace(webhook.subscription(type_), token=text, namespace=self._namespace.path)
         await self._namespaces.hooks.handle(request)

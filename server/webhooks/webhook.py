@@ -18,13 +18,13 @@ from ...framework.settings import Settings
 from ...framework.stored_config import check_url
 from ...framework.stored_record import later_field
 from ...framework.wire import LINE
-from ..events.subscription import Selection
-from ..requests.request import Incoming, new_request_id
+from ..events.subscription import EventSelector
+from ..requests.request import LogicalRequest, new_request_id
 from ..tokens.entry import CREATOR, TokenEntry
 
 _PREFIX: Final = "whsec_"
-_SHORTEST, _LONGEST, _NEW = 24, 64, 32  # bytes of a secret
-_MOST_TYPES = 100
+_MIN_SECRET_BYTES, _MAX_SECRET_BYTES, _NEW_SECRET_BYTES = 24, 64, 32  # bytes of a secret
+_MAX_EVENT_TYPES = 100
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,22 +64,22 @@ class Webhook(Settings):
         check_url("url", self.url)
         if "@" in urlsplit(self.url).netloc:
             raise InvalidRequest("url must not contain a user name or password: check the signature instead")
-        if not 1 <= len(self.event_types) <= _MOST_TYPES:
-            raise InvalidRequest(f"event_types must have 1 to {_MOST_TYPES} patterns, such as kv-v2/*")
-        Selection("", self.event_types, self.namespaces, self.filter)
+        if not 1 <= len(self.event_types) <= _MAX_EVENT_TYPES:
+            raise InvalidRequest(f"event_types must have 1 to {_MAX_EVENT_TYPES} patterns, such as kv-v2/*")
+        EventSelector("", self.event_types, self.namespaces, self.filter)
         if self.secret:
             self._key()
 
     def _key(self) -> bytes:
         """Decode the signing key from ``secret``. Raises InvalidRequest if it is malformed."""
-        problem = f"secret must be {_PREFIX} and {_SHORTEST} to {_LONGEST} random bytes in base64"
+        problem = f"secret must be {_PREFIX} and {_MIN_SECRET_BYTES} to {_MAX_SECRET_BYTES} random bytes in base64"
         key = decode_unpadded(self.secret.removeprefix(_PREFIX).rstrip("="), problem)
-        if not _SHORTEST <= len(key) <= _LONGEST:
+        if not _MIN_SECRET_BYTES <= len(key) <= _MAX_SECRET_BYTES:
             raise InvalidRequest(problem)
         return key
 
     def with_new_secret(self) -> Self:
-        return replace(self, secret=_PREFIX + b64encode(token_bytes(_NEW)).decode())
+        return replace(self, secret=_PREFIX + b64encode(token_bytes(_NEW_SECRET_BYTES)).decode())
 
     def owner(self) -> TokenEntry:
         """Build a token entry with the owner's permissions, since the owner's original token may have expired."""
@@ -91,14 +91,14 @@ class Webhook(Settings):
             later={CREATOR: self.creator} if self.creator else NOTHING,
         )
 
-    def subscription(self, type_: str) -> Incoming:
+    def subscription(self, type_: str) -> LogicalRequest:
         """Build the request for a live subscription to events of this type, without a token."""
         data: dict[str, Any] = {"json": "true"}
         if self.filter:
             data["filter"] = self.filter
         if self.namespaces:
             data["namespaces"] = list(self.namespaces)
-        return Incoming(new_request_id(), "read", f"sys/events/subscribe/{type_}", data=data)
+        return LogicalRequest(new_request_id(), "read", f"sys/events/subscribe/{type_}", data=data)
 
     def headers(self, id_: str, time: int, body: bytes) -> dict[str, str]:
         """Return the signed headers for a delivery at ``time`` (seconds since the epoch), per Standard Webhooks

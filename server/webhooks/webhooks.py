@@ -17,23 +17,23 @@ from ...framework import tasks
 from ...framework.errors import CaveauError, existing
 from ...framework.folder import Folder
 from ...framework.http_client import HttpClient
-from ...storage.clearing import clear
+from ...storage.prefix_deletion import delete_prefix
 from ...storage.store import Transaction
 from ..events.events import Event
 from ..events.subscription import path_names
 from ..mounts.layout import ROOT, Namespace
 from ..namespaces.namespaces import Namespaces
-from .delivery import EVENTS, MOST, Delivery
+from .delivery import EVENTS_PREFIX, MAX_PENDING_EVENTS, Delivery
 from .webhook import Webhook
 
-_CONFIGS: Final = "core/webhooks/config/"
-_AT_ONCE: Final = 500  # events that are stored in one transaction
-_LAST_SECONDS: Final = 5.0  # for storing the last events before the server is sealed
+_CONFIG_PREFIX: Final = "core/webhooks/config/"
+_BATCH_SIZE: Final = 500  # events that are stored in one transaction
+_FLUSH_TIMEOUT_SECONDS: Final = 5.0  # for storing the last events before the server is sealed
 
 
-def stored(namespace: Namespace) -> Folder[Webhook]:
+def stored_webhooks(namespace: Namespace) -> Folder[Webhook]:
     """Return the stored webhooks of a namespace. After committing a change, call ``activate`` or ``deactivate``."""
-    return Folder(f"{_CONFIGS}{namespace.id}/", Webhook)
+    return Folder(f"{_CONFIG_PREFIX}{namespace.id}/", Webhook)
 
 
 class Webhooks:
@@ -44,8 +44,8 @@ class Webhooks:
     def __init__(self, namespaces: Namespaces) -> None:
         self._namespaces, self._store = namespaces, namespaces.store
         self._deliveries: dict[tuple[str, str], Delivery] = {}  # by the id of the namespace and the name
-        self._new: deque[tuple[Delivery, Event]] = deque()  # not stored yet
-        self._accepting: asyncio.Task[None] | None = None
+        self._unstored: deque[tuple[Delivery, Event]] = deque()  # not stored yet
+        self._persist_task: asyncio.Task[None] | None = None
         self._started = asyncio.Event()
         self._tasks = tasks.Group()
         self._http = HttpClient()
@@ -54,20 +54,20 @@ class Webhooks:
     async def load(self) -> None:
         """Activate the stored webhooks and queue their pending events. Delete those of deleted namespaces."""
         store = self._store
-        for folder in await store.list(_CONFIGS):
+        for folder in await store.list(_CONFIG_PREFIX):
             namespace = ROOT if folder == f"{ROOT.id}/" else self._namespaces.live.get(folder[:-1])
             if namespace is None:
-                await clear(store, _CONFIGS + folder)
+                await delete_prefix(store, _CONFIG_PREFIX + folder)
                 continue
-            async for name, webhook in stored(namespace).items(store):
-                self.use(namespace, name, webhook)
+            async for name, webhook in stored_webhooks(namespace).items(store):
+                self.activate(namespace, name, webhook)
         ids = {delivery.webhook.id: delivery for delivery in self._deliveries.values()}
-        for folder in await store.list(EVENTS):
+        for folder in await store.list(EVENTS_PREFIX):
             if (delivery := ids.get(folder[:-1])) is None:
-                await clear(store, EVENTS + folder)
+                await delete_prefix(store, EVENTS_PREFIX + folder)
                 continue
-            for name in await store.list(EVENTS + folder):
-                delivery.add(EVENTS + folder + name)
+            for name in await store.list(EVENTS_PREFIX + folder):
+                delivery.add(EVENTS_PREFIX + folder + name)
 
     def start(self) -> None:
         """Start delivering events. The server must already be able to handle internal requests."""
@@ -75,51 +75,51 @@ class Webhooks:
 
     async def _close(self) -> None:
         """Stop, and store the last events."""
-        await self._namespaces.events.distributed()
+        await self._namespaces.events.wait_until_distributed()
         self._namespaces.events.subscriptions.discard(self)
-        await tasks.end(*self._tasks)
+        await tasks.cancel_and_wait(*self._tasks)
         with suppress(CaveauError, TimeoutError):  # another node may be active by now
-            async with asyncio.timeout(_LAST_SECONDS):
-                await self._accept()
+            async with asyncio.timeout(_FLUSH_TIMEOUT_SECONDS):
+                await self._persist_events()
         await self._http.close()
 
     # Settings
 
-    def use(self, namespace: Namespace, name: str, webhook: Webhook) -> None:
+    def activate(self, namespace: Namespace, name: str, webhook: Webhook) -> None:
         """Start or reconfigure delivery for a webhook. If its ID has changed, its pending events are discarded."""
         delivery = self._deliveries.get((namespace.id, name))
         if delivery is not None and delivery.webhook.id == webhook.id:
-            delivery.use(webhook)
+            delivery.configure(webhook)
         else:
-            self.forget(namespace, name)  # with the events for another URL
+            self.deactivate(namespace, name)  # with the events for another URL
             path = f"{namespace.path}sys/events/webhooks/{name}"
             disable = partial(self._disable, namespace, name, webhook.id)
             delivery = Delivery(self._namespaces, namespace, path, webhook, self._http, disable)
-            delivery.task = self._tasks.begin(self._work(delivery), path)
+            delivery.task = self._tasks.spawn(self._work(delivery), path)
             self._deliveries[namespace.id, name] = delivery
-        self._listen()
+        self._update_subscription()
 
     async def _work(self, delivery: Delivery) -> None:
         await self._started.wait()
-        await tasks.until_done(delivery.run, f"the webhook {delivery.name} has stopped", 60.0)
+        await tasks.retry_until_success(delivery.run, f"the webhook {delivery.name} has stopped", 60.0)
 
-    def forget(self, namespace: Namespace, name: str) -> None:
+    def deactivate(self, namespace: Namespace, name: str) -> None:
         """Stop delivery for a webhook, and delete its pending events in the background."""
         if (delivery := self._deliveries.pop((namespace.id, name), None)) is not None:
-            delivery.ended = True
-            self._listen()
-            self._tasks.begin(self._clear(delivery), f"delete events of webhook {name}")
+            delivery.removed = True
+            self._update_subscription()
+            self._tasks.spawn(self._clear(delivery), f"delete events of webhook {name}")
 
-    async def end_with(self, namespace: Namespace) -> None:
+    async def delete_for_namespace(self, namespace: Namespace) -> None:
         """Delete the webhooks of a namespace that is being deleted, after its last request."""
         for id_, name in list(self._deliveries):
             if id_ == namespace.id:
-                self.forget(namespace, name)
-        await clear(self._store, f"{_CONFIGS}{namespace.id}/")
+                self.deactivate(namespace, name)
+        await delete_prefix(self._store, f"{_CONFIG_PREFIX}{namespace.id}/")
 
     async def _clear(self, delivery: Delivery) -> None:
-        await tasks.end(delivery.task)
-        await clear(self._store, f"{EVENTS}{delivery.webhook.id}/")
+        await tasks.cancel_and_wait(delivery.task)
+        await delete_prefix(self._store, f"{EVENTS_PREFIX}{delivery.webhook.id}/")
 
     def delivery(self, namespace: Namespace, name: str) -> Delivery:
         """Return the delivery state of a webhook. Raises NotFound if it does not exist."""
@@ -139,15 +139,15 @@ class Webhooks:
         """Store a webhook as disabled, unless its ID has changed in the meantime."""
 
         async def disable(txn: Transaction) -> None:
-            webhooks = stored(namespace)
+            webhooks = stored_webhooks(namespace)
             if (webhook := await webhooks.get(txn, name)) is not None and webhook.id == id_:
                 disabled = replace(webhook, enabled=False)
                 webhooks.put(txn, name, disabled)
-                txn.on_commit(lambda: self.use(namespace, name, disabled))
+                txn.on_commit(lambda: self.activate(namespace, name, disabled))
 
         await self._store.run(disable)
 
-    def _listen(self) -> None:
+    def _update_subscription(self) -> None:
         """Subscribe to events only while a webhook is enabled, so that none are created needlessly."""
         subscriptions = self._namespaces.events.subscriptions
         if any(delivery.webhook.enabled for delivery in self._deliveries.values()):
@@ -160,38 +160,38 @@ class Webhooks:
     def offer(self, event: Event) -> None:
         """Queue a new event for each enabled webhook that selects it."""
         for delivery in self._deliveries.values():
-            if delivery.webhook.enabled and delivery.selection.fits(event):
-                if delivery.pending + delivery.coming >= MOST:
+            if delivery.webhook.enabled and delivery.selector.matches(event):
+                if delivery.pending + delivery.unstored >= MAX_PENDING_EVENTS:
                     delivery.overflow()
                 else:
-                    delivery.coming += 1
-                    self._new.append((delivery, event))
-        if self._new and (self._accepting is None or self._accepting.done()):
-            work = tasks.until_done(self._accept, "events for webhooks could not be stored", 1.0, 60.0)
-            self._accepting = self._tasks.begin(work, "store events for webhooks")
+                    delivery.unstored += 1
+                    self._unstored.append((delivery, event))
+        if self._unstored and (self._persist_task is None or self._persist_task.done()):
+            work = tasks.retry_until_success(self._persist_events, "events for webhooks could not be stored", 1.0, 60.0)
+            self._persist_task = self._tasks.spawn(work, "store events for webhooks")
 
-    def end(self) -> None:
+    def abort(self) -> None:
         """Count a lost event for each webhook, because the event queue overflowed or the server is being sealed."""
         for delivery in self._deliveries.values():
             delivery.lost += 1
 
-    async def _accept(self) -> None:
+    async def _persist_events(self) -> None:
         """Store the queued events that each webhook's owner may receive, and schedule their delivery."""
-        while self._new:
-            batch = list(islice(self._new, _AT_ONCE))
+        while self._unstored:
+            batch = list(islice(self._unstored, _BATCH_SIZE))
             names = {event.id: await path_names(self._namespaces.root, event) for _, event in batch}
             owners = {delivery: await delivery.owner() for delivery in dict.fromkeys(delivery for delivery, _ in batch)}
             accepted = [
-                (delivery, delivery.key(event.id), event.text.rstrip())
+                (delivery, delivery.new_event_key(event.id), event.text.rstrip())
                 for delivery, event in batch
-                if not delivery.ended
+                if not delivery.removed
                 and (owner := owners[delivery]) is not None
-                and owner.type_for(event, names[event.id])
+                and owner.matching_type(event, names[event.id])
             ]
             if accepted:
                 await self._store.change({key: text for _, key, text in accepted})
             for delivery, _ in batch:
-                self._new.popleft()
-                delivery.coming -= 1
+                self._unstored.popleft()
+                delivery.unstored -= 1
             for delivery, key, _ in accepted:
                 delivery.add(key)

@@ -13,56 +13,56 @@ from ...framework.errors import CaveauError, NeedsLeader, StoreError
 from ...framework.storage import Batch
 from ...storage.store import Store
 
-LONGEST_LINE: Final = 1 << 20
-_NOTHING, _FOUND, _FAILED = b"-", b"+", b"!"  # first byte of a response; a 4-byte length follows
+MAX_REQUEST_BYTES: Final = 1 << 20
+_NOT_FOUND, _FOUND, _FAILED = b"-", b"+", b"!"  # first byte of a response; a 4-byte length follows
 
 
-class Entries:
+class RemoteStorage:
     """A read-only ``Physical`` backend that sends its reads to the server process. Writes raise NeedsLeader."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader, self._writer = reader, writer
-        self._asked: deque[asyncio.Future[bytes | None]] = deque()
-        self._hearing = asyncio.create_task(self._hear(), name="entries")
+        self._pending: deque[asyncio.Future[bytes | None]] = deque()
+        self._reader_task = asyncio.create_task(self._read_responses(), name="entries")
 
     async def open(self) -> None: ...
 
     async def close(self) -> None:
-        self._hearing.cancel()
+        self._reader_task.cancel()
         self._writer.close()
 
     async def get(self, key: str) -> bytes | None:
-        return await self._ask("get", key)
+        return await self._request("get", key)
 
     async def list(self, prefix: str, after: str = "", limit: int = 0) -> list[str]:
-        names: list[str] = orjson.loads(await self._ask("list", prefix, after, limit) or b"[]")
+        names: list[str] = orjson.loads(await self._request("list", prefix, after, limit) or b"[]")
         return names
 
     def commit(self, batch: Batch) -> Awaitable[None]:
         raise NeedsLeader
 
-    async def current(self) -> bool:
+    async def is_current(self) -> bool:
         """Return whether the server has every write that any node of its cluster acknowledged before this call."""
-        return await self._ask("current") is not None
+        return await self._request("current") is not None
 
-    def _ask(self, *request: Any) -> Awaitable[bytes | None]:
+    def _request(self, *request: Any) -> Awaitable[bytes | None]:
         """Send a request to the server, and return a future for its response. Raises StoreError if it has
         disconnected.
         """
         future: asyncio.Future[bytes | None] = asyncio.get_running_loop().create_future()
-        if self._hearing.done():
+        if self._reader_task.done():
             raise StoreError("the server does not answer its worker")
-        self._asked.append(future)
+        self._pending.append(future)
         self._writer.write(orjson.dumps(request) + b"\n")
         return future
 
-    async def _hear(self) -> None:
+    async def _read_responses(self) -> None:
         """Match responses to pending requests in order. When the connection closes, fail those that remain."""
         try:
             while True:
                 header = await self._reader.readexactly(5)
                 payload = await self._reader.readexactly(int.from_bytes(header[1:], "big"))
-                future = self._asked.popleft()
+                future = self._pending.popleft()
                 if future.done():  # the caller was cancelled
                     continue
                 if header[:1] == _FAILED:
@@ -72,15 +72,15 @@ class Entries:
         except (EOFError, OSError):
             return
         except asyncio.CancelledError:  # this worker is exiting, and so are the callers
-            self._asked.clear()
+            self._pending.clear()
             raise
         finally:
-            for future in self._asked:
+            for future in self._pending:
                 if not future.done():
                     future.set_exception(StoreError("the server does not answer its worker"))
 
 
-async def answer(
+async def serve_storage_requests(
     reader: asyncio.StreamReader, writer: asyncio.StreamWriter, store: Store, current: Callable[[], Awaitable[bool]]
 ) -> None:
     """Serve one worker's storage requests from ``store`` until it disconnects. This runs in the server process."""
@@ -90,12 +90,12 @@ async def answer(
             payload: bytes | None
             try:
                 if operation == "get":
-                    payload = await store.stored(*arguments)
+                    payload = await store.get_encrypted(*arguments)
                 elif operation == "list":
                     payload = orjson.dumps(await store.list(*arguments))
                 else:
                     payload = b"" if await current() else None
-                kind = _NOTHING if payload is None else _FOUND
+                kind = _NOT_FOUND if payload is None else _FOUND
             except CaveauError as error:
                 kind, payload = _FAILED, str(error).encode()
             writer.write(kind + len(payload or b"").to_bytes(4, "big") + (payload or b""))

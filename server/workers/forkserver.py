@@ -30,7 +30,7 @@ def start(config: ServerConfig, changes: SharedChanges) -> socket.socket:
         return parent_socket
     parent_socket.close()
     try:
-        _wait(child_socket, config, changes)
+        _serve_fork_requests(child_socket, config, changes)
     finally:
         os._exit(1)
 
@@ -40,7 +40,7 @@ def fork(command_socket: socket.socket, number: int, control: socket.socket, ent
     socket.send_fds(command_socket, [str(number).encode()], [control.fileno(), entries.fileno()])
 
 
-def _wait(command_socket: socket.socket, config: ServerConfig, changes: SharedChanges) -> NoReturn:
+def _serve_fork_requests(command_socket: socket.socket, config: ServerConfig, changes: SharedChanges) -> NoReturn:
     """Fork a worker for each command received, and exit when the server closes the socket."""
     # These signals reach the whole process group, but only the server may act on them.
     for ignored in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):

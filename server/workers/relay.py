@@ -12,10 +12,10 @@ from typing import Final, cast
 
 from ..audit.device import Device
 
-_HEAD: Final = 4
+_LENGTH_PREFIX_BYTES: Final = 4
 
 
-class _End(asyncio.Protocol):
+class _MessageProtocol(asyncio.Protocol):
     """One end of a connection that carries length-prefixed messages, one at a time."""
 
     _transport: asyncio.Transport
@@ -29,32 +29,32 @@ class _End(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         self._received += data
-        if len(self._received) == _HEAD + int.from_bytes(self._received[:_HEAD], "big"):
-            message, self._received = bytes(self._received[_HEAD:]), bytearray()
-            self._hear(message)
+        if len(self._received) == _LENGTH_PREFIX_BYTES + int.from_bytes(self._received[:_LENGTH_PREFIX_BYTES], "big"):
+            message, self._received = bytes(self._received[_LENGTH_PREFIX_BYTES:]), bytearray()
+            self._on_message(message)
 
-    def _hear(self, message: bytes) -> None:
+    def _on_message(self, message: bytes) -> None:
         raise NotImplementedError
 
-    def _tell(self, message: bytes) -> None:
+    def _send_message(self, message: bytes) -> None:
         if not self._transport.is_closing():  # otherwise the other process has exited
-            self._transport.write(len(message).to_bytes(_HEAD, "big") + message)
+            self._transport.write(len(message).to_bytes(_LENGTH_PREFIX_BYTES, "big") + message)
 
 
-class Relay(_End, Device):
+class Relay(_MessageProtocol, Device):
     """The worker's end: an audit ``Device`` that forwards entries to one of the server's devices."""
 
-    _recorded: Callable[[str], None]
+    _on_written: Callable[[str], None]
 
     def send(self, entries: Sequence[bytes], on_written: Callable[[str], None]) -> None:
         """Send entries to the server. ``on_written`` is later called with the error message, or an empty string on
         success.
         """
-        self._recorded = on_written
-        self._tell(b"".join(entries))
+        self._on_written = on_written
+        self._send_message(b"".join(entries))
 
-    def _hear(self, message: bytes) -> None:
-        self._recorded(message.decode())
+    def _on_message(self, message: bytes) -> None:
+        self._on_written(message.decode())
 
     def write(self, entries: Sequence[bytes]) -> None:
         raise NotImplementedError  # ``send`` is called instead
@@ -63,7 +63,7 @@ class Relay(_End, Device):
         self._loop.call_soon_threadsafe(self._transport.close)
 
 
-class Recorder(_End):
+class RelayReceiver(_MessageProtocol):
     """The server's end, which passes a worker's entries to an audit device and reports the result."""
 
     def __init__(self, record: Callable[[bytes, Callable[[str], None]], None]) -> None:
@@ -71,5 +71,5 @@ class Recorder(_End):
         super().__init__()
         self._record = record
 
-    def _hear(self, message: bytes) -> None:
-        self._record(message, lambda error: self._tell(error.encode()))
+    def _on_message(self, message: bytes) -> None:
+        self._record(message, lambda error: self._send_message(error.encode()))

@@ -9,11 +9,11 @@ from zlib import crc32
 
 import orjson
 
-_NUMBERS = mmap.PAGESIZE
+_COUNTERS_BYTES = mmap.PAGESIZE
 _END, _TERM, _ALONE, _WORKERS = range(4)  # indexes into the counters
-_ROOM = 1 << 20
+_RING_BYTES = 1 << 20
 _RECORD = struct.Struct("=II")  # CRC-32 and length of the keys, which follow as JSON
-_LONGEST = _ROOM >> 4
+_MAX_RECORD_BYTES = _RING_BYTES >> 4
 
 
 class SharedChanges:
@@ -26,44 +26,44 @@ class SharedChanges:
     Checksums and positions detect this. A position is the number of bytes written since the start.
     """
 
-    __slots__ = ("_notes", "_numbers")
+    __slots__ = ("_counters", "_ring")
 
     def __init__(self) -> None:
         """Allocate the shared memory. This must happen before the processes are forked."""
-        memory = memoryview(mmap.mmap(-1, _NUMBERS + _ROOM))
-        self._numbers = memory[:_NUMBERS].cast("Q")
-        self._notes = memory[_NUMBERS:]
+        memory = memoryview(mmap.mmap(-1, _COUNTERS_BYTES + _RING_BYTES))
+        self._counters = memory[:_COUNTERS_BYTES].cast("Q")
+        self._ring = memory[_COUNTERS_BYTES:]
 
     # Changes
 
-    def note(self, keys: Iterable[str] | None) -> None:
+    def record(self, keys: Iterable[str] | None) -> None:
         """Record that ``keys`` have changed. None means that any key may have changed."""
         text = orjson.dumps(None if keys is None else [*keys])
-        if len(text) > _LONGEST:
+        if len(text) > _MAX_RECORD_BYTES:
             text = b"null"
         record = _RECORD.pack(crc32(text), len(text)) + text
-        end = self._numbers[_END]
-        start = end % _ROOM
-        fits = min(len(record), _ROOM - start)
-        self._notes[start : start + fits] = record[:fits]
-        self._notes[: len(record) - fits] = record[fits:]
-        self._numbers[_END] = end + len(record)
+        end = self._counters[_END]
+        start = end % _RING_BYTES
+        fits = min(len(record), _RING_BYTES - start)
+        self._ring[start : start + fits] = record[:fits]
+        self._ring[: len(record) - fits] = record[fits:]
+        self._counters[_END] = end + len(record)
 
     @property
     def end(self) -> int:
         """The position after the last record."""
-        return self._numbers[_END]
+        return self._counters[_END]
 
     def read(self, position: int) -> tuple[int, Collection[str] | None]:
         """Return the position after the last readable record, and the keys changed since ``position``.
 
         The keys are None if any key may have changed, for example because unread records were overwritten.
         """
-        end = self._numbers[_END]
-        start, size = position % _ROOM, end - position
-        text = bytes(self._notes[start : start + size])
-        text += bytes(self._notes[: size - len(text)])
-        if self._numbers[_END] - position > _ROOM:
+        end = self._counters[_END]
+        start, size = position % _RING_BYTES, end - position
+        text = bytes(self._ring[start : start + size])
+        text += bytes(self._ring[: size - len(text)])
+        if self._counters[_END] - position > _RING_BYTES:
             return end, None
         changed: set[str] = set()
         offset, all_changed = 0, False
@@ -83,28 +83,28 @@ class SharedChanges:
     @property
     def term(self) -> int:
         """The current generation of workers. Only those started in it may handle requests."""
-        return self._numbers[_TERM]
+        return self._counters[_TERM]
 
     @term.setter
     def term(self, term: int) -> None:
-        self._numbers[_TERM] = term
+        self._counters[_TERM] = term
 
     @property
     def alone(self) -> bool:
         """Whether no other node could have become active without this server knowing."""
-        return bool(self._numbers[_ALONE])
+        return bool(self._counters[_ALONE])
 
     @alone.setter
     def alone(self, alone: bool) -> None:
-        self._numbers[_ALONE] = alone
+        self._counters[_ALONE] = alone
 
-    def ended(self, worker: int) -> int:
+    def closed_connections(self, worker: int) -> int:
         """Return how many of the connections given to a worker have been closed."""
-        return self._numbers[_WORKERS + worker]
+        return self._counters[_WORKERS + worker]
 
-    def end_one(self, worker: int) -> None:
+    def count_closed_connection(self, worker: int) -> None:
         """Count one closed connection of a worker."""
-        self._numbers[_WORKERS + worker] += 1
+        self._counters[_WORKERS + worker] += 1
 
 
-MOST_WORKERS = _NUMBERS // 8 - _WORKERS
+MAX_WORKERS = _COUNTERS_BYTES // 8 - _WORKERS

@@ -32,20 +32,20 @@ from typing import Any, Final
 import orjson
 
 from ..logs import log_levels
-from .entries import Entries
+from .entries import RemoteStorage
 from .shared_changes import SharedChanges
 
-_LONGEST: Final = 60_000
-_KEEP_UP_SECONDS = 0.25
+_MAX_MESSAGE_BYTES: Final = 60_000
+_POLL_INTERVAL_SECONDS = 0.25
 
 
-def messages(control: socket.socket) -> Iterator[tuple[list[Any], int]]:
+def receive_messages(control: socket.socket) -> Iterator[tuple[list[Any], int]]:
     """Yield the pending messages, each with its file descriptor or -1. An empty message means that the peer has
     exited.
     """
     while True:
         try:
-            text, files, _, _ = socket.recv_fds(control, _LONGEST, 1)
+            text, files, _, _ = socket.recv_fds(control, _MAX_MESSAGE_BYTES, 1)
         except BlockingIOError:
             return
         except OSError:
@@ -59,72 +59,72 @@ class Upstream:
     """A worker's connection to the server process: the control socket, the shared change log and storage reads."""
 
     def __init__(
-        self, control: socket.socket, changes: SharedChanges, entries: Entries, term: int, position: int
+        self, control: socket.socket, changes: SharedChanges, entries: RemoteStorage, term: int, position: int
     ) -> None:
         """``position`` is the offset in ``changes`` at which to start reading."""
         self._control, self.changes, self.entries = control, changes, entries
         self._term, self._position = term, position
-        self.changed: Callable[[Collection[str] | None], None]
-        self.connected: Callable[[int, socket.socket], None]
-        self.retired: Callable[[], None]
-        self.ended: Callable[[], None]
+        self.on_change: Callable[[Collection[str] | None], None]
+        self.on_connection: Callable[[int, socket.socket], None]
+        self.on_retire: Callable[[], None]
+        self.on_stop: Callable[[], None]
         control.setblocking(False)
 
     def listen(self) -> None:
         """Start processing control messages and polling the change log."""
-        asyncio.get_running_loop().add_reader(self._control.fileno(), self._hear)
-        self._keep_up()
+        asyncio.get_running_loop().add_reader(self._control.fileno(), self._read_messages)
+        self._poll_changes()
 
-    def _hear(self) -> None:
+    def _read_messages(self) -> None:
         """Dispatch the pending messages from the server, and exit if the server has exited."""
-        for message, file in messages(self._control):
+        for message, file in receive_messages(self._control):
             match message:
                 case ["connection", listener]:
-                    self.connected(listener, socket.socket(fileno=file))
+                    self.on_connection(listener, socket.socket(fileno=file))
                 case ["levels", levels]:
-                    log_levels.take_over(levels)
+                    log_levels.restore(levels)
                 case ["retire"]:
-                    self.retired()
+                    self.on_retire()
                 case ["end"]:
-                    self.ended()
+                    self.on_stop()
                 case []:
                     os._exit(0)  # a worker cannot serve requests without the server
 
-    def _keep_up(self) -> None:
+    def _poll_changes(self) -> None:
         """Read the change log periodically, even without requests, so that its records are not overwritten unread."""
-        self.read()
-        asyncio.get_running_loop().call_later(_KEEP_UP_SECONDS, self._keep_up)
+        self.read_changes()
+        asyncio.get_running_loop().call_later(_POLL_INTERVAL_SECONDS, self._poll_changes)
 
-    def read(self) -> None:
+    def read_changes(self) -> None:
         """Read new records from the change log, and pass the changed keys to ``on_change``."""
         if self.changes.end != self._position:
             self._position, keys = self.changes.read(self._position)
-            self.changed(keys)
+            self.on_change(keys)
 
     @property
-    def heard(self) -> bool:
+    def is_up_to_date(self) -> bool:
         """Whether, after reading the change log, this worker has seen all changes and is of the current generation."""
-        self.read()
+        self.read_changes()
         changes = self.changes
         return changes.end == self._position and changes.term == self._term
 
-    def tell(self, *message: Any, file: int = -1) -> None:
+    def send(self, *message: Any, file: int = -1) -> None:
         """Send a message to the server, optionally with a file descriptor. Raises OSError if it is too long or cannot
         be sent.
         """
         text = orjson.dumps(message, default=str)
-        if len(text) > _LONGEST:
+        if len(text) > _MAX_MESSAGE_BYTES:
             raise OSError(errno.EMSGSIZE, os.strerror(errno.EMSGSIZE))
         socket.send_fds(self._control, [text], [file] if file >= 0 else [])
 
-    def mention(self, *message: Any, file: int = -1) -> None:
+    def try_send(self, *message: Any, file: int = -1) -> None:
         """Send a message on a best-effort basis, ignoring errors."""
         with suppress(OSError):
-            self.tell(*message, file=file)
+            self.send(*message, file=file)
 
-    def connection(self, *purpose: Any) -> socket.socket:
+    def open_connection(self, *purpose: Any) -> socket.socket:
         """Open a new connection to the server, announced by the message ``purpose``. Raises OSError on failure."""
         local_socket, remote_socket = socket.socketpair()
         with remote_socket:
-            self.tell(*purpose, file=remote_socket.fileno())
+            self.send(*purpose, file=remote_socket.fileno())
         return local_socket

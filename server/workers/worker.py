@@ -22,26 +22,26 @@ from ...framework.metrics import INTERVAL, Metrics
 from ...storage.seals.shamir import ShamirSeal
 from ...storage.store import Store
 from .. import core
-from ..anomalies.tally import Tally
-from ..anomalies.watcher import PAUSE
+from ..anomalies.tally import RequestTally
+from ..anomalies.watcher import PROCESS_INTERVAL_SECONDS
 from ..audit import Broker
-from ..audit.broker import FAILURES
+from ..audit.broker import FAILURE_METRICS
 from ..audit.device import Device
 from ..audit.devices import Entry
 from ..audit.options import Options
 from ..audit.record import Record
-from ..cluster.following import Following
 from ..cluster.request_forwarder import RequestForwarder
+from ..cluster.standby_reloader import StandbyReloader
 from ..config import ListenerConfig, ServerConfig
 from ..config.directives import settings_from_json
 from ..core import Core
-from ..edge.access_log import handler
-from ..edge.edge import ANSWERS, Edge
+from ..edge.access_log import build_handler
+from ..edge.edge import RESPONSE_STATUS_METRIC, Edge
 from ..http.listeners import Listener
 from ..identity import engine  # noqa: F401  # once for all workers
 from ..logs import log_levels
 from ..runtime import memory
-from .entries import Entries
+from .entries import RemoteStorage
 from .relay import Relay
 from .shared_changes import SharedChanges
 from .upstream import Upstream
@@ -49,10 +49,10 @@ from .worker_role import WorkerRole
 
 _log = logging.getLogger(__name__)
 
-_TOLD = frozenset({ANSWERS, *FAILURES})
+_REPORTED_COUNTERS = frozenset({RESPONSE_STATUS_METRIC, *FAILURE_METRICS})
 """Counters that are added to those of the server."""
 _DRAIN_SECONDS = 10.0
-_LEFT_TO_THE_SERVER: Final = {
+_SERVER_ONLY_SETTINGS: Final = {
     setting.name: False for setting in fields(ListenerConfig) if setting.name.startswith("unauthenticated_")
 }
 """Disables the unauthenticated endpoints that describe the server, because a worker would describe itself instead."""
@@ -79,20 +79,20 @@ async def _serve(
     """Receive the initial state from the server, unseal a read-only core, and serve connections until shutdown."""
     reader, writer = await asyncio.open_unix_connection(sock=stream)
     hello = orjson.loads(await reader.readline())
-    entries = Entries(reader, writer)
+    entries = RemoteStorage(reader, writer)
     upstream = Upstream(control, changes, entries, hello["term"], hello["position"])
-    _log_to(upstream)
-    log_levels.take_over(hello["log_levels"])
+    _forward_logs(upstream)
+    log_levels.restore(hello["log_levels"])
     listeners = [
-        Listener(replace(listener_config, **settings_from_json(ListenerConfig, changed) | _LEFT_TO_THE_SERVER))
+        Listener(replace(listener_config, **settings_from_json(ListenerConfig, changed) | _SERVER_ONLY_SETTINGS))
         for listener_config, changed in zip(config.listeners, hello["listeners"], strict=True)
     ]
     config = replace(config, **settings_from_json(ServerConfig, hello["settings"]))
     forwarders = [
-        (listener.config, RequestForwarder(_ServerConnector(upstream, index), can_be_cut=False))
+        (listener.config, RequestForwarder(_ServerConnector(upstream, index), can_partition=False))
         for index, listener in enumerate(listeners)
     ]
-    tally = None if config.anomaly_detection.disabled else Tally()
+    tally = None if config.anomaly_detection.disabled else RequestTally()
     config = replace(
         config,
         anomaly_detection=replace(config.anomaly_detection, disabled=True),  # the server runs the detection
@@ -102,30 +102,32 @@ async def _serve(
         config,
         entries,
         ShamirSeal(),
-        role=lambda core: WorkerRole(core, Following(core, core.seal, core.audit), upstream, forwarders),
-        audit=partial(_Relaying, upstream, tally),
+        role=lambda core: WorkerRole(core, StandbyReloader(core, core.seal, core.audit), upstream, forwarders),
+        audit=partial(_RelayingBroker, upstream, tally),
         listeners=listeners,
     )
-    shutdown = _Ending(listeners, partial(changes.end_one, number))
-    upstream.connected = lambda listener, connection: listeners[listener].take(connection)
-    upstream.retired, upstream.ended = shutdown.retire, shutdown.begin
+    shutdown = _WorkerShutdown(listeners, partial(changes.count_closed_connection, number))
+    upstream.on_connection = lambda listener, connection: listeners[listener].add_connection(connection)
+    upstream.on_retire, upstream.on_stop = shutdown.retire, shutdown.begin
     upstream.listen()
-    await node.seal.open_with_root(bytes.fromhex(hello["root_key"]))
+    await node.seal.unseal_with_root_key(bytes.fromhex(hello["root_key"]))
     for listener in listeners:
-        listener.load()
-        listener.on_lost = shutdown.lost
-        listener.answer(handler(Edge(node, listener.config), listener.config, config, hello["node"]))
-    upstream.tell("ready", os.getpid())
-    metrics_task = asyncio.create_task(_tell(node, upstream), name="tell the server")
+        listener.load_certificates()
+        listener.on_lost = shutdown.on_connection_lost
+        listener.start_handling(build_handler(Edge(node, listener.config), listener.config, config, hello["node"]))
+    upstream.send("ready", os.getpid())
+    metrics_task = asyncio.create_task(_report_metrics(node, upstream), name="tell the server")
     requests_task = None
     if tally is not None:
-        requests_task = asyncio.create_task(_tell_answered(node.clock, upstream, tally), name="tell what was answered")
+        requests_task = asyncio.create_task(
+            _report_requests(node.clock, upstream, tally), name="tell what was answered"
+        )
     await shutdown.due.wait()
-    await tasks.end(metrics_task, requests_task)
+    await tasks.cancel_and_wait(metrics_task, requests_task)
     await asyncio.gather(*(listener.stop(_DRAIN_SECONDS) for listener in listeners))
 
 
-class _Ending:
+class _WorkerShutdown:
     """Decides when a worker exits. ``due`` is set immediately on a stop, or once each client has had one more response.
 
     That response tells the client that the connection is closing. Otherwise, a client could send its next request just
@@ -149,11 +151,11 @@ class _Ending:
         """
         self._replaced = True
         for listener in self._listeners:
-            listener.retire()
+            listener.disable_keep_alive()
         asyncio.get_running_loop().call_later(_DRAIN_SECONDS, self.due.set)
-        self.lost()
+        self.on_connection_lost()
 
-    def lost(self) -> None:
+    def on_connection_lost(self) -> None:
         """Count a closed connection or, if this worker is retiring and it was the last, start the shutdown."""
         if not self._replaced:
             self._count()
@@ -168,17 +170,17 @@ class _ServerConnector:
         self._upstream, self._listener = upstream, listener
 
     async def connect_to_leader(self, protocol: Callable[[], P]) -> tuple[asyncio.Transport, P]:
-        forwarding_socket = self._upstream.connection("way", self._listener)
+        forwarding_socket = self._upstream.open_connection("way", self._listener)
         return await asyncio.get_running_loop().create_unix_connection(protocol, sock=forwarding_socket)
 
 
-async def _tell(core: Core, upstream: Upstream) -> None:
+async def _report_metrics(core: Core, upstream: Upstream) -> None:
     """Send timings and counters to the server every second, and tune garbage collection periodically."""
     for second in itertools.count():
         await asyncio.sleep(1)
         if second % INTERVAL == 0:
-            memory.settle(core.namespaces)
-        core.metrics.turn(core.clock.time())
+            memory.tune_gc(core.namespaces)
+        core.metrics.end_interval(core.clock.time())
         timings = [
             [
                 timing.key.name,
@@ -194,55 +196,56 @@ async def _tell(core: Core, upstream: Upstream) -> None:
             if (last := timing.last).count
         ]
         for start in range(0, len(timings), 100):
-            upstream.mention("timings", timings[start : start + 100])
+            upstream.try_send("timings", timings[start : start + 100])
         counts = [
             [*counter.key, counter.last]
             for counter in core.metrics.all_counters()
-            if counter.last and counter.key.name in _TOLD
+            if counter.last and counter.key.name in _REPORTED_COUNTERS
         ]
         if counts:
-            upstream.mention("counts", counts)
+            upstream.try_send("counts", counts)
 
 
-async def _tell_answered(clock: Clock, upstream: Upstream, tally: Tally) -> None:
+async def _report_requests(clock: Clock, upstream: Upstream, tally: RequestTally) -> None:
     """Send the request counts to the server periodically, for anomaly detection.
 
     Pauses between batches leave room for other messages.
     """
     while True:
-        await asyncio.sleep(PAUSE)
-        counts = [(tuple(access), count) for access, count in tally.take(clock.time())]
+        await asyncio.sleep(PROCESS_INTERVAL_SECONDS)
+        counts = [(tuple(access), count) for access, count in tally.drain(clock.time())]
         for start in range(0, len(counts), 50):
-            upstream.mention("answered", counts[start : start + 50])
+            upstream.try_send("answered", counts[start : start + 50])
             await asyncio.sleep(0.01)
 
 
-class _Relaying(Broker):
+class _RelayingBroker(Broker):
     """A worker's audit broker, which relays entries to the server's audit devices."""
 
-    elsewhere = NeedsLeader, StoreError
+    handoff_errors = NeedsLeader, StoreError
 
     def __init__(
         self,
         upstream: Upstream,
-        tally: Tally | None,
+        tally: RequestTally | None,
         config: ServerConfig,
         clock: Clock,
         metrics: Metrics,
         on_completed: Callable[[Record], None] | None,
     ) -> None:
-        super().__init__(config, clock, metrics, on_completed if tally is None else tally.note)
+        super().__init__(config, clock, metrics, on_completed if tally is None else tally.record)
         self._upstream = upstream
 
-    async def _table(self, store: Store, *, active: bool) -> list[Entry]:
-        return await self._stored(store)  # after a reload, the server's configuration may differ from this one
+    async def _load_table(self, store: Store, *, active: bool) -> list[Entry]:
+        # after a reload, the server's configuration may differ from this one
+        return await self._read_stored_entries(store)
 
-    async def _device(self, entry: Entry, options: Options) -> Device:
-        connection = self._upstream.connection("audit", entry.path, entry.salt)
+    async def _create_device(self, entry: Entry, options: Options) -> Device:
+        connection = self._upstream.open_connection("audit", entry.path, entry.salt)
         return (await self._loop.create_unix_connection(Relay, sock=connection))[1]
 
 
-def _log_to(upstream: Upstream) -> None:
+def _forward_logs(upstream: Upstream) -> None:
     """Redirect all logging in this process to the server."""
 
     class Handler(logging.Handler):
@@ -251,7 +254,7 @@ def _log_to(upstream: Upstream) -> None:
             if record.exc_info:
                 text += "\n" + "".join(traceback.format_exception(*record.exc_info))
             values: dict[str, Any] = getattr(record, "values", {})
-            upstream.mention("log", record.levelno, record.name, text[:8000], values | {"worker": os.getpid()})
+            upstream.try_send("log", record.levelno, record.name, text[:8000], values | {"worker": os.getpid()})
 
     logging.getLogger().handlers = [Handler()]
     logging.getLogger(core.__name__).setLevel(logging.WARNING)  # the server already logs that it is unsealed

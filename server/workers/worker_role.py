@@ -13,23 +13,23 @@ from ...framework.errors import NeedsLeader, StoreError, Unavailable
 from ...storage.barrier import KEYRING, CorruptEntry
 from ...storage.store import Store
 from ..audit import AuditFailed
-from ..cluster.answering_node import can_any_node_answer
-from ..cluster.following import Following
 from ..cluster.request_forwarder import RequestForwarder
 from ..cluster.role import LocalServer, Role
+from ..cluster.standby_reloader import StandbyReloader
+from ..cluster.standby_routing import can_standby_handle
 from ..config import ListenerConfig
 from ..http.connection import Connection
 from ..http.http_request import HttpRequest
 from ..http.replication_state import INDEX
 from ..requests.quotas import Quotas
-from ..requests.request import Incoming
+from ..requests.request import LogicalRequest
 from .upstream import Upstream
 
 if TYPE_CHECKING:
     from ..namespaces.namespaces import Namespaces
 
 
-_IN_A_ROW = 5  # after this many consecutive forwarded requests, the connection returns to the server
+_MAX_CONSECUTIVE_FORWARDS = 5  # after this many consecutive forwarded requests, the connection returns to the server
 
 
 class _Server(LocalServer, Protocol):
@@ -42,14 +42,14 @@ class _Server(LocalServer, Protocol):
 class WorkerRole(Role):
     """The role of a worker, which relates to the server as a standby does to the active node."""
 
-    leads = False
-    forwards = True
+    is_leader = False
+    can_forward = True
     _server: _Server
 
     def __init__(
         self,
         server: _Server,
-        following: Following,
+        following: StandbyReloader,
         upstream: Upstream,
         forwarders: Sequence[tuple[ListenerConfig, RequestForwarder]],
     ) -> None:
@@ -60,41 +60,41 @@ class WorkerRole(Role):
             id(config): (listener, forwarder) for listener, (config, forwarder) in enumerate(forwarders)
         }
         self._following = following
-        upstream.changed = self._following.changed
+        upstream.on_change = self._following.on_keys_changed
 
     @property
-    def follows(self) -> bool:
+    def is_standby(self) -> bool:
         return self._server.namespaces is not None
 
-    def tell(self, store: Store) -> None:
-        self._following.tell(store)
+    def track_store(self, store: Store) -> None:
+        self._following.track_store(store)
 
     async def serve(self) -> None:
         await self._server.serve(active=False)
 
     async def is_current(self) -> bool:
-        return self._upstream.changes.alone or await self._upstream.entries.current()
+        return self._upstream.changes.alone or await self._upstream.entries.is_current()
 
     async def catch_up(self) -> None:
         with suppress(StoreError, Unavailable):
             if await self.is_current():
-                self._upstream.read()
-            await self._following.settled()
+                self._upstream.read_changes()
+            await self._following.wait_for_reload()
 
-    async def handle(self, request: HttpRequest, incoming: Incoming, *, passed_on: bool = False) -> Response:
+    async def handle(self, request: HttpRequest, incoming: LogicalRequest, *, forwarded: bool = False) -> Response:
         """Handle a request in this worker if possible, and otherwise forward it to the server."""
         try:
-            if await self._is_ours(incoming):
+            if await self._can_handle_locally(incoming):
                 response = await self._server.handle(incoming)
                 request.protocol.forwarded = 0
                 return response
         except CorruptEntry:  # or the entry is encrypted with a new key that this worker has not read yet
-            self._following.changed((KEYRING,))
+            self._following.on_keys_changed((KEYRING,))
         except (AuditFailed, NeedsLeader, StoreError):  # the server knows whether an audit device still exists
             pass
-        return await self._pass_on(request, incoming)
+        return await self._forward(request, incoming)
 
-    async def _is_ours(self, incoming: Incoming) -> bool:
+    async def _can_handle_locally(self, incoming: LogicalRequest) -> bool:
         """Return whether this worker may handle the request and has every change that a client could have seen.
 
         Raises StoreError if the server cannot be reached.
@@ -104,25 +104,25 @@ class WorkerRole(Role):
             server.namespaces is not None
             and not incoming.path.startswith("sys/")  # many of these are about the server process
             and not incoming.headers.get(INDEX)
-            and await can_any_node_answer(server.namespaces, incoming)
+            and await can_standby_handle(server.namespaces, incoming)
             and await self.is_current()
-            and self._upstream.heard
-            and not self._following.behind
+            and self._upstream.is_up_to_date
+            and not self._following.is_behind
             and server.namespaces is not None
             and not server.quotas.limits_rates  # up to date after the previous checks
         )
 
-    async def _pass_on(self, request: HttpRequest, incoming: Incoming) -> Response:
+    async def _forward(self, request: HttpRequest, incoming: LogicalRequest) -> Response:
         """Forward a request to the server. After several in a row, the connection is returned to it once it is idle."""
         connection = cast("Connection", request.protocol)
         listener, forwarder = self._forwarders[id(connection.listener)]
         connection.forwarded += 1
-        if connection.forwarded >= _IN_A_ROW:
-            connection.on_idle = partial(self._give_back, listener)
+        if connection.forwarded >= _MAX_CONSECUTIVE_FORWARDS:
+            connection.on_idle = partial(self._return_connection, listener)
         return await forwarder.send(request, incoming)
 
-    def _give_back(self, listener: int, connection: Connection) -> None:
+    def _return_connection(self, listener: int, connection: Connection) -> None:
         """Return an idle connection to the server if its recent requests all had to be forwarded."""
-        if connection.forwarded >= _IN_A_ROW and (file := connection.detach()) >= 0:
-            self._upstream.mention("back", listener, file=file)
+        if connection.forwarded >= _MAX_CONSECUTIVE_FORWARDS and (file := connection.detach()) >= 0:
+            self._upstream.try_send("back", listener, file=file)
             os.close(file)

@@ -22,20 +22,20 @@ from ...framework.postgresql_url import Url
 
 _log = logging.getLogger(__name__)
 
-SCHEMA = 1
+SCHEMA_VERSION = 1
 """Version of the tables. A higher number means that a newer Caveau created them."""
-FAILURES = (SQLAlchemyError, asyncpg.PostgresError, asyncpg.InterfaceError, OSError, TimeoutError)
+DATABASE_ERRORS = (SQLAlchemyError, asyncpg.PostgresError, asyncpg.InterfaceError, OSError, TimeoutError)
 """The errors that using a connection can raise."""
-_IDENTIFIER_BYTES = 63  # PostgreSQL truncates longer ones
+_MAX_IDENTIFIER_BYTES = 63  # PostgreSQL truncates longer ones
 
 _COLUMNS = {"key": "bytea", "value": "bytea"}
 _LEADER_COLUMNS = {"id": "integer", "schema": "integer", "epoch": "bigint", "commits": "bigint"}
-_COLUMNS_OF = (
+_COLUMNS_QUERY = (
     "SELECT attname::text, atttypid::regtype::text FROM pg_attribute"
     " WHERE attrelid = to_regclass($1::text) AND attnum > 0 AND NOT attisdropped"
 )
 
-_CAUSES = {
+_MESSAGES_BY_SQLSTATE = {
     "08": "the connection broke",
     "28": "the user or the password is wrong, or pg_hba.conf does not admit this server",
     "3D000": "there is no such database: create it",
@@ -64,9 +64,9 @@ class Database:
             self.url = Url(url)
         except InvalidRequest as error:
             raise InvalidRequest(f'storage "postgresql": {error}') from None
-        self.name, self.leader_name = quoted(table), quoted(leader_table)
+        self.name, self.leader_name = quote_identifier(table), quote_identifier(leader_table)
         self._idle = idle
-        self._reads = parallel - 1  # concurrent reads; one connection is for writing
+        self._max_reads = parallel - 1  # concurrent reads; one connection is for writing
         self._engine: AsyncEngine | None = None
         self._connections: set[asyncpg.Connection] = set()
 
@@ -83,8 +83,8 @@ class Database:
             pool_size=self._idle,
             max_overflow=-1,  # never block in the pool: its waiters are not woken when it closes
         )
-        self._turns = asyncio.Semaphore(self._reads)
-        event.listen(self._engine.sync_engine, "handle_error", _judge)
+        self._read_semaphore = asyncio.Semaphore(self._max_reads)
+        event.listen(self._engine.sync_engine, "handle_error", _classify_disconnect)
 
     async def close(self) -> None:
         """Close all connections, including those in use."""
@@ -100,8 +100,8 @@ class Database:
 
     async def fetch(self, statement: str, *values: object) -> Sequence[Any]:
         """Run a query and return its rows. Raises one of DATABASE_ERRORS, or StoreError if the pool is closed."""
-        async with self._turns, self._pool().connect() as connection:
-            return await rows(connection, statement, *values)
+        async with self._read_semaphore, self._pool().connect() as connection:
+            return await fetch_rows(connection, statement, *values)
 
     def _pool(self) -> AsyncEngine:
         if self._engine is None:
@@ -128,7 +128,7 @@ class Database:
             f"ALTER TABLE {self.name} ALTER value SET STORAGE EXTERNAL",
             f"CREATE TABLE {self.leader_name} (id integer PRIMARY KEY CHECK (id = 1), schema integer NOT NULL,"
             " epoch bigint NOT NULL, commits bigint NOT NULL)",
-            f"INSERT INTO {self.leader_name} VALUES (1, {SCHEMA}, 0, 0)",  # noqa: S608 - quoted
+            f"INSERT INTO {self.leader_name} VALUES (1, {SCHEMA_VERSION}, 0, 0)",  # noqa: S608 - quoted
         )
 
     async def prepare(self, create: bool) -> None:
@@ -141,7 +141,7 @@ class Database:
                 try:
                     # A single string is a single transaction. If several servers start together, one of them creates
                     # the tables.
-                    await driver(connection).execute("; ".join(self.statements))
+                    await driver_connection(connection).execute("; ".join(self.statements))
                 except (asyncpg.UniqueViolationError, asyncpg.DuplicateTableError):
                     _log.info("another server has just created the tables")
         for name, expected in ((self.name, _COLUMNS), (self.leader_name, _LEADER_COLUMNS)):
@@ -150,8 +150,8 @@ class Database:
                 raise StoreError(f"postgresql: the table {name} is missing: create it, or leave out skip_create_table")
             if columns != expected:
                 raise StoreError(f"postgresql: {name} belongs to another program: choose another name")
-        ((schema,),) = await self.fetch(f"SELECT schema FROM {self.leader_name}") or ((SCHEMA,),)  # noqa: S608
-        if schema > SCHEMA:
+        ((schema,),) = await self.fetch(f"SELECT schema FROM {self.leader_name}") or ((SCHEMA_VERSION,),)  # noqa: S608
+        if schema > SCHEMA_VERSION:
             raise StoreError(f"postgresql: written by a newer Caveau (schema {schema}): upgrade this one")
         ((fsync,),) = await self.fetch("SHOW fsync")
         if fsync == "off":
@@ -159,46 +159,46 @@ class Database:
 
     async def _columns(self, name: str) -> dict[str, str]:
         """Return a table's column types by column name, or an empty mapping if the table does not exist."""
-        return {row.attname: row.atttypid for row in await self.fetch(_COLUMNS_OF, name)}
+        return {row.attname: row.atttypid for row in await self.fetch(_COLUMNS_QUERY, name)}
 
-    def explain(self, error: BaseException) -> StoreError:
+    def to_store_error(self, error: BaseException) -> StoreError:
         """Convert an error to a StoreError that names the host and a remedy, and never contains a password or a
         value.
         """
         if isinstance(error, StoreError):
             return error
         state = sqlstate(error)
-        cause = _CAUSES.get(state) or _CAUSES.get(state[:2])
+        cause = _MESSAGES_BY_SQLSTATE.get(state) or _MESSAGES_BY_SQLSTATE.get(state[:2])
         if cause is None:
             origin = getattr(error, "orig", None) or error
             reached = state or not isinstance(origin, OSError | TimeoutError)
             text = str(origin).partition("\n")[0].rpartition(">: ")[2] or type(origin).__name__
             cause = text if reached else f"it cannot be reached: {text}"
         message = f"postgresql at {self.url.host}: {cause}" + (f" ({state})" if state else "")
-        return StoreUnreachable(message) if broken(error) else StoreError(message)
+        return StoreUnreachable(message) if is_disconnect(error) else StoreError(message)
 
 
-def quoted(name: str) -> str:
+def quote_identifier(name: str) -> str:
     """Quote an SQL identifier. Raises InvalidRequest if it is empty, too long or contains NUL."""
-    if not name or "\0" in name or len(name.encode()) > _IDENTIFIER_BYTES:
-        raise InvalidRequest(f'storage "postgresql": a table\'s name has 1 to {_IDENTIFIER_BYTES} bytes: {name!r}')
+    if not name or "\0" in name or len(name.encode()) > _MAX_IDENTIFIER_BYTES:
+        raise InvalidRequest(f'storage "postgresql": a table\'s name has 1 to {_MAX_IDENTIFIER_BYTES} bytes: {name!r}')
     return '"' + name.replace('"', '""') + '"'
 
 
-async def rows(connection: AsyncConnection, statement: str, *values: object) -> Sequence[Any]:
+async def fetch_rows(connection: AsyncConnection, statement: str, *values: object) -> Sequence[Any]:
     """Run a statement with parameters ``$1`` and so on, and return its rows. Raises one of DATABASE_ERRORS."""
     return (await connection.exec_driver_sql(statement, values or None)).all()
 
 
-def driver(connection: AsyncConnection) -> asyncpg.Connection:
+def driver_connection(connection: AsyncConnection) -> asyncpg.Connection:
     """Return the underlying asyncpg connection."""
     assert connection.sync_connection is not None
     return connection.sync_connection.connection.driver_connection
 
 
-def watch(connection: AsyncConnection, callback: Callable[[], None]) -> None:
+def call_on_close(connection: AsyncConnection, callback: Callable[[], None]) -> None:
     """Call ``callback`` as soon as the connection is known to be closed."""
-    driver(connection).add_termination_listener(lambda _: callback())
+    driver_connection(connection).add_termination_listener(lambda _: callback())
 
 
 def sqlstate(error: BaseException) -> str:
@@ -206,12 +206,12 @@ def sqlstate(error: BaseException) -> str:
     return str(getattr(getattr(error, "orig", None) or error, "sqlstate", None) or "")
 
 
-def _judge(context: ExceptionContext) -> None:
+def _classify_disconnect(context: ExceptionContext) -> None:
     """Make the pool replace all its connections if one has broken."""
-    context.is_disconnect = broken(context.original_exception)
+    context.is_disconnect = is_disconnect(context.original_exception)
 
 
-def broken(error: BaseException) -> bool:
+def is_disconnect(error: BaseException) -> bool:
     """Return whether an error left the connection unusable. Its last statement may still have been executed."""
     state = sqlstate(error)
     return not state or state[:2] == "08" or state[:3] == "57P"

@@ -12,20 +12,20 @@ from typing import Any, Self
 from ...framework.errors import InvalidRequest, NotSet, StoreError, StoreInUse, StoreUnreachable
 from ...framework.metrics import Key, Timing
 from ...framework.storage import LEADER_ADDRESS, Batch
-from ..groups import Group, Groups, refused
-from ..listing import bounds, past
-from ..unknown import warn_of_unknown
-from .database import FAILURES, Database, broken
-from .writer import HEARTBEAT, PATIENCE, Writer
+from ..group_commit import CommitGroup, GroupCommitter, failed_commit
+from ..listing import key_range, prefix_end
+from ..unknown_settings import warn_of_unknown
+from .database import DATABASE_ERRORS, Database, is_disconnect
+from .writer import HEARTBEAT_SECONDS, RECONNECT_TIMEOUT_SECONDS, Writer
 
 _log = logging.getLogger(__name__)
 
-_ATTEMPTS = 3  # for reads, because idle connections in the pool may have broken
-_WAIT_SECONDS = 1.0  # between attempts to connect and to acquire the leader lock
-_END = b"\xff"  # sorts after all keys, because UTF-8 never contains this byte
-_NUMBERS = {"max_parallel": 16, "max_idle_connections": 4, "max_connect_retries": 0}
-_FLAGS = {"1": True, "t": True, "true": True, "0": False, "f": False, "false": False, "": False}
-_SETTINGS = {"connection_url", "table", "ha_table", "ha_enabled", "skip_create_table", *_NUMBERS}
+_MAX_READ_ATTEMPTS = 3  # for reads, because idle connections in the pool may have broken
+_OPEN_RETRY_SECONDS = 1.0  # between attempts to connect and to acquire the leader lock
+_MAX_KEY = b"\xff"  # sorts after all keys, because UTF-8 never contains this byte
+_NUMERIC_DEFAULTS = {"max_parallel": 16, "max_idle_connections": 4, "max_connect_retries": 0}
+_BOOLEAN_VALUES = {"1": True, "t": True, "true": True, "0": False, "f": False, "false": False, "": False}
+_SETTINGS = {"connection_url", "table", "ha_table", "ha_enabled", "skip_create_table", *_NUMERIC_DEFAULTS}
 
 
 class PostgresqlStore:
@@ -45,8 +45,8 @@ class PostgresqlStore:
         create: bool = True,
         waits: bool = False,
         retries: int = 0,
-        patience: float = PATIENCE,
-        heartbeat: float = HEARTBEAT,
+        patience: float = RECONNECT_TIMEOUT_SECONDS,
+        heartbeat: float = HEARTBEAT_SECONDS,
     ) -> None:
         """Configure the store at ``url`` (``postgres://...``). Raises InvalidRequest if a setting is invalid.
 
@@ -59,18 +59,18 @@ class PostgresqlStore:
         self._create = create
         self._waits = waits
         self._retries = retries
-        self._times = {"patience": patience, "heartbeat": heartbeat}
+        self._timeouts = {"patience": patience, "heartbeat": heartbeat}
         self._writer: Writer | None = None
-        self._groups = Groups(self._write_group, self._database.explain)
+        self._groups = GroupCommitter(self._write_group, self._database.to_store_error)
         self._commits = Timing(Key("postgresql.commit"))
         self._rows = Timing(Key("postgresql.commit_entries"), scale=1.0)
         self.timings = (self._commits, self._rows)
         name = self._database.name
-        self._get = f"SELECT value FROM {name} WHERE key = $1"  # noqa: S608 - quoted, here and below
-        self._get_some = f"SELECT key, value FROM {name} WHERE key = ANY($1)"  # noqa: S608
-        self._keys = f"SELECT key FROM {name} WHERE key > $1 AND key >= $2 AND key < $3 ORDER BY key LIMIT $4"  # noqa: S608
+        self._get_sql = f"SELECT value FROM {name} WHERE key = $1"  # noqa: S608 - quoted, here and below
+        self._get_many_sql = f"SELECT key, value FROM {name} WHERE key = ANY($1)"  # noqa: S608
+        self._keys_sql = f"SELECT key FROM {name} WHERE key > $1 AND key >= $2 AND key < $3 ORDER BY key LIMIT $4"  # noqa: S608
         # One index look-up for each name: the contents of a folder are skipped.
-        self._list = (
+        self._list_sql = (
             "WITH RECURSIVE step (low, name) AS (SELECT $1::bytea, NULL::bytea UNION ALL"  # noqa: S608
             # After a folder, continue with the key in which the slash is replaced by the next character.
             " SELECT CASE slash WHEN 0 THEN key || '\\x00' ELSE substring(key for $3 + slash - 1) || '\\x30' END,"
@@ -86,7 +86,7 @@ class PostgresqlStore:
         invalid.
         """
         warn_of_unknown('storage "postgresql"', config.keys() - _SETTINGS)
-        numbers = {name: _number(config, name, default) for name, default in _NUMBERS.items()}
+        numbers = {name: _int_setting(config, name, default) for name, default in _NUMERIC_DEFAULTS.items()}
         url = str(config.get("connection_url") or "")
         if not url:
             raise NotSet('storage "postgresql" needs connection_url, or VAULT_PG_CONNECTION_URL in the environment')
@@ -96,8 +96,8 @@ class PostgresqlStore:
             leader_table=str(config.get("ha_table") or "caveau_leader"),
             parallel=max(2, numbers["max_parallel"]),
             idle=min(max(1, numbers["max_idle_connections"]), max(2, numbers["max_parallel"])),
-            create=not _flag(config, "skip_create_table"),
-            waits=_flag(config, "ha_enabled"),
+            create=not _bool_setting(config, "skip_create_table"),
+            waits=_bool_setting(config, "ha_enabled"),
             retries=numbers["max_connect_retries"],
         )
 
@@ -117,11 +117,11 @@ class PostgresqlStore:
             while True:
                 try:
                     await self._database.prepare(self._create)
-                    writer = Writer(self._database, lease=self._waits, **self._times)
-                    await writer.open()
+                    writer = Writer(self._database, lease=self._waits, **self._timeouts)
+                    await writer.start_networking()
                     break
-                except (*FAILURES, StoreError) as error:
-                    reason = self._database.explain(error)
+                except (*DATABASE_ERRORS, StoreError) as error:
+                    reason = self._database.to_store_error(error)
                     if self._waits:
                         should_retry = isinstance(reason, StoreInUse | StoreUnreachable)
                     else:
@@ -134,7 +134,7 @@ class PostgresqlStore:
                     _log.info(
                         "this server waits until it can %s: %s", "lead" if self._waits else "start", logged_reason
                     )
-                await asyncio.sleep(_WAIT_SECONDS)
+                await asyncio.sleep(_OPEN_RETRY_SECONDS)
         except BaseException:
             await self._database.close()
             raise
@@ -163,31 +163,31 @@ class PostgresqlStore:
 
     async def deposed(self) -> StoreError:
         """Wait until this server has permanently lost the leader lock, and return the reason."""
-        return await self._opened().deposed()
+        return await self._require_writer().deposed()
 
     async def get(self, key: str) -> bytes | None:
-        rows = await self._read(self._get, key.encode())
+        rows = await self._read(self._get_sql, key.encode())
         return rows[0][0] if rows else None
 
     async def list(self, prefix: str, after: str = "", limit: int = 0) -> list[str]:
-        low, high = bounds(prefix, after)
-        end = _END if high is None else high.encode()
-        rows = await self._read(self._list, low.encode(), end, len(prefix.encode()), limit or None)
+        low, high = key_range(prefix, after)
+        end = _MAX_KEY if high is None else high.encode()
+        rows = await self._read(self._list_sql, low.encode(), end, len(prefix.encode()), limit or None)
         return [name.decode() for (name,) in rows]
 
     async def keys(self, prefix: str, after: str, limit: int) -> Sequence[str]:
-        end = past(prefix).encode() if prefix else _END
-        rows = await self._read(self._keys, after.encode(), prefix.encode(), end, limit)
+        end = prefix_end(prefix).encode() if prefix else _MAX_KEY
+        rows = await self._read(self._keys_sql, after.encode(), prefix.encode(), end, limit)
         return [key.decode() for (key,) in rows]
 
     async def read_ahead(self, keys: Sequence[str]) -> dict[str, bytes]:
         """Read several keys in a single round trip, and return the values of those that exist."""
-        rows = await self._read(self._get_some, [key.encode() for key in keys])
+        rows = await self._read(self._get_many_sql, [key.encode() for key in keys])
         return {key.decode(): value for key, value in rows}
 
     def commit(self, batch: Batch) -> Awaitable[None]:
         if self._writer is None:
-            return refused(StoreError("postgresql: the store is not open"))
+            return failed_commit(StoreError("postgresql: the store is not open"))
         return self._groups.commit(batch)
 
     async def _read(self, statement: str, *values: object) -> Sequence[Any]:
@@ -195,20 +195,20 @@ class PostgresqlStore:
 
         Works only while this server is active or a standby. Raises StoreError on failure.
         """
-        writer = self._opened() if self._writer or not self._waits else None
-        for attempt in range(_ATTEMPTS):
+        writer = self._require_writer() if self._writer or not self._waits else None
+        for attempt in range(_MAX_READ_ATTEMPTS):
             # A write that was sent on a broken connection can still commit until the writer has reconnected, so wait
             # for that.
-            if writer is not None and not writer.leads:
+            if writer is not None and not writer.is_leader:
                 await writer.connected()
             try:
                 return await self._database.fetch(statement, *values)
-            except FAILURES as error:
-                if attempt == _ATTEMPTS - 1 or not broken(error):
-                    raise self._database.explain(error) from error
+            except DATABASE_ERRORS as error:
+                if attempt == _MAX_READ_ATTEMPTS - 1 or not is_disconnect(error):
+                    raise self._database.to_store_error(error) from error
         raise AssertionError
 
-    async def _write_group(self, group: Group) -> None:
+    async def _write_group(self, group: CommitGroup) -> None:
         keys: list[bytes] = []
         values: list[bytes] = []
         removed: list[bytes] = []
@@ -220,27 +220,27 @@ class PostgresqlStore:
                 values.append(value)
         started = perf_counter()
         if keys or removed:
-            await self._opened().write(keys, values, removed)
+            await self._require_writer().write(keys, values, removed)
         group.done.set_result(None)
         self._commits.observe(perf_counter() - started)
         self._rows.observe(len(group.rows))
 
-    def _opened(self) -> Writer:
+    def _require_writer(self) -> Writer:
         """Return the writer. Raises StoreError if the store is not open."""
         if self._writer is None:
             raise StoreError("postgresql: the store is not open")
         return self._writer
 
 
-def _number(config: Mapping[str, object], name: str, default: int) -> int:
+def _int_setting(config: Mapping[str, object], name: str, default: int) -> int:
     text = str(config.get(name) or default)
     if not text.isascii() or not text.isdigit() or len(text) > 5:
         raise InvalidRequest(f'storage "postgresql": {name} must be a number, not {text!r}')
     return int(text)
 
 
-def _flag(config: Mapping[str, object], name: str) -> bool:
+def _bool_setting(config: Mapping[str, object], name: str) -> bool:
     text = str(config.get(name, ""))
-    if (flag := _FLAGS.get(text.lower())) is None:
+    if (flag := _BOOLEAN_VALUES.get(text.lower())) is None:
         raise InvalidRequest(f'storage "postgresql": {name} must be true or false, not {text!r}')
     return flag

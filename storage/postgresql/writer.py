@@ -21,30 +21,39 @@ from sqlalchemy.ext.asyncio import AsyncConnection
 from ...framework import tasks
 from ...framework.errors import OutcomeUnknown, StoreError, StoreInUse, StoreUnreachable
 from ...framework.tasks import wait_at_most
-from .database import FAILURES, SCHEMA, Database, broken, driver, rows, watch
+from .database import (
+    DATABASE_ERRORS,
+    SCHEMA_VERSION,
+    Database,
+    call_on_close,
+    driver_connection,
+    fetch_rows,
+    is_disconnect,
+)
 
 _log = logging.getLogger(__name__)
 
-PATIENCE = 10.0
+RECONNECT_TIMEOUT_SECONDS = 10.0
 """How many seconds requests wait for a broken connection to be replaced."""
-HEARTBEAT = 2.0
+HEARTBEAT_SECONDS = 2.0
 """The interval between health checks of an idle connection, and the timeout of each check, in seconds."""
-_RETRY = 0.25
+_RETRY_INTERVAL_SECONDS = 0.25
 
-_LOCK = "SELECT pg_try_advisory_lock(to_regclass($1::text)::oid::bigint)"
-_SESSION = (
+_LOCK_SQL = "SELECT pg_try_advisory_lock(to_regclass($1::text)::oid::bigint)"
+_SESSION_SQL = (
     "SELECT set_config('default_transaction_isolation', 'read committed', false),"
     # Turn it on if it is off for this user. Any other setting is at least as safe.
     " CASE current_setting('synchronous_commit') WHEN 'off' THEN set_config('synchronous_commit', 'on', false) END"
 )
-_SETTINGS = (  # only existing ones: PostgreSQL 11 has no tcp_user_timeout
+_SETTINGS_SQL = (  # only existing ones: PostgreSQL 11 has no tcp_user_timeout
     "SELECT set_config(name, value, false)"
     " FROM unnest($1::text[], $2::text[]) AS wanted (name, value) JOIN pg_settings USING (name)"
 )
 
 
 class Writer:
-    """Holds the leadership from ``open`` to ``close``, unless another server acquires it. Reconnects automatically."""
+    """Holds the leadership from ``start_networking`` to ``close``, unless another server acquires it. Reconnects
+    automatically."""
 
     def __init__(self, database: Database, *, lease: bool, patience: float, heartbeat: float) -> None:
         """Create the writer. Set ``lease`` if other servers are waiting to become the leader.
@@ -54,27 +63,27 @@ class Writer:
         """
         self._database = database
         self._lease = lease
-        self._patience = patience
+        self._reconnect_timeout = patience
         self._heartbeat = heartbeat
         self._connection: AsyncConnection | None = None
-        self._process = 0  # process id of the connection on the database server
+        self._backend_pid = 0  # process id of the connection on the database server
         self._epoch = 0
-        self._number = 0  # number of the last group that is known to be written
+        self._last_group = 0  # number of the last group that is known to be written
         self._recorded = 0  # number of the last group in the database when the connection was made
         self._sending = False
-        self._turn = asyncio.Lock()  # one statement at a time
+        self._statement_lock = asyncio.Lock()  # one statement at a time
         self._up = asyncio.Event()
         self._down = asyncio.Event()
-        self._since = 0.0  # when the connection broke
-        self._heard = 0.0  # when the database last responded on this connection
+        self._disconnected_at = 0.0  # when the connection broke
+        self._last_contact = 0.0  # when the database last responded on this connection
         self._reason: StoreError = StoreUnreachable("postgresql: not connected")
         self._lost: StoreError | None = None
-        self._keeping: asyncio.Task[None] | None = None
-        self._ending = tasks.Group()  # connections that are being closed
+        self._monitor_task: asyncio.Task[None] | None = None
+        self._closing = tasks.Group()  # connections that are being closed
         name = database.leader_name
-        self._take = f"UPDATE {name} SET epoch = epoch + 1 RETURNING epoch, commits"  # noqa: S608
-        self._state = f"SELECT epoch, commits FROM {name}"  # noqa: S608
-        self._write = (
+        self._new_epoch_sql = f"UPDATE {name} SET epoch = epoch + 1 RETURNING epoch, commits"  # noqa: S608
+        self._state_sql = f"SELECT epoch, commits FROM {name}"  # noqa: S608
+        self._write_sql = (
             f"WITH fence AS (UPDATE {name} SET commits = $2 WHERE epoch = $1 RETURNING 1),"  # noqa: S608
             f" removed AS (DELETE FROM {database.name} USING fence WHERE key = ANY($5)),"
             f" stored AS (INSERT INTO {database.name} SELECT row.* FROM fence, unnest($3::bytea[], $4::bytea[]) AS row"
@@ -83,11 +92,11 @@ class Writer:
         )
 
     @property
-    def leads(self) -> bool:
+    def is_leader(self) -> bool:
         """Whether this server currently has a connection with the lock, as far as it knows."""
         return self._connection is not None
 
-    async def open(self) -> None:
+    async def start_networking(self) -> None:
         """Acquire the leader lock and start a new epoch.
 
         Raises StoreInUse if another server holds the lock, and otherwise StoreError or one of DATABASE_ERRORS.
@@ -96,21 +105,21 @@ class Writer:
         if connection is None:
             raise StoreInUse("postgresql: another server has the store in use: stop that one, or set ha_enabled")
         try:
-            self._epoch, self._number = await self._leader(connection, self._take)
+            self._epoch, self._last_group = await self._query_leader_row(connection, self._new_epoch_sql)
         except BaseException:
-            await _end(connection)
+            await _terminate(connection)
             raise
-        self._adopt(connection, self._number)
-        self._keeping = asyncio.create_task(self._keep())
+        self._use_connection(connection, self._last_group)
+        self._monitor_task = asyncio.create_task(self._monitor_connection())
 
     async def close(self) -> None:
         """Release the leader lock, so that another server can acquire it."""
-        monitor_task, self._keeping = self._keeping, None
-        await tasks.end(monitor_task)
+        monitor_task, self._monitor_task = self._monitor_task, None
+        await tasks.cancel_and_wait(monitor_task)
         connection, self._connection = self._connection, None
         if connection is not None:
-            await _end(connection)
-        await asyncio.gather(*self._ending)
+            await _terminate(connection)
+        await asyncio.gather(*self._closing)
         self._lost = self._lost or StoreError("postgresql: the store is not open")
         self._up.set()
 
@@ -126,7 +135,7 @@ class Writer:
         while (connection := self._connection) is None:
             if self._lost is not None:
                 raise self._lost
-            remaining = self._since + self._patience - asyncio.get_running_loop().time()
+            remaining = self._disconnected_at + self._reconnect_timeout - asyncio.get_running_loop().time()
             if remaining <= 0:
                 raise StoreUnreachable(str(self._reason))
             await wait_at_most(remaining, self._up)
@@ -137,7 +146,7 @@ class Writer:
 
         Raises OutcomeUnknown if it may have been written, and StoreError or one of DATABASE_ERRORS if it was not.
         """
-        number = self._number + 1
+        number = self._last_group + 1
         try:
             while True:
                 try:
@@ -150,10 +159,12 @@ class Writer:
                     break  # it was written, and only the response was lost
                 self._sending = True
                 try:
-                    async with self._turn:
-                        written = await rows(connection, self._write, self._epoch, number, keys, values, removed)
-                except FAILURES as error:
-                    if not broken(error):
+                    async with self._statement_lock:
+                        written = await fetch_rows(
+                            connection, self._write_sql, self._epoch, number, keys, values, removed
+                        )
+                except DATABASE_ERRORS as error:
+                    if not is_disconnect(error):
                         raise
                     self._drop(connection, error)
                     continue
@@ -161,12 +172,12 @@ class Writer:
                     self._drop(connection, error)
                     raise
                 if not written:
-                    raise self._depose("another server has taken the lead")
-                self._heard = asyncio.get_running_loop().time()
+                    raise self._step_down("another server has taken the lead")
+                self._last_contact = asyncio.get_running_loop().time()
                 break
         finally:
             self._sending = False
-        self._number = number
+        self._last_group = number
 
     # The connection
 
@@ -177,48 +188,48 @@ class Writer:
         """
         connection, session = await self._database.connect(), self._database.url.session
         try:
-            await rows(connection, _SESSION)
-            await rows(connection, _SETTINGS, list(session), list(session.values()))
-            ((locked,),) = await rows(connection, _LOCK, self._database.leader_name)
+            await fetch_rows(connection, _SESSION_SQL)
+            await fetch_rows(connection, _SETTINGS_SQL, list(session), list(session.values()))
+            ((locked,),) = await fetch_rows(connection, _LOCK_SQL, self._database.leader_name)
             if locked:
-                ((self._process,),) = await rows(connection, "SELECT pg_backend_pid()")
+                ((self._backend_pid,),) = await fetch_rows(connection, "SELECT pg_backend_pid()")
                 return connection
-            epoch, _ = await self._leader(connection, self._state)
+            epoch, _ = await self._query_leader_row(connection, self._state_sql)
             if self._epoch and epoch == self._epoch:
                 # The epoch is unchanged, so the lock is held by this server's old connection, which the database has
                 # not yet noticed is dead.
-                await rows(
+                await fetch_rows(
                     connection,
                     "SELECT pg_terminate_backend(pid) FROM pg_locks WHERE locktype = 'advisory' AND pid = $1",
-                    self._process,
+                    self._backend_pid,
                 )
             elif self._epoch:
-                self._depose("another server has taken the lead")
+                self._step_down("another server has taken the lead")
         except BaseException:
-            await _end(connection)
+            await _terminate(connection)
             raise
-        await _end(connection)
+        await _terminate(connection)
         return None
 
-    async def _leader(self, connection: AsyncConnection, statement: str) -> tuple[int, int]:
+    async def _query_leader_row(self, connection: AsyncConnection, statement: str) -> tuple[int, int]:
         """Run ``statement`` on the leader table, and return the epoch and the number of commits.
 
         Raises StoreError or one of DATABASE_ERRORS.
         """
-        result = await rows(connection, statement)
+        result = await fetch_rows(connection, statement)
         if not result:
             name = self._database.leader_name
-            raise StoreError(f"postgresql: the table {name} is empty: add its row, (1, {SCHEMA}, 0, 0)")
+            raise StoreError(f"postgresql: the table {name} is empty: add its row, (1, {SCHEMA_VERSION}, 0, 0)")
         ((epoch, commits),) = result
         return epoch, commits
 
-    def _adopt(self, connection: AsyncConnection, recorded: int) -> None:
+    def _use_connection(self, connection: AsyncConnection, recorded: int) -> None:
         """Start writing on a connection that holds the lock. ``recorded`` is the last group number in the database."""
         self._recorded = recorded
-        self._heard = asyncio.get_running_loop().time()
+        self._last_contact = asyncio.get_running_loop().time()
         self._connection = connection
         self._up.set()
-        watch(
+        call_on_close(
             connection,
             partial(self._drop, connection, StoreUnreachable("postgresql: the database closed the connection")),
         )
@@ -229,13 +240,13 @@ class Writer:
             return
         self._connection = None
         self._up.clear()
-        self._since = asyncio.get_running_loop().time()
-        self._reason = self._database.explain(error)
+        self._disconnected_at = asyncio.get_running_loop().time()
+        self._reason = self._database.to_store_error(error)
         self._down.set()
-        self._ending.begin(_end(connection))
+        self._closing.spawn(_terminate(connection))
         _log.warning("the connection for writing broke, reconnecting: %s", self._reason)
 
-    def _depose(self, reason: str) -> StoreError:
+    def _step_down(self, reason: str) -> StoreError:
         """Give up the leadership permanently, wake all waiters, and return the error that explains why."""
         self._lost = self._lost or StoreError(f"postgresql: this server does not lead any more: {reason}")
         if self._connection is not None:
@@ -244,7 +255,7 @@ class Writer:
         self._down.set()
         return self._lost
 
-    async def _keep(self) -> None:
+    async def _monitor_connection(self) -> None:
         """Check the connection regularly, and replace it if it breaks."""
         loop = asyncio.get_running_loop()
         while self._lost is None:
@@ -252,24 +263,26 @@ class Writer:
                 with contextlib.suppress(TimeoutError):
                     async with asyncio.timeout(self._heartbeat):
                         await self._wait_down()
-                await self._look()
+                await self._ping()
                 continue
-            limit = asyncio.timeout_at(self._heard + self._patience if self._lease else None)
+            limit = asyncio.timeout_at(self._last_contact + self._reconnect_timeout if self._lease else None)
             try:
                 async with limit:
-                    await self._again()
+                    await self._reconnect()
             except Exception as error:  # any error may be transient
                 if not limit.expired():
-                    self._explain(error)
+                    self._record_failure(error)
             if self._connection is None:
-                if self._lease and loop.time() - self._heard > self._patience:
-                    self._depose(f"it could not reach the database for {self._patience:g} seconds; {self._reason}")
+                if self._lease and loop.time() - self._last_contact > self._reconnect_timeout:
+                    self._step_down(
+                        f"it could not reach the database for {self._reconnect_timeout:g} seconds; {self._reason}"
+                    )
                     return
-                await asyncio.sleep(_RETRY)
+                await asyncio.sleep(_RETRY_INTERVAL_SECONDS)
 
-    def _explain(self, error: Exception) -> None:
+    def _record_failure(self, error: Exception) -> None:
         """Record why reconnecting failed, for the log and for the requests that fail meanwhile."""
-        reason = self._database.explain(error)
+        reason = self._database.to_store_error(error)
         if str(reason) != str(self._reason):
             _log.warning("still without a connection for writing: %s", reason)
         self._reason = reason
@@ -280,45 +293,45 @@ class Writer:
             self._down.clear()
             await self._down.wait()
 
-    async def _look(self) -> None:
+    async def _ping(self) -> None:
         """Ping the connection if it is idle, and drop it if the ping fails."""
         connection = self._connection
-        if connection is None or self._turn.locked():
+        if connection is None or self._statement_lock.locked():
             return
-        async with self._turn:
+        async with self._statement_lock:
             try:
                 async with asyncio.timeout(self._heartbeat):
-                    await rows(connection, "SELECT 1")
-                self._heard = asyncio.get_running_loop().time()
-            except FAILURES as error:
+                    await fetch_rows(connection, "SELECT 1")
+                self._last_contact = asyncio.get_running_loop().time()
+            except DATABASE_ERRORS as error:
                 self._drop(connection, error)
 
-    async def _again(self) -> None:
+    async def _reconnect(self) -> None:
         """Reconnect and reacquire the lock. Step down if another server has been leader, or if commits were lost."""
         connection = await self._connect()
         if connection is None:
-            self._explain(StoreUnreachable("postgresql: another connection holds the lock for writing"))
+            self._record_failure(StoreUnreachable("postgresql: another connection holds the lock for writing"))
             return
         try:
-            epoch, recorded = await self._leader(connection, self._state)
+            epoch, recorded = await self._query_leader_row(connection, self._state_sql)
         except BaseException:
-            await _end(connection)
+            await _terminate(connection)
             raise
         if epoch != self._epoch:
-            self._depose("another server has led meanwhile")
-        elif not self._number <= recorded <= self._number + self._sending:
-            self._depose("the database lacks what it had acknowledged: was it restored, or a replica promoted?")
+            self._step_down("another server has led meanwhile")
+        elif not self._last_group <= recorded <= self._last_group + self._sending:
+            self._step_down("the database lacks what it had acknowledged: was it restored, or a replica promoted?")
         else:
-            self._adopt(connection, recorded)
+            self._use_connection(connection, recorded)
             _log.info("connected again")
             return
-        await _end(connection)
+        await _terminate(connection)
 
 
-async def _end(connection: AsyncConnection) -> None:
+async def _terminate(connection: AsyncConnection) -> None:
     """Close the connection permanently, which also releases its lock."""
-    with contextlib.suppress(*FAILURES):  # it may have broken, and then SQLAlchemy has closed it
-        driver(connection).terminate()
-    with contextlib.suppress(*FAILURES):
+    with contextlib.suppress(*DATABASE_ERRORS):  # it may have broken, and then SQLAlchemy has closed it
+        driver_connection(connection).terminate()
+    with contextlib.suppress(*DATABASE_ERRORS):
         await connection.invalidate()
         await connection.close()

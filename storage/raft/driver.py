@@ -19,7 +19,7 @@ from typing import cast
 from ...framework.errors import StoreError
 from ...framework.storage import Batch
 from ...framework.tasks import SharedFuture
-from ..table import explain
+from ..table import sqlite_store_error
 from . import restore
 from .consensus import membership
 from .consensus.election import LogDiverged
@@ -159,7 +159,7 @@ class Driver:
                 return
             except (StoreError, OSError) as error:
                 can_resume = is_disk_full(error)
-                reason = str(error if isinstance(error, StoreError) else explain(self._path, error))
+                reason = str(error if isinstance(error, StoreError) else sqlite_store_error(self._path, error))
                 self._fail(f"{reason}. {_DISK_FULL_HINT}" if can_resume else reason)
             except LogDiverged as error:
                 self._fail(str(error))

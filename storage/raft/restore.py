@@ -11,7 +11,7 @@ from pathlib import Path
 from time import perf_counter
 
 from ...framework.errors import StoreError
-from ..table import connect, explain
+from ..table import connect, sqlite_store_error
 from .log import commands
 from .log.commands import EntryKind
 
@@ -39,7 +39,7 @@ def _read_chunks(path: Path) -> Generator[bytes, None, None]:
             if rows:
                 yield commands.encode_batch(rows, EntryKind.STAGE)
     except sqlite3.Error as error:
-        raise explain(path, error) from error
+        raise sqlite_store_error(path, error) from error
 
 
 @asynccontextmanager

@@ -6,17 +6,17 @@ from base64 import b64encode
 from collections.abc import Mapping
 from typing import ClassVar, Self
 
-from ...clouds.own_credentials import ANYWHERE
+from ...clouds.server_credentials import ANYWHERE
 from . import WrongSealKey, rest
-from .awskms_client import AwsKms, Refused
-from .keeper import KeeperSeal
+from .awskms_client import AwsKms, AwsKmsError
+from .keeper import KmsSeal
 from .settings import Settings
 
-_OF_POD_ROLE = ("role_arn", "role_session_name", "web_identity_token_file")
-_WRONG_KEY = ("InvalidCiphertextException", "IncorrectKeyException")
+_POD_ROLE_SETTINGS = ("role_arn", "role_session_name", "web_identity_token_file")
+_WRONG_KEY_ERRORS = ("InvalidCiphertextException", "IncorrectKeyException")
 
 
-class AwsKmsSeal(KeeperSeal):
+class AwsKmsSeal(KmsSeal):
     """A seal with a key in AWS KMS. The ciphertext from KMS identifies the key and its version."""
 
     type: ClassVar[str] = "awskms"
@@ -36,19 +36,21 @@ class AwsKmsSeal(KeeperSeal):
             access_key=settings.text("access_key"), secret_key=settings.text("secret_key"),
             session_token=settings.text("session_token"), credentials_file=settings.text("shared_creds_filename"),
             profile=settings.text("shared_creds_profile"),
-            pod_role={f"AWS_{name.upper()}": value for name in _OF_POD_ROLE if (value := settings.text(name))},
+            pod_role={f"AWS_{name.upper()}": value for name in _POD_ROLE_SETTINGS if (value := settings.text(name))},
         )  # fmt: skip
         settings.finish()
         return cls(key, kms)
 
     def encrypt(self, plaintext: bytes) -> tuple[str, bytes]:
-        response = self._kms.ask("Encrypt", KeyId=self._key, Plaintext=b64encode(plaintext).decode())
-        return rest.text(response, "KeyId"), rest.data(response, "CiphertextBlob")
+        response = self._kms.call("Encrypt", KeyId=self._key, Plaintext=b64encode(plaintext).decode())
+        return rest.text_field(response, "KeyId"), rest.bytes_field(response, "CiphertextBlob")
 
     def decrypt(self, key: str, ciphertext: bytes) -> bytes:
         try:
-            return rest.data(self._kms.ask("Decrypt", CiphertextBlob=b64encode(ciphertext).decode()), "Plaintext")
-        except Refused as error:
-            if error.code in _WRONG_KEY:
+            return rest.bytes_field(
+                self._kms.call("Decrypt", CiphertextBlob=b64encode(ciphertext).decode()), "Plaintext"
+            )
+        except AwsKmsError as error:
+            if error.code in _WRONG_KEY_ERRORS:
                 raise WrongSealKey(str(error)) from None
             raise

@@ -12,26 +12,26 @@ from urllib.parse import urlsplit
 import orjson
 
 from ...clouds.aws import files
-from ...clouds.aws.api import own_credentials
-from ...clouds.aws.config import url
-from ...clouds.aws.identity import OwnCredentials
-from ...clouds.aws.signature import Credentials, signed
+from ...clouds.aws.api import get_ambient_credentials
+from ...clouds.aws.config import normalize_url
+from ...clouds.aws.identity import AmbientCredentials
+from ...clouds.aws.signature import Credentials, sign_request
 from ...clouds.aws_hosts import regional_host
-from ...clouds.own_credentials import Permission, check_recipients
+from ...clouds.server_credentials import Permission, check_recipients
 from ...framework.clock import SystemClock
 from ...framework.errors import InvalidRequest, StoreError
 from ...framework.http_client import TransportError
-from ...framework.jsontext import object_in
+from ...framework.jsontext import parse_object
 from ...framework.messages import NOTHING
 from ...framework.retries import AwsRetries
 from . import rest
 from .keeper import REQUEST_SECONDS
 
 _DEFAULT_REGION = "us-east-1"
-_METADATA = "http://169.254.169.254"
+_METADATA_URL = "http://169.254.169.254"
 
 
-class Refused(StoreError):
+class AwsKmsError(StoreError):
     """AWS KMS returned an error. ``code`` is the error's name."""
 
     def __init__(self, code: str, reason: str) -> None:
@@ -49,7 +49,7 @@ class AwsKms:
     ) -> None:  # fmt: skip
         """Configure the client. Without an ``access_key``, the server's own AWS credentials are used.
 
-        See ``OwnCredentials`` for ``credentials_file``, ``profile`` and ``pod_role``. ``seconds`` is the request
+        See ``AmbientCredentials`` for ``credentials_file``, ``profile`` and ``pod_role``. ``seconds`` is the request
         timeout. Raises InvalidRequest if a setting is invalid.
         """
         if bool(access_key) != bool(secret_key):
@@ -57,34 +57,40 @@ class AwsKms:
         if not access_key:
             check_recipients("AWS", *filter(None, [endpoint]), allowed=server_credentials)
         try:
-            self._region, self._url = _place(region, url(endpoint), files.profile(profile, credentials_file))
+            self._region, self._url = _resolve_endpoint(
+                region, normalize_url(endpoint), files.load_profile(profile, credentials_file)
+            )
         except ValueError as error:
             raise InvalidRequest(str(error)) from None
-        self._given = Credentials(access_key, secret_key, session_token) if access_key else None
+        self._static_credentials = Credentials(access_key, secret_key, session_token) if access_key else None
         metadata_disabled = os.environ.get("AWS_EC2_METADATA_DISABLED", "").lower() == "true"
-        self._own = OwnCredentials(
-            metadata=os.environ.get("AWS_EC2_METADATA_SERVICE_ENDPOINT") or ("" if metadata_disabled else _METADATA),
-            files_first=True, profile=profile, file=credentials_file, pod_role=pod_role,
-        )  # fmt: skip
-        self._allowed, self._seconds = server_credentials, seconds
-        self._transport, self._http = transport, transport.connected("AWS_CA_BUNDLE")
+        self._server_credentials = AmbientCredentials(
+            metadata=os.environ.get("AWS_EC2_METADATA_SERVICE_ENDPOINT")
+            or ("" if metadata_disabled else _METADATA_URL),
+            files_first=True,
+            profile=profile,
+            file=credentials_file,
+            pod_role=pod_role,
+        )
+        self._allowed, self._timeout = server_credentials, seconds
+        self._transport, self._http = transport, transport.create_client("AWS_CA_BUNDLE")
 
-    def ask(self, operation: str, **body: Any) -> rest.Answer:
+    def call(self, operation: str, **body: Any) -> rest.JsonResponse:
         """Call a KMS operation, such as ``Encrypt``, and return the response. Binary data is in base64.
 
         Raises AwsKmsError if AWS KMS returns an error, and StoreError if there is no valid response.
         """
-        return self._transport.wait(self._ask(operation, orjson.dumps(body)))
+        return self._transport.wait(self._request(operation, orjson.dumps(body)))
 
-    async def _ask(self, operation: str, body: bytes) -> rest.Answer:
+    async def _request(self, operation: str, body: bytes) -> rest.JsonResponse:
         """Sign and send a request, and return the decoded response."""
         clock, url_parts = SystemClock(), urlsplit(self._url)
-        credentials = self._given or await own_credentials(
-            self._own, clock, self._http, self._url, allowed=self._allowed
+        credentials = self._static_credentials or await get_ambient_credentials(
+            self._server_credentials, clock, self._http, self._url, allowed=self._allowed
         )
         target = f"TrentService.{operation}"
         headers = {"host": url_parts.netloc, "content-type": "application/x-amz-json-1.1", "x-amz-target": target}
-        signed_headers = signed(
+        signed_headers = sign_request(
             credentials,
             self._region,
             clock.time(),
@@ -97,22 +103,22 @@ class AwsKms:
         )
         try:
             response = await self._http.request(
-                "POST", self._url, headers=signed_headers, body=body, timeout=self._seconds,
+                "POST", self._url, headers=signed_headers, body=body, timeout=self._timeout,
                 retries=partial(AwsRetries, repeatable=False),
             )  # fmt: skip
         except TransportError as error:
             raise StoreError(f"AWS KMS cannot be reached: {error}") from None
-        result = object_in(response.body)
+        result = parse_object(response.body)
         if result is None:
             raise StoreError(f"AWS KMS answered {response.status} without a JSON object")
         if response.status != 200:
             code, reason = result.get("__type"), result.get("message") or result.get("Message")
             # The lines after the first one repeat the request, including its session token
-            raise Refused(str(code).rpartition("#")[2], str(reason).partition("\n")[0])
+            raise AwsKmsError(str(code).rpartition("#")[2], str(reason).partition("\n")[0])
         return result
 
 
-def _place(region: str, endpoint: str, profile: Mapping[str, str]) -> tuple[str, str]:
+def _resolve_endpoint(region: str, endpoint: str, profile: Mapping[str, str]) -> tuple[str, str]:
     """Return the region and URL of AWS KMS, taking missing values from the environment or the AWS profile.
 
     See docs.aws.amazon.com/sdkref/latest/guide/settings-reference.html.

@@ -7,16 +7,16 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import ClassVar, Self
 
-from ...clouds.own_credentials import ANYWHERE
+from ...clouds.server_credentials import ANYWHERE
 from . import WrongSealKey, rest
 from .azurekeyvault_client import KeyVault
-from .keeper import KeeperSeal
+from .keeper import KmsSeal
 from .settings import Settings
 
 _ALGORITHM = "RSA-OAEP-256"
 
 
-class AzureKeyVaultSeal(KeeperSeal):
+class AzureKeyVaultSeal(KmsSeal):
     """A seal with an RSA key, which encrypts the 32 bytes of the root key directly."""
 
     type: ClassVar[str] = "azurekeyvault"
@@ -44,10 +44,10 @@ class AzureKeyVaultSeal(KeeperSeal):
         return cls(key, vault)
 
     def encrypt(self, plaintext: bytes) -> tuple[str, bytes]:
-        response = self._vault.ask(f"{self._key}/")  # an empty version means the newest
+        response = self._vault.request(f"{self._key}/")  # an empty version means the newest
         key = response.get("key")
-        newest = _name(rest.text(key if isinstance(key, dict) else {}, "kid"))
-        return newest, self._vault.use(newest, "wrapkey", _ALGORITHM, plaintext)
+        newest = _key_name_from_url(rest.text_field(key if isinstance(key, dict) else {}, "kid"))
+        return newest, self._vault.run_operation(newest, "wrapkey", _ALGORITHM, plaintext)
 
     def decrypt_old(self, key_id: str, ciphertext: bytes) -> bytes:
         """Decrypt a value stored by Vault or OpenBao. ``key_id`` is the key's version.
@@ -60,13 +60,13 @@ class AzureKeyVaultSeal(KeeperSeal):
 
     def decrypt(self, key: str, ciphertext: bytes) -> bytes:
         try:
-            return self._vault.use(key, "unwrapkey", _ALGORITHM, ciphertext)
-        except rest.Refused as error:
-            if error.answer == 400:
+            return self._vault.run_operation(key, "unwrapkey", _ALGORITHM, ciphertext)
+        except rest.KeyServiceError as error:
+            if error.response_status == 400:
                 raise WrongSealKey(str(error)) from None
             raise
 
 
-def _name(url: str) -> str:
+def _key_name_from_url(url: str) -> str:
     """Return NAME/VERSION from the URL of a key."""
     return "/".join(url.rsplit("/", 2)[-2:])

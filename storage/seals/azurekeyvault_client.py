@@ -7,16 +7,16 @@ from collections.abc import Mapping
 
 from ...clouds.azure.api import AzureClient
 from ...clouds.azure.config import AzureAccess
-from ...clouds.azure.identity import METADATA
-from ...clouds.azure_hosts import cloud
-from ...clouds.own_credentials import Permission, check_recipients
-from ...framework.base64text import for_url
+from ...clouds.azure.identity import METADATA_URL
+from ...clouds.azure_hosts import get_cloud
+from ...clouds.server_credentials import Permission, check_recipients
+from ...framework.base64text import encode_urlsafe
 from ...framework.clock import SystemClock
 from ...framework.errors import InvalidRequest
 from . import rest
 from .keeper import REQUEST_SECONDS
 
-_API = {"api-version": "7.4"}
+_API_VERSION_QUERY = {"api-version": "7.4"}
 
 
 class KeyVault:
@@ -31,7 +31,7 @@ class KeyVault:
         ``environment`` and ``domain`` are the settings ``environment`` and ``resource``. ``client`` selects one of
         several managed identities. Raises InvalidRequest if a setting is invalid.
         """
-        azure_cloud = cloud(environment)
+        azure_cloud = get_cloud(environment)
         if secret and not (tenant and client):
             raise InvalidRequest("client_secret needs client_id and tenant_id")
         self._audience = f"https://{domain or azure_cloud.key_vault}"
@@ -44,22 +44,35 @@ class KeyVault:
             login_endpoint=os.environ.get("AZURE_AUTHORITY_HOST", "").rstrip("/") or f"https://{azure_cloud.login}",
         )  # fmt: skip
         self._azure = AzureClient(
-            access, SystemClock(), transport.connected(*rest.AUTHORITIES), server_credentials=server_credentials,
-            metadata=METADATA, service="", explains=True,
-        )  # fmt: skip
+            access,
+            SystemClock(),
+            transport.create_client(*rest.CA_BUNDLE_VARIABLES),
+            server_credentials=server_credentials,
+            metadata=METADATA_URL,
+            service="",
+            explains=True,
+        )
         self._transport = transport
 
-    def ask(self, path: str, body: Mapping[str, str] | None = None) -> rest.Answer:
+    def request(self, path: str, body: Mapping[str, str] | None = None) -> rest.JsonResponse:
         """POST ``body`` to ``/keys/PATH``, or GET it if there is no body, and return the response.
 
         Raises KeyServiceError if the key vault returns an error, and StoreError if there is no valid response.
         """
-        return self._transport.wait(self._azure.ask(
-            "GET" if body is None else "POST", self._url, f"/keys/{path}", _API, body, audience=self._audience,
-            seconds=REQUEST_SECONDS, repeatable=False,
-        ))  # fmt: skip
+        return self._transport.wait(
+            self._azure.request(
+                "GET" if body is None else "POST",
+                self._url,
+                f"/keys/{path}",
+                _API_VERSION_QUERY,
+                body,
+                audience=self._audience,
+                seconds=REQUEST_SECONDS,
+                repeatable=False,
+            )
+        )
 
-    def use(self, key: str, operation: str, algorithm: str, value: bytes) -> bytes:
+    def run_operation(self, key: str, operation: str, algorithm: str, value: bytes) -> bytes:
         """Run a cryptographic operation on ``value`` with ``key`` (NAME/VERSION), and return the result."""
-        body = {"alg": algorithm, "value": for_url(value)}
-        return rest.data(self.ask(f"{key}/{operation}", body), "value")
+        body = {"alg": algorithm, "value": encode_urlsafe(value)}
+        return rest.bytes_field(self.request(f"{key}/{operation}", body), "value")

@@ -6,14 +6,14 @@ from base64 import b64encode
 from collections.abc import Mapping
 from typing import ClassVar, Self
 
-from ...clouds.own_credentials import ANYWHERE
+from ...clouds.server_credentials import ANYWHERE
 from . import WrongSealKey, rest
 from .gcpckms_client import CloudKms
-from .keeper import KeeperSeal
+from .keeper import KmsSeal
 from .settings import Settings
 
 
-class GcpCkmsSeal(KeeperSeal):
+class GcpCkmsSeal(KmsSeal):
     type: ClassVar[str] = "gcpckms"
 
     def __init__(self, key: str, kms: CloudKms) -> None:
@@ -34,8 +34,8 @@ class GcpCkmsSeal(KeeperSeal):
         return cls(name, CloudKms(rest.Transport(), server_credentials=ANYWHERE, file=credentials, endpoint=endpoint))
 
     def encrypt(self, plaintext: bytes) -> tuple[str, bytes]:
-        response = self._kms.ask(self._key, ":encrypt", {"plaintext": b64encode(plaintext).decode()})
-        return rest.text(response, "name"), rest.data(response, "ciphertext")
+        response = self._kms.request(self._key, ":encrypt", {"plaintext": b64encode(plaintext).decode()})
+        return rest.text_field(response, "name"), rest.bytes_field(response, "ciphertext")
 
     def decrypt_old(self, key_id: str, ciphertext: bytes) -> bytes:
         return self.decrypt(self._key, ciphertext)
@@ -43,9 +43,9 @@ class GcpCkmsSeal(KeeperSeal):
     def decrypt(self, key: str, ciphertext: bytes) -> bytes:
         name = key.partition("/cryptoKeyVersions/")[0]  # the ciphertext contains the version
         try:
-            response = self._kms.ask(name, ":decrypt", {"ciphertext": b64encode(ciphertext).decode()})
-        except rest.Refused as error:
-            if error.answer == 400:
+            response = self._kms.request(name, ":decrypt", {"ciphertext": b64encode(ciphertext).decode()})
+        except rest.KeyServiceError as error:
+            if error.response_status == 400:
                 raise WrongSealKey(str(error)) from None
             raise
-        return rest.data(response, "plaintext")
+        return rest.bytes_field(response, "plaintext")

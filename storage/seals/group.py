@@ -18,7 +18,7 @@ from .shamir import ShamirSeal
 
 _log = logging.getLogger(__name__)
 
-SEVERAL: Final = "multiseal"
+MULTISEAL_TYPE: Final = "multiseal"
 """The seal type of several seals combined, as in Vault."""
 _MAGIC = b"caveau seals 1\n"
 _PROBE = b"can this be wrapped"
@@ -27,7 +27,7 @@ T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
-class Examination:
+class SealHealth:
     """The result of checking the seals against the wrapped root key.
 
     ``complete`` is whether every reachable seal has wrapped it with its newest key version, and no seal outside the
@@ -50,19 +50,19 @@ class SealGroup:
 
     @property
     def type(self) -> str:
-        return SEVERAL if len(self._seals) > 1 else next(iter(self._seals.values())).type
+        return MULTISEAL_TYPE if len(self._seals) > 1 else next(iter(self._seals.values())).type
 
     @property
     def names(self) -> Sequence[str]:
         return tuple(self._seals)
 
-    def may_open(self, type_: str, wrapped: bytes) -> bool:
+    def may_unwrap(self, type_: str, wrapped: bytes) -> bool:
         """Return whether one of these seals may have wrapped ``wrapped``, without contacting them.
 
         If a single seal wrapped it, only that seal's type ``type_`` is known.
         """
-        if type_ == SEVERAL:
-            return not self._seals.keys().isdisjoint(_parts(wrapped))
+        if type_ == MULTISEAL_TYPE:
+            return not self._seals.keys().isdisjoint(_split_by_seal(wrapped))
         return any(seal.type == type_ for seal in self._seals.values())
 
     async def wrap(self, plaintext: bytes) -> bytes:
@@ -72,17 +72,17 @@ class SealGroup:
         """
         if len(self._seals) == 1:
             return await next(iter(self._seals.values())).wrap(plaintext)
-        wrapped, failures = await _all({name: seal.wrap(plaintext) for name, seal in self._seals.items()})
+        wrapped, failures = await _gather_by_name({name: seal.wrap(plaintext) for name, seal in self._seals.items()})
         for name, error in failures.items():
             _log.warning("the seal %s cannot open this server for now: %s", name, error)
         if not wrapped:
-            raise _combined(failures)
+            raise _combine_errors(failures)
         return _MAGIC + orjson.dumps({name: b64encode(part).decode() for name, part in wrapped.items()})
 
     async def unwrap(self, wrapped: bytes) -> bytes:
         """Unwrap with the first seal that can. Raises WrongSealKey if no seal has the right key, and StoreError if one
         that may have it cannot be reached."""
-        parts = _parts(wrapped)
+        parts = _split_by_seal(wrapped)
         failures: dict[str, StoreError] = {}
         for name, seal in self._seals.items():
             part = parts.get(name) if parts else wrapped
@@ -93,18 +93,22 @@ class SealGroup:
             except StoreError as error:
                 failures[name] = error
         if not failures:
-            raise WrongSealKey(f"it was wrapped by {_listed(parts)}, and the configuration has {_listed(self._seals)}")
-        raise _combined(failures)
+            raise WrongSealKey(
+                f"it was wrapped by {_format_names(parts)}, and the configuration has {_format_names(self._seals)}"
+            )
+        raise _combine_errors(failures)
 
-    async def examine(self, wrapped: bytes) -> Examination:
+    async def check_health(self, wrapped: bytes) -> SealHealth:
         """Check which seals could unseal the server now."""
         if len(self._seals) == 1 and not wrapped.startswith(_MAGIC):
             parts = dict.fromkeys(self._seals, wrapped)
         else:
-            parts = _parts(wrapped)
-        current, failures = await _all({name: _is_current(seal, parts.get(name)) for name, seal in self._seals.items()})
+            parts = _split_by_seal(wrapped)
+        current, failures = await _gather_by_name(
+            {name: _is_current(seal, parts.get(name)) for name, seal in self._seals.items()}
+        )
         complete = all(current.values()) and parts.keys() <= self._seals.keys()
-        return Examination(complete, {name: str(error) for name, error in failures.items()})
+        return SealHealth(complete, {name: str(error) for name, error in failures.items()})
 
     async def close(self) -> None:
         for seal in self._seals.values():
@@ -115,7 +119,7 @@ ServerSeal = ShamirSeal | SealGroup
 """The seal of a server: either Shamir key shares, or a group of auto-unseal seals."""
 
 
-async def _all(work: Mapping[str, Awaitable[T]]) -> tuple[dict[str, T], dict[str, StoreError]]:
+async def _gather_by_name(work: Mapping[str, Awaitable[T]]) -> tuple[dict[str, T], dict[str, StoreError]]:
     """Run ``work`` concurrently. Return the results and the StoreErrors, both by name."""
     succeeded: dict[str, T] = {}
     failures: dict[str, StoreError] = {}
@@ -138,7 +142,7 @@ async def _is_current(seal: Seal, wrapped: bytes | None) -> bool:
     return wrapped is not None
 
 
-def _parts(wrapped: bytes) -> dict[str, bytes]:
+def _split_by_seal(wrapped: bytes) -> dict[str, bytes]:
     """Return each seal's wrapped form by name, or an empty mapping if a single seal wrapped the value.
 
     Raises WrongSealKey if the value is corrupt.
@@ -151,7 +155,7 @@ def _parts(wrapped: bytes) -> dict[str, bytes]:
         raise WrongSealKey("what is stored is damaged") from None
 
 
-def _combined(failures: Mapping[str, StoreError]) -> StoreError:
+def _combine_errors(failures: Mapping[str, StoreError]) -> StoreError:
     """Combine the seals' errors into one.
 
     It is WrongSealKey only if every key was wrong, because an unreachable seal is worth a retry.
@@ -164,5 +168,5 @@ def _combined(failures: Mapping[str, StoreError]) -> StoreError:
     return StoreError(f"no seal could open this server: {text}")
 
 
-def _listed(names: Mapping[str, object]) -> str:
+def _format_names(names: Mapping[str, object]) -> str:
     return " and ".join(map(repr, names))

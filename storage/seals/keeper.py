@@ -13,12 +13,12 @@ from . import WrongSealKey
 _T = TypeVar("_T")
 
 REQUEST_SECONDS = 10.0  # timeout for one request to the KMS or HSM
-_SECONDS = 30.0  # an operation may need several requests
+_OPERATION_TIMEOUT_SECONDS = 30.0  # an operation may need several requests
 _VERSION = b"\x01"
 _PROBE = b"which key is the newest?"
 
 
-class KeeperSeal(ABC):
+class KmsSeal(ABC):
     """A seal that delegates encryption to a KMS or HSM. An attacker on this server can use the key, but not steal it.
 
     The wrapped form is a version (1 byte), the length of the key's name (2 bytes), the name, and the ciphertext.
@@ -42,7 +42,7 @@ class KeeperSeal(ABC):
         """
 
     async def wrap(self, plaintext: bytes) -> bytes:
-        key, ciphertext = await self._in_time(lambda: self.encrypt(plaintext))
+        key, ciphertext = await self._run_with_timeout(lambda: self.encrypt(plaintext))
         name = key.encode()
         wrapped = _VERSION + len(name).to_bytes(2, "big") + name + ciphertext
         if await self.unwrap(wrapped) != plaintext:  # the server could not unseal without permission to decrypt
@@ -50,8 +50,8 @@ class KeeperSeal(ABC):
         return wrapped
 
     async def unwrap(self, wrapped: bytes) -> bytes:
-        key, ciphertext = _parts(wrapped)
-        return await self._in_time(lambda: self.decrypt(key, ciphertext))
+        key, ciphertext = _parse_wrapped(wrapped)
+        return await self._run_with_timeout(lambda: self.decrypt(key, ciphertext))
 
     def decrypt_old(self, key_id: str, ciphertext: bytes) -> bytes:
         """Decrypt a value that a Vault or OpenBao server stored. ``key_id`` is its name for the key or key version.
@@ -62,27 +62,29 @@ class KeeperSeal(ABC):
 
     async def unwrap_old(self, key_id: str, ciphertext: bytes) -> bytes:
         """Run ``decrypt_old`` in a worker thread. Implements ``OpensOldData``."""
-        return await self._in_time(lambda: self.decrypt_old(key_id, ciphertext))
+        return await self._run_with_timeout(lambda: self.decrypt_old(key_id, ciphertext))
 
     async def is_current(self, wrapped: bytes) -> bool:
         """Return whether ``wrapped`` can be unwrapped and was wrapped with the newest key."""
         await self.unwrap(wrapped)
-        newest, _ = await self._in_time(lambda: self.encrypt(_PROBE))
-        return newest == _parts(wrapped)[0]
+        newest, _ = await self._run_with_timeout(lambda: self.encrypt(_PROBE))
+        return newest == _parse_wrapped(wrapped)[0]
 
     async def close(self) -> None:  # noqa: B027 # few have anything to close
         """Do nothing by default: connections are closed after each operation, or when the process exits."""
 
-    async def _in_time(self, operation: Callable[[], _T]) -> _T:
+    async def _run_with_timeout(self, operation: Callable[[], _T]) -> _T:
         """Run a blocking operation in a worker thread. Raises StoreError if it times out."""
         try:
-            async with asyncio.timeout(_SECONDS):
+            async with asyncio.timeout(_OPERATION_TIMEOUT_SECONDS):
                 return await asyncio.to_thread(operation)
         except TimeoutError:
-            raise StoreError(f'seal "{self.type}" has had no answer for {_SECONDS:g} seconds') from None
+            raise StoreError(
+                f'seal "{self.type}" has had no answer for {_OPERATION_TIMEOUT_SECONDS:g} seconds'
+            ) from None
 
 
-def _parts(wrapped: bytes) -> tuple[str, bytes]:
+def _parse_wrapped(wrapped: bytes) -> tuple[str, bytes]:
     """Split a wrapped value into the key's name and the ciphertext. Raises WrongSealKey if it is malformed."""
     end = 3 + int.from_bytes(wrapped[1:3], "big")
     if wrapped[:1] != _VERSION or len(wrapped) <= end:

@@ -9,14 +9,14 @@ from urllib.parse import urlsplit
 
 from ...framework.errors import InvalidRequest
 from ...framework.optional_packages import extra
-from ...framework.trust import certificates, client_context
-from .keeper import REQUEST_SECONDS, KeeperSeal
+from ...framework.trust import client_context, read_certificates
+from .keeper import REQUEST_SECONDS, KmsSeal
 from .settings import Settings
 
-_PORT = 5696
+_DEFAULT_PORT = 5696
 
 
-class KmipSeal(KeeperSeal):
+class KmipSeal(KmsSeal):
     """A seal with an AES key, used with GCM."""
 
     type: ClassVar[str] = "kmip"
@@ -51,10 +51,10 @@ class KmipSeal(KeeperSeal):
             from . import kmip_request  # noqa: F401
         try:
             server = urlsplit(f"//{endpoint}")
-            context = client_context(certificates(ca) if ca else "")
+            context = client_context(read_certificates(ca) if ca else "")
             context.load_cert_chain(certificate, private)
             return cls(
-                server.hostname or "", server.port or _PORT, key, context, server_name=server_name,
+                server.hostname or "", server.port or _DEFAULT_PORT, key, context, server_name=server_name,
                 seconds=int(seconds or 0) or REQUEST_SECONDS,
             )  # fmt: skip
         except (OSError, ValueError) as error:
@@ -63,7 +63,7 @@ class KmipSeal(KeeperSeal):
     def encrypt(self, plaintext: bytes) -> tuple[str, bytes]:
         from .kmip_request import Connection
 
-        with Connection.to(*self._server) as connection:
+        with Connection.connect(*self._server) as connection:
             return self._key, connection.encrypt(self._key, plaintext)
 
     def decrypt_old(self, key_id: str, ciphertext: bytes) -> bytes:
@@ -72,5 +72,5 @@ class KmipSeal(KeeperSeal):
     def decrypt(self, key: str, ciphertext: bytes) -> bytes:
         from .kmip_request import Connection
 
-        with Connection.to(*self._server) as connection:
+        with Connection.connect(*self._server) as connection:
             return connection.decrypt(key, ciphertext)

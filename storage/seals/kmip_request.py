@@ -30,7 +30,7 @@ from ...framework.errors import StoreError
 from . import WrongSealKey
 
 _VERSIONS = {(1, 4): KMIPVersion.KMIP_1_4, (1, 3): KMIPVersion.KMIP_1_3, (1, 2): KMIPVersion.KMIP_1_2}
-_OLDEST = (1, 2)
+_OLDEST_VERSION = (1, 2)
 _NONCE_SIZE, _TAG_SIZE = 12, 16
 _AES_GCM = CryptographicParameters(
     block_cipher_mode=BlockCipherMode.GCM,
@@ -38,13 +38,13 @@ _AES_GCM = CryptographicParameters(
     tag_length=_TAG_SIZE,
     iv_length=_NONCE_SIZE,
 )
-_WRONG_KEY = {
+_WRONG_KEY_REASONS = {
     ResultReason.CRYPTOGRAPHIC_FAILURE, ResultReason.GENERAL_FAILURE, ResultReason.INVALID_FIELD,
     ResultReason.ITEM_NOT_FOUND,
 }  # fmt: skip
 
 
-class Refused(StoreError):
+class KmipError(StoreError):
     """The KMIP server returned an error."""
 
     def __init__(self, reason: ResultReason, message: str) -> None:
@@ -57,15 +57,15 @@ class Connection:
 
     def __init__(self, protocol: KMIPProtocol) -> None:
         self._protocol = protocol
-        self._version = _OLDEST
+        self._version = _OLDEST_VERSION
         offered = [ProtocolVersion(*version) for version in _VERSIONS]
-        response = self._ask(Operation.DISCOVER_VERSIONS, payloads.DiscoverVersionsRequestPayload(offered))
+        response = self._request(Operation.DISCOVER_VERSIONS, payloads.DiscoverVersionsRequestPayload(offered))
         supported = {(version.major, version.minor) for version in response.protocol_versions}
-        self._version = max(supported & _VERSIONS.keys(), default=_OLDEST)
+        self._version = max(supported & _VERSIONS.keys(), default=_OLDEST_VERSION)
 
     @classmethod
     @contextmanager
-    def to(cls, host: str, port: int, context: ssl.SSLContext, server_name: str, seconds: float) -> Iterator[Self]:
+    def connect(cls, host: str, port: int, context: ssl.SSLContext, server_name: str, seconds: float) -> Iterator[Self]:
         """Open a connection for a ``with`` block. Raises StoreError, also for errors inside the block."""
         try:
             with (
@@ -81,7 +81,7 @@ class Connection:
     def encrypt(self, key: str, plaintext: bytes) -> bytes:
         nonce = os.urandom(_NONCE_SIZE)
         request = payloads.EncryptRequestPayload(key, _AES_GCM, plaintext, nonce)
-        response = self._ask(Operation.ENCRYPT, request)
+        response = self._request(Operation.ENCRYPT, request)
         return bytes(nonce + response.data + (response.auth_tag or b""))
 
     def decrypt(self, key: str, ciphertext: bytes) -> bytes:
@@ -92,13 +92,13 @@ class Connection:
             data, tag = data[:-_TAG_SIZE], data[-_TAG_SIZE:]
         request = payloads.DecryptRequestPayload(key, _AES_GCM, data, nonce, auth_tag=tag)
         try:
-            return bytes(self._ask(Operation.DECRYPT, request).data)
-        except Refused as error:
-            if error.reason in _WRONG_KEY:
+            return bytes(self._request(Operation.DECRYPT, request).data)
+        except KmipError as error:
+            if error.reason in _WRONG_KEY_REASONS:
                 raise WrongSealKey(str(error)) from None
             raise
 
-    def _ask(self, operation: Operation, payload: Any) -> Any:
+    def _request(self, operation: Operation, payload: Any) -> Any:
         """Send a request and return the payload of the response. Raises KmipError if the operation fails."""
         version, stream, response = _VERSIONS[self._version], BytearrayStream(), ResponseMessage()
         header = RequestHeader(protocol_version=ProtocolVersion(*self._version), batch_count=BatchCount(1))
@@ -111,5 +111,5 @@ class Connection:
         (result,) = response.batch_items
         if result.result_status.value != ResultStatus.SUCCESS:
             message = result.result_message
-            raise Refused(result.result_reason.value, message.value if message else "no reason given")
+            raise KmipError(result.result_reason.value, message.value if message else "no reason given")
         return result.response_payload

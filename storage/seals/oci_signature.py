@@ -15,10 +15,10 @@ from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
-_FILE = "~/.oci/config"
+_DEFAULT_CONFIG_FILE = "~/.oci/config"
 
 
-class Signature:
+class OciRequestSigner:
     """Signs requests with an API key. ``key_id`` has the form TENANCY/USER/FINGERPRINT."""
 
     def __init__(self, key_id: str, key: RSAPrivateKey) -> None:
@@ -28,7 +28,7 @@ class Signature:
     def from_profile(cls) -> Self:
         """Load the API key of a profile in the OCI CLI's configuration file. Raises OSError or ValueError."""
         config_path, name = (
-            os.environ.get("OCI_CONFIG_FILE") or _FILE,
+            os.environ.get("OCI_CONFIG_FILE") or _DEFAULT_CONFIG_FILE,
             os.environ.get("OCI_CONFIG_PROFILE") or "DEFAULT",
         )
         parser = configparser.ConfigParser(interpolation=None)

@@ -12,22 +12,22 @@ from urllib.parse import urlsplit
 import orjson
 
 from ...framework.errors import InvalidRequest, StoreError
-from ...framework.json_api import ask
+from ...framework.json_api import request_json
 from ...framework.wire import parse_bool
 from . import WrongSealKey, rest
-from .keeper import REQUEST_SECONDS, KeeperSeal
-from .oci_signature import Signature
+from .keeper import REQUEST_SECONDS, KmsSeal
+from .oci_signature import OciRequestSigner
 from .settings import Settings
 
 
-class OciKmsSeal(KeeperSeal):
+class OciKmsSeal(KmsSeal):
     type: ClassVar[str] = "ocikms"
 
     def __init__(self, key: str, endpoint: str) -> None:
         """Use the key whose OCID is ``key``. ``endpoint`` is the URL of its vault's cryptographic endpoint."""
         self._key, self._endpoint = key, endpoint.rstrip("/")
         self._transport = rest.Transport()
-        self._client = self._transport.connected(*rest.AUTHORITIES)
+        self._client = self._transport.create_client(*rest.CA_BUNDLE_VARIABLES)
 
     @classmethod
     def from_config(cls, config: Mapping[str, object]) -> Self:
@@ -47,8 +47,10 @@ class OciKmsSeal(KeeperSeal):
         return cls(key, endpoint)
 
     def encrypt(self, plaintext: bytes) -> tuple[str, bytes]:
-        response = self._ask("encrypt", {"keyId": self._key, "plaintext": b64encode(plaintext).decode()})
-        return f"{self._key} {rest.text(response, 'keyVersionId')}", rest.text(response, "ciphertext").encode()
+        response = self._call("encrypt", {"keyId": self._key, "plaintext": b64encode(plaintext).decode()})
+        return f"{self._key} {rest.text_field(response, 'keyVersionId')}", rest.text_field(
+            response, "ciphertext"
+        ).encode()
 
     def decrypt_old(self, key_id: str, ciphertext: bytes) -> bytes:
         return self.decrypt(self._key, ciphertext)
@@ -56,25 +58,25 @@ class OciKmsSeal(KeeperSeal):
     def decrypt(self, key: str, ciphertext: bytes) -> bytes:
         body = {"keyId": key.partition(" ")[0], "ciphertext": ciphertext.decode(errors="replace")}
         try:
-            return rest.data(self._ask("decrypt", body), "plaintext")
-        except rest.Refused as error:
-            if error.answer == 400:
+            return rest.bytes_field(self._call("decrypt", body), "plaintext")
+        except rest.KeyServiceError as error:
+            if error.response_status == 400:
                 raise WrongSealKey(str(error)) from None
             raise
 
     @cached_property
-    def _signature(self) -> Signature:
+    def _signer(self) -> OciRequestSigner:
         """The request signer, loaded on first use. Raises StoreError if the credentials are unusable."""
         try:
-            return Signature.from_profile()
+            return OciRequestSigner.from_profile()
         except (OSError, ValueError) as error:
             raise StoreError(f"Oracle's credentials cannot be used: {error}") from None
 
-    def _ask(self, operation: str, body: Mapping[str, str]) -> rest.Answer:
+    def _call(self, operation: str, body: Mapping[str, str]) -> rest.JsonResponse:
         """Send a signed request for a KMS operation, and return the response."""
         url = f"{self._endpoint}/20180608/{operation}"
-        headers = self._signature.headers("POST", url, orjson.dumps(body), formatdate(usegmt=True))
-        return self._transport.wait(ask(
+        headers = self._signer.headers("POST", url, orjson.dumps(body), formatdate(usegmt=True))
+        return self._transport.wait(request_json(
             self._client, "", "POST", url, body=body, headers=headers, retries={"repeatable": False},
             seconds=REQUEST_SECONDS, explains=True,
         ))  # fmt: skip

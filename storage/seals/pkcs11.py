@@ -8,25 +8,25 @@ from typing import TYPE_CHECKING, ClassVar, Self
 from ...framework.errors import InvalidRequest
 from ...framework.optional_packages import extra
 from ...framework.wire import parse_bool
-from .keeper import KeeperSeal
+from .keeper import KmsSeal
 from .pkcs11_token import Pkcs11Token
 from .settings import Settings
 
 if TYPE_CHECKING:
-    from .pkcs11_key import Use
+    from .pkcs11_key import KeySpec
 
-_WITHOUT_EFFECT = (
+_IGNORED_SETTINGS = (
     "default_key_label", "default_hmac_key_label",  # for data of early versions of Vault
     "max_parallel", "rsa_encrypt_local", "disable_software_encryption", "hmac_mechanism",
 )  # fmt: skip
 
 
-class Pkcs11Seal(KeeperSeal):
+class Pkcs11Seal(KmsSeal):
     type: ClassVar[str] = "pkcs11"
 
-    def __init__(self, token: Pkcs11Token, key_spec: Use, *, generates: bool = False) -> None:
+    def __init__(self, token: Pkcs11Token, key_spec: KeySpec, *, generates: bool = False) -> None:
         """Use the key ``key_spec`` in ``token``. With ``generates``, a missing key is created."""
-        self._token, self._use, self._generates = token, key_spec, generates
+        self._token, self._key_spec, self._generates = token, key_spec, generates
 
     @classmethod
     def from_config(cls, config: Mapping[str, object]) -> Self:
@@ -42,7 +42,7 @@ class Pkcs11Seal(KeeperSeal):
         mechanism, digest = text("mechanism"), text("rsa_oaep_hash") or "sha256"
         hmac_label, hmac_id = text("hmac_key_label"), text("hmac_key_id")
         generates, writes = text("generate_key"), text("force_rw_session")
-        for name in _WITHOUT_EFFECT:
+        for name in _IGNORED_SETTINGS:
             settings.text(name)
         settings.finish()
         if not slot and not token_label:
@@ -54,9 +54,9 @@ class Pkcs11Seal(KeeperSeal):
         if digest not in keys.HASHES:
             raise InvalidRequest(f"rsa_oaep_hash is one of {', '.join(keys.HASHES)}")
         try:
-            key_spec = keys.Use(
-                label=label, id=_hex(key_id), mechanism=keys.mechanism(mechanism), hash=digest,
-                hmac_label=hmac_label, hmac_id=_hex(hmac_id),
+            key_spec = keys.KeySpec(
+                label=label, id=_normalize_hex_id(key_id), mechanism=keys.parse_mechanism(mechanism), hash=digest,
+                hmac_label=hmac_label, hmac_id=_normalize_hex_id(hmac_id),
             )  # fmt: skip
             creates = parse_bool(generates)
             token = Pkcs11Token(
@@ -69,20 +69,20 @@ class Pkcs11Seal(KeeperSeal):
 
     def encrypt(self, plaintext: bytes) -> tuple[str, bytes]:
         with self._token.session() as session:
-            key_spec = self._use.on(session, generate=self._generates)
+            key_spec = self._key_spec.resolve(session, generate=self._generates)
             return str(key_spec), key_spec.encrypt(session, plaintext)
 
     def decrypt_old(self, key_id: str, ciphertext: bytes) -> bytes:
         with self._token.session() as session:
-            return self._use.on(session, generate=False).decrypt(session, ciphertext)
+            return self._key_spec.resolve(session, generate=False).decrypt(session, ciphertext)
 
     def decrypt(self, key: str, ciphertext: bytes) -> bytes:
-        from .pkcs11_key import Use
+        from .pkcs11_key import KeySpec
 
         with self._token.session() as session:
-            return Use.parse(key).decrypt(session, ciphertext)
+            return KeySpec.parse(key).decrypt(session, ciphertext)
 
 
-def _hex(text: str) -> str:
+def _normalize_hex_id(text: str) -> str:
     """Return an id such as ``0x1234`` or ``1234`` without the prefix. Raises ValueError."""
     return bytes.fromhex(text.removeprefix("0x")).hex()

@@ -33,12 +33,12 @@ HASHES = {
     "sha384": (hashes.SHA384(), Mechanism.SHA384, MGF.SHA384),
     "sha512": (hashes.SHA512(), Mechanism.SHA512, MGF.SHA512),
 }
-_CODES = {0x1087: GCM, 0x1085: CBC, 0x0009: OAEP}
+_MECHANISMS_BY_CODE = {0x1087: GCM, 0x1085: CBC, 0x0009: OAEP}
 _IV_SIZE, _MAC_SIZE = 16, 32
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Use:
+class KeySpec:
     """Identifies an encryption key in a token, and the mechanism to use. ``id`` and ``hmac_id`` are in hex.
 
     ``hash`` is the hash function for OAEP. ``hmac_label`` is the label of the key that authenticates ``AES_CBC_PAD``
@@ -63,7 +63,7 @@ class Use:
         except TypeError:
             raise WrongSealKey("a newer Caveau has wrapped it") from None
 
-    def on(self, session: Session, *, generate: bool) -> Self:
+    def resolve(self, session: Session, *, generate: bool) -> Self:
         """Return a copy whose mechanism suits the key in the token, unless one was configured.
 
         With ``generate``, an AES key is created if there is none.
@@ -71,7 +71,7 @@ class Use:
         aes = self.mechanism or (CBC if self.hmac_label else GCM)
         if aes != OAEP:
             try:
-                _find(session, ObjectClass.SECRET_KEY, self.label, self.id)
+                _find_key(session, ObjectClass.SECRET_KEY, self.label, self.id)
                 return replace(self, mechanism=aes, hash="")
             except NoSuchKey:
                 if generate:
@@ -83,21 +83,26 @@ class Use:
 
     def _generate(self, session: Session) -> None:
         """Generate the AES key in the token, and the HMAC key if one is configured."""
-        session.generate_key(KeyType.AES, 256, label=self.label, id=_id(self.id), store=True)
+        session.generate_key(KeyType.AES, 256, label=self.label, id=_decode_id(self.id), store=True)
         if self.hmac_label:
             signs = MechanismFlag.SIGN | MechanismFlag.VERIFY
             session.generate_key(
-                KeyType.GENERIC_SECRET, 256, label=self.hmac_label, id=_id(self.hmac_id), store=True, capabilities=signs
+                KeyType.GENERIC_SECRET,
+                256,
+                label=self.hmac_label,
+                id=_decode_id(self.hmac_id),
+                store=True,
+                capabilities=signs,
             )
 
     def encrypt(self, session: Session, plaintext: bytes) -> bytes:
         if self.mechanism == OAEP:  # in software, since many modules cannot do this
-            public = _find(session, ObjectClass.PUBLIC_KEY, self.label, self.id)
+            public = _find_key(session, ObjectClass.PUBLIC_KEY, self.label, self.id)
             exponent, modulus = public[Attribute.PUBLIC_EXPONENT], public[Attribute.MODULUS]
             numbers = RSAPublicNumbers(int.from_bytes(exponent, "big"), int.from_bytes(modulus, "big"))
             algorithm = HASHES[self.hash][0]
             return numbers.public_key().encrypt(plaintext, padding.OAEP(padding.MGF1(algorithm), algorithm, None))
-        key = _find(session, ObjectClass.SECRET_KEY, self.label, self.id)
+        key = _find_key(session, ObjectClass.SECRET_KEY, self.label, self.id)
         if self.mechanism == GCM:
             return pkcs11_gcm.encrypt(key, plaintext)
         iv = os.urandom(_IV_SIZE)
@@ -108,7 +113,7 @@ class Use:
         """Decrypt what ``encrypt`` returned. Raises WrongSealKey."""
         object_class = ObjectClass.PRIVATE_KEY if self.mechanism == OAEP else ObjectClass.SECRET_KEY
         try:
-            key = _find(session, object_class, self.label, self.id)
+            key = _find_key(session, object_class, self.label, self.id)
         except NoSuchKey as error:
             raise WrongSealKey(str(error)) from None
         if self.mechanism == CBC:
@@ -128,26 +133,26 @@ class Use:
             raise WrongSealKey(f"the token does not decrypt it: {type(error).__name__}") from None
 
     def _hmac_key(self, session: Session) -> Any:
-        return _find(session, ObjectClass.SECRET_KEY, self.hmac_label, self.hmac_id)
+        return _find_key(session, ObjectClass.SECRET_KEY, self.hmac_label, self.hmac_id)
 
 
-def mechanism(text: str) -> str:
+def parse_mechanism(text: str) -> str:
     """Return the name of a mechanism that is given by name or number. Raises ValueError."""
     name = text.upper().removeprefix("CKM_")
     if name[:1].isdigit():
-        name = _CODES.get(int(name, 0), name)
-    if name and name not in _CODES.values():
-        raise ValueError(f"mechanism is one of {', '.join(_CODES.values())}, not {text}")
+        name = _MECHANISMS_BY_CODE.get(int(name, 0), name)
+    if name and name not in _MECHANISMS_BY_CODE.values():
+        raise ValueError(f"mechanism is one of {', '.join(_MECHANISMS_BY_CODE.values())}, not {text}")
     return name
 
 
-def _find(session: Session, object_class: ObjectClass, label: str, id_: str) -> Any:
+def _find_key(session: Session, object_class: ObjectClass, label: str, id_: str) -> Any:
     """Return the token's key with this class, label and hex ID. Raises NoSuchKey if there is none."""
     try:
-        return session.get_key(object_class=object_class, label=label or None, id=_id(id_))
+        return session.get_key(object_class=object_class, label=label or None, id=_decode_id(id_))
     except NoSuchKey:
         raise NoSuchKey(f"the token has no {object_class.name.lower().replace('_', ' ')} {label or id_!r}") from None
 
 
-def _id(text: str) -> bytes | None:
+def _decode_id(text: str) -> bytes | None:
     return bytes.fromhex(text) if text else None

@@ -13,7 +13,7 @@ from .keeper import REQUEST_SECONDS
 if TYPE_CHECKING:
     from pkcs11 import Session, Slot, Token
 
-_one_at_a_time = threading.Lock()
+_session_lock = threading.Lock()
 """Allows one session at a time, since a module has one state for the whole process, such as the login."""
 
 
@@ -28,7 +28,7 @@ class Pkcs11Token:
         """
         self._library, self._pin, self._writes = library, pin, writes
         self._slot, self._label, self._serial = slot, label, serial
-        self._refused = ""
+        self._pin_error = ""
 
     @contextmanager
     def session(self) -> Iterator[Session]:
@@ -36,27 +36,27 @@ class Pkcs11Token:
         otherwise. Raises StoreError."""
         import pkcs11
 
-        if self._refused:
-            raise StoreError(self._refused)
-        if not _one_at_a_time.acquire(timeout=REQUEST_SECONDS):
+        if self._pin_error:
+            raise StoreError(self._pin_error)
+        if not _session_lock.acquire(timeout=REQUEST_SECONDS):
             raise StoreError(f"{self._library} has not answered an earlier request yet")
         try:
             module = pkcs11.lib(self._library)
             try:
-                with self._open(self._token(module.get_slots(token_present=True))) as session:
+                with self._open(self._find_token(module.get_slots(token_present=True))) as session:
                     yield session
             finally:
                 module.finalize()
         except pkcs11.PinIncorrect:
             # A token locks itself after a few wrong PINs
-            self._refused = "the token refuses the PIN, which is not tried again before a restart"
-            raise StoreError(self._refused) from None
+            self._pin_error = "the token refuses the PIN, which is not tried again before a restart"
+            raise StoreError(self._pin_error) from None
         except pkcs11.PKCS11Error as error:
             raise StoreError(f"{self._library}: {str(error) or type(error).__name__}") from None
         except AttributeError as error:  # keys only have the methods that their attributes in the token allow
             raise StoreError(f"{self._library}: the key does not allow the operation {error.name!r}") from None
         finally:
-            _one_at_a_time.release()
+            _session_lock.release()
 
     def _open(self, token: Token) -> Session:
         """Open a session and log in, falling back to a read-write session if a read-only one fails."""
@@ -69,7 +69,7 @@ class Pkcs11Token:
                 raise
             return token.open(True, self._pin)
 
-    def _token(self, slots: list[Slot]) -> Token:
+    def _find_token(self, slots: list[Slot]) -> Token:
         """Return the first token that matches the slot, label and serial number. Raises StoreError if none does."""
         for slot in slots:
             if self._slot in (None, slot.slot_id):

@@ -12,19 +12,19 @@ from ...framework.errors import InvalidRequest, StoreError
 from ...framework.http_client import BaseHttpClient
 from ...framework.json_api import ApiError, NoToken
 from ...framework.stdlib_http_client import StdlibHttpClient
-from ...framework.trust import certificates
+from ...framework.trust import read_certificates
 
-Answer = dict[str, Any]
-AUTHORITIES = ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")
+JsonResponse = dict[str, Any]
+CA_BUNDLE_VARIABLES = ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")
 """Environment variables that name a CA bundle, for a corporate proxy or private endpoints."""
 
 
-class Refused(StoreError):
+class KeyServiceError(StoreError):
     """The key service returned an error, with the HTTP status ``response_status``."""
 
-    def __init__(self, reason: str, answer: int) -> None:
+    def __init__(self, reason: str, response_status: int) -> None:
         super().__init__(reason)
-        self.answer = answer
+        self.response_status = response_status
 
 
 class Transport(NamedTuple):
@@ -35,20 +35,20 @@ class Transport(NamedTuple):
     """
 
     client: Callable[[str], BaseHttpClient] = StdlibHttpClient
-    run: Callable[[Coroutine[Any, Any, Answer]], Answer] = asyncio.run
+    run: Callable[[Coroutine[Any, Any, JsonResponse]], JsonResponse] = asyncio.run
 
-    def connected(self, *variables: str) -> BaseHttpClient:
+    def create_client(self, *variables: str) -> BaseHttpClient:
         """Return a client that trusts the CA bundle named by the first of these environment variables that is set.
 
         Raises InvalidRequest if the bundle cannot be loaded.
         """
         file = next(filter(None, map(os.environ.get, variables)), "")
         try:
-            return self.client(certificates(file) if file else "")
+            return self.client(read_certificates(file) if file else "")
         except (OSError, ValueError) as error:
             raise InvalidRequest(f"{' or '.join(variables)} in the environment cannot be used: {error}") from None
 
-    def wait(self, request: Coroutine[Any, Any, Answer]) -> Answer:
+    def wait(self, request: Coroutine[Any, Any, JsonResponse]) -> JsonResponse:
         """Run a request and return its response.
 
         Raises KeyServiceError if the service returns an error, and StoreError if there is no usable response.
@@ -56,12 +56,12 @@ class Transport(NamedTuple):
         try:
             return self.run(request)
         except InvalidRequest as error:
-            if isinstance(error, ApiError) and error.answered and not isinstance(error, NoToken):
-                raise Refused(str(error), error.answered) from None
+            if isinstance(error, ApiError) and error.upstream_status and not isinstance(error, NoToken):
+                raise KeyServiceError(str(error), error.upstream_status) from None
             raise StoreError(str(error)) from None
 
 
-def text(response: Mapping[str, Any], name: str) -> str:
+def text_field(response: Mapping[str, Any], name: str) -> str:
     """Return a required string field of a response. Raises StoreError if it is missing."""
     value = response.get(name)
     if not isinstance(value, str) or not value:
@@ -69,10 +69,10 @@ def text(response: Mapping[str, Any], name: str) -> str:
     return value
 
 
-def data(response: Mapping[str, Any], name: str) -> bytes:
+def bytes_field(response: Mapping[str, Any], name: str) -> bytes:
     """Decode a required base64 field, in either alphabet (RFC 4648 sections 4 and 5). Raises StoreError if invalid."""
-    value = text(response, name).rstrip("=").replace("-", "+").replace("_", "/")
+    value = text_field(response, name).rstrip("=").replace("-", "+").replace("_", "/")
     try:
-        return base64text.strict(value + "=" * (-len(value) % 4))
+        return base64text.decode_strict(value + "=" * (-len(value) % 4))
     except ValueError:
         raise StoreError(f"the key service's {name} is not in base64") from None

@@ -6,7 +6,7 @@ import os
 from collections.abc import Mapping
 
 from ...framework.errors import InvalidRequest, NotSet
-from ..unknown import warn_of_unknown
+from ..unknown_settings import warn_of_unknown
 
 
 class Settings:
@@ -23,7 +23,7 @@ class Settings:
         ``BAO_...`` is tried first.
         """
         from_config = self._block.pop(name, "")
-        from_environment = next(filter(None, map(_variable, variables)), "")
+        from_environment = next(filter(None, map(_getenv, variables)), "")
         return (from_environment or from_config) if environment_first else (from_config or from_environment)
 
     def required(self, name: str, *variables: str, environment_first: bool = False) -> str:
@@ -39,6 +39,6 @@ class Settings:
         warn_of_unknown(f'seal "{self._seal}"', self._block)
 
 
-def _variable(name: str) -> str:
+def _getenv(name: str) -> str:
     """Return an environment variable, preferring its ``BAO_`` form to the ``VAULT_`` one."""
     return os.environ.get(name.replace("VAULT_", "BAO_", 1), "") or os.environ.get(name, "")

@@ -46,20 +46,20 @@ class ShamirSeal:
 
     async def wrap(self, plaintext: bytes) -> bytes:
         nonce = os.urandom(12)
-        return _VERSION + nonce + self._opened().encrypt(nonce, plaintext, _CONTEXT)
+        return _VERSION + nonce + self._cipher().encrypt(nonce, plaintext, _CONTEXT)
 
     async def unwrap(self, wrapped: bytes) -> bytes:
         if not self.has_wrapped(wrapped):
             raise StoreError("the wrapped root key has a form of a newer Caveau, or is damaged")
         try:
-            return self._opened().decrypt(wrapped[1:13], wrapped[13:], _CONTEXT)
+            return self._cipher().decrypt(wrapped[1:13], wrapped[13:], _CONTEXT)
         except (InvalidTag, ValueError):
             raise WrongSealKey from None
 
     async def close(self) -> None:
         self._key = None
 
-    def _opened(self) -> AESGCM:
+    def _cipher(self) -> AESGCM:
         """Return the cipher. Raises Sealed if the seal has no key."""
         if self._key is None:
             raise Sealed

@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from ...framework import base64text
 from ...framework.errors import InvalidRequest
-from ...framework.files import decoded
+from ...framework.files import decode_file_text
 from . import WrongSealKey
 from .settings import Settings
 
@@ -41,7 +41,7 @@ class StaticSeal:
         settings, keys = Settings(cls.type, config), {}
         current = settings.required("current_key_id", "VAULT_STATIC_SEAL_CURRENT_KEY_ID", environment_first=True)
         source = settings.required("current_key", "VAULT_STATIC_SEAL_CURRENT_KEY", environment_first=True)
-        keys[current] = _read("current_key", source)
+        keys[current] = _read_key("current_key", source)
         previous = settings.text("previous_key_id", "VAULT_STATIC_SEAL_PREVIOUS_KEY_ID", environment_first=True)
         source = settings.text("previous_key", "VAULT_STATIC_SEAL_PREVIOUS_KEY", environment_first=True)
         settings.finish()
@@ -50,7 +50,7 @@ class StaticSeal:
         if previous == current:
             raise InvalidRequest("previous_key_id and current_key_id name different keys")
         if previous:
-            keys[previous] = _read("previous_key", source)
+            keys[previous] = _read_key("previous_key", source)
         if max(len(name.encode()) for name in keys) > 255:
             raise InvalidRequest("the id of a key has 255 bytes at most")
         return cls(current, keys)
@@ -61,7 +61,7 @@ class StaticSeal:
         return head + nonce + self._key(self._current).encrypt(nonce, plaintext, _CONTEXT + head)
 
     async def unwrap(self, wrapped: bytes) -> bytes:
-        name, end = self._name(wrapped)
+        name, end = self._parse_key_name(wrapped)
         try:
             return self._key(name).decrypt(
                 wrapped[end : end + _NONCE_SIZE], wrapped[end + _NONCE_SIZE :], _CONTEXT + wrapped[:end]
@@ -81,12 +81,12 @@ class StaticSeal:
             raise WrongSealKey(f"the old server had another key {key_id!r}") from None
 
     async def is_current(self, wrapped: bytes) -> bool:
-        return self._name(wrapped)[0] == self._current
+        return self._parse_key_name(wrapped)[0] == self._current
 
     async def close(self) -> None:
         self._keys = {}
 
-    def _name(self, wrapped: bytes) -> tuple[str, int]:
+    def _parse_key_name(self, wrapped: bytes) -> tuple[str, int]:
         """Return the name of the key that wrapped this, and the position where the name ends."""
         if wrapped[:1] != _VERSION or len(wrapped) < 2:
             raise WrongSealKey
@@ -101,7 +101,7 @@ class StaticSeal:
         return self._keys[name]
 
 
-def _read(setting: str, source: str) -> bytes:
+def _read_key(setting: str, source: str) -> bytes:
     """Read a key from ``source``: ``file://PATH``, ``env://VARIABLE``, ``credential://NAME`` (systemd), or a literal.
 
     Raises InvalidRequest, naming ``setting``, if the key is missing or malformed.
@@ -118,19 +118,19 @@ def _read(setting: str, source: str) -> bytes:
         raise InvalidRequest(f"{setting}: {error.args[0]} is not in the environment") from None
     except OSError as error:
         raise InvalidRequest(f"{setting}: {error.filename}: {error.strerror}") from None
-    key = _decode(raw)
+    key = _decode_key(raw)
     if key is None:
         hint = "" if location else "; for a key in a file, write file:///PATH"
         raise InvalidRequest(f"{setting}: a key has {_KEY_SIZE} bytes, as they are, in hex or in base64{hint}")
     return key
 
 
-def _decode(raw: bytes) -> bytes | None:
+def _decode_key(raw: bytes) -> bytes | None:
     """Decode a 32-byte key that is raw, hex or base64. Return None if it is none of these."""
     if len(raw) == _KEY_SIZE:
         return raw
     try:
-        text = decoded(raw).strip()
+        text = decode_file_text(raw).strip()
         key = binascii.unhexlify(text) if len(text) == 2 * _KEY_SIZE else base64text.decode(text, "")
     except (ValueError, InvalidRequest):
         return None

@@ -12,17 +12,17 @@ from urllib.parse import quote
 
 from ...framework import base64text
 from ...framework.errors import InvalidRequest, StoreError
-from ...framework.trust import certificates, client_context
+from ...framework.trust import client_context, read_certificates
 from ...framework.wire import parse_bool
 from . import WrongSealKey
 from .settings import Settings
-from .vault_client import Refused, VaultClient
+from .vault_client import VaultApiError, VaultClient
 
 _log = logging.getLogger(__name__)
 
-_RENEWALS = 2 / 3  # the token is renewed after this fraction of its TTL
-_SHORTEST, _LONGEST_PAUSE = 5.0, 3600.0
-_AGAIN = 30.0
+_RENEWAL_FRACTION = 2 / 3  # the token is renewed after this fraction of its TTL
+_MIN_RENEWAL_SECONDS, _MAX_RENEWAL_SECONDS = 5.0, 3600.0
+_RENEWAL_RETRY_SECONDS = 30.0
 
 
 class TransitSeal:
@@ -45,7 +45,7 @@ class TransitSeal:
             for operation in ("encrypt", "decrypt")
         }
         self._renews = renews
-        self._renewing: asyncio.Task[None] | None = None
+        self._renewal_task: asyncio.Task[None] | None = None
 
     @classmethod
     def from_config(cls, config: Mapping[str, object]) -> Self:
@@ -67,7 +67,7 @@ class TransitSeal:
             context = None
             if address.lower().startswith("https://"):
                 insecure = parse_bool(unverified or "false")
-                context = client_context(certificates(ca) if ca else "", insecure=insecure)
+                context = client_context(read_certificates(ca) if ca else "", insecure=insecure)
                 if certificate:
                     context.load_cert_chain(certificate, private or None)
             renews = not parse_bool(renewal or "false")
@@ -88,8 +88,8 @@ class TransitSeal:
     async def unwrap(self, wrapped: bytes) -> bytes:
         try:
             response = await self._post(self._paths["decrypt"], {"ciphertext": wrapped.decode(errors="replace")})
-        except Refused as error:
-            if error.answer == 400:
+        except VaultApiError as error:
+            if error.response_status == 400:
                 raise WrongSealKey(str(error)) from None
             raise
         return base64text.decode(self._field(response, "plaintext"))
@@ -99,11 +99,11 @@ class TransitSeal:
         return await self.unwrap(ciphertext)
 
     async def is_current(self, wrapped: bytes) -> bool:
-        return _version(await self.wrap(b"which version")) == _version(wrapped)
+        return _key_version(await self.wrap(b"which version")) == _key_version(wrapped)
 
     async def close(self) -> None:
-        if self._renewing is not None:
-            self._renewing.cancel()
+        if self._renewal_task is not None:
+            self._renewal_task.cancel()
 
     def _field(self, response: Mapping[str, Any], name: str) -> str:
         """Return a string field of a response's data. Raises StoreError if it is missing."""
@@ -118,32 +118,32 @@ class TransitSeal:
 
         Raises VaultApiError if the server returns an error, and StoreError if there is no valid response.
         """
-        response = await asyncio.to_thread(self._server.ask, "PUT", path, body)
-        if self._renews and self._renewing is None:
-            self._renewing = asyncio.create_task(self._keep_token(), name="renew the token of the seal")
+        response = await asyncio.to_thread(self._server.request, "PUT", path, body)
+        if self._renews and self._renewal_task is None:
+            self._renewal_task = asyncio.create_task(self._renew_token(), name="renew the token of the seal")
         return response
 
-    async def _keep_token(self) -> None:
+    async def _renew_token(self) -> None:
         """Renew the token periodically for as long as it is renewable."""
         while True:
             try:
-                response = await asyncio.to_thread(self._server.ask, "PUT", "auth/token/renew-self", {})
+                response = await asyncio.to_thread(self._server.request, "PUT", "auth/token/renew-self", {})
                 auth = response.get("auth") or {}
                 if not auth.get("renewable") or not auth.get("lease_duration"):
                     _log.info("the seal's token at %s does not end, or cannot be renewed", self._address)
                     return
-                delay = min(max(auth["lease_duration"] * _RENEWALS, _SHORTEST), _LONGEST_PAUSE)
-            except Refused as error:
-                if error.answer == 400:  # this token cannot be renewed, for example a root token
+                delay = min(max(auth["lease_duration"] * _RENEWAL_FRACTION, _MIN_RENEWAL_SECONDS), _MAX_RENEWAL_SECONDS)
+            except VaultApiError as error:
+                if error.response_status == 400:  # this token cannot be renewed, for example a root token
                     return
                 _log.warning("the seal's token was not renewed: %s", error)
-                delay = _AGAIN
+                delay = _RENEWAL_RETRY_SECONDS
             except StoreError as error:
                 _log.warning("the seal's token was not renewed: %s", error)
-                delay = _AGAIN
+                delay = _RENEWAL_RETRY_SECONDS
             await asyncio.sleep(delay)
 
 
-def _version(wrapped: bytes) -> bytes:
+def _key_version(wrapped: bytes) -> bytes:
     """Return the key version of a transit ciphertext, such as ``v3`` for ``vault:v3:...``."""
     return wrapped.split(b":", 2)[1] if wrapped.count(b":") > 1 else b""

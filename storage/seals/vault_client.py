@@ -19,17 +19,17 @@ from ...framework.retries import Retries
 from ...framework.stdlib_http_client import StdlibHttpClient
 from ...framework.trust import client_context
 
-_SECONDS = 10.0
-_NOT_VAULT = "the answer was cut short, or is not from a Vault server"
-_REDIRECTS = 3
+_TIMEOUT_SECONDS = 10.0
+_INVALID_RESPONSE_MESSAGE = "the answer was cut short, or is not from a Vault server"
+_REDIRECT_LIMIT = 3
 
 
-class Refused(StoreError):
+class VaultApiError(StoreError):
     """The other server returned an error, with the HTTP status ``response_status``."""
 
     def __init__(self, url: str, status: int, reason: str) -> None:
         super().__init__(f"{url} answered {status}: {reason}")
-        self.answer = status
+        self.response_status = status
 
 
 class VaultClient:
@@ -51,7 +51,7 @@ class VaultClient:
         self._context = (context or client_context()) if parts.scheme == "https" else None
         self._http = StdlibHttpClient(self._context or "", server_name=server_name, proxies=False, short_wildcards=True)
 
-    def ask(self, method: str, path: str, body: Mapping[str, Any] | None = None) -> dict[str, Any]:
+    def request(self, method: str, path: str, body: Mapping[str, Any] | None = None) -> dict[str, Any]:
         """Send a request to ``/v1/PATH``, following redirects and retrying if rate-limited, and return the response.
 
         Raises VaultApiError if the server returns an error, and StoreError if there is no valid response.
@@ -61,49 +61,57 @@ class VaultClient:
         if self._namespace:
             headers["X-Vault-Namespace"] = self._namespace
         try:
-            redirects, retries = 0, Retries(_SECONDS)
+            redirects, retries = 0, Retries(_TIMEOUT_SECONDS)
             while True:
                 response = self._send(method, url, body, headers)
                 status, location = response.status, response.headers.get("Location", "")
-                delay = retries.pause(status, response.headers.get("Retry-After", ""))  # the server's rate limit
+                delay = retries.next_delay(status, response.headers.get("Retry-After", ""))  # the server's rate limit
                 if delay is not None:
                     time.sleep(delay)
                     continue
                 redirects += 1
-                if status != 307 or not location or redirects == _REDIRECTS:  # a standby redirects to the active node
+                # a standby redirects to the active node
+                if status != 307 or not location or redirects == _REDIRECT_LIMIT:
                     break
                 url = urljoin(url, location)
                 if self._context is not None and not url.startswith("https://"):
                     raise StoreError(f"{self._address} leads to an address without TLS")
         except TransportError as error:
-            raise StoreError(self._describe(error.cause or error)) from None
+            raise StoreError(self._describe_error(error.cause or error)) from None
         except ValueError as error:  # a malformed Location header
-            raise StoreError(self._describe(error)) from None
+            raise StoreError(self._describe_error(error)) from None
         try:
             result = json.loads(response.body) if response.body else {}
         except ValueError:
             result = None
         if not isinstance(result, dict):
-            raise StoreError(f"{self._address}: {_NOT_VAULT}")
+            raise StoreError(f"{self._address}: {_INVALID_RESPONSE_MESSAGE}")
         if status >= 300:
             reasons = result.get("errors")
-            raise Refused(url, status, ", ".join(map(str, reasons)) if isinstance(reasons, list) else "no reason given")
+            raise VaultApiError(
+                url, status, ", ".join(map(str, reasons)) if isinstance(reasons, list) else "no reason given"
+            )
         return result
 
     def _send(self, method: str, url: str, body: Mapping[str, Any] | None, headers: Mapping[str, str]) -> Response:
         """Send one request and wait for its response. Raises TransportError."""
         content = b"" if body is None else json.dumps(body).encode()
         request = self._http.request(
-            method, quote(url, safe=string.punctuation), headers=headers, body=content, timeout=_SECONDS, retries=None
+            method,
+            quote(url, safe=string.punctuation),
+            headers=headers,
+            body=content,
+            timeout=_TIMEOUT_SECONDS,
+            retries=None,
         )
         return asyncio.run(request)
 
-    def _describe(self, error: Exception) -> str:
+    def _describe_error(self, error: Exception) -> str:
         """Return the error message for a request that got no complete response."""
         if isinstance(error, IncompleteRead):
-            return f"{self._address}: {_NOT_VAULT}"
+            return f"{self._address}: {_INVALID_RESPONSE_MESSAGE}"
         if isinstance(error, TimeoutError):
-            reason = f"no complete answer within {_SECONDS:g} seconds"
+            reason = f"no complete answer within {_TIMEOUT_SECONDS:g} seconds"
         elif isinstance(error, ConnectionError) and error.errno:
             reason = os.strerror(error.errno)
         else:

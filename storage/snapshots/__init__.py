@@ -4,8 +4,8 @@
 ciphertext inside it. ``scratch`` provides space for temporary files.
 """
 
-from .archive import Archive, pieces, unpack
+from .archive import Archive, archive_chunks, unpack
 from .scratch import Scratch
 from .state import State
 
-__all__ = ["Archive", "Scratch", "State", "pieces", "unpack"]
+__all__ = ["Archive", "Scratch", "State", "archive_chunks", "unpack"]

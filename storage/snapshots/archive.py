@@ -27,10 +27,10 @@ import orjson
 
 from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
-from ..copying import Steady
-from ..entry_stream import decoded, encoded, size_of
-from .scratch import check_room, create
-from .state import build
+from ..entry_stream import decode_entries, encode_entries, stream_size
+from ..large_files import IncrementalSyncFile
+from .scratch import check_free_space, create_private_file
+from .state import build_state
 
 if TYPE_CHECKING:
     import tarfile  # imported only when needed: most servers run without it
@@ -41,10 +41,10 @@ SUMS_KEY = "core/snapshot/sums"
 """The key for which the barrier encrypts the checksums. Nothing is stored there."""
 
 _VERSION = 3
-_FOR_VAULT = ("id", "term", "size")
-_PART = 1 << 20
-_BLOCK = 512  # size of a block in a tar file, in bytes
-_SMALL = 64 << 10  # maximum size in bytes of the members except the state
+_VAULT_ONLY_FIELDS = ("id", "term", "size")
+_CHUNK_BYTES = 1 << 20
+_TAR_BLOCK_BYTES = 512  # size of a block in a tar file, in bytes
+_MAX_SMALL_MEMBER_BYTES = 64 << 10  # maximum size in bytes of the members except the state
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,11 +57,11 @@ class Archive:
     sealed: bytes
 
 
-def pieces(
+def archive_chunks(
     state: sqlite3.Connection, meta: Mapping[str, Any], seal: Callable[[bytes], bytes]
 ) -> Generator[bytes, None, None]:
     """Yield the snapshot file of ``state`` in non-empty chunks of about a megabyte. ``seal`` encrypts the checksums."""
-    size = size_of(state)
+    size = stream_size(state)
     meta_json = orjson.dumps({"version": _VERSION, "id": "caveau", "term": 0, **meta, "state_size": size, "size": size})
     # wbits=31 selects gzip. Only keys are compressible, not ciphertext, so a higher level would be wasted.
     compressor = zlib.compressobj(1, wbits=31, strategy=zlib.Z_RLE)
@@ -71,7 +71,7 @@ def pieces(
 
     yield compressor.compress(tar_member(META, meta_json) + _header(STATE, size)) + compressor.flush(zlib.Z_SYNC_FLUSH)
     digest, remaining = hashlib.sha256(), size
-    for chunk in encoded(state):
+    for chunk in encode_entries(state):
         remaining -= len(chunk)
         digest.update(chunk)
         if compressed := compressor.compress(chunk):
@@ -79,11 +79,11 @@ def pieces(
     if remaining:
         raise OSError("the state has changed while it was read")
     sums = f"{hashlib.sha256(meta_json).hexdigest()}  {META}\n{digest.hexdigest()}  {STATE}\n".encode()
-    end = _padding(size) + tar_member(SUMS, sums) + tar_member(SEALED, seal(sums)) + bytes(2 * _BLOCK)
+    end = _padding(size) + tar_member(SUMS, sums) + tar_member(SEALED, seal(sums)) + bytes(2 * _TAR_BLOCK_BYTES)
     yield compressor.compress(end) + compressor.flush()
 
 
-def unpack(archive: Path, directory: Path, *, of_vault: bool = False) -> Archive:
+def unpack(archive: Path, directory: Path, *, allow_vault: bool = False) -> Archive:
     """Unpack the state into ``directory`` as an SQLite file, and verify the checksums.
 
     With ``allow_vault``, a Vault or OpenBao snapshot is accepted too. Raises InvalidRequest if the file is invalid, and
@@ -94,10 +94,10 @@ def unpack(archive: Path, directory: Path, *, of_vault: bool = False) -> Archive
     state = directory / DATABASE
     try:
         with tarfile.open(archive, "r|gz") as tar:
-            raw = _small(tar, META)
-            meta = _meta(raw, of_vault=of_vault)
+            raw = _read_small_member(tar, META)
+            meta = _parse_meta(raw, allow_vault=allow_vault)
             name, digest = _unpack_state(tar, meta, state)
-            sums, sealed = _small(tar, SUMS), _small(tar, SEALED)
+            sums, sealed = _read_small_member(tar, SUMS), _read_small_member(tar, SEALED)
     except (tarfile.TarError, zlib.error, EOFError, OSError, ValueError, sqlite3.Error) as error:
         raise InvalidRequest(f"it is no snapshot, or is cut off: {error}") from None
     expected = f"{hashlib.sha256(raw).hexdigest()}  {META}\n{digest}  {name}\n".encode()
@@ -106,15 +106,15 @@ def unpack(archive: Path, directory: Path, *, of_vault: bool = False) -> Archive
     return Archive(meta, state, sums, sealed)
 
 
-def _small(tar: tarfile.TarFile, name: str) -> bytes:
+def _read_small_member(tar: tarfile.TarFile, name: str) -> bytes:
     """Read the next member of the archive, which must be ``name`` and must be small. Raises ValueError otherwise."""
-    member, content = _member(tar, name)
-    if member.size > _SMALL:
+    member, content = _next_member(tar, name)
+    if member.size > _MAX_SMALL_MEMBER_BYTES:
         raise ValueError(f"{name} is too long")
     return content.read()
 
 
-def _member(tar: tarfile.TarFile, *names: str) -> tuple[tarfile.TarInfo, IO[bytes]]:
+def _next_member(tar: tarfile.TarFile, *names: str) -> tuple[tarfile.TarInfo, IO[bytes]]:
     """Return the next member and its content. Raises ValueError unless it is a regular file with one of ``names``."""
     member = tar.next()
     if member is None or member.name not in names or not member.isreg():
@@ -126,22 +126,22 @@ def _member(tar: tarfile.TarFile, *names: str) -> tuple[tarfile.TarInfo, IO[byte
 
 def _unpack_state(tar: tarfile.TarFile, meta: Mapping[str, Any], path: Path) -> tuple[str, str]:
     """Write the state to a new SQLite file, and return the name and the SHA-256 of its archive member."""
-    member, content = _member(tar, STATE, DATABASE)
+    member, content = _next_member(tar, STATE, DATABASE)
     if member.size != meta.get("state_size"):
         raise ValueError(f"{META} gives a different size for {member.name}")
-    check_room(path.parent, member.size)
+    check_free_space(path.parent, member.size)
     digest = hashlib.sha256()
 
     def blocks() -> Iterator[bytes]:
-        while chunk := content.read(_PART):
+        while chunk := content.read(_CHUNK_BYTES):
             digest.update(chunk)
             yield chunk
 
     if member.name == STATE:
-        os.close(create(path))
-        build(path, decoded(blocks()))
+        os.close(create_private_file(path))
+        build_state(path, decode_entries(blocks()))
     else:
-        with Steady(create(path)) as file:
+        with IncrementalSyncFile(create_private_file(path)) as file:
             for chunk in blocks():
                 file.write(chunk)
         if path.stat().st_size != member.size:
@@ -149,10 +149,10 @@ def _unpack_state(tar: tarfile.TarFile, meta: Mapping[str, Any], path: Path) -> 
     return member.name, digest.hexdigest()
 
 
-def _meta(raw: bytes, *, of_vault: bool) -> dict[str, Any]:
+def _parse_meta(raw: bytes, *, allow_vault: bool) -> dict[str, Any]:
     """Parse ``meta.json``. Raises InvalidRequest if it is a newer Caveau's, or Vault's without ``allow_vault``."""
     meta = orjson.loads(raw)
-    if of_vault and isinstance(meta, dict) and "Size" in meta:
+    if allow_vault and isinstance(meta, dict) and "Size" in meta:
         return {**{name: meta.get(name.title()) for name in ("index", "term", "version")}, "state_size": meta["Size"]}
     if isinstance(meta, dict) and "caveau" not in meta:
         raise InvalidRequest(
@@ -163,7 +163,7 @@ def _meta(raw: bytes, *, of_vault: bool) -> dict[str, Any]:
         raise InvalidRequest(f"it is no snapshot of Caveau: {META} does not say which version of the format it has")
     if meta["version"] > _VERSION:
         raise InvalidRequest("the snapshot was written by a newer Caveau: upgrade this one")
-    return {name: value for name, value in meta.items() if name not in _FOR_VAULT}
+    return {name: value for name, value in meta.items() if name not in _VAULT_ONLY_FIELDS}
 
 
 def _header(name: str, size: int) -> bytes:
@@ -177,4 +177,4 @@ def _header(name: str, size: int) -> bytes:
 
 def _padding(size: int) -> bytes:
     """Return the zero bytes that pad a member of ``size`` bytes to a whole tar block."""
-    return bytes(-size % _BLOCK)
+    return bytes(-size % _TAR_BLOCK_BYTES)

@@ -12,9 +12,9 @@ from secrets import token_hex
 from threading import Lock
 
 from ...framework.errors import RequestTooLarge, StoreError
-from ..copying import remove
+from ..large_files import remove_gradually
 
-MARGIN = 64 << 20
+RESERVED_BYTES = 64 << 20
 """Number of bytes on the disk that are reserved for the store."""
 
 
@@ -28,10 +28,10 @@ class Scratch:
         self._clearing = Lock()
 
     @asynccontextmanager
-    async def folder(self) -> AsyncIterator[Path]:
+    async def directory(self) -> AsyncIterator[Path]:
         """Create a directory that exists for the duration of the block. Raises StoreError for an OSError."""
         directory = self._root / token_hex(8)
-        creating = asyncio.ensure_future(asyncio.to_thread(self._make, directory))
+        creating = asyncio.ensure_future(asyncio.to_thread(self._create_directory, directory))
         try:
             await asyncio.shield(creating)
             yield directory
@@ -39,9 +39,9 @@ class Scratch:
             raise StoreError(f"{self._root}: {error.strerror}") from error
         finally:
             await asyncio.wait([creating])  # the thread continues if this is cancelled
-            await asyncio.to_thread(_clear, directory)
+            await asyncio.to_thread(_remove_directory, directory)
 
-    def _make(self, directory: Path) -> None:
+    def _create_directory(self, directory: Path) -> None:
         """Create a directory, after removing leftovers if this is the first use."""
         with self._clearing:
             if not self._cleared:
@@ -50,21 +50,21 @@ class Scratch:
         directory.mkdir(mode=0o700, parents=True)
 
 
-def _clear(directory: Path) -> None:
+def _remove_directory(directory: Path) -> None:
     """Delete a directory, freeing the space of its files gradually."""
     with suppress(OSError):
         for path in directory.iterdir():
-            remove(path)
+            remove_gradually(path)
     shutil.rmtree(directory, ignore_errors=True)
 
 
-def check_room(directory: Path, size: int) -> None:
+def check_free_space(directory: Path, size: int) -> None:
     """Raise RequestTooLarge if the disk has no space for another ``size`` bytes."""
     free = shutil.disk_usage(directory).free
-    if size + MARGIN > free:
+    if size + RESERVED_BYTES > free:
         raise RequestTooLarge(f"the snapshot does not fit on the disk of {directory}: {free >> 20} MiB are free")
 
 
-def create(path: Path) -> int:
+def create_private_file(path: Path) -> int:
     """Create a file that only its owner can read, whatever the umask. Returns its descriptor. Raises OSError."""
     return os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)

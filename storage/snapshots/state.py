@@ -14,12 +14,12 @@ from urllib.parse import quote
 from ...framework.errors import InvalidRequest, StoreError
 from ...framework.storage import Batch
 from ..barrier import KEYRING
-from ..copying import Steady
-from ..schema import CREATE, ENTRIES, KV, LARGE, run, version
-from ..table import Table, explain
+from ..large_files import IncrementalSyncFile
+from ..schema import CREATE, ENTRIES, KV, LARGE, run_in_transaction, version
+from ..table import Table, sqlite_store_error
 
-_ROWS = 1_000  # rows per transaction
-_SIZES = (
+_BATCH_SIZE = 1_000  # rows per transaction
+_SIZES_SQL = (
     "SELECT k, CASE typeof(v) WHEN 'integer' THEN (SELECT length(v) FROM large WHERE id = kv.v) ELSE length(v) END"
     " FROM kv ORDER BY k"
 )
@@ -37,7 +37,7 @@ class State:
         try:
             self._reader = open_reader(path)
             try:
-                _check(self._reader)
+                _validate(self._reader)
             except BaseException:
                 self._reader.close()
                 raise
@@ -66,9 +66,9 @@ class State:
         """Yield all keys in order, each with the size of its entry in bytes."""
         try:
             with closing(open_reader(self._path)) as reader:
-                yield from reader.execute(_SIZES)
+                yield from reader.execute(_SIZES_SQL)
         except sqlite3.Error as error:
-            raise explain(self._path, error) from error
+            raise sqlite_store_error(self._path, error) from error
 
     def entries(self) -> Iterator[tuple[str, bytes]]:
         """Yield all keys in order, each with its ciphertext. Rewriting the same value produces a different
@@ -78,10 +78,10 @@ class State:
             with closing(open_reader(self._path)) as reader:
                 yield from reader.execute("SELECT k, v FROM entries ORDER BY k")
         except sqlite3.Error as error:
-            raise explain(self._path, error) from error
+            raise sqlite_store_error(self._path, error) from error
 
 
-def read(path: Path, *keys: str) -> list[bytes | None]:
+def read_entries(path: Path, *keys: str) -> list[bytes | None]:
     """Read entries from a state file that was already validated. Raises StoreError on failure.
 
     This blocks on disk I/O, so do not call it on the event loop.
@@ -90,19 +90,19 @@ def read(path: Path, *keys: str) -> list[bytes | None]:
         return [_get(path, reader, key) for key in keys]
 
 
-def build(path: Path, entries: Iterable[tuple[bytes, bytes]]) -> None:
+def build_state(path: Path, entries: Iterable[tuple[bytes, bytes]]) -> None:
     """Write a state to an empty file. Raises ValueError and sqlite3.Error."""
     with closing(sqlite3.connect(path, isolation_level=None)) as writer:
         writer.execute("PRAGMA journal_mode = OFF")
         writer.execute("PRAGMA synchronous = OFF")
-        run(writer, CREATE)
+        run_in_transaction(writer, CREATE)
         remaining = ((key.decode(), value) for key, value in entries)
-        with Steady(os.open(path, os.O_WRONLY | os.O_CLOEXEC)) as file:
-            while rows := list(islice(remaining, _ROWS)):
+        with IncrementalSyncFile(os.open(path, os.O_WRONLY | os.O_CLOEXEC)) as file:
+            while rows := list(islice(remaining, _BATCH_SIZE)):
                 writer.execute("BEGIN")
                 writer.executemany("INSERT INTO entries VALUES (?, ?)", rows)
                 writer.execute("COMMIT")
-                file.wrote(path.stat().st_size)
+                file.record_size(path.stat().st_size)
 
 
 def remove_entry(path: Path, key: str) -> None:
@@ -111,14 +111,14 @@ def remove_entry(path: Path, key: str) -> None:
         with closing(sqlite3.connect(path, isolation_level=None)) as writer:
             writer.execute("INSERT INTO entries VALUES (?, NULL)", (key,))
     except sqlite3.Error as error:
-        raise explain(path, error) from error
+        raise sqlite_store_error(path, error) from error
 
 
 def _get(path: Path, reader: sqlite3.Connection, key: str) -> bytes | None:
     try:
         row = reader.execute("SELECT v FROM entries WHERE k = ?", (key,)).fetchone()
     except sqlite3.Error as error:
-        raise explain(path, error) from error
+        raise sqlite_store_error(path, error) from error
     return None if row is None else row[0]
 
 
@@ -137,7 +137,7 @@ def open_reader(path: Path) -> sqlite3.Connection:
     return reader
 
 
-def _check(reader: sqlite3.Connection) -> None:
+def _validate(reader: sqlite3.Connection) -> None:
     """Raise InvalidRequest unless the state is an intact, initialized Caveau store."""
     schema = {KV} if version(reader) == 1 else {KV, LARGE, ENTRIES}
     if not schema <= {sql for (sql,) in reader.execute("SELECT sql FROM sqlite_schema")}:

@@ -6,28 +6,28 @@
 
 from __future__ import annotations
 
-from .barrier import OldBarrier, WrongKeys, root_key, unseal_key
-from .blobs import OpensOldData, unsealed
-from .copy import Copy, open_copy
+from .barrier import OldBarrier, WrongKeys, combine_unseal_key, unwrap_root_key
+from .blobs import OpensOldData, decrypt_with_seals
+from .copy import EntryCopy, open_copy
 from .raft_log import replay
-from .sources import entries
-from .stores import Files, OldStore, PostgresqlTable, configured
+from .sources import read_old_entries
+from .stores import FileSource, OldStore, PostgresqlTable, old_store_from_config
 from .unreadable import Unreadable
 
 __all__ = [
-    "Copy",
-    "Files",
+    "EntryCopy",
+    "FileSource",
     "OldBarrier",
     "OldStore",
     "OpensOldData",
     "PostgresqlTable",
     "Unreadable",
     "WrongKeys",
-    "configured",
-    "entries",
+    "combine_unseal_key",
+    "decrypt_with_seals",
+    "old_store_from_config",
     "open_copy",
+    "read_old_entries",
     "replay",
-    "root_key",
-    "unseal_key",
-    "unsealed",
+    "unwrap_root_key",
 ]

@@ -13,37 +13,37 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from ..shamir import combine
-from .copy import Copy
+from .copy import EntryCopy
 from .proto import BlobInfo
-from .snappy import decompressed
+from .snappy import decompress_snappy
 
-_HEAD = struct.Struct(">IB")  # term, version
-_NONCE = 12
+_HEADER = struct.Struct(">IB")  # term, version
+_NONCE_SIZE = 12
 _KEY_SIZE = 32
-_WRAPPED = "core/hsm/barrier-unseal-keys"
+_WRAPPED_ROOT_KEY = "core/hsm/barrier-unseal-keys"
 
 
 class WrongKeys(Exception):
     """The unseal keys do not decrypt the data."""
 
 
-def unseal_key(shares: Sequence[bytes]) -> bytes:
+def combine_unseal_key(shares: Sequence[bytes]) -> bytes:
     """Combine key shares into the unseal key. A single share is the key itself."""
     return shares[0] if len(shares) == 1 and len(shares[0]) == _KEY_SIZE else combine(shares)
 
 
-def root_key(copy: Copy, key: bytes, prefix: str = "") -> bytes:
+def unwrap_root_key(copy: EntryCopy, key: bytes, prefix: str = "") -> bytes:
     """Unwrap the root key with the Shamir unseal key. Raises WrongKeys if that is the wrong key.
 
     ``prefix`` is the storage prefix of a namespace that has its own seal.
     """
-    wrapped = copy.get(prefix + _WRAPPED)
+    wrapped = copy.get(prefix + _WRAPPED_ROOT_KEY)
     if wrapped is None:  # Vault before 1.3
         return key
     blob = BlobInfo.decode(wrapped)
     ciphertext = blob.iv + blob.ciphertext
     try:
-        (encoded_key,) = json.loads(AESGCM(key).decrypt(ciphertext[:_NONCE], ciphertext[_NONCE:], None))
+        (encoded_key,) = json.loads(AESGCM(key).decrypt(ciphertext[:_NONCE_SIZE], ciphertext[_NONCE_SIZE:], None))
     except (InvalidTag, ValueError):
         raise WrongKeys("the unseal keys are not those of this data, or there are too few of them") from None
     return b64decode(encoded_key)
@@ -52,7 +52,7 @@ def root_key(copy: Copy, key: bytes, prefix: str = "") -> bytes:
 class OldBarrier:
     """Decrypts the entries of an old server or, with a ``prefix``, those of a namespace that has its own seal."""
 
-    def __init__(self, copy: Copy, root: bytes, prefix: str = "") -> None:
+    def __init__(self, copy: EntryCopy, root: bytes, prefix: str = "") -> None:
         """Decrypt the keyring with the root key ``root``. Raises WrongKeys if it is missing or the key is wrong."""
         self._copy = copy
         self._prefix = prefix
@@ -61,7 +61,7 @@ class OldBarrier:
         if raw is None:
             raise WrongKeys("there is no keyring: is this the data of an initialized server?")
         try:
-            keyring = json.loads(_opened(AESGCM(root), path, raw))
+            keyring = json.loads(_decrypt_entry(AESGCM(root), path, raw))
         except (InvalidTag, ValueError):
             raise WrongKeys(
                 "the unseal keys do not open the keyring: they may be older or newer than this data"
@@ -75,15 +75,15 @@ class OldBarrier:
         raw = self._copy.get(key)
         if raw is None:
             return None
-        term = _HEAD.unpack_from(raw)[0] if len(raw) > _HEAD.size + _NONCE else 0
+        term = _HEADER.unpack_from(raw)[0] if len(raw) > _HEADER.size + _NONCE_SIZE else 0
         if (cipher := self._ciphers.get(term)) is None:
             return None
         try:
-            return _opened(cipher, key, raw)
+            return _decrypt_entry(cipher, key, raw)
         except InvalidTag:
             return None
 
-    def packed(self, key: str) -> bytes | None:
+    def get_decompressed(self, key: str) -> bytes | None:
         """Return the decrypted value of an entry, decompressed if necessary.
 
         Mount tables, identity data and locked users may be compressed. Do not use this for user data, which never is.
@@ -93,11 +93,11 @@ class OldBarrier:
             return value
         if value[:3] == b"G\x1f\x8b":
             return gzip.decompress(value[1:])
-        return decompressed(value[1:]) if value[:2] == b"S\xff" else value
+        return decompress_snappy(value[1:]) if value[:2] == b"S\xff" else value
 
     def json(self, key: str) -> Any:
         """Return an entry decoded as JSON, with integers of any size, or None if it does not exist."""
-        value = self.packed(key)
+        value = self.get_decompressed(key)
         return None if value is None else json.loads(value)
 
     def names(self, folder: str = "") -> list[str]:
@@ -105,10 +105,10 @@ class OldBarrier:
         return self._copy.names(folder)
 
 
-def _opened(cipher: AESGCM, key: str, raw: bytes) -> bytes:
+def _decrypt_entry(cipher: AESGCM, key: str, raw: bytes) -> bytes:
     """Decrypt an entry in Vault's barrier format. Raises InvalidTag if authentication fails."""
-    _, version = _HEAD.unpack_from(raw)
-    nonce, ciphertext = raw[_HEAD.size : _HEAD.size + _NONCE], raw[_HEAD.size + _NONCE :]
+    _, version = _HEADER.unpack_from(raw)
+    nonce, ciphertext = raw[_HEADER.size : _HEADER.size + _NONCE_SIZE], raw[_HEADER.size + _NONCE_SIZE :]
     if version == 1:
         return cipher.decrypt(nonce, ciphertext, None)
     path = key.encode(errors="surrogateescape")

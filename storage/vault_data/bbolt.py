@@ -16,7 +16,7 @@ _BRANCH = struct.Struct("<IIQ")  # position, key size, child page
 _LEAF = struct.Struct("<IIII")  # flags, position, key size, value size
 _BUCKET = struct.Struct("<QQ")  # root page, sequence
 _MAGIC = 0xED0CDAED
-_DEEPEST = 64
+_MAX_DEPTH = 64
 
 
 class Bolt:
@@ -36,7 +36,7 @@ class Bolt:
             raise
         self._view = memoryview(self._map)
         size = struct.unpack_from("<I", self._view, _HEADER.size + 8)[0] if len(self._view) > 4096 else 0
-        metas = [meta for offset in (0, size) if size and (meta := self._meta(offset)) is not None]
+        metas = [meta for offset in (0, size) if size and (meta := self._read_meta(offset)) is not None]
         if not metas:
             self.close()
             raise ValueError(f"{path} is not a bbolt database, or is damaged")
@@ -58,7 +58,7 @@ class Bolt:
         for _, key, value in self._walk(root, inline):
             yield key, value
 
-    def _meta(self, offset: int) -> tuple[int, int, int] | None:
+    def _read_meta(self, offset: int) -> tuple[int, int, int] | None:
         """Return the transaction ID, root page and page size in the meta page at ``offset``, or None if it is
         invalid.
         """
@@ -77,7 +77,7 @@ class Bolt:
         """
         offset = 0 if inline is not None else page * self._page_size
         data = self._view if inline is None else inline
-        if depth > _DEEPEST or offset + _HEADER.size > len(data):
+        if depth > _MAX_DEPTH or offset + _HEADER.size > len(data):
             raise ValueError("the database is damaged")
         _, flags, count, _ = _HEADER.unpack_from(data, offset)
         for index in range(count):

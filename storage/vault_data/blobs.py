@@ -12,8 +12,8 @@ from ...framework.errors import StoreError
 from ..seals import WrongSealKey
 from .proto import BlobInfo, MultiWrapValue
 
-_SEVERAL = b"multiwrapvalue:1"  # followed by a 4-byte length
-_NONCE = 12
+_MULTIWRAP_MAGIC = b"multiwrapvalue:1"  # followed by a 4-byte length
+_NONCE_SIZE = 12
 
 
 @runtime_checkable
@@ -26,27 +26,29 @@ class OpensOldData(Protocol):
         ...
 
 
-async def unsealed(value: bytes, seals: Sequence[OpensOldData]) -> bytes:
+async def decrypt_with_seals(value: bytes, seals: Sequence[OpensOldData]) -> bytes:
     """Decrypt a value with the first seal that can. Raises StoreError if none can."""
-    is_multiwrap = value.startswith(_SEVERAL)
-    blobs = MultiWrapValue.decode(value[len(_SEVERAL) + 4 :]).slots if is_multiwrap else [BlobInfo.decode(value)]
+    is_multiwrap = value.startswith(_MULTIWRAP_MAGIC)
+    blobs = (
+        MultiWrapValue.decode(value[len(_MULTIWRAP_MAGIC) + 4 :]).slots if is_multiwrap else [BlobInfo.decode(value)]
+    )
     failures = list[StoreError]()
     for seal in seals:
         for blob in blobs:
             try:
-                return await _opened(seal, blob)
+                return await _decrypt_blob(seal, blob)
             except StoreError as error:
                 failures.append(error)
     raise next((failure for failure in failures if not isinstance(failure, WrongSealKey)), failures[0])
 
 
-async def _opened(seal: OpensOldData, blob: BlobInfo) -> bytes:
+async def _decrypt_blob(seal: OpensOldData, blob: BlobInfo) -> bytes:
     """Decrypt one blob with a seal, either directly or through its wrapped data key (envelope encryption)."""
     ciphertext, key = blob.iv + blob.ciphertext, blob.key_info
     if key.wrapped_key is None:
         return await seal.unwrap_old(key.key_id, ciphertext)
     data_key = await seal.unwrap_old(key.key_id, key.wrapped_key)
     try:
-        return AESGCM(data_key).decrypt(ciphertext[:_NONCE], ciphertext[_NONCE:], None)
+        return AESGCM(data_key).decrypt(ciphertext[:_NONCE_SIZE], ciphertext[_NONCE_SIZE:], None)
     except (InvalidTag, ValueError):
         raise WrongSealKey from None

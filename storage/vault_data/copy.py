@@ -10,10 +10,10 @@ from tempfile import TemporaryDirectory
 
 from .unreadable import Unreadable
 
-_GROUP = 2000
+_BATCH_SIZE = 2000
 
 
-class Copy:
+class EntryCopy:
     """The keys and encrypted values of the old server's store. Keys are slash-separated paths."""
 
     def __init__(self, file: Path) -> None:
@@ -34,13 +34,13 @@ class Copy:
         batch: list[tuple[bytes, bytes]] = []
         added = 0
         for key, value in entries:
-            batch.append((_encoded(key), value))
-            if len(batch) >= _GROUP:
-                added += self._add(batch)
+            batch.append((_encode_key(key), value))
+            if len(batch) >= _BATCH_SIZE:
+                added += self._insert_batch(batch)
                 progress(added)
-        return added + self._add(batch)
+        return added + self._insert_batch(batch)
 
-    def _add(self, batch: list[tuple[bytes, bytes]]) -> int:
+    def _insert_batch(self, batch: list[tuple[bytes, bytes]]) -> int:
         """Insert a batch in one transaction, empty the list, and return the number of entries."""
         try:
             self._database.execute("BEGIN")
@@ -55,45 +55,45 @@ class Copy:
         return added
 
     def put(self, key: str, value: bytes) -> None:
-        self._database.execute("INSERT OR REPLACE INTO entries VALUES (?, ?)", (_encoded(key), value))
+        self._database.execute("INSERT OR REPLACE INTO entries VALUES (?, ?)", (_encode_key(key), value))
 
     def delete(self, key: str) -> None:
-        self._database.execute("DELETE FROM entries WHERE key = ?", (_encoded(key),))
+        self._database.execute("DELETE FROM entries WHERE key = ?", (_encode_key(key),))
 
     def get(self, key: str) -> bytes | None:
-        row = self._database.execute("SELECT value FROM entries WHERE key = ?", (_encoded(key),)).fetchone()
+        row = self._database.execute("SELECT value FROM entries WHERE key = ?", (_encode_key(key),)).fetchone()
         return None if row is None else bytes(row[0])
 
     def keys(self, prefix: str = "") -> Iterator[str]:
         """Yield all keys that start with ``prefix``, in order."""
-        low, after = _encoded(prefix), b""
+        low, after = _encode_key(prefix), b""
         high = low + b"\xff"  # no key has this byte: they are UTF-8
         while True:
             query = "SELECT key FROM entries WHERE key >= ? AND key > ? AND key < ? ORDER BY key LIMIT ?"
-            rows = self._database.execute(query, (low, after, high, _GROUP)).fetchall()
+            rows = self._database.execute(query, (low, after, high, _BATCH_SIZE)).fetchall()
             for (key,) in rows:
                 yield key.decode(errors="surrogateescape")
-            if len(rows) < _GROUP:
+            if len(rows) < _BATCH_SIZE:
                 return
             after = rows[-1][0]
 
     def names(self, prefix: str = "") -> list[str]:
         """List the children of a folder. Each subfolder appears once, with a trailing slash."""
         children: list[str] = []
-        low = _encoded(prefix)
+        low = _encode_key(prefix)
         high = low + b"\xff"
         while True:
             query = "SELECT key FROM entries WHERE key >= ? AND key < ? ORDER BY key LIMIT 1"
             row = self._database.execute(query, (low, high)).fetchone()
             if row is None:
                 return children
-            name, slash, _ = row[0][len(_encoded(prefix)) :].partition(b"/")
+            name, slash, _ = row[0][len(_encode_key(prefix)) :].partition(b"/")
             children.append((name + slash).decode(errors="surrogateescape"))
             # The next key after this one, or after all that is in the folder: "0" follows "/".
-            low = _encoded(prefix) + (name + b"0" if slash else name + b"\0")
+            low = _encode_key(prefix) + (name + b"0" if slash else name + b"\0")
 
 
-def _encoded(key: str) -> bytes:
+def _encode_key(key: str) -> bytes:
     return key.encode(errors="surrogateescape")
 
 
@@ -102,13 +102,13 @@ def open_copy(
     entries: Iterable[tuple[str, bytes]],
     directory: Path | None = None,
     progress: Callable[[int], None] = lambda _: None,
-) -> Iterator[Copy]:
+) -> Iterator[EntryCopy]:
     """Copy entries to a temporary file in ``directory`` (default: the system's), which is deleted after the block.
 
     The file needs as much space as the entries.
     """
     with TemporaryDirectory(dir=directory, prefix="caveau-") as temporary:
-        copy = Copy(Path(temporary) / "entries")
+        copy = EntryCopy(Path(temporary) / "entries")
         try:
             copy.fill(entries, progress)
             yield copy

@@ -10,42 +10,44 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
-from ...framework.files import decoded
+from ...framework.files import decode_file_text
 from ...framework.hcl import parse
 
-_PROCESSES = Path("/proc")  # only Linux has it
-_STORAGE = ("storage", "backend")
-_FLAG = "config"
+_PROC_DIR = Path("/proc")  # only Linux has it
+_STORAGE_BLOCKS = ("storage", "backend")
+_CONFIG_FLAG = "config"
 
 
 def server_using(directory: Path) -> int:
     """Return the PID of a local server whose data is in ``directory``, or 0 if none is visible to this user."""
-    for process in _PROCESSES.glob("[0-9]*"):
+    for process in _PROC_DIR.glob("[0-9]*"):
         try:
             arguments = os.fsdecode((process / "cmdline").read_bytes()).split("\0")
-            if "server" in arguments and any(_same(process, path, directory) for path in _folders(process, arguments)):
+            if "server" in arguments and any(
+                _is_same_directory(process, path, directory) for path in _storage_paths(process, arguments)
+            ):
                 return int(process.name)
         except OSError:  # the process has exited, or is another user's
             continue
     return 0
 
 
-def _folders(process: Path, arguments: list[str]) -> Iterator[str]:
+def _storage_paths(process: Path, arguments: list[str]) -> Iterator[str]:
     """Yield the ``storage "file"`` paths in the configuration files on a server's command line."""
     for argument, following in zip(arguments, [*arguments[1:], ""], strict=True):
         name, equals, value = argument.partition("=")
-        if argument.startswith("-") and name.lstrip("-") == _FLAG:
-            config_path = _seen_from(process, value if equals else following)
+        if argument.startswith("-") and name.lstrip("-") == _CONFIG_FLAG:
+            config_path = _resolve_for_process(process, value if equals else following)
             for file in sorted(config_path.iterdir()) if config_path.is_dir() else [config_path]:
                 if file.suffix in (".hcl", ".json") or file == config_path:
-                    yield from _named(file)
+                    yield from _storage_paths_in_file(file)
 
 
-def _named(file: Path) -> Iterator[str]:
+def _storage_paths_in_file(file: Path) -> Iterator[str]:
     """Yield the ``storage "file"`` paths in one configuration file."""
     try:
-        root = parse(decoded(file.read_bytes()))
-        for name in _STORAGE:
+        root = parse(decode_file_text(file.read_bytes()))
+        for name in _STORAGE_BLOCKS:
             for (kind,), block, _ in root.blocks(name, 1):
                 if kind == "file":
                     yield from (str(item.value) for item in block.all("path"))
@@ -53,12 +55,12 @@ def _named(file: Path) -> Iterator[str]:
         return
 
 
-def _same(process: Path, path: str, directory: Path) -> bool:
+def _is_same_directory(process: Path, path: str, directory: Path) -> bool:
     """Return whether ``path``, as the process sees it, is ``directory``."""
-    resolved = _seen_from(process, path)
+    resolved = _resolve_for_process(process, path)
     return resolved.exists() and resolved.samefile(directory)
 
 
-def _seen_from(process: Path, path: str) -> Path:
+def _resolve_for_process(process: Path, path: str) -> Path:
     """Resolve a path as the process sees it, which may be inside a container."""
     return process / "root" / path.lstrip("/") if path.startswith("/") else process / "cwd" / path

@@ -26,13 +26,13 @@ def last_write(path: Path) -> float:
                 first = archive.next()
                 return first.mtime if first else 0.0
         if (path / "raft" / "raft.db").exists():
-            return _of_log(path / "raft" / "raft.db") or (path / "vault.db").stat().st_mtime
-        return newest(path)
+            return _last_log_time(path / "raft" / "raft.db") or (path / "vault.db").stat().st_mtime
+        return latest_mtime(path)
     except (OSError, ValueError, tarfile.TarError, msgpack.UnpackException):
         return 0.0  # the error is reported when the data is read
 
 
-def nodes(path: Path) -> int:
+def count_raft_nodes(path: Path) -> int:
     """Return the number of nodes in the cluster that a Raft directory belongs to, or 0 if it is not one."""
     if not (path / "vault.db").exists():
         return 0
@@ -44,22 +44,22 @@ def nodes(path: Path) -> int:
     return len(ConfigurationValue.decode(raw_config).servers)
 
 
-def newest(directory: Path) -> float:
+def latest_mtime(directory: Path) -> float:
     """Return the latest modification time of a directory and its subdirectories."""
     return max((os.stat(subdir).st_mtime for subdir, *_ in os.walk(directory)), default=0.0)
 
 
-def _of_log(path: Path) -> float:
+def _last_log_time(path: Path) -> float:
     """Return when the leader appended the last Raft log entry, or 0 for old versions that did not record it."""
     log = Bolt(path)
     try:
         last = deque(log.items(b"logs"), maxlen=1)
     finally:
         log.close()
-    return _time(msgpack.unpackb(last[0][1], raw=True, strict_map_key=False).get(b"AppendedAt")) if last else 0.0
+    return _decode_time(msgpack.unpackb(last[0][1], raw=True, strict_map_key=False).get(b"AppendedAt")) if last else 0.0
 
 
-def _time(raw: object) -> float:
+def _decode_time(raw: object) -> float:
     """Decode a Raft log timestamp, which is a MessagePack timestamp or Go's binary ``time.Time``, or return 0."""
     if not isinstance(raw, bytes):
         return 0.0

@@ -10,7 +10,7 @@ from pathlib import Path
 import msgpack
 
 from .bbolt import Bolt
-from .copy import Copy
+from .copy import EntryCopy
 from .proto import ChunkInfo, IndexValue, LogData, LogOperation
 from .unreadable import Unreadable
 
@@ -18,11 +18,11 @@ _COMMAND = 0  # the type of log entries that change data
 _DELETE, _PUT, _CHECK_VALUE, _CHECK_LIST, _BEGIN = 1, 2, 16, 32, 64  # types of operations
 
 
-def replay(copy: Copy, directory: Path) -> int:
+def replay(copy: EntryCopy, directory: Path) -> int:
     """Apply the newer log entries to a copy of ``vault.db``, and return how many there were. Raises Unreadable."""
     try:
-        applied = _applied(directory / "vault.db")
-        _refuse_others(directory / "raft", applied)
+        applied = _applied_index(directory / "vault.db")
+        _check_log_supported(directory / "raft", applied)
         log = Bolt(directory / "raft" / "raft.db")
         try:
             return _Replay(copy, applied).run(log.items(b"logs"))
@@ -38,7 +38,7 @@ def replay(copy: Copy, directory: Path) -> int:
         raise Unreadable(f"{directory / 'raft' / 'raft.db'} is damaged: {error}") from None
 
 
-def _applied(path: Path) -> int:
+def _applied_index(path: Path) -> int:
     """Return the index of the last log entry that was applied to ``vault.db``."""
     database = Bolt(path)
     try:
@@ -48,7 +48,7 @@ def _applied(path: Path) -> int:
         database.close()
 
 
-def _refuse_others(directory: Path, applied: int) -> None:
+def _check_log_supported(directory: Path, applied: int) -> None:
     """Raise Unreadable if newer data is in a raft_wal log, or in a received snapshot that was not installed."""
     if (directory / "wal-meta.db").exists():
         raise Unreadable("the log of this server was written with raft_wal, which cannot be read: take a snapshot")
@@ -63,10 +63,10 @@ def _refuse_others(directory: Path, applied: int) -> None:
 class _Replay:
     """Applies the log entries after index ``applied`` to a copy, skipping transactions that conflicted."""
 
-    def __init__(self, copy: Copy, applied: int) -> None:
+    def __init__(self, copy: EntryCopy, applied: int) -> None:
         self._copy = copy
         self._applied = applied
-        self._parts: dict[int, dict[int, bytes]] = {}  # chunks of large commands, by operation and sequence number
+        self._chunks: dict[int, dict[int, bytes]] = {}  # chunks of large commands, by operation and sequence number
         self._written: dict[str, int] = {}  # the index of the last entry that changed each key
 
     def run(self, entries: Iterable[tuple[bytes, bytes]]) -> int:
@@ -74,7 +74,7 @@ class _Replay:
         replayed = 0
         for key, raw in entries:
             index = int.from_bytes(key, "big")
-            command = self._command(msgpack.unpackb(raw, raw=True, strict_map_key=False))
+            command = self._assemble_command(msgpack.unpackb(raw, raw=True, strict_map_key=False))
             if command is None:
                 continue
             operations = LogData.decode(command).operations
@@ -88,7 +88,7 @@ class _Replay:
                     self._written[operation.key] = index
         return replayed  # a command whose last chunk is missing was never acknowledged
 
-    def _command(self, entry: dict[bytes, object]) -> bytes | None:
+    def _assemble_command(self, entry: dict[bytes, object]) -> bytes | None:
         """Return the command that this entry completes, or None if it is not a command or more chunks follow."""
         data, extensions = entry[b"Data"], entry[b"Extensions"]
         if entry[b"Type"] != _COMMAND or not isinstance(data, bytes):
@@ -96,11 +96,11 @@ class _Replay:
         if not isinstance(extensions, bytes) or not extensions:
             return data
         chunk = ChunkInfo.decode(extensions)
-        parts = self._parts.setdefault(chunk.op_num, {})
+        parts = self._chunks.setdefault(chunk.op_num, {})
         parts[chunk.sequence_num] = data
         if len(parts) < chunk.num_chunks:
             return None
-        return b"".join(part for _, part in sorted(self._parts.pop(chunk.op_num).items()))
+        return b"".join(part for _, part in sorted(self._chunks.pop(chunk.op_num).items()))
 
     def _apply(self, operations: Iterable[LogOperation]) -> None:
         for operation in operations:

@@ -7,7 +7,7 @@ from ...framework.varint import decode_varint
 _COMPRESSED, _PLAIN = 0, 1
 
 
-def decompressed(raw: bytes) -> bytes:
+def decompress_snappy(raw: bytes) -> bytes:
     """Decompress a framed snappy stream. Raises ValueError if it is corrupt."""
     position, output = 0, bytearray()
     while position + 4 <= len(raw):
@@ -15,7 +15,7 @@ def decompressed(raw: bytes) -> bytes:
         frame = raw[position + 4 : position + 4 + size]
         position += 4 + size
         if kind == _COMPRESSED:
-            output += _block(frame[4:])  # after a checksum
+            output += _decompress_block(frame[4:])  # after a checksum
         elif kind == _PLAIN:
             output += frame[4:]
         elif kind < 0x80:
@@ -23,7 +23,7 @@ def decompressed(raw: bytes) -> bytes:
     return bytes(output)
 
 
-def _block(raw: bytes) -> bytes:
+def _decompress_block(raw: bytes) -> bytes:
     """Decompress one snappy block. Raises ValueError if it is corrupt."""
     size, position = decode_varint(raw, 0)
     output = bytearray()

@@ -13,25 +13,25 @@ from contextlib import closing
 from pathlib import Path
 from typing import IO
 
-from ..entry_stream import decoded
+from ..entry_stream import decode_entries
 from .bbolt import Bolt
 from .unreadable import Unreadable
 
-_BLOCK = 1 << 20
+_BLOCK_BYTES = 1 << 20
 
 
-def entries(path: Path) -> Iterator[tuple[str, bytes]]:
+def read_old_entries(path: Path) -> Iterator[tuple[str, bytes]]:
     """Yield the keys and encrypted values in a snapshot file, a ``storage "file"`` directory or a Raft directory.
 
     The Raft log is not included (see ``raft_log``). Raises Unreadable if the data cannot be read.
     """
     try:
         if not path.is_dir():
-            yield from _of_snapshot(path)
+            yield from _read_snapshot(path)
         elif (path / "vault.db").exists():
-            yield from _of_database(path / "vault.db")
+            yield from _read_bolt_database(path / "vault.db")
         elif (path / "core").is_dir():
-            yield from _of_files(path)
+            yield from _read_file_storage(path)
         else:
             raise Unreadable(f"{path} has neither vault.db nor core: name the path of the old server's storage block")
     except PermissionError as error:
@@ -42,7 +42,7 @@ def entries(path: Path) -> Iterator[tuple[str, bytes]]:
         raise Unreadable(f"{error.filename or path} cannot be read: {error.strerror or error}") from None
 
 
-def _of_snapshot(path: Path) -> Iterator[tuple[str, bytes]]:
+def _read_snapshot(path: Path) -> Iterator[tuple[str, bytes]]:
     """Yield the entries of an ``operator raft snapshot save`` file, and then verify its checksum."""
     hashed, sums = "", b""
     try:
@@ -51,17 +51,17 @@ def _of_snapshot(path: Path) -> Iterator[tuple[str, bytes]]:
                 file = archive.extractfile(member)
                 if file is None:
                     continue
-                if member.name == "meta.json" and b'"caveau":' in file.read(_BLOCK):
+                if member.name == "meta.json" and b'"caveau":' in file.read(_BLOCK_BYTES):
                     raise Unreadable(
                         f"{path} is a snapshot of Caveau: restore it with `caveau operator raft snapshot restore`"
                     )
                 if member.name == "state.bin":
                     digest = hashlib.sha256()
-                    for key, value in decoded(_blocks(file, digest)):
+                    for key, value in decode_entries(_blocks(file, digest)):
                         yield key.decode(errors="surrogateescape"), value
                     hashed = digest.hexdigest()
                 elif member.name == "SHA256SUMS":
-                    sums = file.read(_BLOCK)
+                    sums = file.read(_BLOCK_BYTES)
     except (tarfile.TarError, EOFError, zlib.error, ValueError) as error:
         raise Unreadable(f"{path} is not a whole snapshot of Vault or OpenBao: {error}") from None
     if not hashed:
@@ -72,12 +72,12 @@ def _of_snapshot(path: Path) -> Iterator[tuple[str, bytes]]:
 
 def _blocks(file: IO[bytes], digest: hashlib._Hash) -> Iterator[bytes]:
     """Yield a file's content in blocks, updating ``digest`` with each."""
-    while block := file.read(_BLOCK):
+    while block := file.read(_BLOCK_BYTES):
         digest.update(block)
         yield block
 
 
-def _of_database(path: Path) -> Iterator[tuple[str, bytes]]:
+def _read_bolt_database(path: Path) -> Iterator[tuple[str, bytes]]:
     """Yield the entries of a Raft node's ``vault.db``."""
     try:
         with closing(Bolt(path)) as database:
@@ -87,7 +87,7 @@ def _of_database(path: Path) -> Iterator[tuple[str, bytes]]:
         raise Unreadable(f"{path}: {error}") from None
 
 
-def _of_files(directory: Path) -> Iterator[tuple[str, bytes]]:
+def _read_file_storage(directory: Path) -> Iterator[tuple[str, bytes]]:
     """Yield the entries of a ``storage "file"`` directory, where the key ``a/b/c`` is the JSON file ``a/b/_c``."""
 
     def reraise(error: OSError) -> None:

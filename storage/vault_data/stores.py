@@ -7,21 +7,21 @@ from pathlib import Path
 from typing import Protocol
 
 from ...framework.records import dataclass
-from .copy import Copy
+from .copy import EntryCopy
 from .in_use import server_using
-from .last_write import last_write, newest, nodes
+from .last_write import count_raft_nodes, last_write, latest_mtime
 from .raft_log import replay
-from .sources import entries
+from .sources import read_old_entries
 from .unreadable import Unreadable
 
-Told = Callable[[int], None]
+ProgressCallback = Callable[[int], None]
 _DATABASE = "vault.db"
 
 
 class OldStore(Protocol):
     """The storage of an old server."""
 
-    def fill(self, copy: Copy, progress: Told) -> None:
+    def fill(self, copy: EntryCopy, progress: ProgressCallback) -> None:
         """Copy all entries into ``copy``, calling ``progress`` periodically with the number copied so far.
 
         Raises Unreadable if the store cannot be read, or if a server is still using it.
@@ -32,40 +32,40 @@ class OldStore(Protocol):
         """Return the time of the last write in seconds since the epoch, or 0 if unknown. Call this after ``fill``."""
         ...
 
-    def nodes(self) -> int:
+    def node_count(self) -> int:
         """Return the number of nodes in the cluster that this data is from, or 0 or 1 if there are no others."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
-class Files:
+class FileSource:
     """A snapshot file, or the data directory of a stopped server."""
 
     path: Path
 
-    def fill(self, copy: Copy, progress: Told) -> None:
-        path = self._place
+    def fill(self, copy: EntryCopy, progress: ProgressCallback) -> None:
+        path = self._data_path
         if not path.is_dir():
-            copy.fill(entries(path), progress)
+            copy.fill(read_old_entries(path), progress)
         elif (path / _DATABASE).exists():  # bbolt's lock detects a running server
-            copy.fill(entries(path), progress)
+            copy.fill(read_old_entries(path), progress)
             replay(copy, path)
         else:
             if process := server_using(path):
                 raise Unreadable(f"process {process} is a server that uses {path}: stop the old server first")
-            before = newest(path)
-            copy.fill(entries(path), progress)
-            if newest(path) != before:
+            before = latest_mtime(path)
+            copy.fill(read_old_entries(path), progress)
+            if latest_mtime(path) != before:
                 raise Unreadable(f"{path} was changed while it was read: stop the old server first")
 
     def last_write(self) -> float:
-        return last_write(self._place)
+        return last_write(self._data_path)
 
-    def nodes(self) -> int:
-        return nodes(self._place)
+    def node_count(self) -> int:
+        return count_raft_nodes(self._data_path)
 
     @property
-    def _place(self) -> Path:
+    def _data_path(self) -> Path:
         """The snapshot file or data directory, even if ``path`` names the ``vault.db`` in it."""
         return self.path.parent if self.path.name == _DATABASE else self.path
 
@@ -77,7 +77,7 @@ class PostgresqlTable:
     url: str
     table: str = ""
 
-    def fill(self, copy: Copy, progress: Told) -> None:
+    def fill(self, copy: EntryCopy, progress: ProgressCallback) -> None:
         from .postgresql import fill
 
         fill(copy, self.url, self.table, progress)
@@ -85,14 +85,14 @@ class PostgresqlTable:
     def last_write(self) -> float:
         return 0.0  # PostgreSQL does not record it
 
-    def nodes(self) -> int:
+    def node_count(self) -> int:
         return 1
 
 
-def configured(type_: str, options: Mapping[str, str]) -> OldStore:
+def old_store_from_config(type_: str, options: Mapping[str, str]) -> OldStore:
     """Return the store for a ``storage`` block of the old configuration. Raises Unreadable if it is unsupported."""
     if type_ in ("raft", "file") and options.get("path"):
-        return Files(Path(options["path"]))
+        return FileSource(Path(options["path"]))
     if type_ == "postgresql" and options.get("connection_url"):
         return PostgresqlTable(options["connection_url"], options.get("table", ""))
     raise Unreadable(

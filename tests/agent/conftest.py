@@ -16,12 +16,12 @@ from caveau.agent.run import Agent
 from caveau.testing import Server
 from caveau.tests.auth.loopback import only_loopback
 
-PATIENCE = 120.0  # reached only if a test fails
+TIMEOUT_SECONDS = 120.0  # reached only if a test fails
 
 
 def until(condition: Callable[[], Any]) -> Any:
     """Poll ``condition`` until it returns a truthy value, and return that value."""
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT_SECONDS
     while time.monotonic() < deadline:
         with contextlib.suppress(FileNotFoundError):
             if value := condition():
@@ -30,13 +30,13 @@ def until(condition: Callable[[], Any]) -> Any:
     raise AssertionError(f"{condition} took too long")
 
 
-def set_ahead(monkeypatch: pytest.MonkeyPatch) -> None:
+def advance_system_clock(monkeypatch: pytest.MonkeyPatch) -> None:
     """Move the system clock two hours forward, as happens when a clock that was wrong at boot is corrected."""
     now = time.time
     monkeypatch.setattr("caveau.agent.lifetimes.time.time", lambda: now() + 7200)
 
 
-def looked_up(server: Server, token: str) -> dict[str, Any]:
+def lookup_token(server: Server, token: str) -> dict[str, Any]:
     """Return the lookup data of a token, or an empty dict if it has expired, which can happen on a busy machine."""
     try:
         return server.write("auth/token/lookup", {"token": token})["data"]
@@ -45,7 +45,7 @@ def looked_up(server: Server, token: str) -> dict[str, Any]:
 
 
 @contextlib.contextmanager
-def running(command: list[str], **options: Any) -> Iterator[subprocess.Popen[bytes]]:
+def run_process(command: list[str], **options: Any) -> Iterator[subprocess.Popen[bytes]]:
     """Start a process and terminate it when the block exits."""
     with subprocess.Popen(command, **options) as process:
         try:
@@ -58,40 +58,40 @@ class Home:
     """A directory that holds the files of an agent."""
 
     def __init__(self, folder: Path) -> None:
-        self.folder = folder
+        self.directory = folder
 
     def write(self, name: str, text: str) -> Path:
-        path = self.folder / name
+        path = self.directory / name
         path.write_text(text)
         return path
 
     def read(self, name: str) -> str:
-        return (self.folder / name).read_text()
+        return (self.directory / name).read_text()
 
     @contextlib.contextmanager
     def agent(self, config: str, suffix: str = "hcl") -> Iterator[Agent]:
         """Run an agent for the duration of the block. ``$HOME`` in ``config`` is replaced with this directory."""
-        path = self.write(f"agent.{suffix}", config.replace("$HOME", str(self.folder)))
+        path = self.write(f"agent.{suffix}", config.replace("$HOME", str(self.directory)))
         agent = Agent(load([str(path)]), "")
-        threads = [Thread(target=agent.work, args=part) for part in agent.parts.items()]
+        threads = [Thread(target=agent.run_component, args=part) for part in agent.components.items()]
         for thread in threads:
             thread.start()
         try:
             yield agent
         finally:
-            for part in agent.parts.values():
+            for part in agent.components.values():
                 part.stop()
             for thread in threads:
-                thread.join(PATIENCE)
+                thread.join(TIMEOUT_SECONDS)
 
 
-METADATA = ("AWS_EC2_METADATA_SERVICE_ENDPOINT", "AZURE_POD_IDENTITY_AUTHORITY_HOST", "GCE_METADATA_HOST")
+METADATA_VARIABLES = ("AWS_EC2_METADATA_SERVICE_ENDPOINT", "AZURE_POD_IDENTITY_AUTHORITY_HOST", "GCE_METADATA_HOST")
 
 
 @pytest.fixture(autouse=True)
 def _no_cloud() -> Iterator[None]:
     """Prevent agents from contacting the metadata service of this machine or any other host."""
-    with only_loopback(**dict.fromkeys(METADATA, "")):
+    with only_loopback(**dict.fromkeys(METADATA_VARIABLES, "")):
         yield
 
 

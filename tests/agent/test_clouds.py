@@ -12,10 +12,10 @@ import pytest
 from caveau.agent.methods import METHODS, Method, NoCredentials
 from caveau.framework.clock import rfc3339
 from caveau.testing import Server
-from caveau.tests.agent.conftest import Home, looked_up, until
+from caveau.tests.agent.conftest import Home, lookup_token, until
 from caveau.tests.auth.google import google
 from caveau.tests.auth.microsoft import CLIENT, RESOURCE, TENANT, azure
-from caveau.tests.storage.seals.keepers import Refusal, serving
+from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json
 
 CONFIG = """
 vault {{ address = "{address}" }}
@@ -39,8 +39,8 @@ class Metadata:
         keys = {"AccessKeyId": "ASIA1", "SecretAccessKey": "s3cret", "Token": "of-the-role"}
         machine = {"subscriptionId": "sub-1", "resourceGroupName": "shop", "name": "web-1", "vmScaleSetName": ""}
         self.address = ""
-        self.asked: dict[str, list[str]] = {}
-        self.answers: dict[str, tuple[dict[str, str], Any]] = {
+        self.last_query: dict[str, list[str]] = {}
+        self.responses: dict[str, tuple[dict[str, str], Any]] = {
             "/latest/api/token": ({"X-aws-ec2-metadata-token-ttl-seconds": "60"}, b"session"),
             "/latest/dynamic/instance-identity/pkcs7": (SESSION, b"signed\nby Amazon\n"),
             role: (SESSION, b"web"),
@@ -48,12 +48,12 @@ class Metadata:
             "/metadata/instance/compute": ({"Metadata": "true"}, machine),
         }
 
-    def answer(self, request: Any, body: bytes) -> object:
+    def handle(self, request: Any, body: bytes) -> object:
         parts = urlsplit(request.path)
-        self.asked = parse_qs(parts.query)
-        headers, response = self.answers.get(parts.path, ({}, None))
+        self.last_query = parse_qs(parts.query)
+        headers, response = self.responses.get(parts.path, ({}, None))
         if response is None or any(request.headers[name] != value for name, value in headers.items()):
-            raise Refusal(400, {"error": "invalid_request"})
+            raise ErrorResponse(400, {"error": "invalid_request"})
         return response
 
 
@@ -61,15 +61,15 @@ class Metadata:
 def metadata(monkeypatch: pytest.MonkeyPatch) -> Iterator[Metadata]:
     monkeypatch.setenv("AWS_EC2_METADATA_V1_DISABLED", "true")  # Otherwise IMDSv1 is tried if IMDSv2 is slow.
     service = Metadata()
-    with serving(service.answer) as service.address:
+    with serve_json(service.handle) as service.address:
         yield service
 
 
-def method(kind: str, metadata: Metadata, **config: Any) -> Method:
+def make_method(kind: str, metadata: Metadata, **config: Any) -> Method:
     return METHODS[kind](role="r", metadata_address=metadata.address, **config)
 
 
-def credential(login: tuple[str, dict[str, Any]]) -> tuple[str, str]:
+def signing_credentials(login: tuple[str, dict[str, Any]]) -> tuple[str, str]:
     """Return the access key ID that signed a login request, and its session token."""
     headers = json.loads(base64.b64decode(login[1]["iam_request_headers"]))
     return headers["authorization"].partition("Credential=")[2].partition("/")[0], headers["x-amz-security-token"]
@@ -78,7 +78,7 @@ def credential(login: tuple[str, dict[str, Any]]) -> tuple[str, str]:
 def test_a_machine_logs_in_to_azure(caveau: Server, home: Home, metadata: Metadata) -> None:
     with azure() as microsoft:
         token = {"access_token": microsoft.token()}
-        metadata.answers["/metadata/identity/oauth2/token"] = ({"Metadata": "true"}, token)
+        metadata.responses["/metadata/identity/oauth2/token"] = ({"Metadata": "true"}, token)
         microsoft.add(
             "/subscriptions/sub-1/resourceGroups/shop/providers/Microsoft.Compute/virtualMachines/web-1", "oid-1"
         )
@@ -90,7 +90,7 @@ def test_a_machine_logs_in_to_azure(caveau: Server, home: Home, metadata: Metada
         caveau.write("auth/azure/role/r", {"bound_resource_groups": "shop", "token_policies": "web"})
         text = f'resource = "{RESOURCE}"\nclient_id = "id-1"'
         with home.agent(CONFIG.format(address=caveau.address, method="azure", metadata=metadata.address, config=text)):
-            token_data = looked_up(caveau, until(lambda: home.read("token")))
+            token_data = lookup_token(caveau, until(lambda: home.read("token")))
         assert token_data["meta"]["vm_name"] == "web-1"
         assert token_data["policies"] == ["default", "web"]
 
@@ -98,32 +98,32 @@ def test_a_machine_logs_in_to_azure(caveau: Server, home: Home, metadata: Metada
 def test_an_instance_logs_in_to_google_cloud(caveau: Server, home: Home, metadata: Metadata) -> None:
     with google() as cloud:
         path = "/computeMetadata/v1/instance/service-accounts/default/identity"
-        metadata.answers[path] = ({"Metadata-Flavor": "Google"}, cloud.identity().encode())
+        metadata.responses[path] = ({"Metadata-Flavor": "Google"}, cloud.identity().encode())
         endpoints = dict.fromkeys(("api", "iam", "crm", "compute"), cloud.address)
         caveau.write("sys/auth/gcp", {"type": "gcp"})
         caveau.write("auth/gcp/config", {"credentials": cloud.credentials(), "custom_endpoint": endpoints})
         caveau.write("auth/gcp/role/r", {"type": "gce", "bound_projects": "shop", "token_policies": "web"})
         text = CONFIG.format(address=caveau.address, method="gcp", metadata=metadata.address, config='type = "gce"')
         with home.agent(text):
-            assert looked_up(caveau, until(lambda: home.read("token")))["meta"]["instance_name"] == "web-1"
-        assert metadata.asked == {"audience": ["http://vault/r"], "format": ["full"]}
+            assert lookup_token(caveau, until(lambda: home.read("token")))["meta"]["instance_name"] == "web-1"
+        assert metadata.last_query == {"audience": ["http://vault/r"], "format": ["full"]}
 
 
 def test_an_instance_logs_in_to_aws_with_its_document_and_always_the_same_nonce(metadata: Metadata) -> None:
-    instance = method("aws", metadata, type="ec2")
+    instance = make_method("aws", metadata, type="ec2")
     path, params = instance.login(None)
     assert (path, params["role"], params["pkcs7"]) == ("login", "r", "signedbyAmazon")
     assert len(params["nonce"]) == 36
     assert instance.login(None) == (path, params)
-    assert method("aws", metadata, type="ec2").login(None)[1]["nonce"] != params["nonce"]
+    assert make_method("aws", metadata, type="ec2").login(None)[1]["nonce"] != params["nonce"]
 
 
-def test_the_credentials_of_an_instances_role_sign_a_login_and_are_followed(metadata: Metadata) -> None:
-    instance = method("aws", metadata)
-    assert credential(instance.login(None)) == ("ASIA1", "of-the-role")
-    assert not instance.has_news()
-    metadata.answers["/latest/meta-data/iam/security-credentials/web"][1]["Token"] = "next"
-    assert instance.has_news()
+def test_instance_role_credentials_sign_the_login_and_their_rotation_is_detected(metadata: Metadata) -> None:
+    instance = make_method("aws", metadata)
+    assert signing_credentials(instance.login(None)) == ("ASIA1", "of-the-role")
+    assert not instance.has_new_credentials()
+    metadata.responses["/latest/meta-data/iam/security-credentials/web"][1]["Token"] = "next"
+    assert instance.has_new_credentials()
 
 
 @pytest.mark.parametrize("kind", ["service account", "pod identity"])
@@ -144,7 +144,7 @@ def test_a_pod_in_aws_logs_in_with_credentials_that_are_replaced_before_they_exp
         return {"AssumeRoleWithWebIdentityResponse": {"AssumeRoleWithWebIdentityResult": result}}
 
     (tmp_path / "token").write_text("of the pod\n")
-    with serving(service) as address:
+    with serve_json(service) as address:
         for name, value in {
             "service account": {
                 "AWS_WEB_IDENTITY_TOKEN_FILE": str(tmp_path / "token"), "AWS_ROLE_ARN": "arn:aws:iam::1:role/web",
@@ -157,10 +157,10 @@ def test_a_pod_in_aws_logs_in_with_credentials_that_are_replaced_before_they_exp
         }[kind].items():  # fmt: skip
             monkeypatch.setenv(name, value)
         pod = METHODS["aws"](role="r")
-        assert credential(pod.login(None)) == ("ASIA1", "session")
-        assert pod.has_news()
-        assert credential(pod.login(None)) == ("ASIA2", "session")
-        assert not pod.has_news()
+        assert signing_credentials(pod.login(None)) == ("ASIA1", "session")
+        assert pod.has_new_credentials()
+        assert signing_credentials(pod.login(None)) == ("ASIA2", "session")
+        assert not pod.has_new_credentials()
     if kind == "service account":
         assert requests[0]["RoleArn"] == ["arn:aws:iam::1:role/web"]
         assert requests[0]["WebIdentityToken"] == ["of the pod"]
@@ -169,12 +169,12 @@ def test_a_pod_in_aws_logs_in_with_credentials_that_are_replaced_before_they_exp
 
 
 @pytest.mark.parametrize("credentials", [None, {"SessionToken": "session"}])
-def test_an_answer_of_aws_without_credentials_is_named(
+def test_an_sts_response_without_credentials_is_reported(
     credentials: object, tmp_path: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     response = {"AssumeRoleWithWebIdentityResponse": {"AssumeRoleWithWebIdentityResult": {"Credentials": credentials}}}
     (tmp_path / "token").write_text("of the pod")
-    with serving(lambda request, body: response if credentials else b"<xml/>") as address:
+    with serve_json(lambda request, body: response if credentials else b"<xml/>") as address:
         monkeypatch.setenv("AWS_WEB_IDENTITY_TOKEN_FILE", str(tmp_path / "token"))
         monkeypatch.setenv("AWS_ENDPOINT_URL_STS", f"http://{address}")
         with pytest.raises(NoCredentials, match="has no"):
@@ -191,7 +191,7 @@ def test_a_pod_logs_in_to_azure_with_its_federated_token(
         return {"access_token": "for the pod"}
 
     (tmp_path / "token").write_text("of the pod\n")
-    with serving(platform) as address:
+    with serve_json(platform) as address:
         for name, value in {
             "AUTHORITY_HOST": f"http://{address}/", "TENANT_ID": "t", "CLIENT_ID": "c", "CLIENT_SECRET": "",
             "FEDERATED_TOKEN_FILE": str(tmp_path / "token"),
@@ -205,9 +205,9 @@ def test_a_pod_logs_in_to_azure_with_its_federated_token(
     assert (form["scope"], form["client_assertion"]) == (["api://x/.default"], ["of the pod"])
 
 
-def test_the_reason_of_a_missing_identity_is_named(metadata: Metadata) -> None:
+def test_the_error_for_a_missing_identity_includes_the_reason(metadata: Metadata) -> None:
     with pytest.raises(NoCredentials, match=r"refused an identity with status 400: .*invalid_request"):
-        method("azure", metadata, resource="x").login(None)
-    metadata.answers["/metadata/identity/oauth2/token"] = ({}, ["nothing"])
+        make_method("azure", metadata, resource="x").login(None)
+    metadata.responses["/metadata/identity/oauth2/token"] = ({}, ["nothing"])
     with pytest.raises(NoCredentials, match="has no access_token"):
-        method("azure", metadata, resource="x").login(None)
+        make_method("azure", metadata, resource="x").login(None)

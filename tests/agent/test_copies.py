@@ -8,40 +8,43 @@ import time
 from collections.abc import Mapping
 
 import pytest
+from caveau.agent.persistence import Persistence
 from caveau.agent.proxy.cache import LeaseCache
-from caveau.agent.proxy.copies import Copies
-from caveau.agent.proxy.upstream import Reply, Unreachable, key_of
-from caveau.agent.saved import Saved
+from caveau.agent.proxy.static_cache import StaticSecretCache
+from caveau.agent.proxy.upstream import Reply, Unreachable, static_cache_key
 from caveau.testing import Server
 from caveau.tests.agent.conftest import Home, until
-from caveau.tests.agent.test_proxy import asked, proxy
+from caveau.tests.agent.test_proxy import proxy, send_request
 
 CACHE = "cache {\nuse_auto_auth_token = true\ncache_static_secrets = true\n%s\n}"
 SECRET = "/v1/secret/data/app"
 
 
-def test_a_secret_outlives_the_server_for_those_who_have_read_it(caveau: Server, home: Home) -> None:
+def test_a_cached_secret_is_served_during_an_outage_only_to_tokens_that_read_it(caveau: Server, home: Home) -> None:
     caveau.seed({"secret/app": {"password": "first"}, "secret/other": {"a": "b"}})
     reader = caveau.write("auth/token/create", {"policies": "root"})["auth"]["client_token"]
     with proxy(caveau, home, token=CACHE % "") as address:
-        assert asked(address, SECRET)[2]["data"]["data"] == {"password": "first"}
-        assert asked(address, "/v1/sys/internal/ui/mounts/secret/app")[0] == 200  # kv commands begin with this
+        assert send_request(address, SECRET)[2]["data"]["data"] == {"password": "first"}
+        assert send_request(address, "/v1/sys/internal/ui/mounts/secret/app")[0] == 200  # kv commands begin with this
         caveau.seed({"secret/app": {"password": "second"}})
-        status, headers, body = asked(address, SECRET)
+        status, headers, body = send_request(address, SECRET)
         assert (status, headers["X-Cache"]) == (200, "MISS")
         assert body["data"]["data"] == {"password": "second"}
         with caveau.failing(503, "secret/*"), caveau.failing(502, "sys/internal/*"):
-            status, headers, body = asked(address, SECRET)
+            status, headers, body = send_request(address, SECRET)
             assert (status, headers["X-Cache"], headers["Age"]) == (200, "HIT", "0")
             assert body["data"]["data"] == {"password": "second"}
-            assert asked(address, "/v1/sys/internal/ui/mounts/secret/app")[0] == 200
-            assert asked(address, SECRET, X_Vault_Token=reader)[0] == 503  # this token has not read it
-            assert asked(address, "/v1/secret/data/other")[0] == 503  # never read
-            assert asked(address, "/agent/v1/cache-clear", "POST", {"type": "request_path", "value": SECRET})[0] == 200
-            assert asked(address, SECRET)[0] == 503
+            assert send_request(address, "/v1/sys/internal/ui/mounts/secret/app")[0] == 200
+            assert send_request(address, SECRET, X_Vault_Token=reader)[0] == 503  # this token has not read it
+            assert send_request(address, "/v1/secret/data/other")[0] == 503  # never read
+            assert (
+                send_request(address, "/agent/v1/cache-clear", "POST", {"type": "request_path", "value": SECRET})[0]
+                == 200
+            )
+            assert send_request(address, SECRET)[0] == 503
 
 
-def test_a_token_without_permission_loses_its_copies(caveau: Server, home: Home) -> None:
+def test_cached_secrets_are_evicted_when_the_token_loses_permission(caveau: Server, home: Home) -> None:
     caveau.seed({"secret/app": {"password": "first"}})
     rule = 'path "secret/data/app" { capabilities = ["read"] }'
     caveau.write("sys/policies/acl/app", {"policy": rule})
@@ -51,54 +54,54 @@ def test_a_token_without_permission_loses_its_copies(caveau: Server, home: Home)
 
         def outage() -> int:
             with caveau.failing(503, "secret/*"):
-                return asked(address, SECRET, X_Vault_Token=reader)[0]
+                return send_request(address, SECRET, X_Vault_Token=reader)[0]
 
-        assert asked(address, SECRET, X_Vault_Token=reader)[0] == 200
+        assert send_request(address, SECRET, X_Vault_Token=reader)[0] == 200
         assert outage() == 200
         caveau.write("sys/policies/acl/app", {"policy": rule.replace("read", "deny")})
         until(lambda: outage() == 503)
 
 
-class Peer:
+class FakeServer:
     """A fake server that returns the same response to every request and records the tokens it receives."""
 
     def __init__(self) -> None:
         body = json.dumps({"mount_type": "kv", "data": {"password": "first"}}).encode()
-        self.found = Reply(200, {}, body)
-        self.answer: Reply | None = self.found
+        self.secret_reply = Reply(200, {}, body)
+        self.next_reply: Reply | None = self.secret_reply
         self.tokens: list[str] = []
 
     async def send(self, method: str, target: str, headers: Mapping[str, str], token: str, body: bytes) -> Reply:
         self.tokens.append(token)
-        if self.answer is None:
+        if self.next_reply is None:
             raise Unreachable("down")
-        return self.answer
+        return self.next_reply
 
 
 REQUEST = ("GET", SECRET, {}, "old", b"")
-KEY = key_of(*REQUEST)
+KEY = static_cache_key(*REQUEST)
 
 
 @pytest.mark.parametrize("optimistic", [True, False])
 def test_a_pessimistic_cache_keeps_nothing_that_it_cannot_check(optimistic: bool) -> None:
     async def run() -> None:
-        peer = Peer()
-        copies = Copies(peer.send, 1e-9, optimistic)
-        copies.offer(KEY, *REQUEST, peer.found)
-        peer.answer = None
+        peer = FakeServer()
+        copies = StaticSecretCache(peer.send, 1e-9, optimistic)
+        copies.handle_response(KEY, *REQUEST, peer.secret_reply)
+        peer.next_reply = None
         await copies.refresh()
         assert (copies.get(KEY) is not None) is optimistic
 
     asyncio.run(run())
 
 
-def test_a_new_token_of_the_agent_reads_what_the_old_one_has_read() -> None:
+def test_cached_secrets_are_read_again_with_the_agents_new_token() -> None:
     async def run() -> None:
-        peer = Peer()
-        copies = Copies(peer.send, 1e-9, True)
-        copies.offer(KEY, *REQUEST, peer.found)
+        peer = FakeServer()
+        copies = StaticSecretCache(peer.send, 1e-9, True)
+        copies.handle_response(KEY, *REQUEST, peer.secret_reply)
         copies.replace_token("old", "new")
-        new = key_of("GET", SECRET, {}, "new", b"")
+        new = static_cache_key("GET", SECRET, {}, "new", b"")
         assert copies.get(new) is copies.get(KEY) is None
         await copies.refresh()
         assert copies.get(new) is not None
@@ -107,12 +110,12 @@ def test_a_new_token_of_the_agent_reads_what_the_old_one_has_read() -> None:
     asyncio.run(run())
 
 
-def test_a_load_balancer_without_a_server_does_not_end_a_copy() -> None:
-    copies = Copies(Peer().send, 60, True)
-    copies.offer(KEY, *REQUEST, Peer().found)
-    copies.offer(KEY, *REQUEST, Reply(404, {}, b"404 page not found"))
+def test_a_404_from_a_load_balancer_does_not_evict_a_cached_secret() -> None:
+    copies = StaticSecretCache(FakeServer().send, 60, True)
+    copies.handle_response(KEY, *REQUEST, FakeServer().secret_reply)
+    copies.handle_response(KEY, *REQUEST, Reply(404, {}, b"404 page not found"))
     assert copies.get(KEY) is not None
-    copies.offer(KEY, *REQUEST, Reply(404, {}, b'{"errors": []}'))  # it was deleted
+    copies.handle_response(KEY, *REQUEST, Reply(404, {}, b'{"errors": []}'))  # it was deleted
     assert copies.get(KEY) is None
 
 
@@ -123,25 +126,25 @@ class Clock:
         return self.now
 
 
-FOUND = Peer().found
+SECRET_REPLY = FakeServer().secret_reply
 FAILED = Reply(500, {}, b'{"errors": ["the disk is full"]}')
 DENIED = Reply(403, {}, b'{"errors": ["1 error occurred:\\n\\t* permission denied"]}')
 
 
-def filled(send, *requests, lasts=True):
+def make_filled_cache(send, *requests, optimistic=True):
     """Return a cache with a one-minute refresh interval, its clock, and the keys of its entries. Each request is a
     (path, token) pair.
     """
-    copies, keys = Copies(send, 60, lasts), []
+    copies, keys = StaticSecretCache(send, 60, optimistic), []
     copies._clock = clock = Clock()
     for path, token in requests:
-        keys.append(key_of("GET", path, {}, token, b""))
-        copies.offer(keys[-1], "GET", path, {}, token, b"", FOUND)
+        keys.append(static_cache_key("GET", path, {}, token, b""))
+        copies.handle_response(keys[-1], "GET", path, {}, token, b"", SECRET_REPLY)
     return copies, clock, keys
 
 
 @pytest.mark.parametrize("hangs", [False, True])
-async def test_a_copy_that_cannot_be_refreshed_keeps_no_other_alive(hangs: bool) -> None:
+async def test_a_failing_refresh_does_not_delay_the_eviction_of_other_entries(hangs: bool) -> None:
     denied = asyncio.Event()
 
     async def send(method, target, *_):
@@ -152,7 +155,7 @@ async def test_a_copy_that_cannot_be_refreshed_keeps_no_other_alive(hangs: bool)
             await denied.wait()
         return FAILED
 
-    copies, clock, (failing, revoked) = filled(send, ("/failing", "a"), ("/revoked", "b"))
+    copies, clock, (failing, revoked) = make_filled_cache(send, ("/failing", "a"), ("/revoked", "b"))
     clock.now = 61
     async with asyncio.timeout(5):
         await copies.refresh()
@@ -161,57 +164,59 @@ async def test_a_copy_that_cannot_be_refreshed_keeps_no_other_alive(hangs: bool)
 
 
 async def test_a_rate_limit_does_not_extend_the_life_of_a_copy() -> None:
-    peer = Peer()
-    peer.answer = Reply(429, {}, b'{"errors": ["rate limit quota exceeded"]}')
-    copies, clock, (key,) = filled(peer.send, (SECRET, "a"))
+    peer = FakeServer()
+    peer.next_reply = Reply(429, {}, b'{"errors": ["rate limit quota exceeded"]}')
+    copies, clock, (key,) = make_filled_cache(peer.send, (SECRET, "a"))
     for clock.now, kept in ((55, True), (61, False)):
         await copies.refresh()
         assert (copies.get(key) is not None) is kept
 
 
 def test_a_pessimistic_copy_expires_without_a_refresh() -> None:
-    copies, clock, (key,) = filled(Peer().send, (SECRET, "a"), lasts=False)
+    copies, clock, (key,) = make_filled_cache(FakeServer().send, (SECRET, "a"), optimistic=False)
     clock.now = 61
     assert copies.get(key) is None
 
 
-async def test_a_revocation_through_the_agent_has_the_copies_checked_before_they_are_due() -> None:
-    peer = Peer()
-    peer.answer = DENIED
-    copies, _, (key,) = filled(peer.send, (SECRET, "child"))
-    cache = LeaseCache(peer.send, Saved(), copies, keeps=True)
-    cache.offer(b"", "/v1/auth/token/revoke-self", {}, "parent", b"", Reply(204, {}, b""))
+async def test_a_revocation_through_the_agent_triggers_an_early_refresh() -> None:
+    peer = FakeServer()
+    peer.next_reply = DENIED
+    copies, _, (key,) = make_filled_cache(peer.send, (SECRET, "child"))
+    cache = LeaseCache(peer.send, Persistence(), copies, cache_dynamic=True)
+    cache.handle_response(b"", "/v1/auth/token/revoke-self", {}, "parent", b"", Reply(204, {}, b""))
     await copies.refresh()
     assert copies.get(key) is None
 
 
-def test_a_revoked_token_and_a_locked_namespace_get_no_copies(caveau: Server, home: Home) -> None:
+def test_the_cache_does_not_serve_a_revoked_token_or_a_locked_namespace(caveau: Server, home: Home) -> None:
     caveau.seed({"secret/app": {"password": "first"}})
     caveau.write("sys/namespaces/team", {})
     caveau.write("team/sys/mounts/kv", {"type": "kv"})
     caveau.write("team/kv/db", {"password": "other"})
     reader = caveau.write("auth/token/create", {"policies": "root"})["auth"]["client_token"]
     with proxy(caveau, home, token=CACHE % "") as address:
-        assert asked(address, SECRET, X_Vault_Token=reader)[0] == asked(address, "/v1/team/kv/db")[0] == 200
+        assert (
+            send_request(address, SECRET, X_Vault_Token=reader)[0] == send_request(address, "/v1/team/kv/db")[0] == 200
+        )
         caveau.write("sys/namespaces/api-lock/lock/team", {})
-        assert asked(address, "/v1/team/kv/db")[0] == 503
+        assert send_request(address, "/v1/team/kv/db")[0] == 503
         caveau.write("auth/token/revoke", {"token": reader})
-        assert asked(address, "/v1/sys/mounts", X_Vault_Token=reader)[0] == 403
+        assert send_request(address, "/v1/sys/mounts", X_Vault_Token=reader)[0] == 403
         with caveau.failing(503, "secret/*"):
-            assert asked(address, SECRET, X_Vault_Token=reader)[0] == 503
+            assert send_request(address, SECRET, X_Vault_Token=reader)[0] == 503
 
 
 def test_a_restored_lease_is_not_returned_after_it_has_expired(monkeypatch: pytest.MonkeyPatch) -> None:
-    saved, peer = Saved(), Peer()
+    saved, peer = Persistence(), FakeServer()
     monkeypatch.setattr(saved, "put", saved.restored.__setitem__)
 
     def restarted() -> LeaseCache:
-        return LeaseCache(peer.send, saved, Copies(peer.send, 0, True), keeps=True)
+        return LeaseCache(peer.send, saved, StaticSecretCache(peer.send, 0, True), cache_dynamic=True)
 
     cache = restarted()
-    cache.use("own")
+    cache.set_token("own")
     lease = Reply(200, {}, b'{"lease_id": "db/1", "lease_duration": 60, "renewable": true}')
-    cache.offer(b"key", "/v1/db/creds/app", {}, "own", b"", lease)
+    cache.handle_response(b"key", "/v1/db/creds/app", {}, "own", b"", lease)
     assert restarted().get(b"key") is not None
     later = time.time() + 61
     monkeypatch.setattr(time, "time", lambda: later)

@@ -13,7 +13,7 @@ import pytest
 from caveau.agent.config import ExecConfig
 from caveau.agent.supervisor import Supervisor
 from caveau.testing import Server
-from caveau.tests.agent.conftest import Home, running, until
+from caveau.tests.agent.conftest import Home, run_process, until
 from caveau.tests.peers import bao_binary, clean_environment
 
 CONFIG = """
@@ -30,7 +30,7 @@ exec {{
   {more}
 }}
 """
-PROGRAM = """
+SCRIPT = """
 import os, signal, sys, time
 def end(number, frame):
     open("$HOME/ended", "a").write(f"{os.environ['PASSWORD']} {number}\\n")
@@ -41,19 +41,19 @@ time.sleep(60)
 """
 
 
-def config(server: Server, home: Home, command: str, more: str = "") -> str:
+def make_config(server: Server, home: Home, command: str, more: str = "") -> str:
     home.write("token", server.token)
     server.seed({"secret/app": {"password": "first"}})
     return CONFIG.format(address=server.address, command=command, more=more)
 
 
-def program(home: Home, text: str) -> str:
-    home.write("program.py", text.replace("$HOME", str(home.folder)))
+def write_script(home: Home, text: str) -> str:
+    home.write("program.py", text.replace("$HOME", str(home.directory)))
     return f'["{sys.executable}", "$HOME/program.py"]'
 
 
-def test_a_program_is_restarted_when_its_secret_changes(caveau: Server, home: Home) -> None:
-    text = config(caveau, home, program(home, PROGRAM), 'restart_stop_signal = "SIGUSR1"')
+def test_the_child_is_restarted_when_its_secret_changes(caveau: Server, home: Home) -> None:
+    text = make_config(caveau, home, write_script(home, SCRIPT), 'restart_stop_signal = "SIGUSR1"')
     with home.agent(text):
         until(lambda: home.read("begun") == "first\n")
         caveau.seed({"secret/app": {"password": "second"}})
@@ -62,8 +62,10 @@ def test_a_program_is_restarted_when_its_secret_changes(caveau: Server, home: Ho
     assert home.read("ended").endswith(f"second {int(signal.SIGUSR1)}\n")
 
 
-def test_a_program_is_left_alone_if_it_should(caveau: Server, home: Home, caplog: pytest.LogCaptureFixture) -> None:
-    text = config(caveau, home, program(home, PROGRAM), 'restart_on_secret_changes = "never"')
+def test_the_child_is_not_restarted_if_restarts_are_disabled(
+    caveau: Server, home: Home, caplog: pytest.LogCaptureFixture
+) -> None:
+    text = make_config(caveau, home, write_script(home, SCRIPT), 'restart_on_secret_changes = "never"')
     caplog.set_level("INFO", "caveau")
     with home.agent(text):
         until(lambda: home.read("begun") == "first\n")
@@ -72,7 +74,7 @@ def test_a_program_is_left_alone_if_it_should(caveau: Server, home: Home, caplog
         assert home.read("begun") == "first\n"
 
 
-SLOW = """
+SLOW_EXIT_SCRIPT = """
 import os, signal, sys, time
 def end(number, frame):
     open("$HOME/ending", "w").close()
@@ -86,12 +88,12 @@ time.sleep(60)
 
 
 @pytest.mark.parametrize("stops", [True, False])
-def test_what_happens_while_a_program_ends_is_considered_before_it_is_started_again(
+def test_updates_that_arrive_while_the_child_exits_apply_before_the_restart(
     home: Home, caplog: pytest.LogCaptureFixture, stops: bool
 ) -> None:
     caplog.set_level("INFO", "caveau")
-    home.write("program.py", SLOW.replace("$HOME", str(home.folder)))
-    supervisor = Supervisor(ExecConfig(command=(sys.executable, f"{home.folder}/program.py")), lambda code: None)
+    home.write("program.py", SLOW_EXIT_SCRIPT.replace("$HOME", str(home.directory)))
+    supervisor = Supervisor(ExecConfig(command=(sys.executable, f"{home.directory}/program.py")), lambda code: None)
 
     def update(password: str) -> None:
         supervisor.variables["PASSWORD"] = password
@@ -102,7 +104,7 @@ def test_what_happens_while_a_program_ends_is_considered_before_it_is_started_ag
         update("first")
         until(lambda: home.read("begun") == "first\n")
         update("second")
-        until(lambda: (home.folder / "ending").exists())
+        until(lambda: (home.directory / "ending").exists())
         update("third")
         if stops:
             stopped = threads.submit(supervisor.stop)
@@ -116,7 +118,7 @@ def test_what_happens_while_a_program_ends_is_considered_before_it_is_started_ag
     assert caplog.text.count("started the program") == (1 if stops else 2)
 
 
-def run(command: list[str], folder: Path) -> subprocess.CompletedProcess[str]:
+def run_agent(command: list[str], folder: Path) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
         [*command, "agent", "-config=agent.hcl"], cwd=folder, env=clean_environment(folder), check=False,
         capture_output=True, text=True,
@@ -124,25 +126,27 @@ def run(command: list[str], folder: Path) -> subprocess.CompletedProcess[str]:
 
 
 @pytest.mark.peer
-def test_the_agent_ends_with_the_programs_output_and_exit_code_like_bao(caveau: Server, home: Home) -> None:
-    text = config(caveau, home, '["echo \\"<$PASSWORD>\\"; exit 7"]')
-    home.write("agent.hcl", text.replace("$HOME", str(home.folder)))
-    ours, theirs = (run(command, home.folder) for command in ([sys.executable, "-m", "caveau"], [bao_binary()]))
+def test_the_agent_passes_on_the_childs_output_and_exit_code_like_bao(caveau: Server, home: Home) -> None:
+    text = make_config(caveau, home, '["echo \\"<$PASSWORD>\\"; exit 7"]')
+    home.write("agent.hcl", text.replace("$HOME", str(home.directory)))
+    ours, theirs = (
+        run_agent(command, home.directory) for command in ([sys.executable, "-m", "caveau"], [bao_binary()])
+    )
     assert (ours.returncode, ours.stdout) == (7, "<first>\n")
     assert theirs.returncode == 7
     assert "<first>\n" in theirs.stdout
 
 
-def test_no_program_is_started_if_the_agent_ends_after_the_login(caveau: Server, home: Home) -> None:
-    text = "exit_after_auth = true\n" + config(caveau, home, '"touch $HOME/begun"')
+def test_no_child_is_started_with_exit_after_auth(caveau: Server, home: Home) -> None:
+    text = "exit_after_auth = true\n" + make_config(caveau, home, '"touch $HOME/begun"')
     with home.agent(text) as agent:
-        assert agent.ended.get(timeout=120) == 0
-    assert not (home.folder / "begun").exists()
+        assert agent.exit_codes.get(timeout=120) == 0
+    assert not (home.directory / "begun").exists()
 
 
-def test_a_program_that_does_not_exist_ends_the_agent(caveau: Server, home: Home) -> None:
-    with home.agent(config(caveau, home, '["/does/not/exist"]')) as agent:
-        assert agent.ended.get(timeout=120) == 1
+def test_the_agent_exits_if_the_command_does_not_exist(caveau: Server, home: Home) -> None:
+    with home.agent(make_config(caveau, home, '["/does/not/exist"]')) as agent:
+        assert agent.exit_codes.get(timeout=120) == 1
 
 
 @pytest.mark.advisory("GHSA-444v-8vxr-p36h")
@@ -151,23 +155,25 @@ def test_an_agent_that_fails_on_a_deleted_secret_prints_no_other_secret(
 ) -> None:
     caplog.set_level(1, "caveau.agent")
     other = 'env_template "OTHER" { contents = "{{ with secret \\"secret/data/other\\" }}{{ .Data.data.x }}{{ end }}" }'
-    text = config(caveau, home, program(home, PROGRAM)).replace('"100ms"', '"100ms"\n exit_on_retry_failure = true')
+    text = make_config(caveau, home, write_script(home, SCRIPT)).replace(
+        '"100ms"', '"100ms"\n exit_on_retry_failure = true'
+    )
     text = text.replace("vault {", "vault {\n retry { num_retries = -1 }\n")
     caveau.seed({"secret/app": {"password": "hunter2"}, "secret/other": {"x": "y"}})
     with home.agent(text + other) as agent:
         until(lambda: home.read("begun") == "hunter2\n")
         caveau.write("secret/delete/other", {"versions": [1]})
-        assert agent.ended.get(timeout=120) == 1
+        assert agent.exit_codes.get(timeout=120) == 1
     output = str([vars(record) for record in caplog.records]) + "".join(capfd.readouterr())
     assert "secret/data/other" in output
     assert "hunter2" not in output
 
 
-def test_sigterm_ends_the_program_too(caveau: Server, home: Home) -> None:
-    text = config(caveau, home, '"echo $$ >$HOME/pid; exec sleep 60"')
-    home.write("agent.hcl", text.replace("$HOME", str(home.folder)))
-    command = [sys.executable, "-m", "caveau", "agent", f"-config={home.folder}/agent.hcl"]
-    with running(command, env=clean_environment(home.folder), stderr=subprocess.DEVNULL) as process:
+def test_sigterm_also_stops_the_child(caveau: Server, home: Home) -> None:
+    text = make_config(caveau, home, '"echo $$ >$HOME/pid; exec sleep 60"')
+    home.write("agent.hcl", text.replace("$HOME", str(home.directory)))
+    command = [sys.executable, "-m", "caveau", "agent", f"-config={home.directory}/agent.hcl"]
+    with run_process(command, env=clean_environment(home.directory), stderr=subprocess.DEVNULL) as process:
         pid = int(until(lambda: home.read("pid").endswith("\n") and home.read("pid")))
         process.terminate()
         assert process.wait(120) == 0
@@ -181,13 +187,13 @@ def test_a_generated_configuration_passes_on_all_values_below_a_path(caveau: Ser
     caveau.client.delete("secret/data/shop/deleted")
     command = [sys.executable, "-m", "caveau", "agent"]
     options = ["-type=env-template", "-path=secret/shop/*", "-exec=env"]
-    environment = clean_environment(home.folder)
+    environment = clean_environment(home.directory)
     home.write(".vault-token", caveau.token)
     result = subprocess.run(
-        [*command, "generate-config", f"-address={caveau.address}", *options], cwd=home.folder, env=environment,
+        [*command, "generate-config", f"-address={caveau.address}", *options], cwd=home.directory, env=environment,
         check=True, capture_output=True, text=True,
     )  # fmt: skip
     assert result.stderr.startswith("Left out of secret/shop/ld: 'LD_PRELOAD' (obeyed by the loader).")
-    variables = run([sys.executable, "-m", "caveau"], home.folder).stdout.splitlines()
+    variables = run_agent([sys.executable, "-m", "caveau"], home.directory).stdout.splitlines()
     assert {"DB_USER=ann", "DB_PASS_WORD=x", "SECRET_SHOP_EU_DB_USER=eva"} <= set(variables)
     assert "LD_PRELOAD=/tmp/x.so" not in variables

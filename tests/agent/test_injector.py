@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 from caveau.testing import Server
 from caveau.tests.agent.conftest import Home, until
-from caveau.tests.agent.test_proxy import asked
+from caveau.tests.agent.test_proxy import send_request
 from caveau.tests.auth.kubernetes_api import kubernetes_api
 
 
-def injected(server: Server, home: Path, is_init: bool) -> dict[str, Any]:
+def injector_config(server: Server, home: Path, is_init: bool) -> dict[str, Any]:
     """Return the agent configuration, with a cache, of the init container (if ``is_init``) or of the sidecar."""
     template = {"left_delimiter": "{{", "right_delimiter": "}}", "destination": f"{home}/secrets/db"}
     config: dict[str, Any] = {
@@ -62,17 +62,18 @@ def pod(caveau: Server, home: Home) -> Iterator[Server]:
 def test_both_containers_render_the_secrets(pod: Server, home: Home) -> None:
     tokens = []
     for is_init in (True, False):
-        with home.agent(json.dumps(injected(pod, home.folder, is_init)), "json") as agent:
+        with home.agent(json.dumps(injector_config(pod, home.directory, is_init)), "json") as agent:
             if is_init:
-                assert agent.ended.get(timeout=120) == 0
+                assert agent.exit_codes.get(timeout=120) == 0
             assert until(lambda: home.read("secrets/db")) == "port: 5432\nuser: ann\n"
             assert json.loads(until(lambda: home.read("secrets/db.json"))) == {"user": "ann", "port": 5432}
             tokens.append(until(lambda: home.read(".vault-token")))
             if not is_init:
                 assert agent.proxy is not None
                 address = f"http://{agent.proxy.listeners[0].address}"
-                until(lambda address=address: asked(address, "/v1/kv/db")[0] == 200)  # 503 until the agent has a token
-                assert asked(address, "/v1/kv/db")[2]["data"] == {"user": "ann", "port": 5432}
-                assert asked(address, "/agent/v1/quit", "POST")[0] == 200
-                assert agent.ended.get(timeout=120) == 0
+                # 503 until the agent has a token
+                until(lambda address=address: send_request(address, "/v1/kv/db")[0] == 200)
+                assert send_request(address, "/v1/kv/db")[2]["data"] == {"user": "ann", "port": 5432}
+                assert send_request(address, "/agent/v1/quit", "POST")[0] == 200
+                assert agent.exit_codes.get(timeout=120) == 0
     assert tokens[0] == tokens[1]

@@ -4,26 +4,26 @@ from __future__ import annotations
 
 import pytest
 from caveau.agent.config import TemplatesConfig
-from caveau.agent.lifetimes import Backoff, plan
+from caveau.agent.lifetimes import Backoff, plan_renewal
 from caveau.agent.sources import Key, Sources
-from caveau.tests.cli.stub import Answer, serving
+from caveau.tests.cli.stub import StubResponse, serving
 from caveau.tests.cli.test_client import client
 
 
 def test_a_token_is_renewed_before_it_expires_and_not_always_at_the_same_time() -> None:
-    plans = [plan(1000, 60, 60, True) for _ in range(50)]
+    plans = [plan_renewal(1000, 60, 60, True) for _ in range(50)]
     assert all(renewal.renews and 1030 < renewal.due < 1045 and renewal.ends == 1060 for renewal in plans)
     assert len({renewal.due for renewal in plans}) > 10
 
 
 def test_near_its_maximum_a_token_is_replaced_and_not_renewed() -> None:
-    assert plan(0, 60, 60, False).renews is False
-    near = plan(0, 20, 60, True)
+    assert plan_renewal(0, 60, 60, False).renews is False
+    near = plan_renewal(0, 20, 60, True)
     assert not near.renews
     assert 14 < near.due < 18
 
 
-def test_pauses_grow_up_to_the_longest_and_begin_anew() -> None:
+def test_backoff_grows_to_its_maximum_and_can_be_reset() -> None:
     backoff = Backoff(1, 5)
     delays = [backoff.next() for _ in range(6)]
     assert delays[0] < 1.2 < delays[1] < 2.3 < delays[2] <= 4.5
@@ -35,7 +35,7 @@ def test_pauses_grow_up_to_the_longest_and_begin_anew() -> None:
 @pytest.mark.parametrize("rotation", [{"rotation_period": 60}, {"rotation_schedule": "* * * * *"}])
 def test_the_password_of_a_static_role_is_read_again_when_it_has_changed(rotation: dict[str, object]) -> None:
     role = {"data": {"password": "p", "ttl": 7, **rotation}}
-    with serving(Answer(200, {"path": "database/", "type": "database"}), Answer(200, role)) as stub:
+    with serving(StubResponse(200, {"path": "database/", "type": "database"}), StubResponse(200, role)) as stub:
         sources = Sources(client(stub), TemplatesConfig(), clock=lambda: 100.0)
         sources.get(Key("secret", "database/static-creds/app"))
     assert sources.due == 108.0

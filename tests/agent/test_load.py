@@ -7,12 +7,12 @@ import re
 from pathlib import Path
 
 import pytest
-from caveau.agent.command import PROXY, configured
+from caveau.agent.command import PROXY, load_agent_config
 from caveau.agent.config import FileTemplateConfig
 from caveau.agent.load import load
 from caveau.agent.methods import AppRole
 from caveau.cli.flags import parse
-from caveau.cli.help import declared
+from caveau.cli.help import accepted_flags
 from caveau.server.config import ConfigError
 
 SINK = {"type": "file", "config": {"path": "token"}}
@@ -55,7 +55,7 @@ def test_all_forms_of_a_block_mean_the_same(name: str, tmp_path: Path) -> None:
 def test_a_proxy_can_have_the_configuration_of_an_agent(tmp_path: Path) -> None:
     template = 'exit_after_auth = true\ntemplate { contents = "x", destination = "y" }\n'
     (tmp_path / "agent.hcl").write_text(template + FORMS["labels.hcl"])
-    config = configured([str(tmp_path)], parse(declared(PROXY), ["-exit-after-auth=false"])[0], "proxy")
+    config = load_agent_config([str(tmp_path)], parse(accepted_flags(PROXY), ["-exit-after-auth=false"])[0], "proxy")
     assert (config.templates, config.exit_after_auth) == ((), False)
     assert "ignored" in config.process.notices[0][1]
 
@@ -68,7 +68,7 @@ def test_several_files_are_merged(tmp_path: Path) -> None:
     assert config.auto_auth is not None
 
 
-WRONG = {
+INVALID_CONFIGS = {
     'disable_keep_alives = ["x"]': "agent.hcl:1: disable_keep_alives: 'x' must be auto-auth, caching, proxying or temp",
     "cache { use_auto_auth_token = true }\napi_proxy { use_auto_auth_token = true }": "remove it from cache",
     'listener "tcp" { tls_acme_domains = ["a.example"] }': "only servers get certificates by themselves",
@@ -95,12 +95,12 @@ WRONG = {
 }
 
 
-@pytest.mark.parametrize("text", WRONG)
-def test_the_place_and_the_reason_of_a_mistake_are_named(text: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize("text", INVALID_CONFIGS)
+def test_configuration_errors_report_the_location_and_the_reason(text: str, tmp_path: Path) -> None:
     (tmp_path / "agent.hcl").write_text(text)
     with pytest.raises(ConfigError) as caught:
         load([str(tmp_path / "agent.hcl")])
-    assert re.search(WRONG[text], str(caught.value)), str(caught.value)
+    assert re.search(INVALID_CONFIGS[text], str(caught.value)), str(caught.value)
 
 
 def test_unknown_directives_are_warned_about(tmp_path: Path) -> None:
@@ -109,7 +109,7 @@ def test_unknown_directives_are_warned_about(tmp_path: Path) -> None:
     assert notice.endswith('agent.hcl:1: unknown directive "adress" in vault; did you mean "address"?')
 
 
-def test_what_has_no_effect_is_said_with_the_reason(tmp_path: Path) -> None:
+def test_ignored_settings_are_reported_with_the_reason(tmp_path: Path) -> None:
     (tmp_path / "agent.hcl").write_text(
         """
         template_config { max_connections_per_host = 10 }
@@ -128,21 +128,21 @@ def test_what_has_no_effect_is_said_with_the_reason(tmp_path: Path) -> None:
     ]  # fmt: skip
 
 
-def test_secrets_are_not_read_all_the_time_with_an_interval_of_0(tmp_path: Path) -> None:
+def test_a_render_interval_of_0_uses_the_default(tmp_path: Path) -> None:
     (tmp_path / "agent.hcl").write_text(
         'template_config { static_secret_render_interval = "0s" }' + FORMS["labels.hcl"]
     )
     assert load([str(tmp_path / "agent.hcl")]).template_config.static_secret_render_interval == 300
 
 
-def templates(tmp_path: Path, *bodies: str) -> tuple[FileTemplateConfig, ...]:
+def load_templates(tmp_path: Path, *bodies: str) -> tuple[FileTemplateConfig, ...]:
     blocks = "".join(f'template {{ contents = "x"\n destination = "y"\n{body} }}\n' for body in bodies)
     (tmp_path / "agent.hcl").write_text(FORMS["labels.hcl"] + blocks)
     return load([str(tmp_path / "agent.hcl")]).templates
 
 
 def test_settings_of_templates_have_the_forms_of_vault(tmp_path: Path) -> None:
-    text, list_, waits, waiting = templates(
+    text, list_, waits, waiting = load_templates(
         tmp_path,
         'command = "kill -HUP $(cat pid)"\nperms = "0600"\nwait = "2s"',
         'exec { command = ["a", "b c"]\ntimeout = "5s" }\nperms = 0600\nuid = 1000',
@@ -163,9 +163,9 @@ def test_settings_of_templates_have_the_forms_of_vault(tmp_path: Path) -> None:
     ("wait = 5", "write durations"),
     ('perms = "rw"', "octal digits"),
 ])  # fmt: skip
-def test_a_mistake_in_a_template_block_is_refused(body: str, problem: str, tmp_path: Path) -> None:
+def test_an_invalid_template_block_is_rejected(body: str, problem: str, tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=problem):
-        templates(tmp_path, body)
+        load_templates(tmp_path, body)
 
 
 def test_files_with_a_byte_order_mark_and_windows_line_ends_are_read(tmp_path: Path) -> None:

@@ -23,10 +23,10 @@ from caveau.agent.load import load
 from caveau.agent.login import Login
 from caveau.agent.run import Agent
 from caveau.testing import Server
-from caveau.tests.agent.conftest import Home, looked_up, set_ahead, until
-from caveau.tests.cli.stub import Answer, serving
-from caveau.tests.peers import NOWHERE, bao_binary, clean_environment
-from caveau.tests.server.conftest import Authority
+from caveau.tests.agent.conftest import Home, advance_system_clock, lookup_token, until
+from caveau.tests.cli.stub import StubResponse, serving
+from caveau.tests.peers import REFUSING_ADDRESS, bao_binary, clean_environment
+from caveau.tests.server.conftest import CertificateAuthority
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.hashes import SHA256
@@ -54,7 +54,7 @@ auto_auth {{
 """
 
 
-def config(server: Server, method: str = "", config: str = "", sink: str = "") -> str:
+def make_config(server: Server, method: str = "", config: str = "", sink: str = "") -> str:
     return CONFIG.format(address=server.address, method=method, config=config, sink=sink)
 
 
@@ -68,64 +68,64 @@ def role(caveau: Server, home: Home) -> Server:
     return caveau
 
 
-SHORT = {"token_ttl": "1s", "token_max_ttl": "2s"}
+SHORT_TTLS = {"token_ttl": "1s", "token_max_ttl": "2s"}
 
 
 def test_a_token_is_renewed_and_replaced_at_its_maximum(role: Server, home: Home) -> None:
-    role.write("auth/approle/role/app", SHORT)
-    with home.agent(config(role)):
+    role.write("auth/approle/role/app", SHORT_TTLS)
+    with home.agent(make_config(role)):
         first = until(lambda: home.read("token"))
-        assert stat.S_IMODE((home.folder / "token").stat().st_mode) == 0o600
-        assert not (home.folder / "secret-id").exists()  # it is kept in memory only
-        until(lambda: looked_up(role, home.read("token")).get("last_renewal_time"))
-        until(lambda: home.read("token") != first and looked_up(role, home.read("token")))
+        assert stat.S_IMODE((home.directory / "token").stat().st_mode) == 0o600
+        assert not (home.directory / "secret-id").exists()  # it is kept in memory only
+        until(lambda: lookup_token(role, home.read("token")).get("last_renewal_time"))
+        until(lambda: home.read("token") != first and lookup_token(role, home.read("token")))
 
 
-def test_a_token_is_replaced_that_expired_while_the_time_was_set_ahead(
+def test_a_token_that_expired_during_a_clock_jump_is_replaced(
     role: Server, home: Home, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("caveau.agent.login.LOOK_SECONDS", 0.05)
-    with home.agent(config(role)):
+    monkeypatch.setattr("caveau.agent.login.MAX_SLEEP_SECONDS", 0.05)
+    with home.agent(make_config(role)):
         first = until(lambda: home.read("token"))
         role.write("auth/token/revoke", {"token": first})
-        set_ahead(monkeypatch)
+        advance_system_clock(monkeypatch)
         until(lambda: home.read("token") != first)
 
 
 def test_an_agent_waits_for_a_sealed_server(role: Server, home: Home, caplog: pytest.LogCaptureFixture) -> None:
-    role.write("auth/approle/role/app", SHORT)
-    with home.agent(config(role, method='min_backoff = "50ms"')):
+    role.write("auth/approle/role/app", SHORT_TTLS)
+    with home.agent(make_config(role, method='min_backoff = "50ms"')):
         first = until(lambda: home.read("token"))
         with role.failing(503, "auth/*"):
             until(lambda: "error authenticating" in caplog.text)
         assert until(lambda: home.read("token") != first)
 
 
-def test_requests_of_applications_do_not_hurry_a_login_that_fails(role: Server, home: Home) -> None:
+def test_application_requests_do_not_shorten_the_login_backoff(role: Server, home: Home) -> None:
     home.write("role-id", "wrong")
-    with home.agent(config(role, method='min_backoff = "1m"')) as agent:
-        login = agent.parts["auth"]
+    with home.agent(make_config(role, method='min_backoff = "1m"')) as agent:
+        login = agent.components["auth"]
         assert isinstance(login, Login)
         until(lambda: login.failures)
         for _ in range(20):
-            login.doubt()  # as when the server rejects the last token
-            looked_up(role, "none")
+            login.request_token_check()  # as when the server rejects the last token
+            lookup_token(role, "none")
         assert login.failures == 1
 
 
-def test_a_token_without_the_default_policy_is_kept_after_a_refusal(role: Server, home: Home) -> None:
+def test_a_token_without_the_default_policy_is_kept_after_a_403(role: Server, home: Home) -> None:
     """Such a token cannot call lookup-self, but that does not mean that it has been revoked."""
     role.write("auth/approle/role/app", {"token_no_default_policy": True, "token_policies": "web"})
-    with home.agent(config(role)) as agent:
-        login = agent.parts["auth"]
+    with home.agent(make_config(role)) as agent:
+        login = agent.components["auth"]
         assert isinstance(login, Login)
         first = until(lambda: home.read("token"))
         for _ in range(20):
-            login.doubt()
-            looked_up(role, "none")
+            login.request_token_check()
+            lookup_token(role, "none")
         assert login.successes == 1
         role.write("auth/token/revoke", {"token": first})
-        login.doubt()
+        login.request_token_check()
         until(lambda: home.read("token") != first)
 
 
@@ -138,7 +138,7 @@ def test_an_agent_reads_credentials_that_it_cannot_delete(
         os.remove(path)
 
     monkeypatch.setattr(os, "unlink", unlink)
-    with home.agent(config(role)):
+    with home.agent(make_config(role)):
         assert until(lambda: home.read("token"))
     assert "cannot delete the secret id after reading" in caplog.text
 
@@ -146,7 +146,7 @@ def test_an_agent_reads_credentials_that_it_cannot_delete(
 def test_a_new_token_in_the_file_is_found_after_the_old_one_has_expired(caveau: Server, home: Home) -> None:
     def is_used() -> bool:
         """Return whether the agent uses a short-lived token. Supply a new one if the last has already expired."""
-        if not looked_up(caveau, home.read("given")):
+        if not lookup_token(caveau, home.read("given")):
             short = caveau.write("auth/token/create", {"ttl": "2s", "renewable": False})["auth"]["client_token"]
             home.write("given", short)
         return home.read("token") == home.read("given")
@@ -163,7 +163,7 @@ def test_a_new_token_in_the_file_is_found_after_the_old_one_has_expired(caveau: 
         }}"""
     with home.agent(text):
         until(is_used)
-        until(lambda: not looked_up(caveau, home.read("given")))
+        until(lambda: not lookup_token(caveau, home.read("given")))
         home.write("given", caveau.token)
         until(lambda: home.read("token") == caveau.token)
 
@@ -172,27 +172,27 @@ def test_a_wrapped_secret_id_must_come_from_the_expected_path(role: Server, home
     wrapped = role.client.write_data("auth/approle/role/app/secret-id", data={}, wrap_ttl="60s")["wrap_info"]["token"]
     for path, works in (("auth/approle/role/other/secret-id", False), ("auth/approle/role/app/secret-id", True)):
         home.write("secret-id", wrapped)
-        text = config(role, config=f'secret_id_response_wrapping_path = "{path}"', method="exit_on_err = true")
+        text = make_config(role, config=f'secret_id_response_wrapping_path = "{path}"', method="exit_on_err = true")
         with home.agent(text) as agent:
             if works:
                 assert until(lambda: home.read("token"))
             else:
-                assert agent.ended.get(timeout=120) == 1
-                assert not (home.folder / "token").exists()
+                assert agent.exit_codes.get(timeout=120) == 1
+                assert not (home.directory / "token").exists()
 
 
 def test_a_token_can_be_wrapped_by_the_method_or_for_the_sink(role: Server, home: Home) -> None:
     for block in ("method", "sink"):
         home.write("secret-id", role.write("auth/approle/role/app/secret-id", {})["data"]["secret_id"])
-        with home.agent(config(role, **{block: 'wrap_ttl = "5m"'})):
+        with home.agent(make_config(role, **{block: 'wrap_ttl = "5m"'})):
             wrapped = json.loads(until(lambda: home.read("token")))
             assert wrapped["ttl"] == 300
             inner = role.client.sys.unwrap(wrapped["token"])
             assert "client_token" in inner["auth"] if block == "method" else "token" in inner["data"]
-        (home.folder / "token").unlink()
+        (home.directory / "token").unlink()
 
 
-def opened(envelope: str, key: X25519PrivateKey, derive: bool, aad: bytes) -> str:
+def decrypt_sink(envelope: str, key: X25519PrivateKey, derive: bool, aad: bytes) -> str:
     """Decrypt the contents of an encrypted sink, as its consumer would."""
     parts = {name: b64decode(text) for name, text in json.loads(envelope).items()}
     agent_public_key = parts["curve25519_public_key"]
@@ -222,49 +222,51 @@ def test_an_encrypted_token_is_the_same_for_its_reader_as_from_bao(caveau: Serve
           }}
         }}"""
     with home.agent(text):
-        assert opened(until(lambda: home.read("token")), key, derive, b"for the app") == caveau.token
-    (home.folder / "token").unlink()
-    command = [bao_binary(), "agent", "-exit-after-auth", f"-config={home.folder}/agent.hcl"]
-    subprocess.run(command, check=True, capture_output=True, env=clean_environment(home.folder))
-    assert opened(home.read("token"), key, derive, b"for the app") == caveau.token
+        assert decrypt_sink(until(lambda: home.read("token")), key, derive, b"for the app") == caveau.token
+    (home.directory / "token").unlink()
+    command = [bao_binary(), "agent", "-exit-after-auth", f"-config={home.directory}/agent.hcl"]
+    subprocess.run(command, check=True, capture_output=True, env=clean_environment(home.directory))
+    assert decrypt_sink(home.read("token"), key, derive, b"for the app") == caveau.token
 
 
-def command(home: Path, *arguments: str, **variables: str) -> subprocess.CompletedProcess[str]:
+def run_agent(home: Path, *arguments: str, **variables: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
         [sys.executable, "-m", "caveau", "agent", *arguments],
         cwd=home, env=clean_environment(home) | variables, capture_output=True, text=True, check=False,
     )  # fmt: skip
 
 
-def test_the_command_ends_after_the_first_login_and_logs_no_token(role: Server, home: Home) -> None:
-    home.write("agent.hcl", config(role).replace("$HOME", ".").replace(role.address, f"http://{NOWHERE}"))
-    run = command(home.folder, "-config=agent.hcl", f"-address={role.address}", "-exit-after-auth", "-log-level=trace")
+def test_exit_after_auth_exits_after_the_first_login_and_logs_no_token(role: Server, home: Home) -> None:
+    home.write("agent.hcl", make_config(role).replace("$HOME", ".").replace(role.address, f"http://{REFUSING_ADDRESS}"))
+    run = run_agent(
+        home.directory, "-config=agent.hcl", f"-address={role.address}", "-exit-after-auth", "-log-level=trace"
+    )
     assert run.returncode == 0, run.stderr
     token = home.read("token")
-    assert looked_up(role, token)["policies"] == ["default"]
+    assert lookup_token(role, token)["policies"] == ["default"]
     assert "token written" in run.stderr
     assert token not in run.stderr
     assert home.read("role-id").strip() not in run.stderr
 
 
 def test_the_command_trusts_the_certificate_that_the_injector_gives_it(home: Home) -> None:
-    ca = Authority(home.folder)
+    ca = CertificateAuthority(home.directory)
     pair, tls = ca.issue("server"), ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     tls.load_cert_chain(pair.cert, pair.key)
     home.write("given", "the-token")
-    with serving(Answer(200, {"data": {"ttl": 0}}), tls=tls) as stub:
+    with serving(StubResponse(200, {"data": {"ttl": 0}}), tls=tls) as stub:
         home.write("agent.hcl", f"""
             vault {{ address = "{stub.address}" }}
             auto_auth {{
               method "token_file" {{ config = {{ token_file_path = "given" }} }}
               sink "file" {{ config = {{ path = "token" }} }}
             }}""")  # fmt: skip
-        run = command(home.folder, "-config=agent.hcl", "-exit-after-auth", VAULT_CACERT_BYTES=ca.pem.read_text())
+        run = run_agent(home.directory, "-config=agent.hcl", "-exit-after-auth", VAULT_CACERT_BYTES=ca.pem.read_text())
     assert run.returncode == 0, run.stderr
     assert home.read("token") == "the-token"
 
 
-def test_the_command_waits_for_an_answer_as_long_as_it_is_told(home: Home) -> None:
+def test_the_command_honours_the_client_timeout(home: Home) -> None:
     home.write("role-id", "a")
     home.write("secret-id", "b")
     with socket.create_server(("127.0.0.1", 0)) as silent, ThreadPoolExecutor() as threads:
@@ -272,7 +274,7 @@ def test_the_command_waits_for_an_answer_as_long_as_it_is_told(home: Home) -> No
         address = f"http://127.0.0.1:{silent.getsockname()[1]}"
         text = CONFIG.format(address=address, method="exit_on_err = true", config="", sink="")
         home.write("agent.hcl", text.replace("$HOME", "."))
-        run = threads.submit(command, home.folder, "-config=agent.hcl", VAULT_CLIENT_TIMEOUT="1")
+        run = threads.submit(run_agent, home.directory, "-config=agent.hcl", VAULT_CLIENT_TIMEOUT="1")
         connection, _ = silent.accept()
         start = time.monotonic()  # excludes process startup, which is slow on a busy machine
         with connection:
@@ -283,7 +285,7 @@ def test_the_command_waits_for_an_answer_as_long_as_it_is_told(home: Home) -> No
     assert waited < 50
 
 
-def test_the_agent_does_not_wait_for_each_part_that_hangs(
+def test_hanging_components_share_one_shutdown_timeout(
     role: Server, home: Home, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     class Hanging:
@@ -296,12 +298,12 @@ def test_the_agent_does_not_wait_for_each_part_that_hangs(
         def stop(self) -> None:
             pass
 
-    monkeypatch.setattr(agent_run, "_STOP_SECONDS", 0.5)
+    monkeypatch.setattr(agent_run, "_SHUTDOWN_TIMEOUT_SECONDS", 0.5)
     monkeypatch.setattr(signal, "signal", lambda *_: None)
-    agent = Agent(load([str(home.write("agent.hcl", config(role).replace("$HOME", str(home.folder))))]), "")
+    agent = Agent(load([str(home.write("agent.hcl", make_config(role).replace("$HOME", str(home.directory))))]), "")
     parts = [Hanging() for _ in range(40)]
-    agent.parts = {str(number): part for number, part in enumerate(parts)}
-    agent.ended.put(0)
+    agent.components = {str(number): part for number, part in enumerate(parts)}
+    agent.exit_codes.put(0)
     start = time.monotonic()
     assert agent.run(lambda: agent.config) == 0
     assert time.monotonic() - start < 10
@@ -309,9 +311,9 @@ def test_the_agent_does_not_wait_for_each_part_that_hangs(
         part.released.set()
 
 
-def test_a_failed_login_ends_the_command_if_it_should(home: Home) -> None:
-    text = CONFIG.format(address=f"http://{NOWHERE}", method="exit_on_err = true", config="", sink="")
+def test_a_failed_login_exits_with_exit_on_err(home: Home) -> None:
+    text = CONFIG.format(address=f"http://{REFUSING_ADDRESS}", method="exit_on_err = true", config="", sink="")
     home.write("agent.hcl", text.replace("$HOME", "."))
-    run = command(home.folder, "-config=agent.hcl")
+    run = run_agent(home.directory, "-config=agent.hcl")
     assert run.returncode == 1
     assert "there is no role id in ./role-id" in run.stderr

@@ -7,10 +7,10 @@ import sys
 from pathlib import Path
 
 from caveau.testing import Server
-from caveau.tests.agent.conftest import Home, running, until
+from caveau.tests.agent.conftest import Home, run_process, until
 from caveau.tests.peers import clean_environment
 
-PROGRAM = """
+SCRIPT = """
 import os, signal, sys, time
 def note(*_):
     open("$HOME/seen", "a").write(open(os.environ["password_FILE"]).read() + "\\n")
@@ -20,7 +20,7 @@ time.sleep(60)
 """
 
 
-def command(*arguments: str) -> list[str]:
+def build_command(*arguments: str) -> list[str]:
     return [str(Path(sys.executable).parent / "caveau"), "run", *arguments]
 
 
@@ -28,14 +28,16 @@ def environment(server: Server) -> dict[str, str]:
     return clean_environment(Path.home()) | {"VAULT_ADDR": server.address, "VAULT_TOKEN": server.token}
 
 
-def ran(server: Server, *arguments: str) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(command(*arguments), env=environment(server), capture_output=True, text=True, check=False)
+def run_command(server: Server, *arguments: str) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(
+        build_command(*arguments), env=environment(server), capture_output=True, text=True, check=False
+    )
 
 
 def test_fields_become_variables_and_the_exit_code_is_kept(caveau: Server) -> None:
     caveau.seed({"secret/app": {"USER": "ann", "PORTS": [1, 2]}, "secret/db": {"password": "a b\n"}})
     script = 'printf "$USER $PORTS $PW"; exit 7'
-    result = ran(caveau, "-secret=secret/app", "-env=PW=secret/db#password", "--", "sh", "-c", script)
+    result = run_command(caveau, "-secret=secret/app", "-env=PW=secret/db#password", "--", "sh", "-c", script)
     assert (result.returncode, result.stdout, result.stderr) == (7, "ann [1, 2] a b\n", "")
 
 
@@ -45,42 +47,42 @@ def test_nothing_runs_without_its_secrets(caveau: Server) -> None:
         ("-secret=secret/none", "no secret exists"),
         ("-env=A=secret/app#b", "no field b"),
     ):
-        result = ran(caveau, source, "--", "echo", "ran")
+        result = run_command(caveau, source, "--", "echo", "ran")
         assert (result.returncode, result.stdout) == (1, "")
         assert reason in result.stderr
 
 
-def test_a_secret_cannot_make_the_program_run_other_code(caveau: Server) -> None:
+def test_a_secret_cannot_inject_code_into_the_child(caveau: Server) -> None:
     """A user who can write a secret chooses its field names, but must not control what runs on its readers'
     machines.
     """
     function, script = "() { echo owned; }", "echo owned >&2"
     caveau.seed({"secret/app": {"USER": "ann", "BASH_FUNC_echo%%": function, "BASH_ENV": f"$({script})", "a=b": "x"}})
     program = ("--", "bash", "-c", 'echo "$USER"; env')
-    result = ran(caveau, "-secret=secret/app", *program)
+    result = run_command(caveau, "-secret=secret/app", *program)
     assert (result.returncode, result.stdout.splitlines()[0]) == (0, "ann")
     assert "owned" not in result.stdout + result.stderr
     left_out = "'BASH_ENV' (obeyed by shells), 'BASH_FUNC_echo%%' (no ordinary name), 'a=b' (no ordinary name)"
     assert result.stderr == f"Left out of secret/app: {left_out}. To set one, name it: -env=NAME=secret/app#FIELD\n"
-    chosen = ran(caveau, "-env=BASH_ENV=secret/app#BASH_ENV", *program)
+    chosen = run_command(caveau, "-env=BASH_ENV=secret/app#BASH_ENV", *program)
     assert "owned" in chosen.stderr
 
 
 def test_a_chosen_variable_has_priority_over_the_fields_of_secrets(caveau: Server, home: Home) -> None:
     caveau.seed({"secret/app": {"PW": "other"}, "secret/db": {"password": "mine"}})
     arguments = ("-secret=secret/app", "-env=PW=secret/db#password", "-interval=100ms")
-    script = f'echo "$PW $NEW" >>{home.folder}/seen; exec sleep 60'
-    with running(command(*arguments, "--", "sh", "-c", script), env=environment(caveau)):
+    script = f'echo "$PW $NEW" >>{home.directory}/seen; exec sleep 60'
+    with run_process(build_command(*arguments, "--", "sh", "-c", script), env=environment(caveau)):
         until(lambda: home.read("seen") == "mine \n")
         caveau.seed({"secret/app": {"PW": "newer", "NEW": "1"}})
         until(lambda: home.read("seen") == "mine \nmine 1\n")
 
 
-def test_a_change_restarts_the_program(caveau: Server, home: Home) -> None:
+def test_a_change_restarts_the_child(caveau: Server, home: Home) -> None:
     caveau.seed({"secret/app": {"PW": "first"}})
-    script = f'echo "$PW" >>{home.folder}/seen; exec sleep 60'
-    arguments = command("-secret=secret/app", "-interval=100ms", "--", "sh", "-c", script)
-    with running(arguments, env=environment(caveau)):
+    script = f'echo "$PW" >>{home.directory}/seen; exec sleep 60'
+    arguments = build_command("-secret=secret/app", "-interval=100ms", "--", "sh", "-c", script)
+    with run_process(arguments, env=environment(caveau)):
         until(lambda: home.read("seen") == "first\n")
         caveau.seed({"secret/app": {"PW": "second"}})
         until(lambda: home.read("seen") == "first\nsecond\n")
@@ -88,9 +90,9 @@ def test_a_change_restarts_the_program(caveau: Server, home: Home) -> None:
 
 def test_a_change_of_a_file_can_be_signalled(caveau: Server, home: Home) -> None:
     caveau.seed({"secret/app": {"password": "first"}})
-    program = home.write("program.py", PROGRAM.replace("$HOME", str(home.folder)))
+    program = home.write("program.py", SCRIPT.replace("$HOME", str(home.directory)))
     options = ("-secret=secret/app", "-files", "-signal=HUP", "-interval=100ms")
-    with running(command(*options, "--", sys.executable, str(program)), env=environment(caveau)):
+    with run_process(build_command(*options, "--", sys.executable, str(program)), env=environment(caveau)):
         until(lambda: home.read("seen") == "first\n")
         caveau.seed({"secret/app": {"password": "second"}})
         until(lambda: home.read("seen") == "first\nsecond\n")

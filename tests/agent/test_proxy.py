@@ -18,7 +18,7 @@ import hvac
 import pytest
 from caveau.framework.totp import Totp, parse_url
 from caveau.testing import Server
-from caveau.tests.agent.conftest import Home, looked_up, running, set_ahead, until
+from caveau.tests.agent.conftest import Home, advance_system_clock, lookup_token, run_process, until
 from caveau.tests.peers import clean_environment
 from hvac.exceptions import Forbidden, InvalidRequest
 
@@ -68,7 +68,9 @@ def client(address: str, token: str = "") -> Iterator[hvac.Client]:
     hvac_client.adapter.close()
 
 
-def asked(address: str, path: str, method: str = "GET", body: Any = None, **headers: str) -> tuple[int, Any, Any]:
+def send_request(
+    address: str, path: str, method: str = "GET", body: Any = None, **headers: str
+) -> tuple[int, Any, Any]:
     """Send an HTTP request and return the status, the headers and the body (parsed if it is JSON)."""
     connection = http.client.HTTPConnection(address.removeprefix("http://"), timeout=120)
     with contextlib.closing(connection):
@@ -102,7 +104,7 @@ def test_hvac_works_through_the_agent_with_its_token(caveau: Server, home: Home)
             app.sys.enable_secrets_engine("kv", path="secret")
 
 
-def test_tokens_and_leases_are_cached_and_forgotten_when_they_are_revoked(caveau: Server, home: Home) -> None:
+def test_tokens_and_leases_are_cached_and_evicted_on_revocation(caveau: Server, home: Home) -> None:
     with proxy(caveau, home) as address, client(address) as app:
 
         def create_token(**options: Any) -> str:
@@ -114,24 +116,26 @@ def test_tokens_and_leases_are_cached_and_forgotten_when_they_are_revoked(caveau
         app.auth.token.revoke(first)
         second = create_token()
         assert second != first
-        assert asked(address, "/agent/v1/cache-clear", "POST", {"type": "token", "value": second})[0] == 200
+        assert send_request(address, "/agent/v1/cache-clear", "POST", {"type": "token", "value": second})[0] == 200
         third = create_token()
         assert third != second
-        assert asked(address, "/agent/v1/cache-clear", "POST", {"type": "all"})[0] == 200
+        assert send_request(address, "/agent/v1/cache-clear", "POST", {"type": "all"})[0] == 200
         fourth = create_token()
         assert fourth != third
         caveau.write("auth/token/revoke", {"token": fourth})  # the agent does not see this revocation
-        assert asked(address, "/v1/auth/token/lookup-self", X_Vault_Token=fourth)[0] == 403
+        assert send_request(address, "/v1/auth/token/lookup-self", X_Vault_Token=fourth)[0] == 403
         assert create_token() != fourth
-        assert asked(address, "/agent/v1/cache-clear", "POST", {"type": "nonsense", "value": "x"})[0] == 400
-        assert asked(address, "/agent/v1/cache-clear", "POST", {})[2] == {
+        assert send_request(address, "/agent/v1/cache-clear", "POST", {"type": "nonsense", "value": "x"})[0] == 400
+        assert send_request(address, "/agent/v1/cache-clear", "POST", {})[2] == {
             "errors": ["failed to parse clear input: no type provided"]
         }
-        counters = {counter["Name"]: counter["Count"] for counter in asked(address, "/agent/v1/metrics")[2]["Counters"]}
+        counters = {
+            counter["Name"]: counter["Count"] for counter in send_request(address, "/agent/v1/metrics")[2]["Counters"]
+        }
         assert counters["vault.agent.cache.hit"] == counters["vault.agent.auth.success"] == 1
 
 
-def test_a_cached_login_is_only_for_who_has_the_second_factor_too(caveau: Server, home: Home) -> None:
+def test_a_cached_login_requires_the_same_mfa_credentials(caveau: Server, home: Home) -> None:
     caveau.write("sys/auth/userpass", {"type": "userpass"})
     caveau.write("auth/userpass/users/ann", {"password": "x"})
     entity = caveau.write("auth/userpass/login/ann", {"password": "x"})["auth"]["entity_id"]
@@ -143,17 +147,21 @@ def test_a_cached_login_is_only_for_who_has_the_second_factor_too(caveau: Server
     code = app.code(app.counter(time.time()))
     login = "/v1/auth/userpass/login/ann", "POST", {"password": "x"}
     with proxy(caveau, home) as address:
-        first = asked(address, *login, X_Vault_MFA=f"{method}:{code}", User_Agent="one")[2]["auth"]["client_token"]
+        first = send_request(address, *login, X_Vault_MFA=f"{method}:{code}", User_Agent="one")[2]["auth"][
+            "client_token"
+        ]
         assert first
-        again = asked(address, *login, X_Vault_MFA=f"{method}:{code}", User_Agent="two")[2]["auth"]["client_token"]
+        again = send_request(address, *login, X_Vault_MFA=f"{method}:{code}", User_Agent="two")[2]["auth"][
+            "client_token"
+        ]
         assert again == first
-        assert not asked(address, *login)[2]["auth"]["client_token"]
+        assert not send_request(address, *login)[2]["auth"]["client_token"]
 
 
-def test_an_answer_is_forgotten_that_expired_while_the_time_was_set_ahead(
+def test_a_response_that_expired_during_a_clock_jump_is_evicted(
     caveau: Server, home: Home, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("caveau.agent.proxy.proxy.LOOK_SECONDS", 0.05)
+    monkeypatch.setattr("caveau.agent.proxy.proxy.MAX_SLEEP_SECONDS", 0.05)
     with proxy(caveau, home) as address, client(address) as app:
 
         def create_token() -> str:
@@ -162,7 +170,7 @@ def test_an_answer_is_forgotten_that_expired_while_the_time_was_set_ahead(
         first = create_token()
         caveau.write("auth/token/revoke", {"token": first})
         assert create_token() == first
-        set_ahead(monkeypatch)
+        advance_system_clock(monkeypatch)
         until(lambda: create_token() != first)
 
 
@@ -174,7 +182,7 @@ def test_a_token_that_may_not_look_itself_up_stays_in_the_cache(caveau: Server, 
             return response["auth"]["client_token"]
 
         first = create_token()
-        assert asked(address, "/v1/secret/data/app", X_Vault_Token=first)[0] == 403
+        assert send_request(address, "/v1/secret/data/app", X_Vault_Token=first)[0] == 403
         assert create_token() == first
 
 
@@ -185,45 +193,47 @@ def test_cached_tokens_are_renewed_and_replaced_at_their_maximum(caveau: Server,
             return app.auth.token.create(policies=["default"], ttl="1s", explicit_max_ttl="2s")["auth"]["client_token"]
 
         first = create_token()
-        until(lambda: looked_up(caveau, create_token()).get("last_renewal_time"))
-        until(lambda: create_token() != first and looked_up(caveau, create_token()))
+        until(lambda: lookup_token(caveau, create_token()).get("last_renewal_time"))
+        until(lambda: create_token() != first and lookup_token(caveau, create_token()))
 
 
 def test_the_agents_token_is_only_used_as_configured(caveau: Server, home: Home) -> None:
     path = "/v1/auth/token/lookup-self"
     with proxy(caveau, home, token="") as address:
-        assert asked(address, path)[0] == 403
+        assert send_request(address, path)[0] == 403
     with proxy(caveau, home, token='api_proxy { use_auto_auth_token = "force" }') as address:
-        assert asked(address, path, X_Vault_Token="nonsense")[0] == 200
+        assert send_request(address, path, X_Vault_Token="nonsense")[0] == 200
         for header in ({"Origin": "http://evil.example"}, {"Host": "evil.example:80"}):  # requests from a web page
-            assert asked(address, path, **header)[0] == 403
-        assert asked(address, path, Host="localhost")[0] == 200
+            assert send_request(address, path, **header)[0] == 403
+        assert send_request(address, path, Host="localhost")[0] == 200
 
 
 def test_the_agent_logs_in_again_after_its_token_was_revoked(caveau: Server, home: Home) -> None:
     with proxy(caveau, home) as address:
-        assert asked(address, "/v1/secret/data/app")[0] == 404
+        assert send_request(address, "/v1/secret/data/app")[0] == 404
         revoked = home.read("token")
         home.write("token", caveau.write("auth/token/create", {"period": "1h"})["auth"]["client_token"])
         caveau.write("auth/token/revoke", {"token": revoked})
-        until(lambda: asked(address, "/v1/secret/data/app")[0] == 404)
+        until(lambda: send_request(address, "/v1/secret/data/app")[0] == 404)
 
 
-def test_a_listener_can_ask_for_a_header_and_end_the_agent(caveau: Server, home: Home) -> None:
+def test_a_listener_can_require_a_header_and_enable_the_quit_endpoint(caveau: Server, home: Home) -> None:
     limits = "require_request_header = true\nmax_request_size = 1000\nagent_api { enable_quit = true }"
     with proxy(caveau, home, listener=limits) as address:
-        assert asked(address, "/v1/sys/health")[0] == 412
-        assert asked(address, "/v1/sys/health", X_Vault_Request="true")[0] == 200
-        assert asked(address, "/v1/secret/data/a", "POST", {"data": "x" * 2000}, X_Vault_Request="true")[0] == 413
-        assert asked(address, "/agent/v1/quit", X_Vault_Request="true")[0] == 405
-        assert asked(address, "/agent/v1/quit", "POST", X_Vault_Request="true")[0] == 200
+        assert send_request(address, "/v1/sys/health")[0] == 412
+        assert send_request(address, "/v1/sys/health", X_Vault_Request="true")[0] == 200
+        assert (
+            send_request(address, "/v1/secret/data/a", "POST", {"data": "x" * 2000}, X_Vault_Request="true")[0] == 413
+        )
+        assert send_request(address, "/agent/v1/quit", X_Vault_Request="true")[0] == 405
+        assert send_request(address, "/agent/v1/quit", "POST", X_Vault_Request="true")[0] == 200
     with proxy(caveau, home, listener='x_forwarded_for_authorized_addrs = "192.0.2.1"') as address:
         for headers in ({}, {"X_Forwarded_For": "192.0.2.9"}):  # not sent by the authorized proxy
-            assert asked(address, "/v1/sys/health", **headers)[0] == 400
+            assert send_request(address, "/v1/sys/health", **headers)[0] == 400
     with proxy(caveau, home, listener='role = "metrics_only"') as address:
-        assert asked(address, "/v1/sys/health")[0] == 404
-        assert "vault_agent_auth_success 1.0\n" in asked(address, "/agent/v1/metrics?format=prometheus")[2]
-        assert asked(address, "/agent/v1/quit", "POST")[0] == 404
+        assert send_request(address, "/v1/sys/health")[0] == 404
+        assert "vault_agent_auth_success 1.0\n" in send_request(address, "/agent/v1/metrics?format=prometheus")[2]
+        assert send_request(address, "/agent/v1/quit", "POST")[0] == 404
 
 
 def test_requests_can_be_kept_in_the_namespace_of_the_agent(caveau: Server, home: Home) -> None:
@@ -231,17 +241,17 @@ def test_requests_can_be_kept_in_the_namespace_of_the_agent(caveau: Server, home
         caveau.client.adapter.post(f"/v1/{prefix}sys/namespaces/{path}")
     token = "api_proxy {\nuse_auto_auth_token = true\nprepend_configured_namespace = true\n}"
     with proxy(caveau, home, token=token, vault='namespace = "shop"') as address:
-        assert asked(address, "/v1/sys/namespaces?list=true")[2]["data"]["keys"] == ["eu/"]
-        assert asked(address, "/v1/sys/namespaces?list=true", X_Vault_Namespace="eu")[0] == 404
+        assert send_request(address, "/v1/sys/namespaces?list=true")[2]["data"]["keys"] == ["eu/"]
+        assert send_request(address, "/v1/sys/namespaces?list=true", X_Vault_Namespace="eu")[0] == 404
 
 
-def test_a_sealed_server_is_waited_for(caveau: Server, home: Home) -> None:
+def test_requests_to_a_sealed_server_are_retried(caveau: Server, home: Home) -> None:
     with proxy(caveau, home) as address, caveau.failing(503, "secret/*"):
-        assert asked(address, "/v1/secret/data/app")[0] == 503
+        assert send_request(address, "/v1/secret/data/app")[0] == 503
     caveau.seed({"secret/app": {"a": "b"}})
     with proxy(caveau, home, retries=9) as address, ThreadPoolExecutor() as threads:
         with caveau.failing(503, "secret/*"):
-            future = threads.submit(asked, address, "/v1/secret/data/app")
+            future = threads.submit(send_request, address, "/v1/secret/data/app")
             with pytest.raises(TimeoutError):
                 future.result(0.5)
         assert future.result()[2]["data"]["data"] == {"a": "b"}
@@ -255,7 +265,7 @@ def test_the_command_serves_a_unix_socket_too(caveau: Server, tmp_path: Path) ->
     (tmp_path / "proxy.hcl").write_text(text.replace("$HOME", "."))
     environment = clean_environment(tmp_path) | {"VAULT_ADDR": f"unix://{tmp_path}/socket"}
     caveau_ = [sys.executable, "-m", "caveau"]
-    with running([*caveau_, "proxy", "-config=proxy.hcl"], cwd=tmp_path, stderr=subprocess.PIPE) as process:
+    with run_process([*caveau_, "proxy", "-config=proxy.hcl"], cwd=tmp_path, stderr=subprocess.PIPE) as process:
         until(lambda: (tmp_path / "socket").exists() and (tmp_path / "sink").exists())  # it has a token
         run = subprocess.run([*caveau_, "read", "-field=policies", "auth/token/lookup-self"], env=environment,
                              capture_output=True, text=True, check=False)  # fmt: skip
@@ -279,32 +289,32 @@ def test_a_listener_enforces_the_settings_that_hide_or_limit_the_api(caveau: Ser
         telemetry { disallow_metrics = true }
     """
     with proxy(caveau, home, token="", listener=settings) as address:
-        status = asked(address, "/v1/sys/seal-status")[2]
+        status = send_request(address, "/v1/sys/seal-status")[2]
         assert (status["version"], status["sealed"]) == ("", False)
         for path in ("/v1/sys/rekey/init", "/v1/sys//%72ekey/init/", "/v1/sys/generate-root/attempt",
                      "/v1/sys/replication/status", "/v1/sys/metrics", "/agent/v1/metrics"):  # fmt: skip
-            assert "is disabled" in asked(address, path)[2]["errors"][0]
-        assert asked(address, "/v1/sys/health", X_Vault_Token="x" * 201)[0] == 400
+            assert "is disabled" in send_request(address, path)[2]["errors"][0]
+        assert send_request(address, "/v1/sys/health", X_Vault_Token="x" * 201)[0] == 400
         body = {"input": "A" * 200}
-        assert asked(address, "/v1/sys/tools/hash", "POST", body)[0] == 413
-        assert asked(address, "/v1/sys/tools/hash", "POST", body, X_Vault_Token=caveau.token)[0] == 200
+        assert send_request(address, "/v1/sys/tools/hash", "POST", body)[0] == 413
+        assert send_request(address, "/v1/sys/tools/hash", "POST", body, X_Vault_Token=caveau.token)[0] == 200
 
 
 def test_a_fragment_does_not_bypass_the_settings_of_a_listener(caveau: Server, home: Home) -> None:
     settings = "redact_version = true\ndisable_unauthed_generate_root_endpoints = true"
     with proxy(caveau, home, token="", listener=settings) as address:
-        assert asked(address, "/v1/sys/generate-root/attempt#x?y")[0] == 403
-        assert asked(address, "/v1/sys/seal-status#")[2]["version"] == ""
+        assert send_request(address, "/v1/sys/generate-root/attempt#x?y")[0] == 403
+        assert send_request(address, "/v1/sys/seal-status#")[2]["version"] == ""
 
 
 def test_no_spelling_of_a_lookup_reveals_the_agents_token(caveau: Server, home: Home) -> None:
     caveau.write("sys/namespaces/lookups", {})
     with proxy(caveau, home) as address:
-        wrapping = asked(address, "/v1/auth/token/lookup-self", X_Vault_Wrap_TTL="60")[2]["wrap_info"]["token"]
+        wrapping = send_request(address, "/v1/auth/token/lookup-self", X_Vault_Wrap_TTL="60")[2]["wrap_info"]["token"]
         for _, _, response in (
-            asked(address, "/v1/auth/token/%6cookup-self"),
-            asked(address, "/v1/lookups/auth/token/lookup-self"),
-            asked(address, "/v1/sys/wrapping/unwrap", "POST", X_Vault_Token=wrapping),
+            send_request(address, "/v1/auth/token/%6cookup-self"),
+            send_request(address, "/v1/lookups/auth/token/lookup-self"),
+            send_request(address, "/v1/sys/wrapping/unwrap", "POST", X_Vault_Token=wrapping),
         ):
             assert response["data"]["policies"] == ["root"]
             assert not response["data"].keys() & {"id", "accessor"}
@@ -316,8 +326,8 @@ def test_a_revocation_evicts_cached_responses_however_it_is_spelled(caveau: Serv
         caveau.write(f"sys/namespaces/{namespace[:-1]}", {})
     with proxy(caveau, home) as address:
         request = (address, f"/v1/{namespace}auth/token/create", "POST", {"policies": ["default"], "ttl": "1h"})
-        token = asked(*request)[2]["auth"]["client_token"]
-        assert asked(*request)[2]["auth"]["client_token"] == token
+        token = send_request(*request)[2]["auth"]["client_token"]
+        assert send_request(*request)[2]["auth"]["client_token"] == token
         path = f"/v1/{namespace}auth/token/revoke-self" if namespace else "/v1/auth/token%2Frevoke-self"
-        assert asked(address, path, "POST", X_Vault_Token=token)[0] == 204
-        assert asked(*request)[2]["auth"]["client_token"] != token
+        assert send_request(address, path, "POST", X_Vault_Token=token)[0] == 204
+        assert send_request(*request)[2]["auth"]["client_token"] != token

@@ -10,13 +10,13 @@ import time
 
 import pytest
 from caveau.agent.config import FileTemplateConfig
-from caveau.agent.files import Destination, cause
+from caveau.agent.files import Destination, format_error
 from caveau.agent.load import load
-from caveau.agent.run import client_of
+from caveau.agent.run import create_client
 from caveau.agent.sources import Key, Sources
 from caveau.server.config import ConfigError
 from caveau.testing import Server
-from caveau.tests.agent.conftest import Home, looked_up, set_ahead, until
+from caveau.tests.agent.conftest import Home, advance_system_clock, lookup_token, until
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA256
@@ -39,7 +39,7 @@ template_config {{
 PASSWORD = '{{ with secret "secret/data/app" }}{{ .Data.data.password }}{{ end }}'
 
 
-def config(server: Server, home: Home, template: str, settings: str = "") -> str:
+def make_config(server: Server, home: Home, template: str, settings: str = "") -> str:
     home.write("root", server.token)
     return HEAD.format(address=server.address, settings=settings) + f"template {{\n{template}\n}}\n"
 
@@ -53,9 +53,9 @@ def test_a_changed_secret_is_rendered_and_the_command_runs_once_for_it(caveau: S
         perms       = "0600"
         backup      = true
         command     = "cat $HOME/made/app >> $HOME/commands; echo >> $HOME/commands" """
-    with home.agent(config(caveau, home, template)):
+    with home.agent(make_config(caveau, home, template)):
         until(lambda: home.read("commands") == "first\n")
-        assert stat.S_IMODE((home.folder / "made/app").stat().st_mode) == 0o600
+        assert stat.S_IMODE((home.directory / "made/app").stat().st_mode) == 0o600
         caveau.seed({"secret/app": {"password": "second"}})
         until(lambda: home.read("commands") == "first\nsecond\n")
         assert home.read("made/app.bak") == "first"
@@ -67,7 +67,7 @@ def test_a_secret_that_does_not_exist_yet_is_waited_for(
     caveau: Server, home: Home, caplog: pytest.LogCaptureFixture
 ) -> None:
     template = f'contents = <<EOF\n{PASSWORD}\nEOF\ndestination = "$HOME/app"'
-    with home.agent(config(caveau, home, template)):
+    with home.agent(make_config(caveau, home, template)):
         until(lambda: "cannot render" in caplog.text)
         with caveau.failing(503):
             caplog.clear()
@@ -76,38 +76,38 @@ def test_a_secret_that_does_not_exist_yet_is_waited_for(
         assert until(lambda: home.read("app")) == "there\n"
 
 
-def test_too_many_failures_end_the_agent_if_they_should(caveau: Server, home: Home) -> None:
-    text = config(caveau, home, f"contents = <<EOF\n{PASSWORD}\nEOF\ndestination = \"$HOME/app\"",
+def test_the_agent_exits_after_the_last_retry_with_exit_on_retry_failure(caveau: Server, home: Home) -> None:
+    text = make_config(caveau, home, f"contents = <<EOF\n{PASSWORD}\nEOF\ndestination = \"$HOME/app\"",
                   "exit_on_retry_failure = true")  # fmt: skip
     with home.agent(text.replace("vault {", "vault { retry { num_retries = 2 }")) as agent:
-        assert agent.ended.get(timeout=120) == 1
+        assert agent.exit_codes.get(timeout=120) == 1
 
 
-def test_a_missing_key_ends_the_agent_at_once_if_it_should(caveau: Server, home: Home) -> None:
+def test_the_agent_exits_immediately_with_error_on_missing_key(caveau: Server, home: Home) -> None:
     caveau.seed({"secret/app": {"user": "shop"}})
     template = f'contents = <<EOF\n{PASSWORD}\nEOF\ndestination = "$HOME/app"\nerror_on_missing_key = true'
-    with home.agent(config(caveau, home, template, "exit_on_retry_failure = true")) as agent:
-        assert agent.ended.get(timeout=60) == 1  # 12 attempts would take minutes
+    with home.agent(make_config(caveau, home, template, "exit_on_retry_failure = true")) as agent:
+        assert agent.exit_codes.get(timeout=60) == 1  # 12 attempts would take minutes
 
 
 def test_leases_are_renewed_and_replaced_at_their_maximum(caveau: Server, home: Home) -> None:
     contents = '{{ with secret "auth/token/create" "ttl=1s" "explicit_max_ttl=2s" "policies=default" }}'
     contents += "{{ .Auth.ClientToken }}{{ end }}"
-    with home.agent(config(caveau, home, f'contents = {json.dumps(contents)}\ndestination = "$HOME/app"')):
+    with home.agent(make_config(caveau, home, f'contents = {json.dumps(contents)}\ndestination = "$HOME/app"')):
         first = until(lambda: home.read("app"))
-        until(lambda: looked_up(caveau, home.read("app")).get("last_renewal_time"))
-        until(lambda: home.read("app") != first and looked_up(caveau, home.read("app")))
+        until(lambda: lookup_token(caveau, home.read("app")).get("last_renewal_time"))
+        until(lambda: home.read("app") != first and lookup_token(caveau, home.read("app")))
 
 
-def test_a_lease_is_replaced_that_expired_while_the_time_was_set_ahead(
+def test_a_lease_that_expired_during_a_clock_jump_is_replaced(
     caveau: Server, home: Home, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("caveau.agent.rendering.LOOK_SECONDS", 0.05)
+    monkeypatch.setattr("caveau.agent.rendering.MAX_SLEEP_SECONDS", 0.05)
     contents = '{{ with secret "auth/token/create" "ttl=1h" "policies=default" }}{{ .Auth.ClientToken }}{{ end }}'
-    with home.agent(config(caveau, home, f'contents = {json.dumps(contents)}\ndestination = "$HOME/app"')):
+    with home.agent(make_config(caveau, home, f'contents = {json.dumps(contents)}\ndestination = "$HOME/app"')):
         first = until(lambda: home.read("app"))
         caveau.write("auth/token/revoke", {"token": first})
-        set_ahead(monkeypatch)
+        advance_system_clock(monkeypatch)
         until(lambda: home.read("app") != first)
 
 
@@ -116,23 +116,23 @@ def test_leases_are_renewed_although_another_secret_was_deleted(
 ) -> None:
     caveau.seed({"secret/app": {"password": "there"}})
     contents = '{{ with secret "auth/token/create" "period=2s" "policies=default" }}{{ .Auth.ClientToken }}{{ end }}'
-    text = config(caveau, home, f'contents = {json.dumps(PASSWORD)}\ndestination = "$HOME/app"')
+    text = make_config(caveau, home, f'contents = {json.dumps(PASSWORD)}\ndestination = "$HOME/app"')
     text += f'template {{\ncontents = {json.dumps(contents)}\ndestination = "$HOME/lease"\n}}'
     with home.agent(text):
         until(lambda: home.read("app") and home.read("lease"))
         caveau.client.delete("secret/metadata/app")
         until(lambda: "cannot render" in caplog.text)
         deleted = time.time()
-        until(lambda: looked_up(caveau, home.read("lease")).get("last_renewal_time", 0) > deleted + 1)
+        until(lambda: lookup_token(caveau, home.read("lease")).get("last_renewal_time", 0) > deleted + 1)
         assert home.read("app") == "there"
 
 
-def test_a_lease_outlives_a_quota_that_is_used_up(caveau: Server, home: Home) -> None:
-    text = config(caveau, home, 'contents = "a"\ndestination = "$HOME/app"').replace("$HOME", str(home.folder))
+def test_a_rate_limited_renewal_is_retried_and_keeps_the_lease(caveau: Server, home: Home) -> None:
+    text = make_config(caveau, home, 'contents = "a"\ndestination = "$HOME/app"').replace("$HOME", str(home.directory))
     settings = load([str(home.write("agent.hcl", text))])
     now, errors = 0.0, []  # a fake clock, because a short lease could expire on a busy machine
-    sources = Sources(client_of(settings.vault, ""), settings.template_config, clock=lambda: now)
-    sources.use(caveau.token)
+    sources = Sources(create_client(settings.vault, ""), settings.template_config, clock=lambda: now)
+    sources.set_token(caveau.token)
 
     def on_error(key: Key, error: Exception) -> float:
         errors.append(str(error))
@@ -147,23 +147,23 @@ def test_a_lease_outlives_a_quota_that_is_used_up(caveau: Server, home: Home) ->
     now += 1
     assert list(sources.refresh(on_error)) == [(key, False)]
     assert sources.get(key) is lease
-    assert looked_up(caveau, lease.fields["Auth"].fields["ClientToken"])["last_renewal_time"]
+    assert lookup_token(caveau, lease.fields["Auth"].fields["ClientToken"])["last_renewal_time"]
 
 
-def authority(caveau: Server) -> None:
+def mount_pki(caveau: Server) -> None:
     caveau.write("sys/mounts/pki", {"type": "pki"})
     caveau.write("pki/root/generate/internal", {"common_name": "ca", "key_type": "ec", "ttl": "10h"})
     caveau.write("pki/roles/web", {"allow_any_name": True, "key_type": "ec", "ttl": "1h"})
 
 
 def test_a_certificate_is_kept_over_a_restart_of_the_agent(caveau: Server, home: Home) -> None:
-    authority(caveau)
+    mount_pki(caveau)
     contents = '{{ with pkiCert "pki/issue/web" "common_name=a.example" }}{{ .Cert }}{{ .Data.CA }}{{ .Key }}{{ end }}'
-    text = config(caveau, home, f'contents = {json.dumps(contents)}\ndestination = "$HOME/web.pem"')
+    text = make_config(caveau, home, f'contents = {json.dumps(contents)}\ndestination = "$HOME/web.pem"')
     text += 'template {\ncontents = "done"\ndestination = "$HOME/done"\n}'
     rendered = []
     for _ in range(2):
-        (home.folder / "done").unlink(missing_ok=True)
+        (home.directory / "done").unlink(missing_ok=True)
         with home.agent(text):
             until(lambda: home.read("done"))
             rendered.append(home.read("web.pem"))
@@ -183,23 +183,23 @@ def public_keys(home: Home) -> tuple[bytes, bytes]:
 
 
 def test_a_certificate_and_its_key_can_have_a_file_each(caveau: Server, home: Home) -> None:
-    authority(caveau)
+    mount_pki(caveau)
     text = ""
     for part, file in (("Cert", "web.crt"), ("Key", "web.key"), ("Cert", "other.crt")):
         name = f"{file.partition('.')[0]}.example"
         contents = f'{{{{ with pkiCert "pki/issue/web" "common_name={name}" }}}}{{{{ .{part} }}}}{{{{ end }}}}'
         text += f'}}\ntemplate {{\ncontents = {json.dumps(contents)}\ndestination = "$HOME/{file}"\n'
-    text = config(caveau, home, text.removeprefix("}\ntemplate {\n"))
+    text = make_config(caveau, home, text.removeprefix("}\ntemplate {\n"))
     rendered = []
     for _ in range(2):  # the second agent finds both files
         with home.agent(text + 'template {\ncontents = "done"\ndestination = "$HOME/done"\n}'):
             until(lambda: home.read("done"))
-        (home.folder / "done").unlink()
+        (home.directory / "done").unlink()
         rendered.append(home.read("web.crt"))
         certificate, key = public_keys(home)
         assert certificate == key
     assert rendered[0] == rendered[1]
-    (home.folder / "web.key").unlink()  # the certificate is useless without its key
+    (home.directory / "web.key").unlink()  # the certificate is useless without its key
     with home.agent(text):
         until(lambda: home.read("web.key") and home.read("web.crt") != rendered[0])
     certificate, key = public_keys(home)
@@ -207,7 +207,7 @@ def test_a_certificate_and_its_key_can_have_a_file_each(caveau: Server, home: Ho
 
 
 def test_a_certificate_for_a_csr_has_no_key(caveau: Server, home: Home) -> None:
-    authority(caveau)
+    mount_pki(caveau)
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "a.example")])
     key = ec.generate_private_key(ec.SECP256R1())
     request = x509.CertificateSigningRequestBuilder().subject_name(name).sign(key, SHA256())
@@ -217,7 +217,7 @@ def test_a_certificate_for_a_csr_has_no_key(caveau: Server, home: Home) -> None:
     template = f'contents = {json.dumps(contents)}\ndestination = "$HOME/web.pem"'
     rendered = []
     for _ in range(2):
-        with home.agent(config(caveau, home, template)):
+        with home.agent(make_config(caveau, home, template)):
             until(lambda: home.read("web.pem"))
         rendered.append(home.read("web.pem"))
     assert rendered[0].count("-----BEGIN CERTIFICATE") == 2
@@ -230,7 +230,7 @@ def test_a_changed_template_is_rendered_after_a_signal(
 ) -> None:
     caveau.seed({"secret/app": {"password": "first"}})
     home.write("app.ctmpl", PASSWORD)
-    with home.agent(config(caveau, home, 'source = "$HOME/app.ctmpl"\ndestination = "$HOME/app"')) as agent:
+    with home.agent(make_config(caveau, home, 'source = "$HOME/app.ctmpl"\ndestination = "$HOME/app"')) as agent:
         until(lambda: home.read("app") == "first")
         home.write("app.ctmpl", "{{ nonsense }}")
         agent.renderer.reload()
@@ -240,21 +240,21 @@ def test_a_changed_template_is_rendered_after_a_signal(
         until(lambda: home.read("app") == "new first")
 
 
-def test_a_template_writes_further_files_unless_that_is_denied(caveau: Server, home: Home) -> None:
+def test_write_to_file_works_unless_it_is_on_the_denylist(caveau: Server, home: Home) -> None:
     text = '{{ "key" | writeToFile "$HOME/tls/key" "" "" "0600" }}'
     text += '{{ "a" | writeToFile "$HOME/log" "" "" "0644" "append" }}.'
     template = f'contents = <<EOF\n{text}\nEOF\ndestination = "$HOME/app"\n'
     home.write("log", "b")
-    with home.agent(config(caveau, home, template)):
+    with home.agent(make_config(caveau, home, template)):
         assert until(lambda: home.read("app")) == ".\n"
         assert (home.read("tls/key"), home.read("log")) == ("key", "ba")
-        assert stat.S_IMODE((home.folder / "tls/key").stat().st_mode) == 0o600
-    denied = config(caveau, home, template + 'function_denylist = ["writeToFile"]')
+        assert stat.S_IMODE((home.directory / "tls/key").stat().st_mode) == 0o600
+    denied = make_config(caveau, home, template + 'function_denylist = ["writeToFile"]')
     with pytest.raises(ConfigError, match="function_denylist forbids it"), home.agent(denied):
         pass
 
 
-def test_a_command_that_takes_too_long_is_ended_with_all_that_it_has_started(
+def test_a_command_that_times_out_is_killed_with_its_children(
     caveau: Server, home: Home, caplog: pytest.LogCaptureFixture
 ) -> None:
     template = """
@@ -264,28 +264,28 @@ def test_a_command_that_takes_too_long_is_ended_with_all_that_it_has_started(
           command = "sleep 1000 > $HOME/lives & sleep 1000"
           timeout = "1s"
         }"""
-    os.mkfifo(home.folder / "lives")
+    os.mkfifo(home.directory / "lives")
     # Open without waiting for a writer: on a busy machine, the command may be killed before it opens the FIFO.
-    with open(home.folder / "lives", "rb", opener=lambda path, flags: os.open(path, flags | os.O_NONBLOCK)) as lives:
-        with home.agent(config(caveau, home, template)):
+    with open(home.directory / "lives", "rb", opener=lambda path, flags: os.open(path, flags | os.O_NONBLOCK)) as lives:
+        with home.agent(make_config(caveau, home, template)):
             until(lambda: "the command took more than 1 seconds" in caplog.text)
         os.set_blocking(lives.fileno(), True)
         assert lives.read() == b""  # returns when no process has the file open any more
 
 
 def test_files_are_read_and_written_as_they_are(caveau: Server, home: Home) -> None:
-    (home.folder / "app.ctmpl").write_bytes(b'\xef\xbb\xbfa\r\n{{ file "$HOME/key" | base64Encode }}\r\n'.replace(
-        b"$HOME", bytes(home.folder)))  # fmt: skip
-    (home.folder / "key").write_bytes(b"\xfe\xed\r\n\x00")
-    with home.agent(config(caveau, home, 'source = "$HOME/app.ctmpl"\ndestination = "$HOME/app"')):
-        until(lambda: (home.folder / "app").exists())
-    assert (home.folder / "app").read_bytes() == b"a\r\n/u0NCgA=\r\n"
+    (home.directory / "app.ctmpl").write_bytes(b'\xef\xbb\xbfa\r\n{{ file "$HOME/key" | base64Encode }}\r\n'.replace(
+        b"$HOME", bytes(home.directory)))  # fmt: skip
+    (home.directory / "key").write_bytes(b"\xfe\xed\r\n\x00")
+    with home.agent(make_config(caveau, home, 'source = "$HOME/app.ctmpl"\ndestination = "$HOME/app"')):
+        until(lambda: (home.directory / "app").exists())
+    assert (home.directory / "app").read_bytes() == b"a\r\n/u0NCgA=\r\n"
 
 
 def test_an_empty_template_makes_an_empty_file(caveau: Server, home: Home) -> None:
     home.write("app.ctmpl", "")
-    with home.agent(config(caveau, home, 'source = "$HOME/app.ctmpl"\ndestination = "$HOME/app"')):
-        until(lambda: (home.folder / "app").exists())
+    with home.agent(make_config(caveau, home, 'source = "$HOME/app.ctmpl"\ndestination = "$HOME/app"')):
+        until(lambda: (home.directory / "app").exists())
     assert home.read("app") == ""
 
 
@@ -307,25 +307,25 @@ def test_a_file_with_the_same_content_gets_its_owner(home: Home) -> None:
     assert path.stat().st_uid == 65534
 
 
-def test_a_command_that_does_not_exist_is_named(caveau: Server, home: Home, caplog: pytest.LogCaptureFixture) -> None:
-    with home.agent(config(caveau, home, 'contents = "a"\ndestination = "$HOME/a"\ncommand = "/no/such"')):
+def test_a_missing_command_is_reported(caveau: Server, home: Home, caplog: pytest.LogCaptureFixture) -> None:
+    with home.agent(make_config(caveau, home, 'contents = "a"\ndestination = "$HOME/a"\ncommand = "/no/such"')):
         until(lambda: "the command has failed: /no/such: No such file or directory" in caplog.text)
 
 
 def test_a_command_of_several_templates_runs_once_after_all_of_them(caveau: Server, home: Home) -> None:
     template = 'contents = "{0}"\ndestination = "$HOME/{0}"\ncommand = "cat $HOME/[a-z] >> $HOME/commands"'
-    text = config(caveau, home, template.format("a")) + f"template {{\n{template.format('b')}\n}}\n"
+    text = make_config(caveau, home, template.format("a")) + f"template {{\n{template.format('b')}\n}}\n"
     text += 'template {\ncontents = "c"\ndestination = "$HOME/c"\ncommand = "touch $HOME/done"\n}'
     with home.agent(text):
-        until(lambda: (home.folder / "done").exists())
+        until(lambda: (home.directory / "done").exists())
     assert home.read("commands") == "abc"
 
 
-def test_a_secret_is_found_after_its_engine_got_versions(caveau: Server, home: Home) -> None:
+def test_a_secret_is_found_after_an_upgrade_to_kv_v2(caveau: Server, home: Home) -> None:
     caveau.write("sys/mounts/old", {"type": "kv"})
     caveau.write("old/app", {"password": "first"})
     contents = '{{ with secret "old/app" }}{{ .Data | toJSON }}{{ end }}{{ range secrets "old/" }}{{ . }}{{ end }}'
-    with home.agent(config(caveau, home, f'contents = {json.dumps(contents)}\ndestination = "$HOME/app"')):
+    with home.agent(make_config(caveau, home, f'contents = {json.dumps(contents)}\ndestination = "$HOME/app"')):
         until(lambda: home.read("app") == '{"password":"first"}app')
         caveau.write("sys/mounts/old/tune", {"options": {"version": "2"}})
         after = until(lambda: '"first"}app' not in home.read("app") and home.read("app"))
@@ -336,13 +336,16 @@ def test_a_secret_is_found_after_its_engine_got_versions(caveau: Server, home: H
 def test_a_file_is_watched(caveau: Server, home: Home) -> None:
     home.write("other", "one")
     template = 'contents = "{{ file \\"$HOME/other\\" }}"\ndestination = "$HOME/app"'
-    with home.agent(config(caveau, home, template)):
+    with home.agent(make_config(caveau, home, template)):
         assert until(lambda: home.read("app")) == "one"
         home.write("other", "two")
         until(lambda: home.read("app") == "two")
 
 
-def test_a_file_that_cannot_be_written_is_named():
-    assert cause(OSError(errno.EROFS, "Read-only file system", "/etc/app.env")) == "/etc/app.env: Read-only file system"
+def test_a_write_error_includes_the_path():
+    assert (
+        format_error(OSError(errno.EROFS, "Read-only file system", "/etc/app.env"))
+        == "/etc/app.env: Read-only file system"
+    )
     renamed = OSError(errno.EISDIR, "Is a directory", "/etc/app.1.new", None, "/etc/app")
-    assert cause(renamed) == "/etc/app: Is a directory"
+    assert format_error(renamed) == "/etc/app: Is a directory"

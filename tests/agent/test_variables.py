@@ -5,7 +5,7 @@ from __future__ import annotations
 import subprocess
 
 import pytest
-from caveau.agent.variables import left_out, objection
+from caveau.agent.variables import format_skipped_fields, rejection_reason
 
 ORDINARY = """
     DATABASE_URL db_password PGPASSWORD MYSQL_PWD AWS_ACCESS_KEY_ID AWS_SECRET_ACCESS_KEY AWS_REGION API_KEY api-key
@@ -15,7 +15,7 @@ ORDINARY = """
     spring.datasource.password 1password größe GIT_TOKEN GITHUB_TOKEN NPM_TOKEN npm_token NODE_AUTH_TOKEN
     CARGO_REGISTRY_TOKEN LD_SDK_KEY SSH_PRIVATE_KEY SSH_KNOWN_HOSTS NODE_ENV PYTHONUNBUFFERED DOTNET_ENVIRONMENT
 """
-OBEYED = """
+DANGEROUS = """
     PATH HOME SHELL ENV IFS PS4 BASH_ENV PROMPT_COMMAND SHELLOPTS ZDOTDIR FPATH fish_function_path LD_PRELOAD
     LD_LIBRARY_PATH LD_AUDIT DYLD_INSERT_LIBRARIES GCONV_PATH GLIBC_TUNABLES PYTHONPATH PYTHONSTARTUP PYTHONHOME
     PERL5OPT PERL5LIB PERL5DB RUBYOPT RUBYLIB NODE_OPTIONS NODE_PATH npm_config_script_shell NPM_CONFIG_SCRIPT_SHELL
@@ -28,33 +28,35 @@ OBEYED = """
 
 @pytest.mark.parametrize("name", [*ORDINARY.split(), "API key"])
 def test_ordinary_names_are_set(name: str) -> None:
-    assert objection(name) == ""
+    assert rejection_reason(name) == ""
 
 
-@pytest.mark.parametrize("name", OBEYED.split())
-def test_names_that_programs_obey_are_left_out(name: str) -> None:
-    assert objection(name).startswith("obeyed by ")
+@pytest.mark.parametrize("name", DANGEROUS.split())
+def test_dangerous_names_are_skipped(name: str) -> None:
+    assert rejection_reason(name).startswith("obeyed by ")
 
 
 @pytest.mark.parametrize("name", [
     "", "a=b", "a\0b", "a\n", "a\rb", "a/b", "..", ".profile", "-x", "BASH_FUNC_ls%%", "BASH_FUNC_ls()", "\ud800",
     "a" * 201,
 ])  # fmt: skip
-def test_names_that_are_none_are_left_out(name: str) -> None:
-    assert objection(name) == "no ordinary name"
+def test_invalid_names_are_skipped(name: str) -> None:
+    assert rejection_reason(name) == "no ordinary name"
 
 
-def test_a_variable_with_the_path_of_a_file_counts_with_its_whole_name() -> None:
+def test_a_file_variable_is_checked_with_its_suffix() -> None:
     """The file contains the secret's value, so ``aws`` would run a ``credential_process`` defined in it."""
-    assert objection("AWS_CONFIG") == ""
-    assert objection("AWS_CONFIG", "_FILE")
-    assert objection("PATH")
-    assert objection("PATH", "_FILE") == ""
-    assert objection("", "_FILE")
+    assert rejection_reason("AWS_CONFIG") == ""
+    assert rejection_reason("AWS_CONFIG", "_FILE")
+    assert rejection_reason("PATH")
+    assert rejection_reason("PATH", "_FILE") == ""
+    assert rejection_reason("", "_FILE")
 
 
-def test_a_message_shows_no_control_characters_and_has_an_end() -> None:
-    text = left_out("secret/a", {f"\x1b]0;{number}": "no ordinary name" for number in range(1000)}, "Name it.")
+def test_the_warning_is_truncated_and_has_no_control_characters() -> None:
+    text = format_skipped_fields(
+        "secret/a", {f"\x1b]0;{number}": "no ordinary name" for number in range(1000)}, "Name it."
+    )
     assert text.isprintable()
     assert len(text) < 1000
     assert text.endswith(" and 980 more. Name it.")
@@ -63,7 +65,7 @@ def test_a_message_shows_no_control_characters_and_has_an_end() -> None:
 @pytest.mark.parametrize(("variable", "value"), [
     ("BASH_ENV", "$(echo ran >&2)"), ("BASH_FUNC_true%%", "() { echo ran; }"),
 ])  # fmt: skip
-def test_a_shell_obeys_what_is_left_out(variable: str, value: str) -> None:
+def test_skipped_variables_would_run_code_in_bash(variable: str, value: str) -> None:
     result = subprocess.run(["bash", "-c", "true"], env={variable: value}, capture_output=True, text=True, check=False)
     assert "ran" in result.stdout + result.stderr
-    assert objection(variable)
+    assert rejection_reason(variable)

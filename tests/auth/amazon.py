@@ -124,7 +124,7 @@ def _certificate(key: Any) -> x509.Certificate:
     )  # fmt: skip
 
 
-def signed(
+def iam_login_params(
     credentials: Credentials,
     *,
     url: str = "https://sts.amazonaws.com/",

@@ -23,7 +23,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from caveau.tests.peers import START_SECONDS, free_port
+from caveau.tests.peers import START_TIMEOUT_SECONDS, free_port
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -204,12 +204,12 @@ class Directory:
 
 def certificates(address: str) -> dict[str, str]:
     """Return a server certificate for ``address``, its key and its CA certificate as PEM, by file name."""
-    ca = _certified("house")
-    certificate, key = _pems(*_certified("server", ca, address))
-    return {"ca.pem": _pems(*ca)[0], "server.pem": certificate, "server-key.pem": key}
+    ca = _create_certificate("house")
+    certificate, key = _to_pem(*_create_certificate("server", ca, address))
+    return {"ca.pem": _to_pem(*ca)[0], "server.pem": certificate, "server-key.pem": key}
 
 
-def _certified(
+def _create_certificate(
     name: str, issuer: tuple[x509.Certificate, ec.EllipticCurvePrivateKey] | None = None, address: str = "127.0.0.1"
 ):
     """Create a certificate for ``address`` and return it with its key. Without ``issuer``, create a self-signed CA."""
@@ -226,7 +226,7 @@ def _certified(
     return certificate, key
 
 
-def _pems(certificate: x509.Certificate, key: ec.EllipticCurvePrivateKey) -> tuple[str, str]:
+def _to_pem(certificate: x509.Certificate, key: ec.EllipticCurvePrivateKey) -> tuple[str, str]:
     private = key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
@@ -238,8 +238,8 @@ def directory(home: Path) -> Iterator[Directory]:
     """Run ``slapd`` with its files in ``home``. Raises FileNotFoundError if it is not installed."""
     if SLAPD is None:
         raise FileNotFoundError("slapd is not installed")
-    issuer = _certified("house")
-    ca, (certificate, key) = _pems(*issuer)[0], _pems(*_certified("server", issuer))
+    issuer = _create_certificate("house")
+    ca, (certificate, key) = _to_pem(*issuer)[0], _to_pem(*_create_certificate("server", issuer))
     for name, text in (("ca.pem", ca), ("server.pem", certificate), ("server-key.pem", key), ("entries.ldif", ENTRIES),
                        ("slapd.conf", CONFIG.format(home=home, base=BASE))):  # fmt: skip
         (home / name).write_text(text)
@@ -249,7 +249,7 @@ def directory(home: Path) -> Iterator[Directory]:
     port, tls_port = free_port(), free_port()
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(home / "server.pem", home / "server-key.pem")
-    server = Directory(port, tls_port, ca, _pems(*_certified("client", issuer)), tls)
+    server = Directory(port, tls_port, ca, _to_pem(*_create_certificate("client", issuer)), tls)
     with (home / "log").open("wb") as log:
         process = subprocess.Popen(
             [SLAPD, "-d", "0", "-f", home / "slapd.conf", "-h", f"{server.url} {server.tls_url}"],
@@ -257,15 +257,15 @@ def directory(home: Path) -> Iterator[Directory]:
             stderr=log,
         )
     try:
-        _await(process, port, home / "log")
+        _wait_for_port(process, port, home / "log")
         yield server
     finally:
         process.terminate()
         process.wait()
 
 
-def _await(process: subprocess.Popen[bytes], port: int, log: Path) -> None:
-    deadline = time.monotonic() + START_SECONDS
+def _wait_for_port(process: subprocess.Popen[bytes], port: int, log: Path) -> None:
+    deadline = time.monotonic() + START_TIMEOUT_SECONDS
     while time.monotonic() < deadline and process.poll() is None:
         with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port), 1):
             return

@@ -12,10 +12,10 @@ from urllib.parse import parse_qs, parse_qsl, unquote, urlsplit
 
 import jwt
 from caveau.tests.rsa_keys import OTHER_RSA, RSA
-from caveau.tests.storage.seals.keepers import Refusal, serving
+from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json
 from cryptography.hazmat.primitives import serialization
 
-from .google_iam import Iam, refusal
+from .google_iam import Iam, google_error
 
 SERVER, WEB = "caveau@lookup.iam.gserviceaccount.com", "web@shop.iam.gserviceaccount.com"
 _AT_SERVICE = re.compile(r"/at/(\w+)(/.*)")
@@ -29,7 +29,7 @@ class Google(Iam):
     """
 
     def __init__(self) -> None:
-        self.own = RSA
+        self.google_key = RSA
         self.web = OTHER_RSA
         form, plain = serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
         super().__init__(self.web.private_bytes(serialization.Encoding.PEM, form, plain).decode())
@@ -60,44 +60,44 @@ class Google(Iam):
         compute = {"instance_id": "42", "instance_name": "web-1", "project_id": "shop", "project_number": 7,
                    "zone": "europe-west1-b", "instance_creation_timestamp": 1_700_000_000}  # fmt: skip
         return self.signed(
-            changes.pop("key", self.own), iss="https://accounts.google.com", sub=self.accounts[WEB]["uniqueId"],
+            changes.pop("key", self.google_key), iss="https://accounts.google.com", sub=self.accounts[WEB]["uniqueId"],
             aud="http://vault/r", exp=int(time.time()) + 3600, google={"compute_engine": compute | changes},
         )  # fmt: skip
 
-    def answer(self, request: Any, body: bytes) -> object:
+    def handle(self, request: Any, body: bytes) -> object:
         """Handle an HTTP request and return the response body. Raises Refusal for an error response."""
         path = unquote(urlsplit(request.path).path)
-        public = {"/oauth2/v3/certs": self.own, f"/service_accounts/v1/jwk/{WEB}": self.web}
+        public = {"/oauth2/v3/certs": self.google_key, f"/service_accounts/v1/jwk/{WEB}": self.web}
         if path in public:
             return {"keys": [json.loads(jwt.algorithms.RSAAlgorithm.to_jwk(public[path].public_key())) | {"kid": "1"}]}
         if path == "/computeMetadata/v1/instance/service-accounts/default/token":
             if request.headers["Metadata-Flavor"] != "Google":
-                raise Refusal(403, {})
+                raise ErrorResponse(403, {})
             return {"access_token": "ya29.x", "expires_in": 3599, "token_type": "Bearer"}
         if path == "/token":
             return self.grant(parse_qs(body.decode()))
         if not request.headers["Authorization"].startswith("Bearer ya29."):
-            raise refusal(401, "UNAUTHENTICATED")
+            raise google_error(401, "UNAUTHENTICATED")
         if self.busy:
             status, reason = self.busy.pop()
-            raise Refusal(status, {"error": {"code": status, "errors": [{"reason": reason}]}})
+            raise ErrorResponse(status, {"error": {"code": status, "errors": [{"reason": reason}]}})
         if body and request.headers["Content-Type"] != "application/json":
-            raise refusal(400, "INVALID_ARGUMENT")
+            raise google_error(400, "INVALID_ARGUMENT")
         if path == "/compute/v1/projects/shop/regions/europe-west1/instanceGroups/web/listInstances":
             return self.instances_of_group(parse_qs(urlsplit(request.path).query))
         if request.command != "GET":
             self.watch(f"before {request.command} {path}")
-        response = self.look_up(request, path, json.loads(body or b"{}"))
+        response = self.route_request(request, path, json.loads(body or b"{}"))
         if request.command != "GET":
             self.watch(f"after {request.command} {path}")
         if response is None:
-            raise refusal(404, "NOT_FOUND")
+            raise google_error(404, "NOT_FOUND")
         return response
 
     def grant(self, form: dict[str, list[str]]) -> object:
         """Exchange a JWT signed with a service account key for an access token (RFC 7523)."""
         if form["grant_type"] != ["urn:ietf:params:oauth:grant-type:jwt-bearer"]:
-            raise Refusal(400, {"error": "unsupported_grant_type"})
+            raise ErrorResponse(400, {"error": "unsupported_grant_type"})
         assertion = form["assertion"][0]
         id = jwt.get_unverified_header(assertion)["kid"]
         claims = jwt.decode(
@@ -105,27 +105,27 @@ class Google(Iam):
             options={"verify_iat": False, "verify_exp": False},
         )  # fmt: skip
         if not (claims["iat"] <= self.now() + 60 and self.now() < claims["exp"] <= claims["iat"] + 3600):
-            raise Refusal(
+            raise ErrorResponse(
                 400, {"error": "invalid_grant", "error_description": "Invalid JWT: Token must be short-lived"}
             )
-        if id not in self.keys.get(claims["iss"], {}) or self.hides(id):
-            raise Refusal(400, {"error": "invalid_grant", "error_description": "Invalid JWT Signature."})
+        if id not in self.keys.get(claims["iss"], {}) or self.is_hidden(id):
+            raise ErrorResponse(400, {"error": "invalid_grant", "error_description": "Invalid JWT Signature."})
         if not claims["scope"]:
-            raise Refusal(400, {"error": "invalid_scope"})
+            raise ErrorResponse(400, {"error": "invalid_scope"})
         return {"access_token": f"ya29.{id}", "expires_in": 3599, "token_type": "Bearer"}
 
-    def look_up(self, request: Any, path: str, body: Any) -> object:
+    def route_request(self, request: Any, path: str, body: Any) -> object:
         """Route an authenticated request to the mock of its service. Return None if the resource does not exist."""
         service, query = "", dict(parse_qsl(urlsplit(request.path).query))
         if match := _AT_SERVICE.fullmatch(path):
             service, path = match.groups()
         if service == "iamcredentials":
             return self.impersonate(path, body)
-        if service in ("", "iam") and (response := self.answer_iam(request.command, path, query, body)) is not None:
+        if service in ("", "iam") and (response := self.handle_iam(request.command, path, query, body)) is not None:
             return response
         if service:
             payload = (request.headers, body) if request.command == "PATCH" else body
-            return self.answer_policy(service, request.command, path, query, payload)
+            return self.handle_policy(service, request.command, path, query, payload)
         if path == "/v1/projects/shop:getAncestry":
             return {"ancestor": [{"resourceId": {"type": "project", "id": "shop"}},
                                  {"resourceId": {"type": "organization", "id": "9"}}]}  # fmt: skip
@@ -142,6 +142,6 @@ class Google(Iam):
 @contextlib.contextmanager
 def google() -> Iterator[Google]:
     cloud = Google()
-    with serving(cloud.answer) as address:
+    with serve_json(cloud.handle) as address:
         cloud.address = f"http://{address}"
         yield cloud

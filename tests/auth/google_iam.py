@@ -14,18 +14,18 @@ from collections.abc import Mapping
 from typing import Any
 
 from caveau.framework.clock import rfc3339
-from caveau.tests.storage.seals.keepers import Refusal
+from caveau.tests.storage.seals.fake_kms import ErrorResponse
 
 _ACCOUNT_ID = re.compile(r"(?=.{6,30}$)[a-z]([-a-z0-9]*[a-z0-9])")
 _ROLE = re.compile(r"roles/[\w.]+|(projects|organizations)/[\w-]+/roles/[\w.]+")
 _ACCOUNTS = re.compile(r"/v1/projects/([\w.:-]+)/serviceAccounts(?:/([^/:]+))?(?:/(keys)(?:/(\w+))?)?(?::(\w+))?")
-_MOST_KEYS, _MOST_ACCOUNTS = 10, 100
-_LEGACY = {"roles/bigquery.dataOwner": "OWNER", "roles/bigquery.dataEditor": "WRITER",
+_MAX_KEYS, _MAX_ACCOUNTS = 10, 100
+_LEGACY_ROLES = {"roles/bigquery.dataOwner": "OWNER", "roles/bigquery.dataEditor": "WRITER",
            "roles/bigquery.dataViewer": "READER"}  # fmt: skip
 
 
-def refusal(code: int, status: str, message: str = "") -> Refusal:
-    return Refusal(code, {"error": {"code": code, "status": status, "message": message}})
+def google_error(code: int, status: str, message: str = "") -> ErrorResponse:
+    return ErrorResponse(code, {"error": {"code": code, "status": status, "message": message}})
 
 
 INVALID, MISSING = (400, "INVALID_ARGUMENT"), (404, "NOT_FOUND")
@@ -83,7 +83,7 @@ class Iam:
                            "project_id": self.accounts[email]["projectId"], "private_key_id": id,
                            "token_uri": f"{self.address}/token"})  # fmt: skip
 
-    def hides(self, name: str) -> bool:
+    def is_hidden(self, name: str) -> bool:
         """Return whether a new account or key is still invisible to this request, and count the request."""
         remaining = self._unseen.get(name, 0)
         self._unseen[name] = max(remaining - 1, 0)
@@ -97,14 +97,14 @@ class Iam:
         """Finish propagation, so that all accounts and keys are visible."""
         self._unseen.clear()
 
-    def answer_iam(self, method: str, path: str, query: Mapping[str, str], body: Any) -> object:
+    def handle_iam(self, method: str, path: str, query: Mapping[str, str], body: Any) -> object:
         """Handle a request to iam.googleapis.com. Return None if the path is unknown."""
         match = _ACCOUNTS.fullmatch(path)
         if match is None:
             return None
         project, account_id, keys, key, verb = match.groups()
         if verb in ("getIamPolicy", "setIamPolicy"):
-            return self.answer_policy("iam", method, path, query, body)
+            return self.handle_policy("iam", method, path, query, body)
         if account_id is None:
             return self._create_account(project, body) if method == "POST" else self._list_accounts(project, query)
         account = next(
@@ -115,16 +115,16 @@ class Iam:
             ),
             None,
         )
-        if account is None or project not in ("-", account["projectId"]) or self.hides(account["email"]):
+        if account is None or project not in ("-", account["projectId"]) or self.is_hidden(account["email"]):
             if project == "-":  # as documented: without a project, Google does not reveal whether it exists
-                raise refusal(403, "PERMISSION_DENIED", "Permission denied on resource (or it may not exist).")
-            raise refusal(*MISSING, f"Unknown service account {account_id}")
+                raise google_error(403, "PERMISSION_DENIED", "Permission denied on resource (or it may not exist).")
+            raise google_error(*MISSING, f"Unknown service account {account_id}")
         email = account["email"]
         if keys:
-            return self._answer_key(method, email, key, query, body)
+            return self._handle_key(method, email, key, query, body)
         if method == "DELETE":
             if email in self.locked:
-                raise refusal(403, "PERMISSION_DENIED", "Permission 'iam.serviceAccounts.delete' denied")
+                raise google_error(403, "PERMISSION_DENIED", "Permission 'iam.serviceAccounts.delete' denied")
             del self.accounts[email], self.keys[email]
             self._mark_deleted(email, account["uniqueId"])
             return {}
@@ -133,14 +133,14 @@ class Iam:
     def _create_account(self, project: str, body: Any) -> object:
         id, fields = body["accountId"], body.get("serviceAccount", {})
         if not _ACCOUNT_ID.fullmatch(id) or len(fields.get("displayName", "").encode()) > 100:
-            raise refusal(*INVALID, f"Invalid value for accountId {id!r} or displayName")
+            raise google_error(*INVALID, f"Invalid value for accountId {id!r} or displayName")
         if project == "forbidden":
-            raise refusal(403, "PERMISSION_DENIED", "Permission 'iam.serviceAccounts.create' denied on resource")
+            raise google_error(403, "PERMISSION_DENIED", "Permission 'iam.serviceAccounts.create' denied on resource")
         email = f"{id}@{project}.iam.gserviceaccount.com"
         if email in self.accounts:
-            raise refusal(409, "ALREADY_EXISTS", f"Service account {id} already exists within project {project}.")
-        if len(self.accounts) >= _MOST_ACCOUNTS:
-            raise refusal(429, "RESOURCE_EXHAUSTED", "Maximum number of service accounts on project reached.")
+            raise google_error(409, "ALREADY_EXISTS", f"Service account {id} already exists within project {project}.")
+        if len(self.accounts) >= _MAX_ACCOUNTS:
+            raise google_error(429, "RESOURCE_EXHAUSTED", "Maximum number of service accounts on project reached.")
         self._unseen |= {email: self.delay, f"member {email}": self.delay}
         return self.add_account(email, project, **{k: fields[k] for k in ("displayName", "description") if k in fields})
 
@@ -152,16 +152,16 @@ class Iam:
 
     # Keys
 
-    def _answer_key(self, method: str, email: str, id: str | None, query: Mapping[str, str], body: Any) -> object:
+    def _handle_key(self, method: str, email: str, id: str | None, query: Mapping[str, str], body: Any) -> object:
         keys, parent = self.keys[email], self.accounts[email]["name"]
         if method == "POST":
-            if len(keys) >= _MOST_KEYS:
-                raise refusal(400, "FAILED_PRECONDITION", "Precondition check failed.")
+            if len(keys) >= _MAX_KEYS:
+                raise google_error(400, "FAILED_PRECONDITION", "Precondition check failed.")
             algorithm, type = body["keyAlgorithm"], body["privateKeyType"]
             if algorithm not in ("KEY_ALG_RSA_1024", "KEY_ALG_RSA_2048") or type not in (
                 "TYPE_GOOGLE_CREDENTIALS_FILE", "TYPE_PKCS12_FILE",
             ):  # fmt: skip
-                raise refusal(*INVALID, "Invalid value at 'key_algorithm' or 'private_key_type'")
+                raise google_error(*INVALID, "Invalid value at 'key_algorithm' or 'private_key_type'")
             new = f"{next(self._numbers):x}"
             data = self.add_key(email, new)
             self._unseen[new] = self.delay
@@ -169,10 +169,10 @@ class Iam:
                     "privateKeyData": base64.b64encode(data.encode()).decode()}  # fmt: skip
         if id is None:
             if query != {"keyTypes": "USER_MANAGED"}:  # the list would otherwise include Google-managed keys
-                raise refusal(*INVALID, "this test wants only user-managed keys")
+                raise google_error(*INVALID, "this test wants only user-managed keys")
             return {"keys": [{"name": f"{parent}/keys/{id}", "validAfterTime": rfc3339(at)} for id, at in keys.items()]}
         if id not in keys:
-            raise refusal(*MISSING, f"Service account key {id} does not exist.")
+            raise google_error(*MISSING, f"Service account key {id} does not exist.")
         if method == "DELETE":
             del keys[id]
             return {}
@@ -182,20 +182,20 @@ class Iam:
         """Handle a request to iamcredentials.googleapis.com."""
         match = re.fullmatch(r"/v1/projects/-/serviceAccounts/([^/:]+):generateAccessToken", path)
         if match is None:
-            raise refusal(*MISSING)
+            raise google_error(*MISSING)
         if match[1] not in self.may_impersonate:
-            raise refusal(403, "PERMISSION_DENIED", "Permission 'iam.serviceAccounts.getAccessToken' denied")
+            raise google_error(403, "PERMISSION_DENIED", "Permission 'iam.serviceAccounts.getAccessToken' denied")
         seconds = int(body.get("lifetime", "3600s").removesuffix("s"))
         if not body.get("scope") or not 0 < seconds <= 3600:
-            raise refusal(*INVALID, "The lifetime must be at most 3600s, and scope must not be empty")
+            raise google_error(*INVALID, "The lifetime must be at most 3600s, and scope must not be empty")
         return {"accessToken": f"ya29.{match[1]}", "expireTime": rfc3339(int(self.now()) + seconds)}
 
     # Policies
 
-    def answer_policy(self, service: str, method: str, path: str, query: Mapping[str, str], body: Any) -> object:
+    def handle_policy(self, service: str, method: str, path: str, query: Mapping[str, str], body: Any) -> object:
         """Handle a request that reads or writes the IAM policy of a resource."""
         if service == "bigquery":
-            return self._answer_dataset(method, path, query, body)
+            return self._handle_dataset(method, path, query, body)
         read_method, read_suffix, parameter, write_method, write_suffix = POLICIES[service]
         is_write = (
             method == write_method
@@ -203,17 +203,17 @@ class Iam:
             and (method != read_method or read_suffix != write_suffix)
         )
         if not (is_write or (method == read_method and path.endswith(read_suffix))):
-            raise refusal(*MISSING, "Method not found.")
+            raise google_error(*MISSING, "Method not found.")
         policy = self.policies.get(service + path.removesuffix(write_suffix if is_write else read_suffix))
         if policy is None:
-            raise refusal(*MISSING, "The resource does not exist.")
+            raise google_error(*MISSING, "The resource does not exist.")
         if is_write:
             return self._write_policy(policy, body if service == "storage" else body["policy"])
         version = body.get("options", {}).get("requestedPolicyVersion") if parameter == "body" else query.get(parameter)
         if parameter != "body" and body:
-            raise refusal(*INVALID, "The request body must be empty.")
+            raise google_error(*INVALID, "The request body must be empty.")
         if unknown := query.keys() - {parameter}:
-            raise refusal(*INVALID, f"Invalid JSON payload received. Unknown name {unknown}")
+            raise google_error(*INVALID, f"Invalid JSON payload received. Unknown name {unknown}")
         if int(version or 1) < 3:  # without the conditions
             return {
                 **policy,
@@ -230,12 +230,12 @@ class Iam:
 
     def _write_policy(self, policy: dict[str, Any], new: Any) -> object:
         if new.get("etag") != policy["etag"]:
-            raise refusal(409, "ABORTED", "There were concurrent policy changes.")
+            raise google_error(409, "ABORTED", "There were concurrent policy changes.")
         for binding in new["bindings"]:
             if not _ROLE.fullmatch(binding["role"]):
-                raise refusal(*INVALID, f"Role {binding['role']} is not supported for this resource.")
+                raise google_error(*INVALID, f"Role {binding['role']} is not supported for this resource.")
             if "condition" in binding and new.get("version") != 3:
-                raise refusal(*INVALID, "Conditions need version 3.")
+                raise google_error(*INVALID, "Conditions need version 3.")
             for member in binding["members"]:
                 self._check_member(member)
         policy["bindings"] = [binding for binding in new["bindings"] if binding["members"]]
@@ -244,21 +244,21 @@ class Iam:
 
     def _check_member(self, member: str) -> None:
         kind, _, email = member.partition(":")
-        if kind == "serviceAccount" and (email not in self.accounts or self.hides(f"member {email}")):
-            raise refusal(*INVALID, f"Service account {email} does not exist.")
+        if kind == "serviceAccount" and (email not in self.accounts or self.is_hidden(f"member {email}")):
+            raise google_error(*INVALID, f"Service account {email} does not exist.")
 
-    def _answer_dataset(self, method: str, path: str, query: Mapping[str, str], body: Any) -> object:
+    def _handle_dataset(self, method: str, path: str, query: Mapping[str, str], body: Any) -> object:
         dataset = self.datasets.get("bigquery" + path)
         if dataset is None or query != {"accessPolicyVersion": "3"}:
-            raise refusal(*MISSING, "Not found: Dataset")
+            raise google_error(*MISSING, "Not found: Dataset")
         if method == "PATCH":
             headers, body = body
             if headers["If-Match"] != dataset["etag"]:
-                raise refusal(412, "FAILED_PRECONDITION", "Precondition check failed.")
+                raise google_error(412, "FAILED_PRECONDITION", "Precondition check failed.")
             for entry in body["access"]:
                 if email := entry.get("userByEmail", ""):
                     self._check_member(f"serviceAccount:{email}" if "gserviceaccount" in email else email)
-                    entry["role"] = _LEGACY.get(entry["role"], entry["role"])
+                    entry["role"] = _LEGACY_ROLES.get(entry["role"], entry["role"])
             dataset |= {**body, "etag": f"e{next(self._numbers)}"}
         return dataset
 

@@ -26,7 +26,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from .kubernetes_objects import Objects, Place, Refused
+from .kubernetes_objects import ApiError, ObjectRef, Objects
 
 REVIEWER = "system:serviceaccount:kube-system:reviewer"
 
@@ -53,10 +53,10 @@ class Api:
         self.annotations: dict[str, dict[str, str]] = {}  # of service accounts, by NAMESPACE/serviceaccounts/NAME
         self.reviews: list[dict[str, Any]] = []  # the spec and caller of each TokenReview
         self.objects = Objects(self.namespaces, self.accounts)
-        self.asked: list[str] = []
-        self.longest = 1 << 32
+        self.request_log: list[str] = []
+        self.max_token_seconds = 1 << 32
         self.down = False
-        self.crowded = 0
+        self.throttled_requests = 0
         self.public_keys = False
         self.address = self.ca = ""
 
@@ -97,21 +97,21 @@ class Api:
 
     def new_token(self, caller: str, namespace: str, name: str, spec: dict[str, Any]) -> tuple[int, dict[str, Any]]:
         """Handle a TokenRequest, and return the status code and the body."""
-        ref = Place("serviceaccounts", namespace, name)
+        ref = ObjectRef("serviceaccounts", namespace, name)
         try:
             self.objects.check(caller, "create", ref, "token")
             if namespace not in self.namespaces:
-                raise Refused(404, "NotFound", f'namespaces "{namespace}" not found')
+                raise ApiError(404, "NotFound", f'namespaces "{namespace}" not found')
             if ref not in self.objects.stored:
-                raise Refused(404, "NotFound", f'serviceaccounts "{name}" not found')
+                raise ApiError(404, "NotFound", f'serviceaccounts "{name}" not found')
             if spec["expirationSeconds"] < 600:
-                raise Refused(422, "Invalid", (
+                raise ApiError(422, "Invalid", (
                     'TokenRequest.authentication.k8s.io "" is invalid: spec.expirationSeconds: Invalid value:'
                     f" {spec['expirationSeconds']}: may not specify a duration less than 10 minutes"
                 ))  # fmt: skip
-        except Refused as error:
+        except ApiError as error:
             return error.status, error.body
-        seconds = min(spec["expirationSeconds"], self.longest)
+        seconds = min(spec["expirationSeconds"], self.max_token_seconds)
         audiences = spec.get("audiences") or [AUDIENCE]
         token = self.token(namespace, name, seconds=seconds, aud=audiences)
         return 201, {
@@ -119,18 +119,18 @@ class Api:
             "spec": {"audiences": audiences, "expirationSeconds": seconds}, "status": {"token": token},
         }  # fmt: skip
 
-    def answer(
+    def handle(
         self, method: str, path: str, token: str, body: dict[str, Any], accept: str = _JSON, content_type: str = _JSON
     ) -> tuple[int, dict[str, Any]]:
         """Handle a request, and return the status code and the JSON body."""
-        if self.crowded:
-            self.crowded -= 1
+        if self.throttled_requests:
+            self.throttled_requests -= 1
             return 429, {
                 "kind": "Status",
                 "reason": "TooManyRequests",
                 "message": "too many requests, please try again",
             }
-        self.asked.append(f"{method} {path}")
+        self.request_log.append(f"{method} {path}")
         if self.down:
             return 500, {"kind": "Status", "message": "etcdserver: request timed out"}
         try:
@@ -156,13 +156,13 @@ class Api:
         if path == "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews" and method == "POST":
             attributes = body["spec"]["resourceAttributes"]
             resource = f"{attributes['resource']}/{attributes.get('subresource', '')}".rstrip("/")
-            allowed = self.objects.may(
+            allowed = self.objects.is_allowed(
                 caller, attributes["verb"], attributes["group"], resource, attributes.get("namespace", "")
             )
             return 201, {**body, "status": {"allowed": allowed}}
         if method == "POST" and (account := _TOKENS.fullmatch(path)):
             return self.new_token(caller, *account.groups(), body["spec"])
-        if response := self.objects.answer(method, path, caller, body):
+        if response := self.objects.handle(method, path, caller, body):
             return response
         name = path.removeprefix("/api/v1/namespaces/")
         if method == "PATCH" and (pod := name.replace("/pods/", "/")) in self.pods:
@@ -187,7 +187,7 @@ def kubernetes_api() -> Iterator[Api]:
             token = self.headers.get("Authorization", "").removeprefix("Bearer ")
             accept, content_type = self.headers.get("Accept", "*/*"), self.headers.get("Content-Type", "")
             with lock:
-                status, response = api.answer(self.command, self.path, token, body, accept, content_type)
+                status, response = api.handle(self.command, self.path, token, body, accept, content_type)
             content = json.dumps(response).encode()
             self.send_response(status)
             self.send_header("Content-Type", _KEYS if "keys" in response else _JSON)
@@ -208,7 +208,7 @@ def kubernetes_api() -> Iterator[Api]:
         def handle_error(self, *_: object) -> None: ...  # a client that does not trust it
 
     server = Server(("127.0.0.1", 0), Handler)
-    context, api.ca = certified()
+    context, api.ca = self_signed_context()
     server.socket = context.wrap_socket(server.socket, server_side=True, do_handshake_on_connect=False)
     api.address = f"https://127.0.0.1:{server.server_port}"
     thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.05}, daemon=True)
@@ -221,7 +221,7 @@ def kubernetes_api() -> Iterator[Api]:
         thread.join()
 
 
-def certified() -> tuple[ssl.SSLContext, str]:
+def self_signed_context() -> tuple[ssl.SSLContext, str]:
     """Return a server TLS context for 127.0.0.1 and its self-signed certificate (PEM)."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "kubernetes")])

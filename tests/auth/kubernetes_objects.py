@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import parse_qs, unquote, urlsplit
 
-from caveau.tests.kubernetes_schemas import problems, versions
+from caveau.tests.kubernetes_schemas import validation_errors, versions
 
 RBAC = "rbac.authorization.k8s.io"
 _KINDS = {
@@ -34,7 +34,7 @@ Object = dict[str, Any]
 Rule = dict[str, list[str]]
 
 
-class Refused(Exception):
+class ApiError(Exception):
     """An error response of the API server, with the HTTP ``status`` and a Status object as ``body``."""
 
     def __init__(self, status: int, reason: str, message: str, **details: Any) -> None:
@@ -47,7 +47,7 @@ class Refused(Exception):
 
 
 @dataclass(frozen=True)
-class Place:
+class ObjectRef:
     """Identifies an object or, without a name, a collection."""
 
     resource: str
@@ -72,7 +72,7 @@ class Objects:
 
     def __init__(self, namespaces: dict[str, dict[str, str]], accounts: dict[str, str]) -> None:
         self._namespaces, self._accounts = namespaces, accounts
-        self.stored: dict[Place, Object] = {}
+        self.stored: dict[ObjectRef, Object] = {}
 
     def add(self, resource: str, namespace: str, name: str, **contents: Any) -> Object:
         """Store an object without validation or permission checks, and return it."""
@@ -82,7 +82,7 @@ class Objects:
             metadata["namespace"] = namespace
         version = "v1" if resource == "serviceaccounts" else f"{RBAC}/v1"
         obj = {"apiVersion": version, "kind": _KINDS[resource], "metadata": metadata, **contents}
-        self.stored[Place(resource, namespace, name)] = obj
+        self.stored[ObjectRef(resource, namespace, name)] = obj
         if resource == "serviceaccounts":
             self._accounts[f"system:serviceaccount:{namespace}:{name}"] = uid
         return obj
@@ -112,47 +112,47 @@ class Objects:
             for ref in orphans:
                 self._delete(ref)
 
-    def answer(self, method: str, url: str, user: str, body: Object) -> tuple[int, Object] | None:
+    def handle(self, method: str, url: str, user: str, body: Object) -> tuple[int, Object] | None:
         """Handle a request from ``user``. Return None if it is not for one of these objects."""
         parts = urlsplit(url)
         match = _PATH.fullmatch(parts.path)
         if match is None or method not in ("POST", "DELETE"):
             return None
-        ref = Place(**{name: unquote(text or "") for name, text in match.groupdict().items()})
+        ref = ObjectRef(**{name: unquote(text or "") for name, text in match.groupdict().items()})
         try:
             if method == "DELETE":
                 self.check(user, "delete", ref)
                 if ref not in self.stored:
-                    raise _missing(ref, ref.name)
+                    raise _not_found(ref, ref.name)
                 return 200, self._delete(ref)
             return 201, self._create(user, ref, body, dry_run=parse_qs(parts.query).get("dryRun") == ["All"])
-        except Refused as error:
+        except ApiError as error:
             return error.status, error.body
 
-    def _delete(self, ref: Place) -> Object:
+    def _delete(self, ref: ObjectRef) -> Object:
         if ref.resource == "serviceaccounts":
             self._accounts.pop(f"system:serviceaccount:{ref.namespace}:{ref.name}", None)
         return self.stored.pop(ref)
 
-    def _create(self, user: str, collection: Place, body: Object, *, dry_run: bool) -> Object:
+    def _create(self, user: str, collection: ObjectRef, body: Object, *, dry_run: bool) -> Object:
         self.check(user, "create", collection)
         if collection.namespace and collection.namespace not in self._namespaces:
-            raise Refused(404, "NotFound", f'namespaces "{collection.namespace}" not found')
-        if schema_errors := problems(_without_nulls(body), versions()[-1]):
-            raise Refused(400, "BadRequest", f"strict decoding error: {'; '.join(schema_errors)}")
+            raise ApiError(404, "NotFound", f'namespaces "{collection.namespace}" not found')
+        if schema_errors := validation_errors(_without_nulls(body), versions()[-1]):
+            raise ApiError(400, "BadRequest", f"strict decoding error: {'; '.join(schema_errors)}")
         if body["kind"] != _KINDS[collection.resource]:
-            raise Refused(
+            raise ApiError(
                 400, "BadRequest", f"{body['kind']} does not match the expected {_KINDS[collection.resource]}"
             )
         name = body["metadata"]["name"]
-        ref = Place(collection.resource, collection.namespace, name)
+        ref = ObjectRef(collection.resource, collection.namespace, name)
         self._check_escalation(user, ref, body)
-        if causes := list(_mistakes(ref, body)):
+        if causes := list(_validation_errors(ref, body)):
             listed = causes[0] if len(causes) == 1 else f"[{', '.join(causes)}]"
             kind = f"{body['kind']}.{ref.group}".rstrip(".")
-            raise Refused(422, "Invalid", f'{kind} "{name}" is invalid: {listed}', name=name, causes=causes)
+            raise ApiError(422, "Invalid", f'{kind} "{name}" is invalid: {listed}', name=name, causes=causes)
         if ref in self.stored:
-            raise Refused(409, "AlreadyExists", f'{ref.full} "{name}" already exists', name=name)
+            raise ApiError(409, "AlreadyExists", f'{ref.full} "{name}" already exists', name=name)
         if dry_run:
             return {**body, "metadata": {**body["metadata"], "uid": str(uuid.uuid4())}}
         contents = {key: value for key, value in body.items() if key not in ("kind", "apiVersion")}
@@ -160,20 +160,20 @@ class Objects:
 
     # RBAC
 
-    def check(self, user: str, verb: str, ref: Place, subresource: str = "") -> None:
+    def check(self, user: str, verb: str, ref: ObjectRef, subresource: str = "") -> None:
         """Raise ApiError unless ``user`` may perform ``verb`` on the object."""
         resource = f"{ref.resource}/{subresource}" if subresource else ref.resource
-        if not self.may(user, verb, ref.group, resource, ref.namespace):
+        if not self.is_allowed(user, verb, ref.group, resource, ref.namespace):
             named = f' "{ref.name}"' if ref.name else ""
             where = f'in the namespace "{ref.namespace}"' if ref.namespace else "at the cluster scope"
-            raise Refused(403, "Forbidden", (
+            raise ApiError(403, "Forbidden", (
                 f'{ref.full}{named} is forbidden: User "{user}" cannot {verb} resource "{resource}" in API group'
                 f' "{ref.group}" {where}'
             ))  # fmt: skip
 
-    def may(self, user: str, verb: str, group: str, resource: str, namespace: str) -> bool:
+    def is_allowed(self, user: str, verb: str, group: str, resource: str, namespace: str) -> bool:
         required = {"verbs": [verb], "apiGroups": [group], "resources": [resource]}
-        return _covered(required, list(self._rules(user, namespace)))
+        return _is_covered(required, list(self._rules(user, namespace)))
 
     def _rules(self, user: str, namespace: str) -> Iterator[Rule]:
         for ref, obj in self.stored.items():
@@ -184,14 +184,14 @@ class Objects:
             if bound and user in subjects:
                 yield from self._bound_rules(ref, obj) or ()
 
-    def _bound_rules(self, binding: Place, body: Object) -> list[Rule] | None:
+    def _bound_rules(self, binding: ObjectRef, body: Object) -> list[Rule] | None:
         """Return the rules of the role that a binding refers to, or None if the role does not exist."""
         role = body["roleRef"]
         namespace = binding.namespace if role["kind"] == "Role" else ""
-        stored_role = self.stored.get(Place(f"{role['kind'].lower()}s", namespace, role["name"]))
+        stored_role = self.stored.get(ObjectRef(f"{role['kind'].lower()}s", namespace, role["name"]))
         return None if stored_role is None else stored_role["rules"]
 
-    def _check_escalation(self, user: str, ref: Place, body: Object) -> None:
+    def _check_escalation(self, user: str, ref: ObjectRef, body: Object) -> None:
         """Prevent users from granting permissions that they do not have, unless they may ``escalate`` or ``bind``."""
         if ref.resource == "serviceaccounts":
             return
@@ -199,23 +199,23 @@ class Objects:
         if "roleRef" in body:
             verb, resource = "bind", f"{body['roleRef']['kind'].lower()}s"
             granted = self._bound_rules(ref, body)
-        if self.may(user, verb, RBAC, resource, ref.namespace):
+        if self.is_allowed(user, verb, RBAC, resource, ref.namespace):
             return
         if granted is None and "roleRef" in body:
-            raise _missing(ref, body["roleRef"]["name"])
+            raise _not_found(ref, body["roleRef"]["name"])
         user_rules = list(self._rules(user, ref.namespace))
-        if lacking := [rule for rule in granted or () if not _covered(rule, user_rules)]:
-            raise Refused(403, "Forbidden", (
+        if lacking := [rule for rule in granted or () if not _is_covered(rule, user_rules)]:
+            raise ApiError(403, "Forbidden", (
                 f'{ref.full} "{ref.name}" is forbidden: user "{user}" (groups=["system:serviceaccounts"]) is'
                 f" attempting to grant RBAC permissions not currently held:\n{json.dumps(lacking)}"
             ))  # fmt: skip
 
 
-def _missing(ref: Place, name: str) -> Refused:
-    return Refused(404, "NotFound", f'{ref.full} "{name}" not found', name=name, kind=ref.resource)
+def _not_found(ref: ObjectRef, name: str) -> ApiError:
+    return ApiError(404, "NotFound", f'{ref.full} "{name}" not found', name=name, kind=ref.resource)
 
 
-def _covered(required: Rule, rules: Sequence[Rule]) -> bool:
+def _is_covered(required: Rule, rules: Sequence[Rule]) -> bool:
     """Return whether ``rules`` allow everything that the rule ``required`` allows."""
     keys = ("nonResourceURLs",) if required.get("nonResourceURLs") else ("apiGroups", "resources")
     parts = itertools.product(*(required.get(key) or [""] for key in ("verbs", *keys)))
@@ -226,7 +226,7 @@ def _covered(required: Rule, rules: Sequence[Rule]) -> bool:
     )  # fmt: skip
 
 
-def _mistakes(ref: Place, body: Object) -> Iterable[str]:
+def _validation_errors(ref: ObjectRef, body: Object) -> Iterable[str]:
     """Yield the errors that Kubernetes reports for an object that passes schema validation."""
     metadata = body["metadata"]
     accounts = {

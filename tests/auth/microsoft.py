@@ -11,7 +11,7 @@ from urllib.parse import parse_qs, urlsplit
 
 import jwt
 from caveau.tests.rsa_keys import RSA
-from caveau.tests.storage.seals.keepers import Refusal, serving
+from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json
 
 from .microsoft_authorization import Authorization
 from .microsoft_graph import Directory, error
@@ -39,7 +39,7 @@ class Azure:
         self.resources: dict[str, dict[str, Any]] = {}
         self.busy = 0
         self.meddle: Callable[[str], None] = lambda _: None
-        self.asked_machine: dict[str, list[str]] = {}  # query of the last managed identity token request
+        self.last_imds_query: dict[str, list[str]] = {}  # query of the last managed identity token request
 
     @property
     def secrets(self) -> list[str]:
@@ -74,22 +74,22 @@ class Azure:
     def _log_in(self, body: bytes) -> object:
         form = {name: values[0] for name, values in parse_qs(body.decode()).items()}
         if form["grant_type"] != "client_credentials" or not form["scope"].endswith("/.default"):
-            raise Refusal(400, {"error": "invalid_request"})
+            raise ErrorResponse(400, {"error": "invalid_request"})
         if problem := self.directory.accepts(form["client_id"], form["client_secret"]):
-            raise Refusal(401, {"error": "invalid_client", "error_description": f"{problem}\r\nTrace ID: 1"})
+            raise ErrorResponse(401, {"error": "invalid_client", "error_description": f"{problem}\r\nTrace ID: 1"})
         return {"access_token": f"for {form['scope']}", "expires_in": 3599, "ext_expires_in": 3599,
                 "token_type": "Bearer"}  # fmt: skip
 
-    def _ask(self, request: Any, path: str, query: dict[str, str], body: bytes) -> object:
+    def _route_request(self, request: Any, path: str, query: dict[str, str], body: bytes) -> object:
         """Route a request to Microsoft Graph or to the role APIs of Resource Manager."""
         if body and request.headers["Content-Type"] != "application/json":
             raise error(415, "UnsupportedMediaType")
         payload = json.loads(body) if body else None
         if path.startswith("/v1.0/"):
-            return self.directory.answer(request.command, path.removeprefix("/v1.0"), query, payload)
-        return self.authorization.answer(request.command, path, query, payload)
+            return self.directory.handle(request.command, path.removeprefix("/v1.0"), query, payload)
+        return self.authorization.handle(request.command, path, query, payload)
 
-    def answer(self, request: Any, body: bytes) -> object:
+    def handle(self, request: Any, body: bytes) -> object:
         path, query = urlsplit(request.path).path, parse_qs(urlsplit(request.path).query)
         if path == f"/{TENANT}/.well-known/openid-configuration":
             return {"issuer": ISSUER, "jwks_uri": f"{self.address}/keys"}
@@ -99,7 +99,7 @@ class Azure:
             self.busy -= 1
             raise error(429, "TooManyRequests")
         if path == "/metadata/identity/oauth2/token" and request.headers["Metadata"] == "true":
-            self.asked_machine = query
+            self.last_imds_query = query
             return {"access_token": f"for {query['resource'][0]}/.default", "expires_in": "86399"}
         if path == f"/{TENANT}/oauth2/v2.0/token":
             return self._log_in(body)
@@ -108,10 +108,10 @@ class Azure:
         if path.startswith("/v1.0/") or "/providers/microsoft.authorization/" in path.lower():
             params = {name: values[0] for name, values in query.items()}
             if request.command == "GET":
-                return self._ask(request, path, params, body)
+                return self._route_request(request, path, params, body)
             self.meddle(f"before {request.command} {path}")
             try:
-                return self._ask(request, path, params, body)
+                return self._route_request(request, path, params, body)
             finally:
                 self.meddle(f"after {request.command} {path}")
         if "api-version" not in query:
@@ -125,6 +125,6 @@ class Azure:
 @contextlib.contextmanager
 def azure() -> Iterator[Azure]:
     cloud = Azure()
-    with serving(cloud.answer) as address:
+    with serve_json(cloud.handle) as address:
         cloud.address = cloud.directory.address = cloud.authorization.address = f"http://{address}"
         yield cloud

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from typing import Any
 from urllib.parse import quote, unquote
 
-from caveau.tests.storage.seals.keepers import Refusal
+from caveau.tests.storage.seals.fake_kms import ErrorResponse
 
 from .microsoft_graph import Directory, error
 
@@ -41,7 +41,7 @@ class Authorization:
             if assignment["principal"] == principal
         }
 
-    def answer(self, method: str, path: str, query: Mapping[str, str], body: Mapping[str, Any] | None) -> object:
+    def handle(self, method: str, path: str, query: Mapping[str, str], body: Mapping[str, Any] | None) -> object:
         if query.get("api-version") != "2022-04-01":
             raise error(400, "InvalidApiVersionParameter", "The api-version is invalid.")
         path = unquote(path)
@@ -52,10 +52,10 @@ class Authorization:
         if kind == "roledefinitions" and method == "GET":
             return self._definition(name) if name else self._definitions(path, query)
         if kind == "roleassignments" and method == "PUT":
-            raise Refusal(201, self._assign(path, scope, name, (body or {}).get("properties", {})))
+            raise ErrorResponse(201, self._assign(path, scope, name, (body or {}).get("properties", {})))
         if kind == "roleassignments" and method == "DELETE":
             assignment = self.assignments.pop(path.lower(), None)
-            raise Refusal(204, b"") if assignment is None else Refusal(200, {"id": path})
+            raise ErrorResponse(204, b"") if assignment is None else ErrorResponse(200, {"id": path})
         raise error(405, "HttpMethodNotAllowed")
 
     def _id(self, name: str) -> str:
@@ -93,7 +93,7 @@ class Authorization:
         if self._definition(role)["id"] != properties.get("roleDefinitionId"):
             raise error(400, "InvalidRoleDefinitionId")
         principal = str(properties.get("principalId"))
-        if principal not in self._directory.principals or not self._directory.knows(principal):
+        if principal not in self._directory.principals or not self._directory.is_replicated(principal):
             raise error(400, "PrincipalNotFound", f"Principal {principal} does not exist in the directory.")
         if properties.get("principalType") != "ServicePrincipal":
             raise error(400, "UnmatchedPrincipalType")

@@ -14,7 +14,7 @@ from typing import Any
 from urllib.parse import unquote
 
 from caveau.framework.clock import parse_rfc3339, rfc3339
-from caveau.tests.storage.seals.keepers import Refusal
+from caveau.tests.storage.seals.fake_kms import ErrorResponse
 
 AUDIENCES = {
     "AzureADMyOrg", "AzureADMultipleOrgs", "AzureADandPersonalMicrosoftAccount", "PersonalMicrosoftAccount",
@@ -30,18 +30,18 @@ _NOT_LOCAL = (
 )
 
 
-def error(status: int, code: str, message: str = "") -> Refusal:
+def error(status: int, code: str, message: str = "") -> ErrorResponse:
     """Return an error response in Microsoft's format. ``Retry-After: 0`` only makes the tests faster."""
-    return Refusal(status, {"error": {"code": code, "message": message}}, {"Retry-After": "0"})
+    return ErrorResponse(status, {"error": {"code": code, "message": message}}, {"Retry-After": "0"})
 
 
-def bad(message: str) -> Refusal:
+def bad_request(message: str) -> ErrorResponse:
     return error(400, "Request_BadRequest", message)
 
 
 def guid(text: Any) -> str:
     if not isinstance(text, str) or not _GUID.fullmatch(text):
-        raise bad(f"Invalid object identifier '{text}'.")
+        raise bad_request(f"Invalid object identifier '{text}'.")
     return text
 
 
@@ -61,7 +61,7 @@ class Directory:
         self.groups: dict[str, dict[str, Any]] = {}
         self.deleted: dict[str, dict[str, Any]] = {}
         self.texts: dict[str, str] = {}
-        self._unknown: dict[str, int] = {}
+        self._replication_lag: dict[str, int] = {}
 
     def add_application(self, name: str, client_id: str = "", *texts: str) -> dict[str, Any]:
         """Add an application with a service principal, as an administrator would. ``texts`` are its secrets."""
@@ -73,13 +73,13 @@ class Directory:
         self.principals[principal["id"]] = principal
         for text in texts:
             self.add_secret(application, {"displayName": text}, text)
-        self._unknown.clear()
+        self._replication_lag.clear()
         return application
 
     def add_group(self, name: str) -> dict[str, Any]:
         group = self._new({"displayName": name, "members": set()})
         self.groups[group["id"]] = group
-        self._unknown.clear()
+        self._replication_lag.clear()
         return group
 
     def named(self, prefix: str = "vault-") -> list[str]:
@@ -104,36 +104,40 @@ class Directory:
             return "AADSTS700016: Application not found in the directory."
         for credential in application["passwordCredentials"]:
             starts, ends = (parse_rfc3339(credential[name]) for name in ("startDateTime", "endDateTime"))
-            if self.texts[credential["keyId"]] == text and starts <= self.now() + 1 and self.knows(credential["keyId"]):
+            if (
+                self.texts[credential["keyId"]] == text
+                and starts <= self.now() + 1
+                and self.is_replicated(credential["keyId"])
+            ):
                 return "" if self.now() < ends else "AADSTS7000222: The provided client secret keys are expired."
         return "AADSTS7000215: Invalid client secret provided."
 
     def forget(self, id: str, lookups: int) -> None:
         """Make an object invisible to the next ``lookups`` lookups, to simulate replication lag."""
-        self._unknown[id] = lookups
+        self._replication_lag[id] = lookups
 
-    def knows(self, id: str) -> bool:
+    def is_replicated(self, id: str) -> bool:
         """Return whether a new object has been replicated yet. Each call counts as one lookup."""
-        remaining = self._unknown.get(id, 0)
-        self._unknown[id] = max(remaining - 1, 0)
+        remaining = self._replication_lag.get(id, 0)
+        self._replication_lag[id] = max(remaining - 1, 0)
         return not remaining
 
-    def answer(self, method: str, path: str, query: Mapping[str, str], body: Mapping[str, Any] | None) -> object:
+    def handle(self, method: str, path: str, query: Mapping[str, str], body: Mapping[str, Any] | None) -> object:
         """Handle a request. ``path`` excludes the API version prefix."""
         kind, *rest = (unquote(part) for part in path.strip("/").split("/"))
         if kind == "directory" and len(rest) == 2 and rest[0] == "deletedItems" and method == "DELETE":
             self._find(self.deleted, rest[1])
             del self.deleted[rest[1]]
-            raise Refusal(204, b"")
+            raise ErrorResponse(204, b"")
         tables = {"applications": self.applications, "servicePrincipals": self.principals, "groups": self.groups}
         table = tables.get(kind)
         if table is None:
-            raise bad(f"Resource not found for the segment '{kind}'.")
+            raise bad_request(f"Resource not found for the segment '{kind}'.")
         match method, rest:
             case "GET", []:
-                return self._listed(kind, table, query)
+                return self._list(kind, table, query)
             case "GET", [id]:
-                return _shown(self._find(table, id))
+                return _public_fields(self._find(table, id))
             case "DELETE", [id] if kind != "groups":
                 obj = self._find(table, id)
                 self._delete(table, id)
@@ -142,49 +146,49 @@ class Directory:
                         key for key, principal in self.principals.items() if principal["appId"] == obj["appId"]
                     ]:
                         self._delete(self.principals, principal_id)
-                raise Refusal(204, b"")
+                raise ErrorResponse(204, b"")
             case "POST", [] if kind == "applications":
-                raise Refusal(201, _shown(self._create_application(body or {})))
+                raise ErrorResponse(201, _public_fields(self._create_application(body or {})))
             case "POST", [] if kind == "servicePrincipals":
-                raise Refusal(201, _shown(self._create_principal(body or {})))
+                raise ErrorResponse(201, _public_fields(self._create_principal(body or {})))
             case "POST", [id, "addPassword"] if kind == "applications":
-                return self.add_secret(self._find(table, id), _only(body or {}, "passwordCredential"))
+                return self.add_secret(self._find(table, id), _sole_property(body or {}, "passwordCredential"))
             case "POST", [id, "removePassword"] if kind == "applications":
                 self._remove_password(self._find(table, id), guid((body or {}).get("keyId")))
-                raise Refusal(204, b"")
+                raise ErrorResponse(204, b"")
             case "POST", [id, "members", "$ref"] if kind == "groups":
                 self._join(self._find(table, id), (body or {}).get("@odata.id"))
-                raise Refusal(204, b"")
+                raise ErrorResponse(204, b"")
             case "DELETE", [id, "members", member, "$ref"] if kind == "groups":
                 if member not in self._find(table, id)["members"]:
                     raise error(404, "Request_ResourceNotFound", _NOT_FOUND.format(member))
                 table[id]["members"].remove(member)
-                raise Refusal(204, b"")
+                raise ErrorResponse(204, b"")
         raise error(405, "Request_BadRequest", "Specified HTTP method is not allowed for the request target.")
 
     def _new(self, fields: dict[str, Any]) -> dict[str, Any]:
         id = str(uuid.uuid4())
-        self._unknown[id] = self.delay
+        self._replication_lag[id] = self.delay
         return {"id": id, **fields}
 
     def _find(self, table: Mapping[str, dict[str, Any]], id: str) -> dict[str, Any]:
-        if guid(id) not in table or not self.knows(id):
+        if guid(id) not in table or not self.is_replicated(id):
             raise error(404, "Request_ResourceNotFound", _NOT_FOUND.format(id))
         return table[id]
 
     def _delete(self, table: dict[str, dict[str, Any]], id: str) -> None:
         self.deleted[id] = table.pop(id)
-        self._unknown[id] = self.delay
+        self._replication_lag[id] = self.delay
 
-    def _listed(self, kind: str, table: Mapping[str, dict[str, Any]], query: Mapping[str, str]) -> object:
+    def _list(self, kind: str, table: Mapping[str, dict[str, Any]], query: Mapping[str, str]) -> object:
         """Return one page of the objects that match the filter. Each page has one object."""
         match = re.fullmatch(r"(appId|displayName) eq '((?:[^']|'')*)'", query.get("$filter", ""))
         if match is None:
-            raise bad("Invalid filter clause.")
+            raise bad_request("Invalid filter clause.")
         value = match[2].replace("''", "'").lower()
-        matches = [obj for id, obj in table.items() if obj[match[1]].lower() == value and self.knows(id)]
+        matches = [obj for id, obj in table.items() if obj[match[1]].lower() == value and self.is_replicated(id)]
         offset = int(query.get("$skiptoken", "0"))
-        page: dict[str, Any] = {"value": [_shown(obj) for obj in matches[offset : offset + 1]]}
+        page: dict[str, Any] = {"value": [_public_fields(obj) for obj in matches[offset : offset + 1]]}
         if offset + 1 < len(matches):
             page["@odata.nextLink"] = (
                 f"{self.address}/v1.0/{kind}?$filter={query['$filter'].replace(' ', '%20')}&$skiptoken={offset + 1}"
@@ -193,25 +197,25 @@ class Directory:
 
     def _create_application(self, body: Mapping[str, Any]) -> dict[str, Any]:
         if unknown := body.keys() - {"displayName", "signInAudience", "tags"}:
-            raise bad(f"Invalid property '{min(unknown)}'.")
+            raise bad_request(f"Invalid property '{min(unknown)}'.")
         name, audience, tags = body.get("displayName"), body.get("signInAudience"), body.get("tags", [])
         if not isinstance(name, str) or not 0 < len(name) <= 256:
-            raise bad("Invalid value specified for property 'displayName' of resource 'Application'.")
+            raise bad_request("Invalid value specified for property 'displayName' of resource 'Application'.")
         if audience not in AUDIENCES or not all(isinstance(tag, str) and 0 < len(tag) <= 256 for tag in tags):
-            raise bad("Invalid value specified for a property of resource 'Application'.")
+            raise bad_request("Invalid value specified for a property of resource 'Application'.")
         application = self._new({**body, "appId": str(uuid.uuid4()), "passwordCredentials": []})
         self.applications[application["id"]] = application
         return application
 
     def _create_principal(self, body: Mapping[str, Any]) -> dict[str, Any]:
-        client_id = guid(_only(body, "appId"))
+        client_id = guid(_sole_property(body, "appId"))
         application = next((obj for obj in self.applications.values() if obj["appId"] == client_id), None)
         if application is None:
-            raise bad(_NO_APPLICATION.format(client_id))
-        if not self.knows(application["id"]):
-            if self._unknown[application["id"]] % 2:
+            raise bad_request(_NO_APPLICATION.format(client_id))
+        if not self.is_replicated(application["id"]):
+            if self._replication_lag[application["id"]] % 2:
                 raise error(403, "Authorization_RequestDenied", _NOT_LOCAL)
-            raise bad(_NO_APPLICATION.format(client_id))
+            raise bad_request(_NO_APPLICATION.format(client_id))
         if any(obj["appId"] == client_id for obj in self.principals.values()):
             raise error(409, "Request_MultipleObjectsWithSameKeyValue", "The service principal name is in use already.")
         principal = self._new({"appId": client_id, "displayName": application["displayName"]})
@@ -220,44 +224,44 @@ class Directory:
 
     def add_secret(self, application: dict[str, Any], fields: Mapping[str, Any], text: str = "") -> dict[str, Any]:
         if unknown := fields.keys() - {"displayName", "startDateTime", "endDateTime"}:
-            raise bad(f"Invalid property '{min(unknown)}'.")
+            raise bad_request(f"Invalid property '{min(unknown)}'.")
         starts = fields.get("startDateTime") or rfc3339(int(self.now()))
         ends = fields.get("endDateTime") or rfc3339(int(self.now()) + 2 * 365 * 86400)
         if not (_TIME.fullmatch(starts) and _TIME.fullmatch(ends)):
-            raise bad("Cannot convert the literal to the expected type 'Edm.DateTimeOffset'.")
+            raise bad_request("Cannot convert the literal to the expected type 'Edm.DateTimeOffset'.")
         if parse_rfc3339(ends) <= max(parse_rfc3339(starts), self.now()):
-            raise bad("Invalid value specified for property 'endDateTime' of resource 'PasswordCredential'.")
+            raise bad_request("Invalid value specified for property 'endDateTime' of resource 'PasswordCredential'.")
         text = text or secrets.token_urlsafe(30)
         credential = {"keyId": str(uuid.uuid4()), "displayName": fields.get("displayName"), "hint": text[:3],
                 "startDateTime": starts, "endDateTime": ends}  # fmt: skip
         application["passwordCredentials"].append(credential)
         self.texts[credential["keyId"]] = text
-        self._unknown[credential["keyId"]] = self.delay
+        self._replication_lag[credential["keyId"]] = self.delay
         return {**credential, "secretText": text}
 
     def _remove_password(self, application: dict[str, Any], key_id: str) -> None:
         remaining = [credential for credential in application["passwordCredentials"] if credential["keyId"] != key_id]
         if len(remaining) == len(application["passwordCredentials"]):
-            raise bad(f"No password credential found with keyId '{key_id}'.")
+            raise bad_request(f"No password credential found with keyId '{key_id}'.")
         application["passwordCredentials"] = remaining
 
     def _join(self, group: dict[str, Any], reference: Any) -> None:
         match = re.fullmatch(re.escape(f"{self.address}/v1.0/directoryObjects/") + "(.+)", str(reference))
         if match is None:
-            raise bad("Invalid object reference.")
+            raise bad_request("Invalid object reference.")
         member = self._find(self.principals, match[1])["id"]
         if member in group["members"]:
-            raise bad(
+            raise bad_request(
                 "One or more added object references already exist for the following modified properties: 'members'."
             )
         group["members"].add(member)
 
 
-def _only(body: Mapping[str, Any], name: str) -> Any:
+def _sole_property(body: Mapping[str, Any], name: str) -> Any:
     if body.keys() != {name}:
-        raise bad(f"The request needs the property '{name}', and no other.")
+        raise bad_request(f"The request needs the property '{name}', and no other.")
     return body[name]
 
 
-def _shown(obj: Mapping[str, Any]) -> dict[str, Any]:
+def _public_fields(obj: Mapping[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in obj.items() if name != "members"}

@@ -9,7 +9,7 @@ from .adopted import renew
 
 
 @pytest.mark.parametrize("kind", ["approle", "aws", "azure", "cert", "gcp", "jwt", "kubernetes", "okta", "userpass"])
-async def test_a_login_of_which_nothing_is_known(server, kind):
+async def test_a_token_without_login_data_cannot_be_renewed(server, kind):
     await server.call("update", f"sys/auth/{kind}", {"type": kind})
     with pytest.raises((InvalidRequest, LoginRefused)):
         await renew(server, kind, {}, {})

@@ -13,7 +13,7 @@ from caveau.framework.errors import (
     UnsupportedOperation,
     UnsupportedPath,
 )
-from caveau.framework.listing import leaves
+from caveau.framework.listing import list_recursive
 from caveau.tests.server.harness import Server
 
 ROLE = "auth/approle/role/app"
@@ -38,10 +38,10 @@ async def login(server, secret, role_id="the-app", **request_fields):
     return (await server.call("update", LOGIN, body, token="", **request_fields)).auth
 
 
-async def stored(server):
+async def stored_keys(server):
     """Return all storage keys of the mount except the salt."""
     prefix = server.tenant.router.get("auth/approle/").prefix
-    keys = await leaves(server.tenant.store, prefix, 0)
+    keys = await list_recursive(server.tenant.store, prefix, 0)
     return sorted(key.removeprefix(prefix) for key in keys if not key.endswith("/salt"))
 
 
@@ -50,7 +50,7 @@ async def sweep(server):
     await server.tenant.router.get("auth/approle/").engine.sweeper.task
 
 
-async def test_a_role_and_its_secret_id_open(server):
+async def test_login_with_a_role_id_and_a_secret_id(server):
     issued = await secret_id(server, metadata='{"team": "blue", "role_name": "me"}')
     auth = await login(server, issued["secret_id"])
     assert auth["policies"] == ("default", "p")
@@ -60,19 +60,19 @@ async def test_a_role_and_its_secret_id_open(server):
 
 
 @pytest.mark.parametrize(("role_id", "secret"), [("the-app", "guess"), ("nobody", "guess"), ("nobody", "")])
-async def test_what_is_wrong_is_not_told(server, role_id, secret):
+async def test_the_error_does_not_reveal_which_id_is_wrong(server, role_id, secret):
     with pytest.raises(InvalidCredentials, match=r"^invalid role or secret ID$"):
         await login(server, secret, role_id)
 
 
-async def test_a_secret_id_of_another_role_opens_nothing(server):
+async def test_a_secret_id_of_another_role_is_rejected(server):
     await server.call("update", "auth/approle/role/other", {"role_id": "other"})
     issued = await secret_id(server, "other")
     with pytest.raises(InvalidCredentials):
         await login(server, issued["secret_id"])
 
 
-async def test_both_ids_are_asked_for(server):
+async def test_both_ids_are_required(server):
     with pytest.raises(InvalidRequest, match="missing role_id"):
         await login(server, "x", "")
     with pytest.raises(InvalidRequest, match="missing secret_id"):
@@ -81,14 +81,14 @@ async def test_both_ids_are_asked_for(server):
 
 async def test_the_store_has_no_secret_id_in_it(server):
     issued = await secret_id(server, ttl="1h")
-    keys = await stored(server)
+    keys = await stored_keys(server)
     assert not [key for key in keys if issued["secret_id"] in key]
     prefix = server.tenant.router.get("auth/approle/").prefix
     assert not [key for key in keys if issued["secret_id"].encode() in await server.tenant.store.get(prefix + key)]
 
 
 @pytest.mark.parametrize("written", ["{}\n", "{}\r\n", " {} "])
-async def test_ids_as_they_are_in_files(server, written):
+async def test_whitespace_around_ids_is_ignored(server, written):
     issued = await secret_id(server, num_uses=1)
     auth = await login(server, written.format(issued["secret_id"]), written.format("the-app"))
     assert auth["entity_id"] == (await login(server, (await secret_id(server))["secret_id"]))["entity_id"]
@@ -132,14 +132,14 @@ async def test_uses_are_counted(server):
         await server.call("list", ROLE + "/secret-id")
 
 
-async def test_of_many_at_once_only_so_many_get_in(server):
+async def test_concurrent_logins_do_not_exceed_num_uses(server):
     issued = await secret_id(server, num_uses=3)
     results = await asyncio.gather(*(login(server, issued["secret_id"]) for _ in range(7)), return_exceptions=True)
     assert sum(isinstance(result, dict) for result in results) == 3
     assert {type(result) for result in results} == {dict, InvalidCredentials}
 
 
-async def test_a_failed_login_takes_no_use(server, caplog):
+async def test_a_failed_login_consumes_no_use(server, caplog):
     issued = await secret_id(server, num_uses=1, cidr_list="10.0.0.0/8")
     messages = set()
     for secret in (issued["secret_id"], "guess"):  # the error must not reveal whether the secret ID is valid
@@ -159,7 +159,7 @@ async def test_a_machine_that_has_moved_does_not_lock_out_the_others(server):
     assert await login(server, other["secret_id"])
 
 
-async def test_a_secret_id_ends(server):
+async def test_a_secret_id_expires(server):
     issued = await secret_id(server, ttl="1h")
     assert issued["secret_id_ttl"] == HOUR
     server.clock.advance(HOUR - 1)
@@ -167,13 +167,13 @@ async def test_a_secret_id_ends(server):
     server.clock.advance(1)
     with pytest.raises(InvalidCredentials):
         await login(server, issued["secret_id"])
-    before = await stored(server)
+    before = await stored_keys(server)
     await sweep(server)
-    assert set(before) - set(await stored(server)) == {key for key in before if key.split("/")[0] in
+    assert set(before) - set(await stored_keys(server)) == {key for key in before if key.split("/")[0] in
                                                        ("secret", "accessor", "end")}  # fmt: skip
 
 
-async def test_what_has_ended_is_swept_without_being_asked(server):
+async def test_expired_secret_ids_are_swept_automatically(server):
     await secret_id(server, ttl="1h")
     issued = await secret_id(server)
     server.clock.advance(2 * HOUR)
@@ -182,22 +182,22 @@ async def test_what_has_ended_is_swept_without_being_asked(server):
     assert (await server.call("list", ROLE + "/secret-id")).data == {"keys": [issued["secret_id_accessor"]]}
 
 
-async def test_a_sweep_takes_many(server):
+async def test_a_sweep_deletes_many_secret_ids(server):
     for _ in range(450):
         await secret_id(server, ttl=60)
     server.clock.advance(60)
     await sweep(server)
-    assert [key for key in await stored(server) if not key.startswith("role")] == []
+    assert [key for key in await stored_keys(server) if not key.startswith("role")] == []
 
 
-async def test_a_deleted_role_takes_its_secret_ids_with_it(server):
+async def test_deleting_a_role_deletes_its_secret_ids(server):
     issued = await secret_id(server, ttl="1h")
     await server.call("delete", ROLE)
     await server.call("update", ROLE, {"role_id": "the-app"})  # a recreated role has none of the old secret IDs
     with pytest.raises(InvalidCredentials):
         await login(server, issued["secret_id"])
     await sweep(server)
-    assert [key.partition("/")[0] for key in await stored(server)] == ["role-id", "role"]
+    assert [key.partition("/")[0] for key in await stored_keys(server)] == ["role-id", "role"]
 
 
 @pytest.mark.parametrize(
@@ -262,7 +262,7 @@ async def test_accessors(server):
     assert (await server.call("list", ROLE + "/secret-id")).data == {"keys": [issued[2]["secret_id_accessor"]]}
 
 
-async def test_a_wrapped_secret_id_tells_its_accessor(server):
+async def test_a_wrapped_secret_id_reports_its_accessor(server):
     response = await server.call("update", ROLE + "/secret-id", wrap_ttl=60.0)
     assert response.wrap_info is not None
     inner = (await server.call("update", "sys/wrapping/unwrap", token=response.wrap_info.token)).data["data"]
@@ -270,7 +270,7 @@ async def test_a_wrapped_secret_id_tells_its_accessor(server):
     assert await login(server, inner["secret_id"])
 
 
-async def test_without_a_secret_id_an_address_has_to_do(server):
+async def test_a_role_without_bind_secret_id_needs_bound_cidrs(server):
     with pytest.raises(InvalidRequest, match="at least one constraint"):
         await server.call("update", ROLE, {"bind_secret_id": False})
     await server.call("update", ROLE, {"bind_secret_id": False, "secret_id_bound_cidrs": "10.0.0.0/8"})
@@ -281,7 +281,7 @@ async def test_without_a_secret_id_an_address_has_to_do(server):
         await server.call("delete", ROLE + "/secret-id-bound-cidrs")
 
 
-async def test_a_secret_id_says_where_its_tokens_are_good(server):
+async def test_a_secret_id_can_narrow_token_bound_cidrs(server):
     await server.call("update", ROLE, {"token_bound_cidrs": "10.0.0.0/8"})
     token = (await login(server, (await secret_id(server))["secret_id"]))["client_token"]
     assert (await server.lookup(token))["bound_cidrs"] == ["10.0.0.0/8"]
@@ -290,7 +290,7 @@ async def test_a_secret_id_says_where_its_tokens_are_good(server):
     assert (await server.lookup(token))["bound_cidrs"] == ["10.1.0.0/16"]
 
 
-async def test_a_secret_id_gives_no_more_addresses_than_its_role_has_now(server):
+async def test_secret_id_cidrs_are_limited_by_the_current_role(server):
     wide = (await secret_id(server, token_bound_cidrs="10.0.0.0/8,192.168.0.0/16"))["secret_id"]
     for limits, addresses in (
         ({"token_bound_cidrs": "10.1.0.0/16,::/0"}, ["10.1.0.0/16"]),
@@ -310,7 +310,7 @@ async def test_the_metadata_of_a_login_is_that_of_the_alias(server):
     assert alias["metadata"] == auth["metadata"] == {"team": "a", "role_name": "app"}
 
 
-async def test_a_role_id_is_one_role_s(server):
+async def test_role_ids_are_unique(server):
     with pytest.raises(InvalidRequest, match="already in use"):
         await server.call("update", "auth/approle/role/other", {"role_id": "the-app"})
     await server.call("update", "auth/approle/role/Other", {})
@@ -380,7 +380,7 @@ async def test_local_secret_ids_is_fixed(server):
         await server.call("update", ROLE + "/local-secret-ids", {"local_secret_ids": True})
 
 
-async def test_a_change_keeps_what_is_not_given(server):
+async def test_an_update_keeps_omitted_fields(server):
     before = (await server.call("read", ROLE)).data
     await server.call("update", "auth/approle/role/APP", {"secret_id_ttl": 60})
     assert (await server.call("read", ROLE)).data == before | {"secret_id_ttl": 60}
@@ -406,14 +406,14 @@ async def test_renewal_follows_the_role(server):
         await server.call("update", "auth/token/renew-self", token=token)
 
 
-async def test_all_of_it_survives_a_seal(server):
+async def test_roles_and_secret_ids_survive_a_seal(server):
     issued = await secret_id(server)
     await server.seal()
     await server.unseal()
     assert await login(server, issued["secret_id"])
 
 
-async def test_an_id_opens_the_role_that_has_it_whoever_had_it_before(server):
+async def test_a_reassigned_role_id_logs_in_to_its_current_role(server):
     app_secret = (await secret_id(server))["secret_id"]
     assert (await login(server, app_secret))["metadata"] == {"role_name": "app"}
     await server.call("update", ROLE + "/role-id", {"role_id": "fresh"})
@@ -444,7 +444,7 @@ async def test_an_id_opens_the_role_that_has_it_whoever_had_it_before(server):
         ),
     ],
 )
-async def test_what_belongs_to_a_role_that_is_gone_is_not_found(server, op, path, body):
+async def test_paths_of_a_deleted_role_return_404(server, op, path, body):
     """On a 404, Terraform removes the secret ID from its state. It aborts on any other error."""
     await server.call("delete", ROLE)
     with pytest.raises(NotFound):

@@ -33,7 +33,7 @@ async def login(server, text, role_id="web-id", **request_fields):
     return (await server.call("update", "auth/approle/login", body, token="", **request_fields)).auth
 
 
-async def ask(server, path, **data):
+async def call_role(server, path, **data):
     return (await server.call("update", f"auth/approle/role/web/{path}", data)).data
 
 
@@ -45,11 +45,11 @@ async def test_secret_ids_keep_their_uses_expiry_and_addresses(server):
         **secret_id("elsewhere", cidr_list=["10.0.0.0/8"]),
     }
     report = await adopt_mount(server, "approle", entries, table="auth")
-    assert not report.left
+    assert not report.warnings
     auth = await login(server, "twice\n")
     assert auth["metadata"] == {"host": "a", "role_name": "web"}
     assert (await server.lookup(auth["client_token"]))["bound_cidrs"] == ["127.0.0.0/8"]
-    assert (await ask(server, "secret-id/lookup", secret_id="twice"))["secret_id_num_uses"] == 1
+    assert (await call_role(server, "secret-id/lookup", secret_id="twice"))["secret_id_num_uses"] == 1
     await login(server, "twice")
     await login(server, "soon")
     await login(server, "elsewhere", remote_address="10.1.1.1")
@@ -63,23 +63,23 @@ async def test_accessors_find_and_destroy_secret_ids(server):
     await adopt_mount(server, "approle", {"role/web": ROLE, **secret_id("a"), **secret_id("b")}, table="auth")
     keys = (await server.call("list", "auth/approle/role/web/secret-id")).data["keys"]
     assert keys == ["accessor of a", "accessor of b"]
-    entry = await ask(server, "secret-id-accessor/lookup", secret_id_accessor="accessor of a")
+    entry = await call_role(server, "secret-id-accessor/lookup", secret_id_accessor="accessor of a")
     assert entry["creation_time"] == "2025-06-15T10:00:00.123456Z"
-    await ask(server, "secret-id-accessor/destroy", secret_id_accessor="accessor of a")
+    await call_role(server, "secret-id-accessor/destroy", secret_id_accessor="accessor of a")
     with pytest.raises(InvalidCredentials):
         await login(server, "a")
-    await ask(server, "secret-id/destroy", secret_id="b")
+    await call_role(server, "secret-id/destroy", secret_id="b")
     with pytest.raises(InvalidCredentials):
         await login(server, "b")
 
 
 async def test_an_adopted_role_gets_more_secret_ids(server):
     await adopt_mount(server, "approle", {"role/web": ROLE, **secret_id("old")}, table="auth")
-    issued = await ask(server, "secret-id")
+    issued = await call_role(server, "secret-id")
     assert (issued["secret_id_num_uses"], issued["secret_id_ttl"]) == (10, 86400)
     assert await login(server, issued["secret_id"])
     with pytest.raises(InvalidRequest, match="already registered"):
-        await ask(server, "custom-secret-id", secret_id="old")
+        await call_role(server, "custom-secret-id", secret_id="old")
 
 
 async def test_roles_of_older_versions(server):
@@ -91,9 +91,9 @@ async def test_roles_of_older_versions(server):
         **secret_id("a", role="Web", SecretIDNumUses=3), **secret_id("b", "local", "secret_id_local/"),
     }  # fmt: skip
     report = await adopt_mount(server, "approle", entries, table="auth", server_version="1.13.2")
-    assert not report.left
+    assert not report.warnings
     assert await login(server, "a")
-    assert (await ask(server, "secret-id/lookup", secret_id="a"))["secret_id_num_uses"] == 2
+    assert (await call_role(server, "secret-id/lookup", secret_id="a"))["secret_id_num_uses"] == 2
     assert (await server.call("read", "auth/approle/role/web")).data["secret_id_bound_cidrs"] == ("127.0.0.1", "::1")
     assert (await login(server, "b", "local-id"))["token_type"] == "batch"
     assert (await server.call("read", "auth/approle/role/local/local-secret-ids")).data["local_secret_ids"]

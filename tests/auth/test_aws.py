@@ -16,12 +16,12 @@ from caveau.framework import Intent, Request
 from caveau.framework.errors import InvalidRequest, NotFound, RateLimited
 from caveau.storage.prefix import PrefixView
 from caveau.tests.server.harness import Server
-from caveau.tests.storage.seals.keepers import Refusal, serving
+from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json
 
-from .amazon import ACCOUNT, ENVIRONMENT, REGION, aws, signed
+from .amazon import ACCOUNT, ENVIRONMENT, REGION, aws, iam_login_params
 from .loopback import only_loopback
 
-AT = "auth/aws/"
+MOUNT = "auth/aws/"
 
 
 @pytest.fixture(scope="module")
@@ -41,17 +41,17 @@ async def server(amazon):
     await server.call("update", "sys/auth/aws", {"type": "aws"})
     endpoints = dict.fromkeys(("endpoint", "iam_endpoint", "sts_endpoint"), amazon.endpoint)
     keys = {"access_key": amazon.server.access_key, "secret_key": amazon.server.secret_key}
-    await server.call("update", AT + "config/client", {**endpoints, **keys, "max_retries": 0})
+    await server.call("update", MOUNT + "config/client", {**endpoints, **keys, "max_retries": 0})
     yield server
     await server.seal()
 
 
-async def role(server, name, **settings):
-    await server.call("update", AT + f"role/{name}", {"policies": "p", **settings})
+async def write_role(server, name, **settings):
+    await server.call("update", MOUNT + f"role/{name}", {"policies": "p", **settings})
 
 
 async def login(server, data, **more):
-    return (await server.call("update", AT + "login", {**data, **more}, token="")).auth
+    return (await server.call("update", MOUNT + "login", {**data, **more}, token="")).auth
 
 
 async def test_the_older_type_is_the_same_method(server):
@@ -60,36 +60,36 @@ async def test_the_older_type_is_the_same_method(server):
     await server.call("update", "auth/old/config/client", {"max_retries": 0})
 
 
-async def test_a_user_logs_in_and_is_known_again(server, amazon):
+async def test_repeated_logins_of_a_user_map_to_the_same_entity(server, amazon):
     arn = f"arn:aws:iam::{ACCOUNT}:user/people/ann"
-    await role(server, "People", bound_iam_principal_arn=arn)
-    auth = await login(server, signed(amazon.ann), role="people")
-    data = (await server.call("read", AT + "role/people")).data
+    await write_role(server, "People", bound_iam_principal_arn=arn)
+    auth = await login(server, iam_login_params(amazon.ann), role="people")
+    data = (await server.call("read", MOUNT + "role/people")).data
     assert auth["policies"] == ("default", "p")
     assert auth["metadata"] == {"account_id": ACCOUNT, "auth_type": "iam", "role_id": data["role_id"]}
     assert (await server.lookup(auth["client_token"]))["display_name"] == "aws-ann"
     length = {"Content-Length": "43"}  # Go clients sign this header too
-    again = await login(server, signed(amazon.ann, url=amazon.endpoint, headers=length), role="PEOPLE")
+    again = await login(server, iam_login_params(amazon.ann, url=amazon.endpoint, headers=length), role="PEOPLE")
     assert again["entity_id"] == auth["entity_id"]
     assert data["bound_iam_principal_arn"] == (arn,)
     assert len(data["bound_iam_principal_id"]) == 1
     assert "tag_key" not in data
 
 
-async def test_the_name_of_the_principal_is_that_of_the_role(server, amazon):
-    await role(server, "ann", bound_iam_principal_arn=f"arn:aws:iam::{ACCOUNT}:*")
-    await login(server, signed(amazon.ann))
+async def test_the_role_defaults_to_the_name_of_the_principal(server, amazon):
+    await write_role(server, "ann", bound_iam_principal_arn=f"arn:aws:iam::{ACCOUNT}:*")
+    await login(server, iam_login_params(amazon.ann))
     with pytest.raises(InvalidRequest, match="entry for role web not found"):
-        await login(server, signed(amazon.pod))
+        await login(server, iam_login_params(amazon.pod))
 
 
 async def test_quotas_of_a_role_count_logins_that_do_not_name_it(server, amazon):
-    await role(server, "ann", bound_iam_principal_arn="arn:aws:iam::*")
+    await write_role(server, "ann", bound_iam_principal_arn="arn:aws:iam::*")
     quota = {"path": "auth/aws/", "role": "ann", "max_leases": 1}
     await server.call("update", "sys/quotas/lease-count/q", quota)
-    await login(server, signed(amazon.ann))
+    await login(server, iam_login_params(amazon.ann))
     with pytest.raises(RateLimited):
-        await login(server, signed(amazon.ann))
+        await login(server, iam_login_params(amazon.ann))
 
 
 @pytest.mark.parametrize(("settings", "allowed"), [
@@ -104,13 +104,13 @@ async def test_quotas_of_a_role_count_logins_that_do_not_name_it(server, amazon)
 ])  # fmt: skip
 async def test_which_principals_a_role_allows(server, amazon, settings, allowed):
     settings = {**settings, "bound_iam_principal_arn": settings["bound_iam_principal_arn"].format(account=ACCOUNT)}
-    await role(server, "r", **settings)
+    await write_role(server, "r", **settings)
     if allowed:
-        auth = await login(server, signed(amazon.pod), role="r")
+        auth = await login(server, iam_login_params(amazon.pod), role="r")
         assert (await server.lookup(auth["client_token"]))["display_name"] == "aws-web/pod-1"
     else:
         with pytest.raises(InvalidRequest, match=r'assumed-role/web/pod-1" does not belong to the role "r"'):
-            await login(server, signed(amazon.pod), role="r")
+            await login(server, iam_login_params(amazon.pod), role="r")
 
 
 @pytest.mark.parametrize(("changes", "problem"), [
@@ -123,23 +123,23 @@ async def test_which_principals_a_role_allows(server, amazon, settings, allowed)
     ({"headers": {"Host": "example.com"}}, "the header Host is not the host of iam_request_url"),
 ])  # fmt: skip
 async def test_only_requests_for_the_callers_identity_are_sent(server, amazon, changes, problem):
-    await role(server, "r", bound_iam_principal_arn="arn:aws:iam::*")
+    await write_role(server, "r", bound_iam_principal_arn="arn:aws:iam::*")
     with pytest.raises(InvalidRequest, match=problem):
-        await login(server, signed(amazon.ann, **changes), role="r")
+        await login(server, iam_login_params(amazon.ann, **changes), role="r")
 
 
 async def test_aws_verifies_the_signature(server, amazon):
-    await role(server, "r", bound_iam_principal_arn="arn:aws:iam::*")
+    await write_role(server, "r", bound_iam_principal_arn="arn:aws:iam::*")
     wrong = Credentials(amazon.ann.access_key, "x" * 40)
     with pytest.raises(InvalidRequest, match=r"upstream request: received error code 403 .*SignatureDoesNotMatch"):
-        await login(server, signed(wrong), role="r")
+        await login(server, iam_login_params(wrong), role="r")
     with pytest.raises(InvalidRequest, match="InvalidClientTokenId"):
-        await login(server, signed(Credentials("AKIAUNKNOWN", "x")), role="r")
-    await login(server, signed(amazon.ann), role="r")
+        await login(server, iam_login_params(Credentials("AKIAUNKNOWN", "x")), role="r")
+    await login(server, iam_login_params(amazon.ann), role="r")
 
 
 @pytest.fixture
-def busy():
+def throttling_sts():
     """A throttling STS. Yields its URL and a list of the errors to return before it succeeds."""
     errors = []
     identity = f"<Arn>arn:aws:iam::{ACCOUNT}:user/ann</Arn><UserId>AIDA</UserId>"
@@ -148,42 +148,44 @@ def busy():
     def handle(request, body):
         if errors:
             status, code = errors.pop(0)
-            raise Refusal(status, f"<ErrorResponse><Error><Code>{code}</Code></Error></ErrorResponse>".encode())
+            raise ErrorResponse(status, f"<ErrorResponse><Error><Code>{code}</Code></Error></ErrorResponse>".encode())
         return f"<GetCallerIdentityResponse>{result}</GetCallerIdentityResponse>".encode()
 
-    with serving(handle) as address:
+    with serve_json(handle) as address:
         yield f"http://{address}", errors
 
 
-async def test_a_login_waits_until_aws_has_time(server, amazon, busy):
-    url, errors = busy
-    await role(server, "r", bound_iam_principal_arn="arn:aws:iam::*")
+async def test_a_throttled_login_is_retried(server, amazon, throttling_sts):
+    url, errors = throttling_sts
+    await write_role(server, "r", bound_iam_principal_arn="arn:aws:iam::*")
     config = {"sts_endpoint": url, "secret_key": amazon.server.secret_key}
-    await server.call("update", AT + "config/client", {**config, "max_retries": 1})
+    await server.call("update", MOUNT + "config/client", {**config, "max_retries": 1})
     errors += [(503, "RequestLimitExceeded"), (400, "Throttling")]
     with pytest.raises(InvalidRequest, match="received error code 400 from AWS: Throttling") as caught:
-        await login(server, signed(amazon.ann), role="r")
+        await login(server, iam_login_params(amazon.ann), role="r")
     assert caught.value.status == 500  # so that clients retry
-    await server.call("update", AT + "config/client", {"max_retries": -1})
+    await server.call("update", MOUNT + "config/client", {"max_retries": -1})
     errors += [(400, "Throttling"), (429, "TooManyRequestsException")]
-    await login(server, signed(amazon.ann), role="r")
+    await login(server, iam_login_params(amazon.ann), role="r")
     assert not errors
 
 
-async def test_a_request_is_for_one_server(server, amazon):
-    await role(server, "r", bound_iam_principal_arn="arn:aws:iam::*")
-    await server.call("update", AT + "config/client", {"iam_server_id_header_value": "vault.example.com"})
+async def test_the_server_id_header_must_match_and_be_signed(server, amazon):
+    await write_role(server, "r", bound_iam_principal_arn="arn:aws:iam::*")
+    await server.call("update", MOUNT + "config/client", {"iam_server_id_header_value": "vault.example.com"})
     for headers, problem in (
         ({}, 'missing header "X-Vault-AWS-IAM-Server-ID"'),
         ({"X-Vault-AWS-IAM-Server-ID": "other"}, 'expected "vault.example.com" but got "other"'),
     ):
         with pytest.raises(InvalidRequest, match=problem):
-            await login(server, signed(amazon.ann, headers=headers), role="r")
-    unsigned = signed(amazon.ann)
+            await login(server, iam_login_params(amazon.ann, headers=headers), role="r")
+    unsigned = iam_login_params(amazon.ann)
     unsigned["iam_request_headers"] = {**_headers(unsigned), "X-Vault-AWS-IAM-Server-ID": "vault.example.com"}
     with pytest.raises(InvalidRequest, match="wasn't signed"):
         await login(server, unsigned, role="r")
-    await login(server, signed(amazon.ann, headers={"X-Vault-AWS-IAM-Server-ID": "vault.example.com"}), role="r")
+    await login(
+        server, iam_login_params(amazon.ann, headers={"X-Vault-AWS-IAM-Server-ID": "vault.example.com"}), role="r"
+    )
 
 
 def _headers(data):
@@ -200,41 +202,41 @@ def _headers(data):
     ({"iam_http_request_method": "POST", "iam_request_url": "?", "iam_request_body": "x", "iam_request_headers": "x"},
      "failed to base64 decode iam_request_url"),
 ])  # fmt: skip
-async def test_what_is_no_login(server, data, problem):
+async def test_malformed_login_requests_are_rejected(server, data, problem):
     with pytest.raises(InvalidRequest, match=problem):
         await login(server, data, role="r")
 
 
 async def test_aliases_and_metadata_are_configurable(server, amazon):
-    await role(server, "r", bound_iam_principal_arn="arn:aws:iam::*")
+    await write_role(server, "r", bound_iam_principal_arn="arn:aws:iam::*")
     config = {"iam_alias": "full_arn", "iam_metadata": "default,client_arn"}
-    await server.call("update", AT + "config/identity", config)
-    assert (await server.call("read", AT + "config/identity")).data == {
+    await server.call("update", MOUNT + "config/identity", config)
+    assert (await server.call("read", MOUNT + "config/identity")).data == {
         "iam_alias": "full_arn", "iam_metadata": ("account_id", "auth_type", "client_arn"),
         "ec2_alias": "role_id", "ec2_metadata": ("account_id", "auth_type"),
     }  # fmt: skip
-    auth = await login(server, signed(amazon.ann), role="r")
+    auth = await login(server, iam_login_params(amazon.ann), role="r")
     entity = (await server.call("read", f"identity/entity/id/{auth['entity_id']}")).data
     arn = f"arn:aws:iam::{ACCOUNT}:user/people/ann"
     assert entity["aliases"][0]["name"] == arn
     assert entity["aliases"][0]["metadata"] == {"account_id": ACCOUNT, "auth_type": "iam", "client_arn": arn}
-    await server.call("update", AT + "config/identity", {"iam_alias": "canonical_arn"})
-    auth = await login(server, signed(amazon.pod), role="r")
+    await server.call("update", MOUNT + "config/identity", {"iam_alias": "canonical_arn"})
+    auth = await login(server, iam_login_params(amazon.pod), role="r")
     entity = (await server.call("read", f"identity/entity/id/{auth['entity_id']}")).data
     assert entity["aliases"][0]["name"] == f"arn:aws:iam::{ACCOUNT}:role/web"
     for wrong in ({"iam_alias": "x"}, {"ec2_metadata": "client_arn"}):
         with pytest.raises(
             InvalidRequest, match=r"allowed values|contains an unavailable field, please select from: default"
         ):
-            await server.call("update", AT + "config/identity", wrong)
+            await server.call("update", MOUNT + "config/identity", wrong)
 
 
 @pytest.mark.advisory("HCSEC-2025-30", "CVE-2025-11621", "CVE-2025-59048")
-async def test_a_new_user_of_the_same_name_is_another(server, amazon):
+async def test_a_recreated_user_with_the_same_name_is_a_different_principal(server, amazon):
     old = await asyncio.to_thread(amazon.user, "joe")
     arn = f"arn:aws:iam::{ACCOUNT}:user/joe"
-    await role(server, "r", bound_iam_principal_arn=arn)
-    auth = await login(server, signed(old), role="r")
+    await write_role(server, "r", bound_iam_principal_arn=arn)
+    auth = await login(server, iam_login_params(old), role="r")
 
     def replace_user():
         amazon.iam.delete_access_key(old.access_key, "joe")
@@ -243,45 +245,45 @@ async def test_a_new_user_of_the_same_name_is_another(server, amazon):
 
     new = await asyncio.to_thread(replace_user)
     with pytest.raises(InvalidRequest, match="does not belong to the role"):
-        await login(server, signed(new), role="r")
+        await login(server, iam_login_params(new), role="r")
     await server.call("update", "auth/token/renew-self", token=auth["client_token"])
-    await role(server, "r", bound_iam_principal_arn=arn)  # resolves the unique ID again
-    await login(server, signed(new), role="r")
+    await write_role(server, "r", bound_iam_principal_arn=arn)  # resolves the unique ID again
+    await login(server, iam_login_params(new), role="r")
     with pytest.raises(InvalidRequest, match="no longer bound to ARN"):
         await server.call("update", "auth/token/renew-self", token=auth["client_token"])
     with pytest.raises(InvalidRequest, match=r'unable to resolve ARN .*user/nobody" to internal ID: .*NoSuchEntity'):
-        await role(server, "r", bound_iam_principal_arn=f"arn:aws:iam::{ACCOUNT}:user/nobody")
+        await write_role(server, "r", bound_iam_principal_arn=f"arn:aws:iam::{ACCOUNT}:user/nobody")
 
 
 @pytest.mark.advisory("HCSEC-2025-30", "CVE-2025-11621", "CVE-2025-59048")
-async def test_another_account_is_asked_with_its_role(server, amazon):
+async def test_another_account_is_queried_through_its_sts_role(server, amazon):
     arn = "arn:aws:iam::999999999999:role/web"
     with pytest.raises(InvalidRequest, match="set config/sts/999999999999"):
-        await role(server, "r", bound_iam_principal_arn=arn)
+        await write_role(server, "r", bound_iam_principal_arn=arn)
     with pytest.raises(InvalidRequest, match="missing sts role"):
-        await server.call("update", AT + "config/sts/999999999999", {})
+        await server.call("update", MOUNT + "config/sts/999999999999", {})
     other = {"sts_role": "arn:aws:iam::999999999999:role/caveau", "external_id": "x"}
-    await server.call("update", AT + "config/sts/999999999999", other)
-    assert (await server.call("list", AT + "config/sts")).data == {"keys": ["999999999999"]}
-    assert (await server.call("read", AT + "config/sts/999999999999")).data == other
-    await server.call("update", AT + f"config/sts/{ACCOUNT}", {"sts_role": amazon.web})
-    await role(server, "r", bound_iam_principal_arn=amazon.web)  # with the credentials of the assumed role
-    await server.call("delete", AT + "config/sts/999999999999")
+    await server.call("update", MOUNT + "config/sts/999999999999", other)
+    assert (await server.call("list", MOUNT + "config/sts")).data == {"keys": ["999999999999"]}
+    assert (await server.call("read", MOUNT + "config/sts/999999999999")).data == other
+    await server.call("update", MOUNT + f"config/sts/{ACCOUNT}", {"sts_role": amazon.web})
+    await write_role(server, "r", bound_iam_principal_arn=amazon.web)  # with the credentials of the assumed role
+    await server.call("delete", MOUNT + "config/sts/999999999999")
     with pytest.raises(NotFound):
-        await server.call("read", AT + "config/sts/999999999999")
+        await server.call("read", MOUNT + "config/sts/999999999999")
 
 
 async def test_instances_are_inferred_from_their_sessions(server, amazon):
     inferred = {"inferred_entity_type": "ec2_instance", "inferred_aws_region": REGION}
-    await role(server, "r", bound_ami_id="ami-1", **inferred)
+    await write_role(server, "r", bound_ami_id="ami-1", **inferred)
     session = amazon.session(amazon.web, amazon.machine)
-    auth = await login(server, signed(session), role="r")
+    auth = await login(server, iam_login_params(session), role="r")
     await server.call("update", "auth/token/renew-self", token=auth["client_token"])
     with pytest.raises(InvalidRequest, match=r'failed to verify "pod-1" as a valid EC2 instance in region eu-west-1'):
-        await login(server, signed(amazon.pod), role="r")
-    await role(server, "r", bound_ami_id="ami-2")
+        await login(server, iam_login_params(amazon.pod), role="r")
+    await write_role(server, "r", bound_ami_id="ami-2")
     with pytest.raises(InvalidRequest, match='AMI ID "ami-1" does not satisfy the constraint on role "r"'):
-        await login(server, signed(session), role="r")
+        await login(server, iam_login_params(session), role="r")
 
 
 @pytest.fixture
@@ -289,12 +291,12 @@ async def instances(server, amazon):
     """A server on which the role "r" allows instances."""
     for kind in ("pkcs7", "identity"):
         certificate = {"aws_public_cert": amazon.certificate, "type": kind}
-        await server.call("update", AT + f"config/certificate/{kind}", certificate)
-    await role(server, "r", auth_type="ec2", bound_ami_id="ami-1")
+        await server.call("update", MOUNT + f"config/certificate/{kind}", certificate)
+    await write_role(server, "r", auth_type="ec2", bound_ami_id="ami-1")
     return server
 
 
-async def test_an_instance_needs_its_nonce_to_come_again(instances, amazon):
+async def test_an_instance_needs_its_nonce_to_log_in_again(instances, amazon):
     document = amazon.signature(amazon.document(amazon.machine))
     auth = await login(instances, document, role="r")
     nonce = auth["metadata"]["nonce"]
@@ -310,7 +312,7 @@ async def test_an_instance_needs_its_nonce_to_come_again(instances, amazon):
     old = amazon.signature(amazon.document(amazon.machine, pendingTime="2025-01-01T00:00:00Z"))
     with pytest.raises(InvalidRequest, match="older than the one used for previous login"):
         await login(instances, old, role="r", nonce=nonce)
-    await role(instances, "r", allow_instance_migration=True)
+    await write_role(instances, "r", allow_instance_migration=True)
     with pytest.raises(InvalidRequest, match="meta-data incorrect"):
         await login(instances, document, role="r", nonce="new")
     restarted = amazon.signature(amazon.document(amazon.machine, pendingTime="2026-02-01T00:00:00Z"))
@@ -323,18 +325,18 @@ async def test_an_instance_may_log_in_only_once(instances, amazon):
     auth = await login(instances, document, role="r", nonce="")
     with pytest.raises(InvalidRequest, match="reauthentication is disabled"):
         await login(instances, document, role="r", nonce="")
-    entry = (await instances.call("read", AT + f"identity-accesslist/{amazon.machine}")).data
+    entry = (await instances.call("read", MOUNT + f"identity-accesslist/{amazon.machine}")).data
     assert entry["pending_time"] == "2026-01-02T03:04:05Z"
     assert (entry["role"], entry["disallow_reauthentication"]) == ("r", True)
-    assert (await instances.call("list", AT + "identity-whitelist")).data == {"keys": [amazon.machine]}
+    assert (await instances.call("list", MOUNT + "identity-whitelist")).data == {"keys": [amazon.machine]}
     await instances.call("update", "auth/token/renew-self", token=auth["client_token"])
-    await instances.call("delete", AT + f"identity-accesslist/{amazon.machine}")
+    await instances.call("delete", MOUNT + f"identity-accesslist/{amazon.machine}")
     with pytest.raises(InvalidRequest, match="no longer in identity-accesslist"):
         await instances.call("update", "auth/token/renew-self", token=auth["client_token"])
     await login(instances, document, role="r")
 
 
-async def test_a_forged_document_is_refused(instances, amazon):
+async def test_a_forged_document_is_rejected(instances, amazon):
     document = amazon.signature(amazon.document(amazon.machine))
     other = amazon.signature(amazon.document("i-other"))
     with pytest.raises(InvalidRequest, match="RSA signature is unsuccessful"):
@@ -345,7 +347,7 @@ async def test_a_forged_document_is_refused(instances, amazon):
     for text in ("", "AAAA", message[:-40], "MIAGCSqGSIb3DQEHAqCA"):
         with pytest.raises(InvalidRequest, match=r"failed to|send either"):
             await login(instances, {"pkcs7": text}, role="r")
-    await instances.call("delete", AT + "config/certificate/pkcs7")
+    await instances.call("delete", MOUNT + "config/certificate/pkcs7")
     with pytest.raises(InvalidRequest, match="failed to verify the signature"):
         await login(instances, {"pkcs7": message}, role="r")
 
@@ -361,7 +363,7 @@ async def test_a_forged_document_is_refused(instances, amazon):
     ({"bound_ec2_instance_id": "i-1"}, "instance ID"),
 ])  # fmt: skip
 async def test_which_instances_a_role_allows(instances, amazon, settings, problem):
-    await role(instances, "r", **{name: value.format(account=ACCOUNT) for name, value in settings.items()})
+    await write_role(instances, "r", **{name: value.format(account=ACCOUNT) for name, value in settings.items()})
     document = amazon.signature(amazon.document(amazon.machine))
     if problem:
         with pytest.raises(InvalidRequest, match=f'{problem} ".*" does not satisfy the constraint on role "r"'):
@@ -373,10 +375,10 @@ async def test_which_instances_a_role_allows(instances, amazon, settings, proble
 async def test_tags_restrict_instances_further(instances, amazon):
     machine = await asyncio.to_thread(amazon.instance, "web")
     document = amazon.signature(amazon.document(machine))
-    await role(instances, "r", policies="p,q", role_tag="Vault")
+    await write_role(instances, "r", policies="p,q", role_tag="Vault")
 
     async def apply_tag(**settings):
-        tag_data = (await instances.call("update", AT + "role/r/tag", settings)).data
+        tag_data = (await instances.call("update", MOUNT + "role/r/tag", settings)).data
         amazon.ec2.create_tags([machine], {tag_data["tag_key"]: tag_data["tag_value"]})
         return tag_data["tag_value"]
 
@@ -386,9 +388,9 @@ async def test_tags_restrict_instances_further(instances, amazon):
     auth = await login(instances, document, role="r", nonce="n")
     assert (auth["policies"], auth["lease_duration"]) == (("default", "q"), 600)
     assert auth["metadata"]["role_tag_max_ttl"] == "10m0s"
-    await instances.call("update", AT + f"roletag-denylist/{tag}")
-    assert (await instances.call("list", AT + "roletag-denylist")).data == {"keys": [tag]}
-    assert (await instances.call("read", AT + f"roletag-blacklist/{tag}")).data.keys() == {
+    await instances.call("update", MOUNT + f"roletag-denylist/{tag}")
+    assert (await instances.call("list", MOUNT + "roletag-denylist")).data == {"keys": [tag]}
+    assert (await instances.call("read", MOUNT + f"roletag-blacklist/{tag}")).data.keys() == {
         "creation_time", "expiration_time",
     }  # fmt: skip
     with pytest.raises(InvalidRequest, match="role tag is deny listed"):
@@ -406,60 +408,62 @@ async def test_tags_restrict_instances_further(instances, amazon):
 
 async def test_expired_entries_are_removed(instances, amazon):
     await login(instances, amazon.signature(amazon.document(amazon.machine)), role="r")
-    await instances.call("update", AT + "config/tidy/identity-accesslist", {"safety_buffer": "1h"})
-    assert (await instances.call("read", AT + "config/tidy/identity-whitelist")).data == {
+    await instances.call("update", MOUNT + "config/tidy/identity-accesslist", {"safety_buffer": "1h"})
+    assert (await instances.call("read", MOUNT + "config/tidy/identity-whitelist")).data == {
         "safety_buffer": 3600, "disable_periodic_tidy": False,
     }  # fmt: skip
-    engine = instances.tenant.router.get(AT).engine
+    engine = instances.tenant.router.get(MOUNT).engine
     for days, left in ((34, 1), (2, 0)):
         instances.clock.advance(days * 86400)
-        assert (await instances.call("update", AT + "tidy/identity-accesslist")).status == 202
+        assert (await instances.call("update", MOUNT + "tidy/identity-accesslist")).status == 202
         await engine.sweeper.task
-        assert len(await instances.keys_stored(instances.tenant.router.get(AT).prefix + "instance/")) == left
+        assert len(await instances.keys_stored(instances.tenant.router.get(MOUNT).prefix + "instance/")) == left
 
 
 async def test_the_access_key_is_rotated_as_soon_as_aws_accepts_the_new_one(server, amazon):
     keys = await asyncio.to_thread(amazon.user, "rotated", {"Effect": "Allow", "Action": "*", "Resource": "*"})
     config = {"access_key": keys.access_key, "secret_key": keys.secret_key}
-    await server.call("update", AT + "config/client", config)
-    new = (await server.call("update", AT + "config/rotate-root")).data["access_key"]
+    await server.call("update", MOUNT + "config/client", config)
+    new = (await server.call("update", MOUNT + "config/rotate-root")).data["access_key"]
     with pytest.raises(InvalidRequest, match="the last rotation waits until the cloud accepts the new secret"):
-        await server.call("update", AT + "config/rotate-root")
+        await server.call("update", MOUNT + "config/rotate-root")
     iam_keys = amazon.iam.users["rotated"].access_keys
     unpropagated_key = iam_keys.pop()
     for used in (keys.access_key, new):
         server.clock.advance(61)
         await server.reap()
-        assert (await server.call("read", AT + "config/client")).data["access_key"] == used
+        assert (await server.call("read", MOUNT + "config/client")).data["access_key"] == used
         assert [key.access_key_id for key in iam_keys] == [used]
-        await role(server, "r", bound_iam_principal_arn=amazon.web)
+        await write_role(server, "r", bound_iam_principal_arn=amazon.web)
         if used != new:
             iam_keys.append(unpropagated_key)
-    assert "secret_key" not in (await server.call("read", AT + "config/client")).data
+    assert "secret_key" not in (await server.call("read", MOUNT + "config/client")).data
 
 
 async def test_credentials_are_removed_as_terraform_does_it(server):
-    response = await server.call("update", AT + "config/client", {"access_key": "", "allowed_sts_header_values": None})
+    response = await server.call(
+        "update", MOUNT + "config/client", {"access_key": "", "allowed_sts_header_values": None}
+    )
     assert not response.warnings
-    data = (await server.call("read", AT + "config/client")).data
+    data = (await server.call("read", MOUNT + "config/client")).data
     assert (data["access_key"], data["allowed_sts_header_values"]) == ("", None)
 
 
 async def test_the_access_key_and_its_secret_may_come_one_after_the_other(server, amazon):
-    await server.call("update", AT + "config/client", {"access_key": ""})
+    await server.call("update", MOUNT + "config/client", {"access_key": ""})
     for name, missing in (("access_key", "secret_key"), ("secret_key", "")):
         params = {name: getattr(amazon.server, name)}
-        response = await server.call("update", AT + "config/client", params)
+        response = await server.call("update", MOUNT + "config/client", params)
         assert [warning.split()[0] for warning in response.warnings] == ([missing] if missing else [])
-    await role(server, "r", bound_iam_principal_arn=amazon.web)  # this calls AWS
+    await write_role(server, "r", bound_iam_principal_arn=amazon.web)  # this calls AWS
 
 
-async def test_a_warning_names_another_address_for_the_stored_secret(server):
+async def test_changing_an_endpoint_warns_about_the_stored_secret(server):
     for name in ("endpoint", "iam_endpoint", "sts_endpoint"):
-        moved = await server.call("update", AT + "config/client", {name: "https://iam.example.com"})
+        moved = await server.call("update", MOUNT + "config/client", {name: "https://iam.example.com"})
         assert moved.warnings == [f"{name} has changed: requests there now use the stored secret_key"]
     for amazon in ("https://sts.eu-west-1.amazonaws.com", "sts.eu-west-1.amazonaws.com"):
-        assert not (await server.call("update", AT + "config/client", {"sts_endpoint": amazon})).warnings
+        assert not (await server.call("update", MOUNT + "config/client", {"sts_endpoint": amazon})).warnings
 
 
 @pytest.fixture
@@ -479,28 +483,28 @@ async def test_documents_in_the_form_that_amazon_sends(instances, message):
     assert text.startswith("MIAGCSqGSIb3DQEHAqCA")
     with pytest.raises(InvalidRequest, match="failed to verify the signature"):
         await login(instances, {"pkcs7": text}, role="r")
-    await instances.call("update", AT + "config/certificate/new", {"aws_public_cert": certificate})
+    await instances.call("update", MOUNT + "config/certificate/new", {"aws_public_cert": certificate})
     await login(instances, {"pkcs7": text}, role="r")
 
 
 async def test_the_command_line_signs_too(server, amazon):
-    await role(server, "ann", bound_iam_principal_arn="arn:aws:iam::*")
-    await server.call("update", AT + "config/client", {"iam_server_id_header_value": "vault"})
+    await write_role(server, "ann", bound_iam_principal_arn="arn:aws:iam::*")
+    await server.call("update", MOUNT + "config/client", {"iam_server_id_header_value": "vault"})
     params = {"aws_access_key_id": amazon.ann.access_key, "aws_secret_access_key": amazon.ann.secret_key}
-    await login(server, aws_login.parameters({**params, "header_value": "vault", "region": REGION}, time.time()))
+    await login(server, aws_login.build_login_body({**params, "header_value": "vault", "region": REGION}, time.time()))
     with pytest.raises(ValueError, match="there are no AWS credentials"):
-        aws_login.parameters({}, time.time())
+        aws_login.build_login_body({}, time.time())
 
 
 @pytest.mark.parametrize("profile", ["default", "work"])
 async def test_the_command_line_finds_the_credentials_of_amazons_tools(server, amazon, profile, tmp_path, monkeypatch):
-    await role(server, "ann", bound_iam_principal_arn="arn:aws:iam::*")
+    await write_role(server, "ann", bound_iam_principal_arn="arn:aws:iam::*")
     secret = f"aws_access_key_id={amazon.ann.access_key}\naws_secret_access_key = {amazon.ann.secret_key}\n"
     await asyncio.to_thread((tmp_path / "credentials").write_text, f"[other]\nregion = x\n[{profile}]\n{secret}")
     monkeypatch.setenv("AWS_SHARED_CREDENTIALS_FILE", str(tmp_path / "credentials"))
     if profile != "default":
         monkeypatch.setenv("AWS_PROFILE", profile)
-    await login(server, await asyncio.to_thread(aws_login.parameters, {}, time.time()))
+    await login(server, await asyncio.to_thread(aws_login.build_login_body, {}, time.time()))
 
 
 @pytest.mark.parametrize(("settings", "problem"), [
@@ -513,17 +517,17 @@ async def test_the_command_line_finds_the_credentials_of_amazons_tools(server, a
     ({"auth_type": "ec2", "bound_ami_id": "a", "allow_instance_migration": True, "disallow_reauthentication": True},
      "cannot specify both"),
 ])  # fmt: skip
-async def test_roles_that_make_no_sense_are_refused(server, settings, problem):
+async def test_invalid_roles_are_rejected(server, settings, problem):
     with pytest.raises(InvalidRequest, match=problem):
-        await server.call("update", AT + "role/new", settings)
+        await server.call("update", MOUNT + "role/new", settings)
 
 
 async def test_a_failed_rotation_leaves_no_key_behind(server, amazon):
     keys = await asyncio.to_thread(amazon.user, "kept", {"Effect": "Allow", "Action": "*", "Resource": "*"})
     config = {"access_key": keys.access_key, "secret_key": keys.secret_key}
-    await server.call("update", AT + "config/client", config)
+    await server.call("update", MOUNT + "config/client", config)
     await asyncio.to_thread(amazon.iam.create_access_key, "kept")
-    mount = server.tenant.router.get(AT)
+    mount = server.tenant.router.get(MOUNT)
     request = Request("update", "config/rotate-root", PrefixView(server.tenant.store, mount.prefix))
     for began, left in ((time.time() - 3600, 2), (time.time(), 1)):  # a key created at another time is unrelated
         await mount.engine.settle_rotation(request, Intent("rotation", {"user": "kept"}, time=began))
@@ -536,19 +540,19 @@ def pod_identity(amazon):
     """The URL of a mock EKS Pod Identity agent, which serves the credentials of the pod's role."""
     session = amazon.session(amazon.web, "caveau")
     response = {"AccessKeyId": session.access_key, "SecretAccessKey": session.secret_key, "Token": session.token}
-    with serving(lambda request, body: response) as address:
+    with serve_json(lambda request, body: response) as address:
         yield f"http://{address}/v1/credentials"
 
 
-async def test_the_server_asks_aws_with_the_role_of_its_pod(server, pod_identity, amazon, monkeypatch):
-    await server.call("update", AT + "config/client", {"access_key": "", "secret_key": ""})
+async def test_the_server_calls_aws_with_the_role_of_its_pod(server, pod_identity, amazon, monkeypatch):
+    await server.call("update", MOUNT + "config/client", {"access_key": "", "secret_key": ""})
     arn = f"arn:aws:iam::{ACCOUNT}:user/people/ann"
     with pytest.raises(InvalidRequest, match="there are no credentials for AWS"):
-        await role(server, "people", bound_iam_principal_arn=arn)
+        await write_role(server, "people", bound_iam_principal_arn=arn)
     monkeypatch.setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", pod_identity)
     monkeypatch.setenv("AWS_ENDPOINT_URL_IAM", amazon.endpoint)
-    await role(server, "people", bound_iam_principal_arn=arn)
-    assert (await server.call("read", AT + "role/people")).data["bound_iam_principal_id"]
+    await write_role(server, "people", bound_iam_principal_arn=arn)
+    assert (await server.call("read", MOUNT + "role/people")).data["bound_iam_principal_id"]
 
 
 @pytest.fixture
@@ -557,7 +561,7 @@ def own_credentials(monkeypatch):
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", "AKIASERVER")
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "s3cret")
     seen = []
-    with serving(lambda request, body: seen.append(request.headers)) as address:
+    with serve_json(lambda request, body: seen.append(request.headers)) as address:
         yield f"http://{address}", seen
 
 
@@ -565,10 +569,10 @@ def own_credentials(monkeypatch):
 async def test_the_servers_own_credentials_are_only_for_amazon(server, own_credentials, amazon, changed, monkeypatch):
     untrusted_url, seen = own_credentials
     monkeypatch.setenv("AWS_ENDPOINT_URL", amazon.endpoint)
-    await server.call("update", AT + f"config/sts/{ACCOUNT}", {"sts_role": amazon.web})
-    await server.call("update", AT + "config/client", {"access_key": "", "secret_key": "", changed: untrusted_url})
+    await server.call("update", MOUNT + f"config/sts/{ACCOUNT}", {"sts_role": amazon.web})
+    await server.call("update", MOUNT + "config/client", {"access_key": "", "secret_key": "", changed: untrusted_url})
     with pytest.raises(InvalidRequest, match=f"own credentials for AWS are not sent to {untrusted_url}"):
-        await role(server, "r", bound_iam_principal_arn=amazon.web)
+        await write_role(server, "r", bound_iam_principal_arn=amazon.web)
     assert not seen
 
 
@@ -580,11 +584,11 @@ async def test_other_namespaces_get_the_servers_own_credentials_only_if_the_oper
     server = await Server(namespaces_with_server_credentials=namespaces).start()
     await server.call("update", "sys/namespaces/team")
     await server.call("update", "team/sys/auth/aws", {"type": "aws"})
-    await server.call("update", f"team/{AT}config/client", {"iam_endpoint": amazon.endpoint, "max_retries": 0})
+    await server.call("update", f"team/{MOUNT}config/client", {"iam_endpoint": amazon.endpoint, "max_retries": 0})
     allowed = namespaces in (("team",), ("*",))
     problem = (
         "InvalidClientTokenId" if allowed else "outside the root namespace, credentials for AWS must be set"
     )  # the first error comes from AWS
     with pytest.raises(InvalidRequest, match=problem):
-        await server.call("update", f"team/{AT}role/r", {"bound_iam_principal_arn": amazon.web})
+        await server.call("update", f"team/{MOUNT}role/r", {"bound_iam_principal_arn": amazon.web})
     await server.seal()

@@ -12,7 +12,7 @@ from caveau.framework.errors import InvalidRequest
 from caveau.tests.adopting import adopt_mount
 
 from .adopted import renew
-from .amazon import ACCOUNT, REGION, signed
+from .amazon import ACCOUNT, REGION, iam_login_params
 from .test_aws import amazon, login  # noqa: F401
 
 KEY = "the-key-of-the-role"
@@ -48,8 +48,8 @@ async def test_iam(server, amazon, adopt):  # noqa: F811
                 "ec2_auth_metadata_handler": {"auth_metadata": None}}  # fmt: skip
     other = {"config/sts/999999999999": {"sts_role": "arn:aws:iam::999999999999:role/x"}}
     report = await adopt({"config/identity": identity, "role/web": role, **other})
-    assert not report.left
-    auth = await login(server, signed(amazon.pod))
+    assert not report.warnings
+    auth = await login(server, iam_login_params(amazon.pod))
     assert auth["policies"] == ("default", "p")
     assert auth["metadata"] == {"client_user_id": id, "role_id": "1"}
     assert (await server.call("read", "auth/aws/config/identity")).data["ec2_metadata"] == ("account_id", "auth_type")
@@ -77,7 +77,7 @@ async def test_instances_need_the_nonce_that_they_have(server, amazon, adopt):  
         "config/tidy/identity-whitelist": {"safety_buffer": 3600, "disable_periodic_tidy": True},
     }
     report = await adopt(entries)
-    assert not report.left
+    assert not report.warnings
     document = amazon.signature(amazon.document(machine))
     amazon.ec2.create_tags([machine], {"Vault": tag("v1:abc:r=r:d=false:m=false:p=q:t=600")})
     with pytest.raises(InvalidRequest, match="client nonce mismatch"):

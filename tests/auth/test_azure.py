@@ -15,7 +15,7 @@ from caveau.tests.server.harness import Server
 from .loopback import only_loopback
 from .microsoft import CLIENT, ISSUER, ISSUER_2, RESOURCE, TENANT, azure
 
-AT = "auth/azure/"
+MOUNT = "auth/azure/"
 GROUP = "/subscriptions/sub-1/resourceGroups/shop/providers"
 SHOP = {"subscription_id": "sub-1", "resource_group_name": "shop"}
 
@@ -39,27 +39,27 @@ async def server(microsoft):
     await server.call("update", "sys/auth/azure", {"type": "azure"})
     endpoints = dict.fromkeys(("login_endpoint", "management_endpoint", "graph_endpoint"), microsoft.address)
     client = {"client_id": CLIENT, "client_secret": "s3cret"}
-    await server.call("update", AT + "config", {"tenant_id": TENANT, "resource": RESOURCE, **client, **endpoints})
+    await server.call("update", MOUNT + "config", {"tenant_id": TENANT, "resource": RESOURCE, **client, **endpoints})
     yield server
     await server.seal()
 
 
-async def role(server, **settings):
-    await server.call("update", AT + "role/r", {"policies": "p", **settings})
+async def write_role(server, **settings):
+    await server.call("update", MOUNT + "role/r", {"policies": "p", **settings})
 
 
 async def login(server, token, **more):
-    return (await server.call("update", AT + "login", {"role": "r", "jwt": token, **more}, token="")).auth
+    return (await server.call("update", MOUNT + "login", {"role": "r", "jwt": token, **more}, token="")).auth
 
 
-async def test_an_identity_logs_in_and_is_known_again(server, microsoft):
-    await role(server, bound_service_principal_ids="OID-1")
+async def test_repeated_logins_of_an_identity_map_to_the_same_entity(server, microsoft):
+    await write_role(server, bound_service_principal_ids="OID-1")
     auth = await login(server, microsoft.token(groups=["g-1"]), vm_name="unchecked", **SHOP)
     assert auth["policies"] == ("default", "p")
     assert auth["metadata"] == {"role": "r"}  # nothing that Azure has not confirmed
     assert (await login(server, microsoft.token()))["entity_id"] == auth["entity_id"]
     await server.call("update", "auth/token/renew-self", token=auth["client_token"])
-    await server.call("delete", AT + "role/r")
+    await server.call("delete", MOUNT + "role/r")
     with pytest.raises(InvalidRequest, match="role of this token has been deleted"):
         await server.call("update", "auth/token/renew-self", token=auth["client_token"])
 
@@ -73,8 +73,8 @@ async def test_an_identity_logs_in_and_is_known_again(server, microsoft):
     ({"principal": "oid-9"}, "service principal not authorized: oid-9"),
     ({"key": OTHER_RSA}, "no known key successfully validated the token signature"),
 ])  # fmt: skip
-async def test_tokens_that_are_refused(server, microsoft, claims, problem):
-    await role(server, bound_service_principal_ids="oid-1")
+async def test_invalid_tokens_are_rejected(server, microsoft, claims, problem):
+    await write_role(server, bound_service_principal_ids="oid-1")
     with pytest.raises(InvalidRequest, match=problem):
         await login(server, microsoft.token(**claims))
 
@@ -92,8 +92,8 @@ ID = "0a1b2c3d-1111-2222-3333-444455556666"
     (ID, {"aud": ID, "iss": ISSUER_2.replace("1", "9")}, r"invalid issuer \(iss\) claim"),
 ])  # fmt: skip
 async def test_both_versions_of_tokens(server, microsoft, resource, claims, problem):
-    await role(server, bound_service_principal_ids="oid-1")
-    await server.call("update", AT + "config", {"resource": resource})
+    await write_role(server, bound_service_principal_ids="oid-1")
+    await server.call("update", MOUNT + "config", {"resource": resource})
     if problem:
         with pytest.raises(InvalidRequest, match=problem):
             await login(server, microsoft.token(**claims))
@@ -111,7 +111,7 @@ async def test_both_versions_of_tokens(server, microsoft, resource, claims, prob
     ({"bound_subscription_ids": "sub-1"}, {"principal": "oid-6"}, False),
 ])  # fmt: skip
 async def test_pods_have_identities_that_their_machine_does_not_have(server, microsoft, settings, claims, allowed):
-    await role(server, **settings)
+    await write_role(server, **settings)
     machine = SHOP | {"vm_name": "web-1"}
     if allowed:
         meta = (await login(server, microsoft.token(**claims), **machine))["metadata"]
@@ -121,20 +121,20 @@ async def test_pods_have_identities_that_their_machine_does_not_have(server, mic
             await login(server, microsoft.token(**claims), **machine)
 
 
-async def test_a_login_waits_until_azure_has_time(server, microsoft):
-    await role(server, bound_resource_groups="shop")
+async def test_a_throttled_login_is_retried(server, microsoft):
+    await write_role(server, bound_resource_groups="shop")
     microsoft.busy = 2
     await login(server, microsoft.token(), vm_name="web-1", **SHOP)
-    await server.call("update", AT + "config", {"max_retries": 0, "retry_delay": "2s", "max_retry_delay": 10})
+    await server.call("update", MOUNT + "config", {"max_retries": 0, "retry_delay": "2s", "max_retry_delay": 10})
     microsoft.busy = 1
     with pytest.raises(InvalidRequest, match="Azure answered 429: TooManyRequests"):
         await login(server, microsoft.token(), vm_name="web-1", **SHOP)
-    data = (await server.call("read", AT + "config")).data
+    data = (await server.call("read", MOUNT + "config")).data
     assert (data["max_retries"], data["retry_delay"], data["max_retry_delay"]) == (0, 2 * 10**9, 10 * 10**9)
 
 
 async def test_groups(server, microsoft):
-    await role(server, bound_group_ids="g-1,g-2")
+    await write_role(server, bound_group_ids="g-1,g-2")
     await login(server, microsoft.token(groups=["g-0", "g-2"]))
     for groups in ({}, {"groups": ["g-0"]}):
         with pytest.raises(InvalidRequest, match="groups not authorized"):
@@ -160,7 +160,7 @@ async def test_groups(server, microsoft):
      {"resource_id": "/subscriptions/sub-2/resourceGroups/shop/providers/Microsoft.Web/sites/api"}, "is not in"),
 ])  # fmt: skip
 async def test_the_machine_of_an_identity(server, microsoft, settings, principal, machine, problem):
-    await role(server, **settings)
+    await write_role(server, **settings)
     if problem:
         with pytest.raises(InvalidRequest, match=problem):
             await login(server, microsoft.token(principal), **SHOP, **machine)
@@ -170,7 +170,7 @@ async def test_the_machine_of_an_identity(server, microsoft, settings, principal
 
 
 async def test_the_configuration(server):
-    data = (await server.call("read", AT + "config")).data
+    data = (await server.call("read", MOUNT + "config")).data
     assert (data["tenant_id"], data["client_id"]) == (TENANT, CLIENT)
     assert "client_secret" not in data
     for wrong, problem in (
@@ -178,21 +178,21 @@ async def test_the_configuration(server):
         ({"login_endpoint": "x"}, "is not a URL"),
     ):
         with pytest.raises(InvalidRequest, match=problem):
-            await server.call("update", AT + "config", wrong)
-    moved = await server.call("update", AT + "config", {"login_endpoint": "https://other.example.com"})
+            await server.call("update", MOUNT + "config", wrong)
+    moved = await server.call("update", MOUNT + "config", {"login_endpoint": "https://other.example.com"})
     assert moved.warnings == ["login_endpoint has changed: requests there now use the stored client_secret"]
-    await server.call("delete", AT + "config")
+    await server.call("delete", MOUNT + "config")
     with pytest.raises(NotFound):
-        await server.call("read", AT + "config")
+        await server.call("read", MOUNT + "config")
     with pytest.raises(InvalidRequest, match="tenant_id is required"):
-        await server.call("update", AT + "config", {})
+        await server.call("update", MOUNT + "config", {})
     with pytest.raises(InvalidRequest, match="at least one bound constraint"):
-        await role(server)
+        await write_role(server)
 
 
 async def test_the_secret_is_rotated(server, microsoft):
-    await role(server, bound_resource_groups="shop")
-    await server.call("update", AT + "rotate-root")
+    await write_role(server, bound_resource_groups="shop")
+    await server.call("update", MOUNT + "rotate-root")
     first, second = microsoft.secrets
     assert (first, second[:6]) == ("s3cret", "vault-")
     await login(server, microsoft.token(), vm_name="web-1", **SHOP)  # still with the old one
@@ -201,7 +201,7 @@ async def test_the_secret_is_rotated(server, microsoft):
     assert microsoft.secrets == [second]
     await login(server, microsoft.token(), vm_name="web-1", **SHOP)
     microsoft.directory.add_secret(microsoft.application_of_server, {"displayName": "lost"})
-    mount = server.tenant.router.get(AT)
+    mount = server.tenant.router.get(MOUNT)
     request = Request("update", "rotate-root", PrefixView(server.tenant.store, mount.prefix))
     await mount.engine.settle_rotation(request, Intent("rotation", {"name": "lost"}))
     assert microsoft.secrets == [second]
@@ -215,17 +215,17 @@ def environment(request, monkeypatch, tmp_path):
 
 
 async def test_the_credentials_of_the_server_are_only_for_microsoft(environment, server, microsoft):
-    await role(server, bound_subscription_ids="sub-1")
-    await server.call("update", AT + "config", {"client_secret": ""})
+    await write_role(server, bound_subscription_ids="sub-1")
+    await server.call("update", MOUNT + "config", {"client_secret": ""})
     with pytest.raises(InvalidRequest, match="own credentials for Azure are not sent to http://127"):
         await login(server, microsoft.token(), vm_name="web-1", **SHOP)
 
 
-async def test_the_managed_identity_of_the_server_asks_azure(server, microsoft, monkeypatch):
-    monkeypatch.setattr(azure_hosts, "OWN_URLS", {microsoft.address})
+async def test_the_server_calls_azure_with_its_managed_identity(server, microsoft, monkeypatch):
+    monkeypatch.setattr(azure_hosts, "MICROSOFT_URLS", {microsoft.address})
     monkeypatch.setenv("AZURE_POD_IDENTITY_AUTHORITY_HOST", microsoft.address)
-    await role(server, bound_resource_groups="shop")
-    await server.call("update", AT + "config", {"client_secret": "", "client_id": "id-1"})
+    await write_role(server, bound_resource_groups="shop")
+    await server.call("update", MOUNT + "config", {"client_secret": "", "client_id": "id-1"})
     await login(server, microsoft.token(), vm_name="web-1", **SHOP)
-    assert microsoft.asked_machine == {"api-version": ["2018-02-01"], "resource": [microsoft.address],
+    assert microsoft.last_imds_query == {"api-version": ["2018-02-01"], "resource": [microsoft.address],
                                        "client_id": ["id-1"]}  # fmt: skip

@@ -21,7 +21,7 @@ ROLE = {"bound_service_principal_ids": ["oid-1"], "bound_group_ids": None, "toke
 
 async def test_configuration_and_roles(server, microsoft):  # noqa: F811
     report = await adopt_mount(server, "azure", {"config": CONFIG, "role/r": ROLE}, table="auth")
-    assert not report.left
+    assert not report.warnings
     data = (await server.call("read", "auth/azure/config")).data
     assert (data["root_password_ttl"], data["retry_delay"]) == (4380 * 3600, 5 * 10**9)
     engine = server.tenant.router.get("auth/azure/").engine

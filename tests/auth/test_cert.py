@@ -19,9 +19,9 @@ import asn1crypto.x509
 import pytest
 from caveau.auth.cert import crls
 from caveau.framework.errors import InvalidRequest, PermissionDenied, RateLimited
-from caveau.tests.peers import NOWHERE
+from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.server.harness import Server
-from caveau.tests.storage.seals.keepers import answering, serving
+from caveau.tests.storage.seals.fake_kms import serve_fixed_response, serve_json
 from cryptography import x509
 from cryptography.hazmat import asn1
 from cryptography.hazmat.primitives import hashes, serialization
@@ -29,7 +29,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from cryptography.x509 import ocsp
 from cryptography.x509.oid import ExtendedKeyUsageOID, ExtensionOID, NameOID
 
-AT = "auth/cert/"
+MOUNT = "auth/cert/"
 NOW = datetime.datetime.now(datetime.UTC)
 HOUR = datetime.timedelta(hours=1)
 PEM, DER = serialization.Encoding.PEM, serialization.Encoding.DER
@@ -85,7 +85,7 @@ async def server():
     server = await Server().start()
     server.clock.advance(NOW.timestamp() - server.clock.time())
     await server.call("update", "sys/auth/cert", {"type": "cert"})
-    await server.call("update", AT + "certs/web", {"certificate": CA.pem, "policies": "p"})
+    await server.call("update", MOUNT + "certs/web", {"certificate": CA.pem, "policies": "p"})
     yield server
     await server.seal()
 
@@ -93,12 +93,12 @@ async def server():
 async def login(server, client=WEB, *intermediates, **data):
     """Log in with the certificate of ``client``, sent together with those of ``intermediates``."""
     chain = tuple(identity.der for identity in (client, *intermediates) if identity)
-    return (await server.call("update", AT + "login", data, token="", peer_certificates=chain)).auth
+    return (await server.call("update", MOUNT + "login", data, token="", peer_certificates=chain)).auth
 
 
 @pytest.mark.parametrize("text", [b64encode(CA.der).decode(), "\n".join(CA.pem.splitlines()[1:-1]) + "\n"])
 async def test_a_certificate_without_the_lines_of_pem(server, text):
-    await server.call("update", AT + "certs/web", {"certificate": text})
+    await server.call("update", MOUNT + "certs/web", {"certificate": text})
     await login(server)
 
 
@@ -112,8 +112,8 @@ async def test_a_client_logs_in_with_its_certificate(server):
 
 
 async def test_a_quota_for_an_entry_counts_logins_that_do_not_name_it(server):
-    await server.call("update", AT + "certs/other", {"certificate": OTHER.pem})
-    await server.call("update", "sys/quotas/rate-limit/q", {"path": AT, "role": "web", "rate": 1, "interval": 60})
+    await server.call("update", MOUNT + "certs/other", {"certificate": OTHER.pem})
+    await server.call("update", "sys/quotas/rate-limit/q", {"path": MOUNT, "role": "web", "rate": 1, "interval": 60})
     await login(server, Identity("web", OTHER))
     await login(server)
     for data in ({}, {"name": "web"}):
@@ -134,13 +134,13 @@ async def test_a_quota_for_an_entry_counts_logins_that_do_not_name_it(server):
       for oid, value in ((ExtensionOID.SUBJECT_ALTERNATIVE_NAME, "3004a3020500"), (ExtensionOID.KEY_USAGE, "3000"),
                          (ExtensionOID.TLS_FEATURE, "3000"))),
 ])  # fmt: skip
-async def test_strangers_are_refused(server, client, problem):
+async def test_untrusted_certificates_are_rejected(server, client, problem):
     with pytest.raises(InvalidRequest, match=problem):
         await login(server, client)
 
 
 @pytest.mark.parametrize("signs", [True, False])
-async def test_only_keys_for_signing_certificates_sign_those_of_clients(server, signs):
+async def test_an_issuer_needs_the_cert_sign_key_usage(server, signs):
     usage = x509.KeyUsage(False, False, False, False, False, signs, True, False, False)
     intermediate = Identity("below", CA, ca=True, extensions=[usage])
     with contextlib.nullcontext() if signs else pytest.raises(InvalidRequest, match="invalid certificate"):
@@ -162,7 +162,7 @@ async def test_a_ca_for_servers_signs_no_certificates_of_clients(server, key):
 ])  # fmt: skip
 async def test_a_ca_signs_only_names_that_its_constraints_allow(server, limit, allowed, refused):
     house = Identity("house", ca=True, extensions=[x509.NameConstraints([limit], None)])
-    await server.call("update", AT + "certs/web", {"certificate": house.pem})
+    await server.call("update", MOUNT + "certs/web", {"certificate": house.pem})
     intermediate = Identity("below", house, ca=True)
     await login(server, Identity("web", intermediate, names=[allowed]), intermediate)
     with pytest.raises(InvalidRequest, match="invalid certificate"):
@@ -171,7 +171,7 @@ async def test_a_ca_signs_only_names_that_its_constraints_allow(server, limit, a
 
 async def test_of_several_common_names_only_the_last_counts(server):
     """A client that may log in as "web" must not be able to become "boss"."""
-    await server.call("update", AT + "certs/web", {"allowed_common_names": "web"})
+    await server.call("update", MOUNT + "certs/web", {"allowed_common_names": "web"})
     assert (await login(server, Identity("boss/web", CA)))["metadata"]["common_name"] == "web"
     with pytest.raises(InvalidRequest, match="no chain matching all constraints"):
         await login(server, Identity("web/boss", CA))
@@ -200,8 +200,8 @@ async def test_of_several_common_names_only_the_last_counts(server):
     ({"required_extensions": "hex:1.2.3.4:0C04*"}, False),
     ({"required_extensions": "1.2.3.4:blue1,1.2.3.5:x"}, False),
 ])  # fmt: skip
-async def test_what_an_entry_asks_of_a_certificate(server, values, allowed):
-    await server.call("update", AT + "certs/web", values)
+async def test_entry_constraints(server, values, allowed):
+    await server.call("update", MOUNT + "certs/web", values)
     if allowed:
         await login(server)
         return
@@ -210,14 +210,14 @@ async def test_what_an_entry_asks_of_a_certificate(server, values, allowed):
 
 
 @pytest.mark.parametrize("value", [",", " ", [""]])
-async def test_a_condition_that_is_empty_by_accident_is_refused(server, value):
+async def test_a_constraint_with_only_empty_items_is_rejected(server, value):
     """For example, ``allowed_common_names="$FIRST,$SECOND"`` with unset variables would allow every client."""
     with pytest.raises(InvalidRequest, match="only empty items"):
-        await server.call("update", AT + "certs/web", {"allowed_common_names": value})
+        await server.call("update", MOUNT + "certs/web", {"allowed_common_names": value})
 
 
-async def test_the_oldest_name_of_a_lifetime_counts_too(server):
-    await server.call("update", AT + "certs/web", {"lease": 60})
+async def test_the_legacy_lease_parameter_sets_the_ttl(server):
+    await server.call("update", MOUNT + "certs/web", {"lease": 60})
     assert (await login(server))["lease_duration"] == 60
 
 
@@ -233,7 +233,7 @@ async def test_intermediate_cas_that_the_client_sends(server):
     for not_a_ca in (last, Identity("between", OTHER, ca=True)):
         with pytest.raises(InvalidRequest, match="invalid certificate"):
             await login(server, Identity("x", not_a_ca), not_a_ca)
-    await server.call("update", AT + "crls/house", {"crl": revocation_list(intermediate).public_bytes(PEM).decode()})
+    await server.call("update", MOUNT + "crls/house", {"crl": revocation_list(intermediate).public_bytes(PEM).decode()})
     with pytest.raises(InvalidRequest, match="no chain matching all constraints"):
         await login(server, client, intermediate)
 
@@ -244,7 +244,7 @@ def with_ed25519(name, issuer=None, **more):
 
 async def test_intermediate_cas_with_ed25519(server):
     house = with_ed25519("house", ca=True, depth=2)
-    await server.call("update", AT + "certs/web", {"certificate": house.pem})
+    await server.call("update", MOUNT + "certs/web", {"certificate": house.pem})
     intermediate = Identity("between", house, ca=True)
     last = with_ed25519("last", intermediate, ca=True, depth=0)
     client = Identity("web", last)
@@ -267,7 +267,7 @@ async def test_intermediate_cas_with_ed25519(server):
 async def test_ed25519(server):
     await login(server, with_ed25519("web", CA))
     house = with_ed25519("house", ca=True)
-    await server.call("update", AT + "certs/web", {"certificate": house.pem})
+    await server.call("update", MOUNT + "certs/web", {"certificate": house.pem})
     await login(server, with_ed25519("web", house))
     await login(server, Identity("web", house))
     for_servers = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH])
@@ -280,17 +280,17 @@ async def test_ed25519(server):
             await login(server, wrong)
     unreadable = x509.UnrecognizedExtension(ExtensionOID.NAME_CONSTRAINTS, b"")
     odd = Identity("odd", ca=True, extensions=[unreadable])
-    await server.call("update", AT + "certs/odd", {"certificate": odd.pem})
+    await server.call("update", MOUNT + "certs/odd", {"certificate": odd.pem})
     client = with_ed25519("web", house)
     await login(server, client)
-    await server.call("update", AT + "certs/web", {"certificate": client.pem})
+    await server.call("update", MOUNT + "certs/web", {"certificate": client.pem})
     await login(server, client)
     for other in (house, with_ed25519("web", client)):
         with pytest.raises(InvalidRequest, match="invalid certificate"):
             await login(server, other)
 
 
-def of_version(number, client, issuer):
+def with_version(number, client, issuer):
     """Return a copy of the certificate of ``client`` with another X.509 version and no extensions."""
     certificate = asn1crypto.x509.Certificate.load(client.der)
     certificate["tbs_certificate"]["version"] = number
@@ -302,22 +302,24 @@ def of_version(number, client, issuer):
 
 async def test_certificates_of_version_1(server):
     """``openssl x509 -req`` creates them unless extensions are requested."""
-    assert (await login(server, of_version("v1", WEB, CA)))["metadata"]["common_name"] == "web"
+    assert (await login(server, with_version("v1", WEB, CA)))["metadata"]["common_name"] == "web"
     for wrong in (
-        of_version("v1", WEB, OTHER), of_version("v2", WEB, CA), of_version("v1", Identity("web", CA, hours=-1), CA),
-    ):  # fmt: skip
+        with_version("v1", WEB, OTHER),
+        with_version("v2", WEB, CA),
+        with_version("v1", Identity("web", CA, hours=-1), CA),
+    ):
         with pytest.raises(InvalidRequest, match="invalid certificate"):
             await login(server, wrong)
-    unknown = ssl.DER_cert_to_PEM_cert(of_version("v2", CA, CA).der)
+    unknown = ssl.DER_cert_to_PEM_cert(with_version("v2", CA, CA).der)
     with pytest.raises(InvalidRequest, match="failed to parse certificate"):
-        await server.call("update", AT + "certs/web", {"certificate": unknown})
+        await server.call("update", MOUNT + "certs/web", {"certificate": unknown})
 
 
 async def test_one_of_several_entries(server):
     """An entry can hold a leaf certificate or an intermediate CA as well as a root CA."""
     intermediate = Identity("between", OTHER, ca=True)
-    await server.call("update", AT + "certs/one", {"certificate": WEB.pem, "policies": "q", "display_name": "shown"})
-    await server.call("update", AT + "certs/two", {"certificate": intermediate.pem + OTHER.pem, "policies": "r"})
+    await server.call("update", MOUNT + "certs/one", {"certificate": WEB.pem, "policies": "q", "display_name": "shown"})
+    await server.call("update", MOUNT + "certs/two", {"certificate": intermediate.pem + OTHER.pem, "policies": "r"})
     assert (await login(server))["token_policies"] == ("default", "q")
     assert (await login(server, name="web"))["token_policies"] == ("default", "p")
     assert (await login(server, Identity("x", intermediate)))["token_policies"] == ("default", "r")
@@ -326,14 +328,14 @@ async def test_one_of_several_entries(server):
 
 
 async def test_an_entry_for_the_certificate_itself_comes_before_those_for_its_ca(server):
-    await server.call("update", AT + "certs/wobbly", {"certificate": WEB.pem, "policies": "fewer"})
+    await server.call("update", MOUNT + "certs/wobbly", {"certificate": WEB.pem, "policies": "fewer"})
     assert (await login(server))["token_policies"] == ("default", "fewer")
     assert (await login(server, Identity("web", CA)))["token_policies"] == ("default", "p")
 
 
-async def test_a_client_whose_entry_has_its_whole_chain_lets_no_others_in(server):
+async def test_an_entry_with_a_full_chain_trusts_only_its_leaf(server):
     """Many tools write such a chain to ``fullchain.pem``."""
-    await server.call("update", AT + "certs/web", {"certificate": WEB.pem + CA.pem})
+    await server.call("update", MOUNT + "certs/web", {"certificate": WEB.pem + CA.pem})
     await login(server)
     with pytest.raises(InvalidRequest, match="invalid certificate"):
         await login(server, Identity("other", CA))
@@ -343,7 +345,7 @@ async def test_a_client_whose_entry_has_its_whole_chain_lets_no_others_in(server
 async def test_a_trusted_leaf_is_not_recognized_by_its_serial_number_and_key_identifier(server):
     key_identifier = x509.AuthorityKeyIdentifier.from_issuer_public_key(CA.key.public_key())
     trusted = Identity("web", CA, extensions=[key_identifier])
-    await server.call("update", AT + "certs/web", {"certificate": trusted.pem})
+    await server.call("update", MOUNT + "certs/web", {"certificate": trusted.pem})
     await login(server, trusted)
     forged = Identity(
         "web", Identity("house", ca=True), extensions=[key_identifier], serial=trusted.certificate.serial_number
@@ -354,7 +356,7 @@ async def test_a_trusted_leaf_is_not_recognized_by_its_serial_number_and_key_ide
 
 @pytest.mark.advisory("HCSEC-2025-18", "CVE-2025-6037")
 async def test_the_key_of_a_trusted_leaf_does_not_log_in_under_another_name(server):
-    await server.call("update", AT + "certs/web", {"certificate": WEB.pem})
+    await server.call("update", MOUNT + "certs/web", {"certificate": WEB.pem})
     await login(server)
     same_key = Identity("admin", Identity("house", ca=True), key=WEB.key, serial=WEB.certificate.serial_number)
     for sent in ([same_key], [Identity("admin", WEB)], [Identity("admin", WEB), WEB]):
@@ -364,7 +366,7 @@ async def test_the_key_of_a_trusted_leaf_does_not_log_in_under_another_name(serv
 
 async def test_metadata_from_extensions(server):
     """Only string values are included in the metadata."""
-    await server.call("update", AT + "certs/web", {"allowed_metadata_extensions": "1.2.3.4,2.5.29.14"})
+    await server.call("update", MOUNT + "certs/web", {"allowed_metadata_extensions": "1.2.3.4,2.5.29.14"})
     metadata = (await login(server))["metadata"]
     assert (metadata["1-2-3-4"], metadata["2-5-29-14"]) == ("blue1", "")
 
@@ -375,61 +377,63 @@ async def test_long_extensions(server, size):
     value = asn1.encode_der(asn1.IA5String(text))
     client = Identity("web", CA, extensions=[x509.UnrecognizedExtension(x509.ObjectIdentifier("1.2.3.4"), value)])
     entry = {"required_extensions": f"1.2.3.4:{text}", "allowed_metadata_extensions": "1.2.3.4"}
-    await server.call("update", AT + "certs/web", entry)
+    await server.call("update", MOUNT + "certs/web", entry)
     assert (await login(server, client))["metadata"]["1-2-3-4"] == text
 
 
 async def test_addresses(server):
-    await server.call("update", AT + "certs/web", {"token_bound_cidrs": "10.0.0.0/8"})
+    await server.call("update", MOUNT + "certs/web", {"token_bound_cidrs": "10.0.0.0/8"})
     with pytest.raises(PermissionDenied):
         await login(server)
 
 
-def revocation_list(*identities, ends=24) -> x509.CertificateRevocationList:
+def revocation_list(*identities, hours=24) -> x509.CertificateRevocationList:
     builder = x509.CertificateRevocationListBuilder().issuer_name(CA.name).last_update(NOW - HOUR)
     for identity in identities:
         revoked = x509.RevokedCertificateBuilder().serial_number(identity.certificate.serial_number)
         builder = builder.add_revoked_certificate(revoked.revocation_date(NOW - HOUR).build())
-    return builder.next_update(NOW + ends * HOUR).sign(CA.key, hashes.SHA256())
+    return builder.next_update(NOW + hours * HOUR).sign(CA.key, hashes.SHA256())
 
 
 async def test_a_revoked_certificate(server):
-    await server.call("update", AT + "crls/house", {"crl": revocation_list(WEB).public_bytes(PEM).decode()})
-    assert (await server.call("read", AT + "crls/house")).data == {"serials": {str(WEB.certificate.serial_number): {}}}
+    await server.call("update", MOUNT + "crls/house", {"crl": revocation_list(WEB).public_bytes(PEM).decode()})
+    assert (await server.call("read", MOUNT + "crls/house")).data == {
+        "serials": {str(WEB.certificate.serial_number): {}}
+    }
     with pytest.raises(InvalidRequest, match="no chain matching all constraints"):
         await login(server)
     await login(server, Identity("web", CA))
-    await server.call("delete", AT + "crls/house")
+    await server.call("delete", MOUNT + "crls/house")
     await login(server)
     for values, problem in (({}, "one of 'crl' or 'url'"), ({"crl": "x"}, "failed to parse CRL"),
-                            ({"url": f"http://{NOWHERE}/"}, "cannot be fetched")):  # fmt: skip
+                            ({"url": f"http://{REFUSING_ADDRESS}/"}, "cannot be fetched")):  # fmt: skip
         with pytest.raises(InvalidRequest, match=problem):
-            await server.call("update", AT + "crls/house", values)
+            await server.call("update", MOUNT + "crls/house", values)
 
 
 async def test_several_revocation_lists_in_a_file(server):
     lists = "".join(revocation_list(identity).public_bytes(PEM).decode() for identity in (OTHER, WEB))
-    await server.call("update", AT + "crls/all", {"crl": lists})
+    await server.call("update", MOUNT + "crls/all", {"crl": lists})
     with pytest.raises(InvalidRequest, match="no chain matching all constraints"):
         await login(server)
 
 
 async def test_a_revoked_intermediate_ca(server):
     intermediate = Identity("between", CA, ca=True)
-    await server.call("update", AT + "certs/web", {"certificate": intermediate.pem + CA.pem})
+    await server.call("update", MOUNT + "certs/web", {"certificate": intermediate.pem + CA.pem})
     await login(server, Identity("x", intermediate))
-    await server.call("update", AT + "crls/house", {"crl": revocation_list(intermediate).public_bytes(PEM).decode()})
+    await server.call("update", MOUNT + "crls/house", {"crl": revocation_list(intermediate).public_bytes(PEM).decode()})
     with pytest.raises(InvalidRequest, match="no chain matching all constraints"):
         await login(server, Identity("x", intermediate))
 
 
-def published(body: bytes, kind="application/pkix-crl") -> bytes:
+def http_response(body: bytes, kind="application/pkix-crl") -> bytes:
     head = f"HTTP/1.1 200 OK\r\nContent-Type: {kind}\r\nContent-Length: {len(body)}\r\nConnection: close\r\n\r\n"
     return head.encode() + body
 
 
 @pytest.fixture(scope="module")
-def places():
+def revocation_urls():
     """The URLs of a CRL and of two OCSP responders: one reports WEB as good, the other as revoked."""
     responses = []
     for status in (ocsp.OCSPCertStatus.GOOD, ocsp.OCSPCertStatus.REVOKED):
@@ -439,23 +443,23 @@ def places():
             NOW - HOUR if revoked else None, None,
         )  # fmt: skip
         response = builder.responder_id(ocsp.OCSPResponderEncoding.HASH, CA.certificate).sign(CA.key, hashes.SHA256())
-        responses.append(published(response.public_bytes(DER), "application/ocsp-response"))
+        responses.append(http_response(response.public_bytes(DER), "application/ocsp-response"))
     with (
-        answering(published(revocation_list(WEB).public_bytes(DER))) as crl,
-        answering(responses[0]) as good,
-        answering(responses[1]) as bad,
+        serve_fixed_response(http_response(revocation_list(WEB).public_bytes(DER))) as crl,
+        serve_fixed_response(responses[0]) as good,
+        serve_fixed_response(responses[1]) as bad,
     ):
         yield f"http://{crl}/", f"http://{good}/", f"http://{bad}/"
 
 
-async def test_a_list_that_is_published(server, places):
-    await server.call("update", AT + "crls/house", {"url": places[0]})
+async def test_a_crl_is_fetched_from_its_url(server, revocation_urls):
+    await server.call("update", MOUNT + "crls/house", {"url": revocation_urls[0]})
     with pytest.raises(InvalidRequest, match="no chain matching all constraints"):
         await login(server)
 
 
 @pytest.fixture
-def list_without_end():
+def crl_without_next_update():
     """The URL of a CRL without a nextUpdate field, and the list of the identities that it revokes."""
     revoked = []
 
@@ -464,13 +468,13 @@ def list_without_end():
         del crl["tbs_cert_list"]["next_update"]
         return crl.dump(force=True)
 
-    with serving(handle) as address:
+    with serve_json(handle) as address:
         yield f"http://{address}/", revoked
 
 
-async def test_a_list_without_a_next_update_may_always_have_one(server, list_without_end):
-    url, revoked = list_without_end
-    await server.call("update", AT + "crls/house", {"url": url})
+async def test_a_crl_without_next_update_is_refetched(server, crl_without_next_update):
+    url, revoked = crl_without_next_update
+    await server.call("update", MOUNT + "crls/house", {"url": url})
     await login(server)
     revoked.append(WEB)
     server.clock.advance(61)
@@ -478,11 +482,11 @@ async def test_a_list_without_a_next_update_may_always_have_one(server, list_wit
         await login(server)
 
 
-async def test_an_uploaded_list_that_is_also_published(server, list_without_end):
-    url, revoked = list_without_end
+async def test_an_uploaded_crl_is_refreshed_from_its_url(server, crl_without_next_update):
+    url, revoked = crl_without_next_update
     revoked.append(WEB)
     await server.call(
-        "update", AT + "crls/house", {"url": url, "crl": revocation_list(ends=2).public_bytes(PEM).decode()}
+        "update", MOUNT + "crls/house", {"url": url, "crl": revocation_list(hours=2).public_bytes(PEM).decode()}
     )
     await login(server)
     server.clock.advance(3 * 3600)
@@ -490,8 +494,8 @@ async def test_an_uploaded_list_that_is_also_published(server, list_without_end)
         await login(server)
 
 
-async def test_a_list_is_parsed_while_the_server_goes_on(server, places, monkeypatch):
-    loop, others, parse = asyncio.get_running_loop(), threading.Event(), crls._parsed
+async def test_parsing_a_crl_does_not_block_the_event_loop(server, revocation_urls, monkeypatch):
+    loop, others, parse = asyncio.get_running_loop(), threading.Event(), crls._parse_crl
 
     def parsed(raw, url):
         others.clear()
@@ -499,78 +503,78 @@ async def test_a_list_is_parsed_while_the_server_goes_on(server, places, monkeyp
         assert others.wait(60)
         return parse(raw, url)
 
-    monkeypatch.setattr(crls, "_parsed", parsed)
-    await server.call("update", AT + "crls/house", {"url": places[0]})
-    await server.call("update", AT + "crls/house", {"crl": revocation_list(WEB).public_bytes(PEM).decode()})
+    monkeypatch.setattr(crls, "_parse_crl", parsed)
+    await server.call("update", MOUNT + "crls/house", {"url": revocation_urls[0]})
+    await server.call("update", MOUNT + "crls/house", {"crl": revocation_list(WEB).public_bytes(PEM).decode()})
 
 
-async def test_who_is_on_a_new_list_stays_refused(server, places, monkeypatch):
+async def test_a_certificate_on_a_refreshed_crl_stays_rejected(server, revocation_urls, monkeypatch):
     """This applies both during and after the login that fetched the CRL."""
     with monkeypatch.context() as patched:
-        patched.setattr(crls, "_parsed", lambda raw, url: crls.Crl(frozenset(), url, 1.0))
-        await server.call("update", AT + "crls/house", {"url": places[0]})
+        patched.setattr(crls, "_parse_crl", lambda raw, url: crls.Crl(frozenset(), url, 1.0))
+        await server.call("update", MOUNT + "crls/house", {"url": revocation_urls[0]})
     for result in await asyncio.gather(login(server), login(server), return_exceptions=True):
         assert "no chain matching all constraints" in str(result)
     with pytest.raises(InvalidRequest, match="no chain matching all constraints"):
         await login(server)
 
 
-async def test_a_list_that_cannot_be_fetched_holds_up_one_login_at_most(server, hanging, monkeypatch):
-    monkeypatch.setattr(crls, "_PATIENCE", 0.01)
+async def test_an_unreachable_crl_delays_at_most_one_login(server, hanging, monkeypatch):
+    monkeypatch.setattr(crls, "_REFRESH_WAIT_SECONDS", 0.01)
     with monkeypatch.context() as patched:
         patched.setattr(crls.Crls, "_fetch", lambda self, url: asyncio.sleep(0, crls.Crl(frozenset(), url, 1.0)))
-        await server.call("update", AT + "crls/house", {"url": hanging})
+        await server.call("update", MOUNT + "crls/house", {"url": hanging})
     async with asyncio.timeout(12):  # an attempt to fetch it takes 15 seconds
         for _ in range(3):
             await login(server)
 
 
-async def test_ocsp(server, places):
-    _, good, bad = places
+async def test_ocsp(server, revocation_urls):
+    _, good, bad = revocation_urls
     entry = {"certificate": CA.pem, "ocsp_enabled": True}
-    await server.call("update", AT + "certs/web", entry | {"ocsp_servers_override": good})
+    await server.call("update", MOUNT + "certs/web", entry | {"ocsp_servers_override": good})
     await login(server)
     server.clock.advance(1)
-    await server.call("update", AT + "certs/web", {"ocsp_servers_override": f"http://{NOWHERE}/"})
+    await server.call("update", MOUNT + "certs/web", {"ocsp_servers_override": f"http://{REFUSING_ADDRESS}/"})
     await login(server)  # the cached response is still valid
     with pytest.raises(InvalidRequest, match="no OCSP server says"):
         await login(server, Identity("new", CA))
-    await server.call("update", AT + "certs/web", {"ocsp_fail_open": True})
+    await server.call("update", MOUNT + "certs/web", {"ocsp_fail_open": True})
     await login(server, Identity("new", CA))
-    await server.call("update", AT + "certs/web", {"ocsp_fail_open": False, "ocsp_servers_override": good})
+    await server.call("update", MOUNT + "certs/web", {"ocsp_fail_open": False, "ocsp_servers_override": good})
     for age, fresh in (("1h", False), ("90m", True)):
-        await server.call("update", AT + "certs/web", {"ocsp_this_update_max_age": age})
+        await server.call("update", MOUNT + "certs/web", {"ocsp_this_update_max_age": age})
         with contextlib.nullcontext() if fresh else pytest.raises(InvalidRequest, match="no OCSP server says"):
             await login(server)
     server.clock.advance(7200)
-    await server.call("update", AT + "certs/web", {"ocsp_fail_open": False, "ocsp_servers_override": [good, bad]})
+    await server.call("update", MOUNT + "certs/web", {"ocsp_fail_open": False, "ocsp_servers_override": [good, bad]})
     with pytest.raises(InvalidRequest, match="no OCSP server says"):  # both responses have expired
         await login(server)
 
 
-async def test_ocsp_for_the_only_certificate_of_an_entry(server, places):
+async def test_ocsp_for_the_only_certificate_of_an_entry(server, revocation_urls):
     """The chain then contains no CA, but an OCSP request needs the issuer's name."""
-    _, good, _ = places
-    entry = {"certificate": WEB.pem, "ocsp_enabled": True, "ocsp_servers_override": f"http://{NOWHERE}/"}
-    await server.call("update", AT + "certs/web", entry)
+    _, good, _ = revocation_urls
+    entry = {"certificate": WEB.pem, "ocsp_enabled": True, "ocsp_servers_override": f"http://{REFUSING_ADDRESS}/"}
+    await server.call("update", MOUNT + "certs/web", entry)
     with pytest.raises(InvalidRequest, match="add it to ocsp_ca_certificates"):
         await login(server)
-    await server.call("update", AT + "certs/web", {"ocsp_ca_certificates": CA.pem})
+    await server.call("update", MOUNT + "certs/web", {"ocsp_ca_certificates": CA.pem})
     with pytest.raises(InvalidRequest, match="no OCSP server says"):
         await login(server)
-    await server.call("update", AT + "certs/web", {"ocsp_servers_override": good})
+    await server.call("update", MOUNT + "certs/web", {"ocsp_servers_override": good})
     await login(server)
-    await server.call("update", AT + "certs/web", {"ocsp_ca_certificates": "", "ocsp_fail_open": True})
+    await server.call("update", MOUNT + "certs/web", {"ocsp_ca_certificates": "", "ocsp_fail_open": True})
     await login(server)
-    await server.call("update", AT + "certs/web", {"certificate": WEB.pem + CA.pem, "ocsp_fail_open": False})
+    await server.call("update", MOUNT + "certs/web", {"certificate": WEB.pem + CA.pem, "ocsp_fail_open": False})
     await login(server)
     alone = Identity("alone")  # self-signed
-    await server.call("update", AT + "certs/web", {"certificate": alone.pem, "ocsp_fail_open": False})
+    await server.call("update", MOUNT + "certs/web", {"certificate": alone.pem, "ocsp_fail_open": False})
     await login(server, alone)
 
 
 @pytest.fixture
-def changing():
+def mutable_ocsp():
     """An OCSP responder that omits nextUpdate, and a one-element list with the status that it reports for WEB."""
     current = [ocsp.OCSPCertStatus.GOOD]
 
@@ -582,14 +586,14 @@ def changing():
         builder = builder.responder_id(ocsp.OCSPResponderEncoding.HASH, CA.certificate)
         return builder.sign(CA.key, hashes.SHA256()).public_bytes(DER)
 
-    with serving(handle) as address:
+    with serve_json(handle) as address:
         yield f"http://{address}/", current
 
 
-async def test_an_ocsp_answer_without_a_next_update_is_used_once(server, changing):
-    url, current = changing
+async def test_an_ocsp_response_without_next_update_is_not_cached(server, mutable_ocsp):
+    url, current = mutable_ocsp
     entry = {"certificate": CA.pem, "ocsp_enabled": True, "ocsp_servers_override": url}
-    await server.call("update", AT + "certs/web", entry)
+    await server.call("update", MOUNT + "certs/web", entry)
     await login(server)
     current[0] = ocsp.OCSPCertStatus.REVOKED
     with pytest.raises(InvalidRequest, match="the certificate was revoked"):
@@ -603,20 +607,20 @@ CLIENT = Identity("web", EDWARDS)
 
 
 @pytest.fixture
-def edwards():
+def ed25519_ocsp():
     """An OCSP server of a CA with an Ed25519 key."""
     builder = ocsp.OCSPResponseBuilder().add_response(
         CLIENT.certificate, EDWARDS.certificate, hashes.SHA1(), ocsp.OCSPCertStatus.GOOD, NOW - HOUR, NOW + HOUR, None,
         None,
     )  # fmt: skip
     response = builder.responder_id(ocsp.OCSPResponderEncoding.HASH, EDWARDS.certificate).sign(EDWARDS.key, None)
-    with answering(published(response.public_bytes(DER), "application/ocsp-response")) as address:
+    with serve_fixed_response(http_response(response.public_bytes(DER), "application/ocsp-response")) as address:
         yield f"http://{address}/"
 
 
-async def test_ocsp_with_an_ed25519_key(server, edwards):
-    entry = {"certificate": EDWARDS.pem, "ocsp_enabled": True, "ocsp_servers_override": edwards}
-    await server.call("update", AT + "certs/web", entry)
+async def test_ocsp_with_an_ed25519_key(server, ed25519_ocsp):
+    entry = {"certificate": EDWARDS.pem, "ocsp_enabled": True, "ocsp_servers_override": ed25519_ocsp}
+    await server.call("update", MOUNT + "certs/web", entry)
     await login(server, CLIENT)
 
 
@@ -624,7 +628,7 @@ OCSP_SIGNING = ExtendedKeyUsageOID.OCSP_SIGNING
 
 
 @pytest.fixture(params=[(OCSP_SIGNING, 24), (ExtendedKeyUsageOID.SERVER_AUTH, 24), (OCSP_SIGNING, -2)])
-def delegated(request):
+def delegated_ocsp(request):
     """An OCSP responder with a delegated signing certificate. Yields its URL and whether that signer is authorized."""
     purpose, hours = request.param
     signer = Identity("ocsp", CA, extensions=[x509.ExtendedKeyUsage([purpose])], hours=hours)
@@ -633,14 +637,14 @@ def delegated(request):
     )
     builder = builder.responder_id(ocsp.OCSPResponderEncoding.HASH, signer.certificate)
     response = builder.certificates([OTHER.certificate, signer.certificate]).sign(signer.key, hashes.SHA256())
-    with answering(published(response.public_bytes(DER), "application/ocsp-response")) as address:
+    with serve_fixed_response(http_response(response.public_bytes(DER), "application/ocsp-response")) as address:
         yield f"http://{address}/", purpose == OCSP_SIGNING and hours > 0
 
 
-async def test_a_ca_can_authorize_another_signer_of_ocsp_answers(server, delegated):
-    address, is_authorized = delegated
+async def test_a_ca_can_delegate_ocsp_signing(server, delegated_ocsp):
+    address, is_authorized = delegated_ocsp
     entry = {"certificate": CA.pem, "ocsp_enabled": True, "ocsp_servers_override": address}
-    await server.call("update", AT + "certs/web", entry)
+    await server.call("update", MOUNT + "certs/web", entry)
     if is_authorized:
         await login(server)
     else:
@@ -652,28 +656,30 @@ SECOND = Identity("web", CA)
 
 
 @pytest.fixture
-def foreign():
+def foreign_ocsp():
     """An OCSP responder of another CA that reports two certificates as good in one response."""
-    with answering(published(several_answers(OTHER, SECOND, WEB), "application/ocsp-response")) as address:
+    with serve_fixed_response(
+        http_response(multi_certificate_ocsp_response(OTHER, SECOND, WEB), "application/ocsp-response")
+    ) as address:
         yield f"http://{address}/"
 
 
-async def test_an_ocsp_answer_counts_where_its_signer_is_trusted(server, foreign):
+async def test_an_ocsp_response_is_accepted_only_if_its_signer_is_trusted(server, foreign_ocsp):
     server.clock.advance(time.time() - server.clock.time())  # openssl dates its response with the real time
-    entry = {"certificate": CA.pem, "ocsp_enabled": True, "ocsp_servers_override": foreign}
+    entry = {"certificate": CA.pem, "ocsp_enabled": True, "ocsp_servers_override": foreign_ocsp}
     await server.call(
-        "update", AT + "certs/web", entry | {"ocsp_ca_certificates": b64encode(OTHER.pem.encode()).decode()}
+        "update", MOUNT + "certs/web", entry | {"ocsp_ca_certificates": b64encode(OTHER.pem.encode()).decode()}
     )
     await login(server)
     await login(server, SECOND)
     with pytest.raises(InvalidRequest, match="no OCSP server says"):
         await login(server, Identity("web", CA))
-    await server.call("update", AT + "certs/web", {"ocsp_ca_certificates": ""})
+    await server.call("update", MOUNT + "certs/web", {"ocsp_ca_certificates": ""})
     with pytest.raises(InvalidRequest, match="no OCSP server says"):
         await login(server)
 
 
-def several_answers(signer, *identities) -> bytes:
+def multi_certificate_ocsp_response(signer, *identities) -> bytes:
     """Return an OCSP response that reports all ``identities`` as good.
 
     It runs ``openssl ocsp`` because the cryptography library can build responses for only one certificate.
@@ -715,9 +721,9 @@ def several_answers(signer, *identities) -> bytes:
 
 
 @pytest.mark.advisory("HCSEC-2024-07", "CVE-2024-2660")
-async def test_ocsp_says_revoked(server, places):
-    await server.call("update", AT + "certs/web", {
-        "ocsp_enabled": True, "ocsp_servers_override": list(places[1:]), "ocsp_query_all_servers": True,
+async def test_ocsp_reports_revoked(server, revocation_urls):
+    await server.call("update", MOUNT + "certs/web", {
+        "ocsp_enabled": True, "ocsp_servers_override": list(revocation_urls[1:]), "ocsp_query_all_servers": True,
     })  # fmt: skip
     with pytest.raises(InvalidRequest, match="the certificate was revoked"):
         await login(server)
@@ -733,13 +739,13 @@ def forged_ocsp(request):
     )
     builder = builder.responder_id(ocsp.OCSPResponderEncoding.HASH, signer.certificate)
     response = builder.certificates([signer.certificate]).sign(signer.key, hashes.SHA256())
-    with answering(published(response.public_bytes(DER), "application/ocsp-response")) as address:
+    with serve_fixed_response(http_response(response.public_bytes(DER), "application/ocsp-response")) as address:
         yield f"http://{address}/"
 
 
 @pytest.mark.advisory("HCSEC-2024-07", "CVE-2024-2660")
 async def test_a_forged_ocsp_response_is_rejected(server, forged_ocsp):
-    await server.call("update", AT + "certs/web", {"ocsp_enabled": True, "ocsp_servers_override": forged_ocsp})
+    await server.call("update", MOUNT + "certs/web", {"ocsp_enabled": True, "ocsp_servers_override": forged_ocsp})
     with pytest.raises(InvalidRequest, match="no OCSP server says"):
         await login(server)
 
@@ -755,9 +761,9 @@ async def test_a_token_is_renewed_with_the_certificate_it_was_issued_for(server)
     for client, problem in ((None, "no client certificate"), (Identity("web", CA), "belongs to another certificate")):
         with pytest.raises(InvalidRequest, match=problem):
             await renew(token, client)
-    await server.call("update", AT + "config", {"disable_binding": True})
-    await server.call("update", AT + "config", {"enable_identity_alias_metadata": True})  # the other setting stays
+    await server.call("update", MOUNT + "config", {"disable_binding": True})
+    await server.call("update", MOUNT + "config", {"enable_identity_alias_metadata": True})  # the other setting stays
     await renew(token, None)
-    await server.call("delete", AT + "certs/web")
+    await server.call("delete", MOUNT + "certs/web")
     with pytest.raises(InvalidRequest, match="entry of this token has been deleted"):
         await renew(token, WEB)

@@ -41,7 +41,7 @@ async def test_certificates_log_in_unless_they_were_revoked(server):
     }
     staff = ENTRY | {"Name": "staff", "AllowedCommonNames": None, "AllowedOrganizations": ["acme"]}
     report = await adopt_mount(server, "cert", {"cert/web": ENTRY, "cert/staff": staff, **lists}, table="auth")
-    assert not report.left
+    assert not report.warnings
     server.clock.advance(NOW.timestamp() - server.clock.time())
     auth = await login(server, good)
     assert (auth["policies"], auth["lease_duration"]) == (("app", "default"), 60)

@@ -9,7 +9,7 @@ import time
 import jwt
 import pytest
 from caveau.cli.commands import login as command
-from caveau.clouds import own_credentials
+from caveau.clouds import server_credentials
 from caveau.clouds.gcp import keys as google_keys
 from caveau.framework.errors import InvalidRequest
 from caveau.storage.prefix import PrefixView
@@ -19,7 +19,7 @@ from caveau.tests.server.harness import Server
 from .google import SERVER, WEB, google
 from .loopback import only_loopback
 
-AT = "auth/gcp/"
+MOUNT = "auth/gcp/"
 
 
 @pytest.fixture(scope="module")
@@ -34,21 +34,21 @@ async def server(cloud):
     server.clock.advance(time.time() - server.clock.time())
     await server.call("update", "sys/auth/gcp", {"type": "gcp"})
     endpoints = dict.fromkeys(("api", "iam", "crm", "compute"), cloud.address)
-    await server.call("update", AT + "config", {"credentials": cloud.credentials(), "custom_endpoint": endpoints})
+    await server.call("update", MOUNT + "config", {"credentials": cloud.credentials(), "custom_endpoint": endpoints})
     yield server
     await server.seal()
 
 
-async def role(server, **settings):
-    await server.call("update", AT + "role/r", {"policies": "p", **settings})
+async def write_role(server, **settings):
+    await server.call("update", MOUNT + "role/r", {"policies": "p", **settings})
 
 
 async def login(server, token):
-    return (await server.call("update", AT + "login", {"role": "R", "jwt": token}, token="")).auth
+    return (await server.call("update", MOUNT + "login", {"role": "R", "jwt": token}, token="")).auth
 
 
-async def test_a_service_account_logs_in_and_is_known_again(server, cloud):
-    await role(server, type="iam", bound_service_accounts=WEB)
+async def test_repeated_logins_of_a_service_account_map_to_the_same_entity(server, cloud):
+    await write_role(server, type="iam", bound_service_accounts=WEB)
     auth = await login(server, cloud.signed())
     assert auth["policies"] == ("default", "p")
     assert auth["metadata"] == {
@@ -57,10 +57,10 @@ async def test_a_service_account_logs_in_and_is_known_again(server, cloud):
     }  # fmt: skip
     assert (await login(server, cloud.identity()))["entity_id"] == auth["entity_id"]
     await server.call("update", "auth/token/renew-self", token=auth["client_token"])
-    await server.call("update", AT + "role/r/service-accounts", {"add": SERVER, "remove": WEB})
+    await server.call("update", MOUNT + "role/r/service-accounts", {"add": SERVER, "remove": WEB})
     with pytest.raises(InvalidRequest, match="is not authorized for role"):
         await server.call("update", "auth/token/renew-self", token=auth["client_token"])
-    await role(server, bound_service_accounts=WEB, allow_gce_inference=False)
+    await write_role(server, bound_service_accounts=WEB, allow_gce_inference=False)
     with pytest.raises(InvalidRequest, match="does not allow GCE inference"):
         await login(server, cloud.identity())
 
@@ -76,38 +76,38 @@ async def test_a_service_account_logs_in_and_is_known_again(server, cloud):
     ({"key": RSA}, "no known key successfully validated the token signature"),
     ({"iss": "https://accounts.google.com"}, "no known key successfully validated the token signature"),
 ])  # fmt: skip
-async def test_tokens_that_are_refused(server, cloud, claims, problem):
-    await role(server, type="iam", bound_service_accounts="*")
+async def test_invalid_tokens_are_rejected(server, cloud, claims, problem):
+    await write_role(server, type="iam", bound_service_accounts="*")
     with pytest.raises(InvalidRequest, match=problem):
         await login(
             server, cloud.signed(**{name: value() if callable(value) else value for name, value in claims.items()})
         )
 
 
-async def test_a_login_waits_until_google_has_time(server, cloud):
-    await role(server, type="gce", bound_projects="shop")
+async def test_a_throttled_login_is_retried(server, cloud):
+    await write_role(server, type="gce", bound_projects="shop")
     cloud.busy += [(429, "RESOURCE_EXHAUSTED"), (403, "rateLimitExceeded")]
     await login(server, cloud.identity())
     assert not cloud.busy
 
 
-async def test_the_service_account_of_the_server_asks_google(server, cloud, monkeypatch):
+async def test_the_server_calls_google_with_its_attached_service_account(server, cloud, monkeypatch):
     monkeypatch.setenv("GCE_METADATA_HOST", cloud.address.removeprefix("http://"))
-    monkeypatch.setattr(own_credentials, "_IS_OWN", {"Google Cloud": lambda url: url == cloud.address})
-    await server.call("update", AT + "config", {"credentials": ""})
-    await role(server, type="iam", bound_service_accounts=WEB)
+    monkeypatch.setattr(server_credentials, "_URL_CHECKS", {"Google Cloud": lambda url: url == cloud.address})
+    await server.call("update", MOUNT + "config", {"credentials": ""})
+    await write_role(server, type="iam", bound_service_accounts=WEB)
     await login(server, cloud.signed())
 
 
 async def test_a_token_of_a_client_whose_clock_is_ahead(server, cloud):
     """Clients set the expiry of their JWTs to exactly the maximum that a role allows."""
-    await role(server, type="iam", bound_service_accounts=WEB)
+    await write_role(server, type="iam", bound_service_accounts=WEB)
     assert await login(server, cloud.signed(exp=int(server.clock.time()) + 900 + 50))
 
 
 async def test_an_instance_logs_in(server, cloud):
-    await role(server, type="gce", bound_projects="shop", add_group_aliases=True)
-    await server.call("update", AT + "config", {"gce_alias": "instance_id"})
+    await write_role(server, type="gce", bound_projects="shop", add_group_aliases=True)
+    await server.call("update", MOUNT + "config", {"gce_alias": "instance_id"})
     auth = await login(server, cloud.identity())
     assert auth["metadata"] == {
         "instance_creation_timestamp": "1700000000", "instance_id": "42", "instance_name": "web-1",
@@ -142,7 +142,7 @@ async def test_an_instance_logs_in(server, cloud):
     ({"bound_projects": "shop"}, {"instance_name": "gone"}, "Google answered 404: NOT_FOUND"),
 ])  # fmt: skip
 async def test_which_instances_a_role_allows(server, cloud, settings, instance, problem):
-    await role(server, type="gce", **settings)
+    await write_role(server, type="gce", **settings)
     if problem:
         with pytest.raises(InvalidRequest, match=problem):
             await login(server, cloud.identity(**instance))
@@ -151,7 +151,7 @@ async def test_which_instances_a_role_allows(server, cloud, settings, instance, 
 
 
 async def test_the_configuration(server, cloud):
-    data = (await server.call("read", AT + "config")).data
+    data = (await server.call("read", MOUNT + "config")).data
     assert (data["client_email"], data["private_key_id"]) == (SERVER, "first")
     assert not {"credentials", "private_key"} & data.keys()
     for wrong, problem in (
@@ -160,7 +160,7 @@ async def test_the_configuration(server, cloud):
         ({"iam_alias": "x"}, "invalid iam_alias"),
     ):
         with pytest.raises(InvalidRequest, match=problem):
-            await server.call("update", AT + "config", wrong)
+            await server.call("update", MOUNT + "config", wrong)
 
 
 async def test_endpoints_are_shown_as_written_and_changed_one_by_one(server, cloud):
@@ -170,29 +170,29 @@ async def test_endpoints_are_shown_as_written_and_changed_one_by_one(server, clo
         ({"iam": "iam.googleapis.com/"}, {"crm": cloud.address, "iam": "iam.googleapis.com/"}),
         (dict.fromkeys(("crm", "iam"), ""), None),
     ):
-        await server.call("update", AT + "config", {"custom_endpoint": changed})
-        assert (await server.call("read", AT + "config")).data.get("custom_endpoint") == expected
-    moved = await server.call("update", AT + "config", {"custom_endpoint": {"api": "elsewhere.example"}})
+        await server.call("update", MOUNT + "config", {"custom_endpoint": changed})
+        assert (await server.call("read", MOUNT + "config")).data.get("custom_endpoint") == expected
+    moved = await server.call("update", MOUNT + "config", {"custom_endpoint": {"api": "elsewhere.example"}})
     assert moved.warnings == ["custom_endpoint has changed: requests there now use the stored credentials"]
     with pytest.raises(InvalidRequest, match="is not a URL"):
-        await server.call("update", AT + "config", {"custom_endpoint": {"api": "https://"}})
+        await server.call("update", MOUNT + "config", {"custom_endpoint": {"api": "https://"}})
 
 
 async def test_a_role_without_labels_shows_none(server):
     """As in Vault. Terraform's provider crashes if it gets an empty map of labels."""
-    await role(server, type="gce", bound_projects="shop")
-    assert "bound_labels" not in (await server.call("read", AT + "role/r")).data
+    await write_role(server, type="gce", bound_projects="shop")
+    assert "bound_labels" not in (await server.call("read", MOUNT + "role/r")).data
 
 
 async def test_labels_are_edited(server):
-    await role(server, type="gce", bound_labels="env:prod,tier:web")
-    await server.call("update", AT + "role/r/labels", {"add": "env:test", "remove": "tier"})
-    data = (await server.call("read", AT + "role/r")).data
+    await write_role(server, type="gce", bound_labels="env:prod,tier:web")
+    await server.call("update", MOUNT + "role/r/labels", {"add": "env:test", "remove": "tier"})
+    data = (await server.call("read", MOUNT + "role/r")).data
     assert data["bound_labels"] == {"env": "test"}
     # in the format that a read returns
-    await server.call("update", AT + "role/r", {"bound_labels": data["bound_labels"]})
-    assert (await server.call("read", AT + "role/r")).data["bound_labels"] == {"env": "test"}
-    assert (await server.call("list", AT + "roles")).data == {"keys": ["r"]}
+    await server.call("update", MOUNT + "role/r", {"bound_labels": data["bound_labels"]})
+    assert (await server.call("read", MOUNT + "role/r")).data["bound_labels"] == {"env": "test"}
+    assert (await server.call("list", MOUNT + "roles")).data == {"keys": ["r"]}
 
 
 @pytest.mark.parametrize(("settings", "problem"), [
@@ -204,9 +204,9 @@ async def test_labels_are_edited(server):
     ({"type": "gce", "bound_projects": "x", "bound_instance_groups": "g"}, "needs bound_zones or bound_regions"),
     ({"type": "gce", "bound_labels": "env"}, "invalid label 'env'"),
 ])  # fmt: skip
-async def test_roles_that_make_no_sense_are_refused(server, settings, problem):
+async def test_invalid_roles_are_rejected(server, settings, problem):
     with pytest.raises(InvalidRequest, match=problem):
-        await server.call("update", AT + "role/new", settings)
+        await server.call("update", MOUNT + "role/new", settings)
 
 
 @pytest.fixture
@@ -221,9 +221,9 @@ def keys(server, cloud, monkeypatch):
 
 
 async def test_logins_go_on_until_google_accepts_a_new_key(server, cloud, keys):
-    await role(server, type="iam", bound_service_accounts=WEB)
+    await write_role(server, type="iam", bound_service_accounts=WEB)
     cloud.delay = 1000
-    new = (await server.call("update", AT + "config/rotate-root")).data["private_key_id"]
+    new = (await server.call("update", MOUNT + "config/rotate-root")).data["private_key_id"]
     for left in ({"first", new}, {new}):
         server.clock.advance(61)
         await server.reap()
@@ -231,11 +231,11 @@ async def test_logins_go_on_until_google_accepts_a_new_key(server, cloud, keys):
         server.clock.advance(3600)  # the access token has expired
         await login(server, cloud.signed(exp=int(server.clock.time()) + 600))
         cloud.accept()
-    assert (await server.call("read", AT + "config")).data["private_key_id"] == new
+    assert (await server.call("read", MOUNT + "config")).data["private_key_id"] == new
 
 
 async def test_the_key_is_replaced_on_schedule(server, cloud, keys):
-    await server.call("update", AT + "config", {"rotation_period": "24h"})
+    await server.call("update", MOUNT + "config", {"rotation_period": "24h"})
     for _ in range(2):
         (old,) = keys
         for seconds, count in ((86_000, 1), (401, 2), (61, 1)):
@@ -243,19 +243,19 @@ async def test_the_key_is_replaced_on_schedule(server, cloud, keys):
             await server.reap()
             assert len(keys) == count
         assert old not in keys
-    await server.call("update", AT + "config", {"disable_automated_rotation": True})
+    await server.call("update", MOUNT + "config", {"disable_automated_rotation": True})
     (last,) = keys
     server.clock.advance(10 * 86_400)
     await server.reap()
     assert [*keys] == [last]
     with pytest.raises(InvalidRequest, match="no key to rotate on schedule"):
-        await server.call("update", AT + "config", {"credentials": ""})
+        await server.call("update", MOUNT + "config", {"credentials": ""})
 
 
 async def test_the_old_key_of_a_rotation_by_an_earlier_version_is_deleted(server, cloud, keys):
     """Earlier versions stored the new key immediately."""
-    await server.call("update", AT + "config", {"credentials": cloud.add_key(SERVER, "second")})
-    mount = server.tenant.router.get(AT)
+    await server.call("update", MOUNT + "config", {"credentials": cloud.add_key(SERVER, "second")})
+    mount = server.tenant.router.get(MOUNT)
     retired = json.dumps({"email": SERVER, "old": "first", "new": "second"}).encode()
 
     async def end(txn):
@@ -276,7 +276,7 @@ async def test_only_the_key_of_an_interrupted_rotation_is_deleted(server, cloud,
 
     monkeypatch.setattr(google_keys, "b64decode", fail)
     with pytest.raises(InvalidRequest, match="interrupted"):
-        await server.call("update", AT + "config/rotate-root")
+        await server.call("update", MOUNT + "config/rotate-root")
     async with asyncio.timeout(30):
         while await server.tenant.intents.all():  # noqa: ASYNC110
             await asyncio.sleep(0.01)
@@ -285,11 +285,11 @@ async def test_only_the_key_of_an_interrupted_rotation_is_deleted(server, cloud,
 
 def test_the_command_line_signs_too(cloud):
     key = cloud.credentials()
-    params = command._signed_for_google({"role": "r", "credentials": key})
+    params = command._gcp_login_body({"role": "r", "credentials": key})
     claims = jwt.decode(params["jwt"], cloud.web.public_key(), ["RS256"], audience="vault/r")
     assert (params["role"], claims["sub"]) == ("r", SERVER)
     with pytest.raises(command.LoginError, match="must be the JSON key"):
-        command._signed_for_google({"role": "r"})
+        command._gcp_login_body({"role": "r"})
 
 
 @pytest.fixture
@@ -299,7 +299,7 @@ def environment(cloud, monkeypatch, tmp_path):
 
 
 async def test_the_key_of_the_server_is_only_for_google(environment, server, cloud):
-    await role(server, type="iam", bound_service_accounts=WEB)
-    await server.call("update", AT + "config", {"credentials": ""})
+    await write_role(server, type="iam", bound_service_accounts=WEB)
+    await server.call("update", MOUNT + "config", {"credentials": ""})
     with pytest.raises(InvalidRequest, match="own credentials for Google Cloud are not sent to http://127"):
         await login(server, cloud.signed())

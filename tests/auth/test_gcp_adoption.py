@@ -30,7 +30,7 @@ def config(cloud):  # noqa: F811
 
 async def test_service_accounts(server, cloud, config):  # noqa: F811
     report = await adopt_mount(server, "gcp", {"config": config, "role/r": IAM}, table="auth")
-    assert not report.left
+    assert not report.warnings
     server.clock.advance(time.time() - server.clock.time())
     auth = await login(server, cloud.signed())
     id = cloud.accounts[WEB]["uniqueId"]
@@ -45,7 +45,7 @@ async def test_service_accounts(server, cloud, config):  # noqa: F811
 
 async def test_instances(server, cloud, config):  # noqa: F811
     report = await adopt_mount(server, "gcp", {"config": config, "role/r": GCE}, table="auth")
-    assert not report.left
+    assert not report.warnings
     server.clock.advance(time.time() - server.clock.time())
     auth = await login(server, cloud.identity())
     assert auth["metadata"]["instance_id"] == "42"

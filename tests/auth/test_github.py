@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from caveau.framework.errors import InvalidRequest, PermissionDenied
 from caveau.tests.server.harness import Server
-from caveau.tests.storage.seals.keepers import Refusal, serving
+from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json
 
-AT = "auth/github/"
+MOUNT = "auth/github/"
 HOUSE, OTHER = {"id": 7, "login": "house"}, {"id": 8, "login": "other"}
 
 
@@ -21,27 +21,27 @@ class Github:
             "ghp_many": ("many", [HOUSE], [(f"t{n}", f"t{n}", HOUSE) for n in range(130)]),
         }
         self.limited = False  # whether the hourly rate limit is exhausted
-        self.crowded = 0  # number of upcoming requests that hit the secondary rate limit
+        self.throttled_requests = 0  # number of upcoming requests that hit the secondary rate limit
         self.elsewhere = None  # the response of a server that is not GitHub
-        self.asked = []  # paths with their queries
+        self.request_log = []  # paths with their queries
 
-    def answer(self, request, body):
-        self.asked.append(request.path)
+    def handle(self, request, body):
+        self.request_log.append(request.path)
         path, _, query = request.path.partition("?")
         if path.startswith("/elsewhere/"):
             return self.elsewhere
         if path == "/orgs/house":
             return HOUSE
         if not request.headers.get("User-Agent"):
-            raise Refusal(403, {"message": "Request forbidden by administrative rules"})
+            raise ErrorResponse(403, {"message": "Request forbidden by administrative rules"})
         if self.limited:
-            raise Refusal(403, {"message": "API rate limit exceeded"}, {"X-RateLimit-Remaining": "0"})
-        if self.crowded:
-            self.crowded -= 1
-            raise Refusal(403, {"message": "You have exceeded a secondary rate limit"}, {"Retry-After": "1"})
+            raise ErrorResponse(403, {"message": "API rate limit exceeded"}, {"X-RateLimit-Remaining": "0"})
+        if self.throttled_requests:
+            self.throttled_requests -= 1
+            raise ErrorResponse(403, {"message": "You have exceeded a secondary rate limit"}, {"Retry-After": "1"})
         user = self.users.get(request.headers.get("Authorization", "").removeprefix("Bearer "))
         if user is None:
-            raise Refusal(401, {"message": "Bad credentials"})
+            raise ErrorResponse(401, {"message": "Bad credentials"})
         page = int(dict(pair.split("=") for pair in query.split("&") if pair).get("page", 1))
         entries = {
             "/user/orgs": user[1],
@@ -53,7 +53,7 @@ class Github:
 @pytest.fixture(scope="module")
 def github():
     mock = Github()
-    with serving(mock.answer) as address:
+    with serve_json(mock.handle) as address:
         mock.address = f"http://{address}"
         yield mock
 
@@ -63,45 +63,45 @@ async def server(github):
     github.limited = False
     server = await Server().start()
     await server.call("update", "sys/auth/github", {"type": "github"})
-    await server.call("update", AT + "config", {"organization": "house", "base_url": github.address})
+    await server.call("update", MOUNT + "config", {"organization": "house", "base_url": github.address})
     yield server
     await server.seal()
 
 
 async def login(server, token="ghp_ann"):
-    return (await server.call("update", AT + "login", {"token": token}, token="")).auth
+    return (await server.call("update", MOUNT + "login", {"token": token}, token="")).auth
 
 
 async def test_policies_come_from_the_user_and_their_teams(server):
-    assert (await server.call("read", AT + "map/teams")).data == {}
+    assert (await server.call("read", MOUNT + "map/teams")).data == {}
     for path, policies in (("teams/core-team", "core,x"), ("teams/ops", "no"), ("users/ANN", "mine"),
                            ("teams/default", "all")):  # fmt: skip
-        await server.call("update", f"{AT}map/{path}", {"value": policies})
+        await server.call("update", f"{MOUNT}map/{path}", {"value": policies})
     auth = await login(server)
     assert auth["token_policies"] == ("all", "core", "default", "mine", "x")
     assert auth["metadata"] == {"username": "Ann", "org": "house"}
-    assert (await server.call("read", AT + "map/teams/core-team")).data == {"key": "core-team", "value": "core,x"}
+    assert (await server.call("read", MOUNT + "map/teams/core-team")).data == {"key": "core-team", "value": "core,x"}
     for op in ("list", "read"):
-        assert (await server.call(op, AT + "map/teams")).data == {"keys": ["core-team", "default", "ops"]}
+        assert (await server.call(op, MOUNT + "map/teams")).data == {"keys": ["core-team", "default", "ops"]}
 
 
 @pytest.mark.parametrize("kind", ["users", "teams"])
 async def test_terraform_finds_the_name_that_it_has_written(server, kind):
     """Terraform sends no value if there are no policies, and expects none in the response."""
     for value in ({"value": "a,b"}, {}):
-        await server.call("update", f"{AT}map/{kind}/Ann", value)
-        data = (await server.call("read", f"{AT}map/{kind}/Ann")).data
+        await server.call("update", f"{MOUNT}map/{kind}/Ann", value)
+        data = (await server.call("read", f"{MOUNT}map/{kind}/Ann")).data
         assert data == {"key": "Ann"} | value
-        assert (await server.call("list", f"{AT}map/{kind}")).data == {"keys": ["ann"]}
+        assert (await server.call("list", f"{MOUNT}map/{kind}")).data == {"keys": ["ann"]}
     assert not set((await login(server))["token_policies"]) & {"a", "b"}
 
 
-async def test_without_policies_there_is_an_empty_answer(server):
+async def test_a_deleted_mapping_returns_an_empty_response(server):
     """Terraform's provider crashes if it gets a 404 for a user or team that it has created."""
     for path in ("map/users/ann", "map/teams/ops"):
-        await server.call("update", AT + path, {"value": "mine"})
-        await server.call("delete", AT + path)
-        assert (await server.call("read", AT + path)).data == {}
+        await server.call("update", MOUNT + path, {"value": "mine"})
+        await server.call("delete", MOUNT + path)
+        assert (await server.call("read", MOUNT + path)).data == {}
 
 
 @pytest.mark.parametrize("name", ["Core Team", "core-team"])
@@ -113,21 +113,21 @@ async def test_external_groups_by_name_and_slug(server, name):
     assert (await login(server))["identity_policies"] == ("external",)
 
 
-async def test_mocks_that_know_only_the_first_page(server, github):
-    github.asked.clear()
+async def test_the_first_page_is_requested_without_a_page_number(server, github):
+    github.request_log.clear()
     await login(server)
-    assert github.asked == ["/user", "/user/orgs?per_page=100", "/user/teams?per_page=100"]
+    assert github.request_log == ["/user", "/user/orgs?per_page=100", "/user/teams?per_page=100"]
 
 
 async def test_users_with_many_teams(server):
-    await server.call("update", AT + "map/teams/t129", {"value": "last"})
+    await server.call("update", MOUNT + "map/teams/t129", {"value": "last"})
     assert "last" in (await login(server, "ghp_many"))["token_policies"]
 
 
 @pytest.mark.parametrize(("token", "reason"), [
     ("ghp_bob", "bob is not a member of house"), ("ghp_nobody", "GitHub answered 401: Bad credentials"),
 ])  # fmt: skip
-async def test_others_are_refused(server, caplog, token, reason):
+async def test_non_members_and_invalid_tokens_are_denied(server, caplog, token, reason):
     with pytest.raises(PermissionDenied, match=r"^permission denied$"):
         await login(server, token)
     assert reason in caplog.text
@@ -136,46 +136,46 @@ async def test_others_are_refused(server, caplog, token, reason):
             await login(server, text)
 
 
-async def test_an_outage_is_no_answer_about_the_user(server, github, caplog):
+async def test_an_outage_returns_500_instead_of_denying_the_user(server, github, caplog):
     github.limited = True
-    github.asked.clear()
+    github.request_log.clear()
     with pytest.raises(InvalidRequest, match="GitHub cannot be reached") as caught:
         await login(server)
     assert caught.value.status == 500  # so that clients retry
     assert "API rate limit exceeded" in caplog.text
-    assert github.asked == ["/user"]  # GitHub bans clients that retry too early
-    github.limited, github.crowded = False, 1
+    assert github.request_log == ["/user"]  # GitHub bans clients that retry too early
+    github.limited, github.throttled_requests = False, 1
     await login(server)
 
 
-async def test_a_renewal_asks_again(server, github):
-    await server.call("update", AT + "map/teams/default", {"value": "Everyone"})
+async def test_a_renewal_queries_github_again(server, github):
+    await server.call("update", MOUNT + "map/teams/default", {"value": "Everyone"})
     token = (await login(server))["client_token"]
     await server.call("update", "auth/token/renew-self", token=token)
-    await server.call("update", AT + "map/users/ann", {"value": "more"})
+    await server.call("update", MOUNT + "map/users/ann", {"value": "more"})
     with pytest.raises(InvalidRequest, match="policies do not match"):
         await server.call("update", "auth/token/renew-self", token=token)
 
 
 async def test_another_server_has_another_id_for_the_organization(server, github):
     github.elsewhere = {"id": 9}
-    await server.call("update", AT + "config", {"base_url": f"{github.address}/elsewhere"})
-    assert (await server.call("read", AT + "config")).data["organization_id"] == 9
+    await server.call("update", MOUNT + "config", {"base_url": f"{github.address}/elsewhere"})
+    assert (await server.call("read", MOUNT + "config")).data["organization_id"] == 9
 
 
 @pytest.mark.parametrize("response", [{}, [], None, {"id": "x", "login": "ann"}])
 async def test_a_server_that_is_not_github(server, github, caplog, response):
     github.elsewhere, url = response, {"base_url": f"{github.address}/elsewhere"}
     with pytest.raises(InvalidRequest, match="check base_url"):
-        await server.call("update", AT + "config", url)
-    await server.call("update", AT + "config", url | {"organization_id": 7})
+        await server.call("update", MOUNT + "config", url)
+    await server.call("update", MOUNT + "config", url | {"organization_id": 7})
     with pytest.raises(PermissionDenied):
         await login(server)
     assert "check base_url" in caplog.text
 
 
-async def test_configurations_that_make_no_sense_are_refused(server, github):
+async def test_invalid_configurations_are_rejected(server, github):
     for values, problem in (({"organization": ""}, "organization is a required"), ({"base_url": "x"}, "not a URL"),
                             ({"organization": "none"}, "cannot be looked up")):  # fmt: skip
         with pytest.raises(InvalidRequest, match=problem):
-            await server.call("update", AT + "config", values)
+            await server.call("update", MOUNT + "config", values)

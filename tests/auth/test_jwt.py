@@ -14,16 +14,16 @@ from caveau.auth.jwt import keysets
 from caveau.auth.jwt.config import Config
 from caveau.auth.jwt.keysets import KeySet
 from caveau.framework.errors import InvalidRequest, PermissionDenied
-from caveau.tests.auth.kubernetes_api import certified
-from caveau.tests.peers import NOWHERE
+from caveau.tests.auth.kubernetes_api import self_signed_context
+from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.rsa_keys import OTHER_RSA as OTHER
 from caveau.tests.rsa_keys import RSA as KEY
 from caveau.tests.server.harness import Server
-from caveau.tests.storage.seals.keepers import Refusal, answering, serving
+from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_fixed_response, serve_json
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 
-AT = "auth/jwt/"
+MOUNT = "auth/jwt/"
 ROLE = {"role_type": "jwt", "user_claim": "sub", "bound_audiences": "vault,other", "token_policies": "p"}
 DEEP = {"a": {"b": "deep", "c/d": ["x", "y"]}}
 
@@ -51,22 +51,22 @@ async def server():
     server.clock.advance(time.time() - server.clock.time())
     await server.call("update", "sys/auth/jwt", {"type": "jwt"})
     config = {"jwt_validation_pubkeys": pem(), "bound_issuer": "https://issuer", "default_role": "r"}
-    await server.call("update", AT + "config", config)
-    await server.call("update", AT + "role/r", ROLE)
+    await server.call("update", MOUNT + "config", config)
+    await server.call("update", MOUNT + "role/r", ROLE)
     yield server
     await server.seal()
 
 
 async def login(server, text=None, role="r", **request_fields):
     data = {"role": role, "jwt": token() if text is None else text}
-    return (await server.call("update", AT + "login", data, token="", **request_fields)).auth
+    return (await server.call("update", MOUNT + "login", data, token="", **request_fields)).auth
 
 
 async def test_a_token_logs_in(server):
     auth = await login(server)
     assert (auth["policies"], auth["metadata"]) == (("default", "p"), {"role": "r"})
     assert (await server.lookup(auth["client_token"]))["display_name"] == "jwt-ann"
-    again = (await server.call("update", AT + "login", {"jwt": token() + "\n"}, token="")).auth  # the default role
+    again = (await server.call("update", MOUNT + "login", {"jwt": token() + "\n"}, token="")).auth  # the default role
     assert again["entity_id"] == auth["entity_id"]
 
 
@@ -87,7 +87,7 @@ async def test_a_token_logs_in(server):
     ({"sub": None}, 'claim "sub" not found'),
     ({"sub": "a\ud800"}, "not valid Unicode"),
 ])  # fmt: skip
-async def test_claims_that_make_a_token_worthless(server, claims, problem):
+async def test_invalid_claims_are_rejected(server, claims, problem):
     with pytest.raises(InvalidRequest, match=problem):
         await login(server, token(**claims))
 
@@ -101,7 +101,7 @@ def unsigned(header, claims) -> str:
     return ".".join(urlsafe_b64encode(json.dumps(part).encode()).decode().rstrip("=") for part in (header, claims))
 
 
-async def test_nobody_but_the_issuer_signs(server):
+async def test_forged_tokens_are_rejected(server):
     claims = jwt.decode(token(), options={"verify_signature": False})
     public = pem()
     forged = [
@@ -122,7 +122,7 @@ async def test_nobody_but_the_issuer_signs(server):
 
 
 async def test_max_age_also_applies_to_tokens_that_clients_bring(server):
-    await server.call("update", AT + "role/r", {"max_age": "1h"})
+    await server.call("update", MOUNT + "role/r", {"max_age": "1h"})
     await login(server, token(auth_time=time.time() - 3000))
     for at in (time.time() - 4000, None):
         with pytest.raises(InvalidRequest, match="logged in too long ago"):
@@ -132,12 +132,12 @@ async def test_max_age_also_applies_to_tokens_that_clients_bring(server):
 async def test_a_role_type_that_is_empty_stands_for_the_default(server):
     """Terraform sends an empty role_type."""
     uris = {"allowed_redirect_uris": "http://localhost:8250/oidc/callback"}
-    await server.call("update", AT + "role/people", {"role_type": "", "user_claim": "sub"} | uris)
-    assert (await server.call("read", AT + "role/people")).data["role_type"] == "oidc"
+    await server.call("update", MOUNT + "role/people", {"role_type": "", "user_claim": "sub"} | uris)
+    assert (await server.call("read", MOUNT + "role/people")).data["role_type"] == "oidc"
 
 
 async def test_several_keys_in_a_file(server):
-    await server.call("update", AT + "config", {"jwt_validation_pubkeys": f"# old\n{pem()}# new\n{pem(OTHER)}"})
+    await server.call("update", MOUNT + "config", {"jwt_validation_pubkeys": f"# old\n{pem()}# new\n{pem(OTHER)}"})
     await login(server)
     await login(server, token(OTHER))
 
@@ -145,10 +145,10 @@ async def test_several_keys_in_a_file(server):
 async def test_the_algorithms_can_be_restricted(server):
     keys = [ec.generate_private_key(ec.SECP384R1()), ed25519.Ed25519PrivateKey.generate()]
     config = {"jwt_validation_pubkeys": [pem(), *map(pem, keys)]}
-    await server.call("update", AT + "config", config)
+    await server.call("update", MOUNT + "config", config)
     for text in (token(), token(keys[0], "ES384"), token(keys[1], "EdDSA"), token(KEY, "PS256")):
         await login(server, text)
-    await server.call("update", AT + "config", config | {"jwt_supported_algs": "ES384"})
+    await server.call("update", MOUNT + "config", config | {"jwt_supported_algs": "ES384"})
     await login(server, token(keys[0], "ES384"))
     with pytest.raises(InvalidRequest, match="no known key"):
         await login(server)
@@ -176,8 +176,8 @@ async def test_the_algorithms_can_be_restricted(server):
     ({"groups_claim": "many"}, "in too many for the token"),
     ({"bound_audiences": "", "bound_subject": "ann"}, "no audiences bound to the role"),
 ])  # fmt: skip
-async def test_what_a_role_asks_of_a_token(server, role, problem):
-    await server.call("update", AT + "role/q", ROLE | role)
+async def test_role_constraints(server, role, problem):
+    await server.call("update", MOUNT + "role/q", ROLE | role)
     if not problem:
         await login(server, role="q")
         return
@@ -186,14 +186,14 @@ async def test_what_a_role_asks_of_a_token(server, role, problem):
 
 
 @pytest.mark.parametrize("text", ["{{ index .a }}", "{{.a", "{{ {.a} }}", "{{" * 400_000])
-async def test_what_a_policy_name_cannot_contain(server, text):
+async def test_unsupported_policy_templates_are_rejected(server, text):
     role = ROLE | {"token_policies": ["x" + text], "token_policies_template_claims": True}
     with pytest.raises(InvalidRequest, match="not supported in token_policies"):
-        await server.call("update", AT + "role/q", role)
+        await server.call("update", MOUNT + "role/q", role)
 
 
-async def test_what_a_token_gives(server):
-    await server.call("update", AT + "role/q", ROLE | {
+async def test_claims_map_to_metadata_policies_and_groups(server):
+    await server.call("update", MOUNT + "role/q", ROLE | {
         "claim_mappings": {"email": "mail", "/nested/a/b": "deep", "absent": "none", "unset": "null", "n": "n",
                            "flag": "flag", "groups": "groups"},
         "groups_claim": "groups",
@@ -214,25 +214,25 @@ async def test_what_a_token_gives(server):
 
 async def test_users_who_are_in_no_group(server):
     """Many issuers omit the groups claim for such users."""
-    await server.call("update", AT + "role/q", ROLE | {"groups_claim": "groups"})
-    response = await server.call("update", AT + "login", {"role": "q", "jwt": token(groups=None)}, token="")
+    await server.call("update", MOUNT + "role/q", ROLE | {"groups_claim": "groups"})
+    response = await server.call("update", MOUNT + "login", {"role": "q", "jwt": token(groups=None)}, token="")
     assert response.auth["policies"] == ("default", "p")
     assert response.warnings == ['the token has no claim "groups", so the user counts as a member of no group']
-    assert not (await server.call("update", AT + "login", {"role": "q", "jwt": token(groups=[])}, token="")).warnings
+    assert not (await server.call("update", MOUNT + "login", {"role": "q", "jwt": token(groups=[])}, token="")).warnings
 
 
-async def test_a_token_is_renewed_as_long_as_there_is_its_role(server):
+async def test_a_token_is_renewable_while_its_role_exists(server):
     renewal = "update", "auth/token/renew-self"
     auth = await login(server)
-    await server.call("update", AT + "role/r", {"token_policies": "p,q"})  # for new tokens
+    await server.call("update", MOUNT + "role/r", {"token_policies": "p,q"})  # for new tokens
     assert (await server.call(*renewal, token=auth["client_token"])).auth["policies"] == ("default", "p")
-    await server.call("delete", AT + "role/r")
+    await server.call("delete", MOUNT + "role/r")
     with pytest.raises(InvalidRequest, match="role of this token has been deleted"):
         await server.call(*renewal, token=auth["client_token"])
 
 
 async def test_addresses(server):
-    await server.call("update", AT + "role/r", {"token_bound_cidrs": "10.0.0.0/8"})
+    await server.call("update", MOUNT + "role/r", {"token_bound_cidrs": "10.0.0.0/8"})
     with pytest.raises(PermissionDenied):
         await login(server)
 
@@ -246,11 +246,11 @@ class Issuer:
         self.awake = threading.Event()
         self.awake.set()
 
-    def answer(self, request, body):
+    def handle(self, request, body):
         self.awake.wait()
         if self.down:
             self.fetches += 1
-            raise Refusal(503, {})
+            raise ErrorResponse(503, {})
         if request.path == "/.well-known/openid-configuration":
             return {"issuer": self.address, "jwks_uri": f"{self.address}/keys"}
         self.fetches += 1
@@ -262,14 +262,14 @@ class Issuer:
 @pytest.fixture
 def issuer():
     mock = Issuer()
-    with serving(mock.answer) as address:
+    with serve_json(mock.handle) as address:
         mock.address = f"http://{address}"
         yield mock
         mock.awake.set()
 
 
 async def test_keys_of_an_issuer_are_fetched_when_they_are_needed(server, issuer):
-    await server.call("update", AT + "config", {"oidc_discovery_url": issuer.address})
+    await server.call("update", MOUNT + "config", {"oidc_discovery_url": issuer.address})
     before = issuer.fetches
     for _ in range(3):
         await login(server, token(kid="1", iss=issuer.address))
@@ -287,7 +287,7 @@ async def test_keys_of_an_issuer_are_fetched_when_they_are_needed(server, issuer
 
 
 async def test_a_new_key_after_the_clock_was_put_back(server, issuer):
-    await server.call("update", AT + "config", {"jwks_url": f"{issuer.address}/keys"})
+    await server.call("update", MOUNT + "config", {"jwks_url": f"{issuer.address}/keys"})
     server.clock.advance(7200)
     now = int(server.clock.time())
     await login(server, token(kid="1", iat=now, nbf=now, exp=now + 60))
@@ -297,7 +297,7 @@ async def test_a_new_key_after_the_clock_was_put_back(server, issuer):
 
 
 async def test_an_outage_of_the_issuer_does_not_matter_while_its_keys_are_known(server, issuer):
-    await server.call("update", AT + "config", {"jwks_url": f"{issuer.address}/keys"})
+    await server.call("update", MOUNT + "config", {"jwks_url": f"{issuer.address}/keys"})
     await login(server, token(kid="1"))
     issuer.down = True
     server.clock.advance(400)
@@ -307,9 +307,9 @@ async def test_an_outage_of_the_issuer_does_not_matter_while_its_keys_are_known(
     assert issuer.fetches == before + 1  # each fetch could be slow
 
 
-async def test_an_issuer_that_hangs_holds_up_nobody_with_a_known_key(server, issuer, monkeypatch):
-    monkeypatch.setattr(keysets, "_PATIENCE", 0.01)
-    await server.call("update", AT + "config", {"jwks_url": f"{issuer.address}/keys"})
+async def test_a_hanging_issuer_does_not_delay_logins_with_a_cached_key(server, issuer, monkeypatch):
+    monkeypatch.setattr(keysets, "_REFRESH_WAIT_SECONDS", 0.01)
+    await server.call("update", MOUNT + "config", {"jwks_url": f"{issuer.address}/keys"})
     await login(server, token(kid="1"))
     issuer.awake.clear()
     server.clock.advance(4000)
@@ -327,10 +327,10 @@ async def test_an_issuer_that_hangs_holds_up_nobody_with_a_known_key(server, iss
 @pytest.fixture
 def other_issuer():
     """An issuer with TLS, and the settings for its key set."""
-    context, ca = certified()
+    context, ca = self_signed_context()
     mock = Issuer()
     mock.keys = {"2": OTHER}
-    with serving(mock.answer, context) as address:
+    with serve_json(mock.handle, context) as address:
         yield mock, {"jwks_url": f"https://{address}/keys", "jwks_ca_pem": ca}
 
 
@@ -338,8 +338,8 @@ async def test_several_key_sets(server, issuer, other_issuer):
     """An unavailable key set does not affect tokens from the other key sets."""
     other, settings = other_issuer
     pairs = [{"jwks_url": f"{issuer.address}/keys"}, settings]
-    await server.call("update", AT + "config", {"jwks_pairs": pairs})
-    assert list((await server.call("read", AT + "config")).data["jwks_pairs"]) == pairs
+    await server.call("update", MOUNT + "config", {"jwks_pairs": pairs})
+    assert list((await server.call("read", MOUNT + "config")).data["jwks_pairs"]) == pairs
     await login(server, token(kid="1"))
     await login(server, token(OTHER, kid="2"))
     issuer.down = True
@@ -350,18 +350,18 @@ async def test_several_key_sets(server, issuer, other_issuer):
 
 
 @pytest.fixture
-def moved(issuer):
+def redirects(issuer):
     """Two URLs that redirect to the issuer's keys, the second over TLS, and the CA certificate of the second."""
-    context, ca = certified()
+    context, ca = self_signed_context()
     location = f"{issuer.address}/keys"
     response = f"HTTP/1.1 302 Found\r\nLocation: {location}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n".encode()
-    with answering(response) as plain_url, answering(response, context) as tls_url:
+    with serve_fixed_response(response) as plain_url, serve_fixed_response(response, context) as tls_url:
         yield f"http://{plain_url}", f"https://{tls_url}", ca
 
 
-async def test_an_issuer_that_has_moved(server, issuer, moved):
-    plain_url, tls_url, ca = moved
-    await server.call("update", AT + "config", {"jwks_url": plain_url})
+async def test_an_issuer_that_has_moved(server, issuer, redirects):
+    plain_url, tls_url, ca = redirects
+    await server.call("update", MOUNT + "config", {"jwks_url": plain_url})
     await login(server, token(kid="1"))
     fetches = issuer.fetches
     for config, problem in (
@@ -370,11 +370,11 @@ async def test_an_issuer_that_has_moved(server, issuer, moved):
         ({"jwks_url": tls_url, "oidc_discovery_ca_pem": ca}, "self-signed certificate"),
     ):
         with pytest.raises(InvalidRequest, match=problem):
-            await server.call("update", AT + "config", config)
+            await server.call("update", MOUNT + "config", config)
     assert issuer.fetches == fetches + 1
 
 
-async def test_a_login_gets_an_answer_if_the_configuration_changes_meanwhile(server, issuer):
+async def test_a_pending_login_fails_if_the_configuration_changes(server, issuer):
     keys = KeySet(Config(jwks_url=f"{issuer.address}/keys"), server.clock)
     waiting = asyncio.create_task(keys.verify(token()))
     await asyncio.sleep(0)
@@ -383,11 +383,11 @@ async def test_a_login_gets_an_answer_if_the_configuration_changes_meanwhile(ser
         await waiting
 
 
-async def test_an_issuer_that_cannot_be_asked(server):
-    config = {"jwks_url": f"http://{NOWHERE}/keys"}
+async def test_an_unreachable_issuer(server):
+    config = {"jwks_url": f"http://{REFUSING_ADDRESS}/keys"}
     with pytest.raises(InvalidRequest, match="error checking jwks URL"):
-        await server.call("update", AT + "config", config)
-    response = await server.call("update", AT + "config", config | {"skip_jwks_validation": True})
+        await server.call("update", MOUNT + "config", config)
+    response = await server.call("update", MOUNT + "config", config | {"skip_jwks_validation": True})
     assert "error checking jwks URL" in response.warnings[0]
     with pytest.raises(InvalidRequest, match="the keys of the issuer cannot be fetched"):
         await login(server)
@@ -405,9 +405,9 @@ async def test_an_issuer_that_cannot_be_asked(server):
     ({"jwks_pairs": "https://x"}, "a list of objects with jwks_url"),
     ({"jwks_url": "https://x", "oidc_client_id": "x", "oidc_client_secret": "x"}, "'oidc_discovery_url' must be set"),
 ])  # fmt: skip
-async def test_configurations_that_make_no_sense_are_refused(server, values, problem):
+async def test_invalid_configurations_are_rejected(server, values, problem):
     with pytest.raises(InvalidRequest, match=problem):
-        await server.call("update", AT + "config", values)
+        await server.call("update", MOUNT + "config", values)
 
 
 GITHUB = {
@@ -437,8 +437,8 @@ GITLAB = {
 ], ids=["GitHub Actions", "GitLab CI"])  # fmt: skip
 async def test_jobs_log_in_for_their_repository_only(server, job, bound, user):
     """The setup follows ``docs/ci.md``, and the claims are those that both services document."""
-    await server.call("update", AT + "config", {"jwt_validation_pubkeys": pem(), "bound_issuer": job["iss"]})
-    await server.call("update", AT + "role/deploy", {
+    await server.call("update", MOUNT + "config", {"jwt_validation_pubkeys": pem(), "bound_issuer": job["iss"]})
+    await server.call("update", MOUNT + "role/deploy", {
         "role_type": "jwt", "user_claim": user, "bound_audiences": job["aud"], "bound_claims": bound,
         "token_policies": "deploy",
     })  # fmt: skip
@@ -451,7 +451,7 @@ async def test_jobs_log_in_for_their_repository_only(server, job, bound, user):
         await login(server, token(**job | {"iss": "https://elsewhere.example"}), "deploy")
 
 
-async def test_a_token_that_nobody_has_checked_is_no_metadata(server):
-    await server.call("update", AT + "role/r", {"oauth2_metadata": "access_token"})
+async def test_an_unverified_access_token_is_not_added_to_metadata(server):
+    await server.call("update", MOUNT + "role/r", {"oauth2_metadata": "access_token"})
     data = {"role": "r", "jwt": token(), "distributed_claim_access_token": "x"}
-    assert (await server.call("update", AT + "login", data, token="")).auth["metadata"] == {"role": "r"}
+    assert (await server.call("update", MOUNT + "login", data, token="")).auth["metadata"] == {"role": "r"}

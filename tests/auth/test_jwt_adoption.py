@@ -29,7 +29,7 @@ async def login(server, path="login", **data):
 async def test_tokens_log_in_as_before(server):
     entries = {"config": CONFIG, "role/ci": ROLE, "cel/role/ci": CEL}
     report = await adopt_mount(server, "jwt", entries, table="auth")
-    assert not report.left
+    assert not report.warnings
     auth = await login(server)
     assert (auth["policies"], auth["lease_duration"]) == (("app", "default"), 60)
     assert auth["metadata"] == {"mail": "ann@x.y", "role": "ci"}
@@ -39,7 +39,7 @@ async def test_tokens_log_in_as_before(server):
     assert (await server.call("read", "auth/jwt/cel/role/ci")).data["clock_skew_leeway"] == 60
 
 
-async def test_tokens_are_renewed_as_long_as_there_is_their_role(server):
+async def test_tokens_are_renewable_while_their_role_exists(server):
     await adopt_mount(server, "jwt", {"role/ci": ROLE, "cel/role/program": CEL | {"name": "program"}}, table="auth")
     assert (await renew(server, "jwt", {"role": "ci"}, {})).ttl == 60
     await renew(server, "jwt", {"role": "program", "role_type": "cel"}, {})
@@ -49,12 +49,12 @@ async def test_tokens_are_renewed_as_long_as_there_is_their_role(server):
 
 async def test_a_role_does_not_lose_a_restriction(server):
     report = await adopt_mount(server, "jwt", {"role/ci": ROLE | {"bound_devices": ["phone"]}}, table="auth")
-    assert [item.path for item in report.left] == ["auth/jwt/role/ci"]
+    assert [item.path for item in report.warnings] == ["auth/jwt/role/ci"]
     with pytest.raises(NotFound):
         await server.call("read", "auth/jwt/role/ci")
 
 
-async def test_what_must_be_corrected_is_taken_over_and_reported(server):
+async def test_invalid_entries_are_migrated_and_reported(server):
     old = {key: value for key, value in ROLE.items() if key != "role_type"}  # predates OIDC logins
     entries = {
         "config": CONFIG | {"jwks_url": "http://127.0.0.1:1/", "unsupported_critical_cert_extensions": ["1.2"]},
@@ -62,7 +62,7 @@ async def test_what_must_be_corrected_is_taken_over_and_reported(server):
         "cel/role/ci": CEL | {"cel_program": {"expression": "("}},
     }  # fmt: skip
     report = await adopt_mount(server, "jwt", entries, table="auth", server_version="1.13.2")
-    assert [(item.path, item.why[:34]) for item in report.left] == [
+    assert [(item.path, item.reason[:34]) for item in report.warnings] == [
         ("auth/jwt/config", "it has settings that this server d"),
         ("auth/jwt/config", "it is taken over, but must be corr"),
         ("auth/jwt/role/broken", "its data has an unknown form"),

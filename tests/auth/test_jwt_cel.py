@@ -11,7 +11,7 @@ from caveau.framework.errors import InvalidRequest, NotFound
 from caveau.tests.auth.test_jwt import OTHER, pem, token
 from caveau.tests.server.harness import Server
 
-AT = "auth/jwt/"
+MOUNT = "auth/jwt/"
 
 
 @pytest.fixture(scope="module")
@@ -27,42 +27,42 @@ async def server(programs):
     server = await Server().start()
     server.clock.advance(time.time() - server.clock.time())
     await server.call("update", "sys/auth/jwt", {"type": "jwt"})
-    await server.call("update", AT + "config", {"jwt_validation_pubkeys": pem(), "bound_issuer": "https://issuer"})
-    server.tenant.router.match(AT)[0].engine.programs = programs
+    await server.call("update", MOUNT + "config", {"jwt_validation_pubkeys": pem(), "bound_issuer": "https://issuer"})
+    server.tenant.router.match(MOUNT)[0].engine.programs = programs
     return server
 
 
-async def decide(server, expression, text=None, **role):
+async def login_with_cel(server, expression, text=None, **role):
     """Write a role with the CEL program ``expression``, and log in with it."""
     role = {"cel_program": {"expression": expression}, "bound_audiences": "vault", **role}
-    await server.call("update", AT + "cel/role/R", role)
-    return (await server.call("update", AT + "cel/login", {"role": "r", "jwt": text or token()}, token="")).auth
+    await server.call("update", MOUNT + "cel/role/R", role)
+    return (await server.call("update", MOUNT + "cel/login", {"role": "r", "jwt": text or token()}, token="")).auth
 
 
 async def test_a_program_decides_about_the_token(server):
     lease = "lease_options: pb.LeaseOptions{TTL: 60000000000, renewable: true, issue_time: now}"
     alias = "alias: logical.Alias{name: claims.sub, metadata: {'mail': claims.email}}"
     settings = f"display_name: claims.sub, metadata: {{'a': 'b'}}, {alias}, {lease}"
-    auth = await decide(server, f"pb.Auth{{policies: claims.groups.map(g, 'of-' + g), {settings}}}")
+    auth = await login_with_cel(server, f"pb.Auth{{policies: claims.groups.map(g, 'of-' + g), {settings}}}")
     assert (auth["policies"], auth["metadata"]) == (("default", "of-dev", "of-ops"), {"a": "b"})
     assert (auth["lease_duration"], auth["renewable"]) == (60, True)
     entity = (await server.call("read", f"identity/entity/id/{auth['entity_id']}")).data
     assert entity["aliases"][0]["metadata"] == {"mail": "ann@x.y"}
     await server.call("update", "auth/token/renew-self", token=auth["client_token"])
-    await server.call("delete", AT + "cel/role/r")
+    await server.call("delete", MOUNT + "cel/role/r")
     with pytest.raises(InvalidRequest, match="has been deleted"):
         await server.call("update", "auth/token/renew-self", token=auth["client_token"])
-    assert not (await decide(server, "pb.Auth{}"))["renewable"]
+    assert not (await login_with_cel(server, "pb.Auth{}"))["renewable"]
     conditional = "size(claims.groups) > 0 ? pb.Auth{policies: claims.groups} : 'you are in no group'"
-    assert (await decide(server, conditional))["policies"] == ("default", "dev", "ops")
+    assert (await login_with_cel(server, conditional))["policies"] == ("default", "dev", "ops")
 
 
 async def test_regex_replace_follows_go(server):
-    auth = await decide(server, r"pb.Auth{policies: [regex.replace(claims.sub, '([[:alpha:]]*)', r'of-\1')]}")
+    auth = await login_with_cel(server, r"pb.Auth{policies: [regex.replace(claims.sub, '([[:alpha:]]*)', r'of-\1')]}")
     assert auth["policies"] == ("default", "of-ann")
     for arguments in ("'(a', 'x'", r"'a', r'\1'", r"'a', r'\q'"):
         with pytest.raises(InvalidRequest, match=r"missing \)|unknown group|invalid escape"):
-            await decide(server, f"pb.Auth{{policies: [regex.replace(claims.sub, {arguments})]}}")
+            await login_with_cel(server, f"pb.Auth{{policies: [regex.replace(claims.sub, {arguments})]}}")
 
 
 async def test_regex_replace_accepts_the_patterns_and_escapes_of_earlier_releases(server):
@@ -73,13 +73,13 @@ async def test_regex_replace_accepts_the_patterns_and_escapes_of_earlier_release
         r"'(n)(?!n)', r'-\1'": "an-n",
     }
     metadata = ", ".join(f"'{index}': regex.replace(claims.sub, {call})" for index, call in enumerate(calls))
-    auth = await decide(server, f"pb.Auth{{metadata: {{{metadata}}}}}")
+    auth = await login_with_cel(server, f"pb.Auth{{metadata: {{{metadata}}}}}")
     assert [auth["metadata"][str(index)] for index in range(len(calls))] == list(calls.values())
 
 
-async def test_a_renewal_obeys_the_lifetimes_of_the_program(server):
+async def test_a_renewal_honours_the_ttls_of_the_program(server):
     lease = "lease_options: pb.LeaseOptions{TTL: 60000000000, MaxTTL: 100000000000, renewable: true}"
-    token = (await decide(server, f"pb.Auth{{{lease}}}"))["client_token"]
+    token = (await login_with_cel(server, f"pb.Auth{{{lease}}}"))["client_token"]
     for increment, expected in ((0, 60), (3600, 100)):
         renewed = await server.call("update", "auth/token/renew-self", {"increment": increment}, token)
         assert renewed.auth["lease_duration"] == expected
@@ -103,9 +103,9 @@ async def test_a_renewal_obeys_the_lifetimes_of_the_program(server):
     ("1 ? pb.Auth{} : 'x'", "no matching overload"),
     ("claims.sub == 'bob' ? pb.Auth{nosuch: 1} : 'x'", "nosuch"),
 ])  # fmt: skip
-async def test_who_is_refused(server, expression, problem):
+async def test_rejected_logins(server, expression, problem):
     with pytest.raises(InvalidRequest, match=problem):
-        await decide(server, expression, message="closed today")
+        await login_with_cel(server, expression, message="closed today")
 
 
 @pytest.mark.parametrize(("text", "problem"), [  # lambdas, because tokens created at collection could expire
@@ -115,17 +115,17 @@ async def test_who_is_refused(server, expression, problem):
 ])  # fmt: skip
 async def test_tokens_are_checked_before_the_program_runs(server, text, problem):
     with pytest.raises(InvalidRequest, match=problem):
-        await decide(server, "pb.Auth{}", text())
+        await login_with_cel(server, "pb.Auth{}", text())
 
 
 async def test_roles_can_be_patched(server):
     with pytest.raises(InvalidRequest, match="Unable to fetch"):
-        await server.call("patch", AT + "cel/role/r", {"message": "x"})
-    await decide(server, "pb.Auth{}")
-    changed = (await server.call("patch", AT + "cel/role/r", {"clock_skew_leeway": "5m"})).data
-    assert changed == (await server.call("read", AT + "cel/role/r")).data
+        await server.call("patch", MOUNT + "cel/role/r", {"message": "x"})
+    await login_with_cel(server, "pb.Auth{}")
+    changed = (await server.call("patch", MOUNT + "cel/role/r", {"clock_skew_leeway": "5m"})).data
+    assert changed == (await server.call("read", MOUNT + "cel/role/r")).data
     assert (changed["clock_skew_leeway"], changed["bound_audiences"]) == (300, ["vault"])
-    assert (await server.call("list", AT + "cel/role")).data["keys"] == ["r"]
-    await server.call("delete", AT + "cel/role/r")
+    assert (await server.call("list", MOUNT + "cel/role")).data["keys"] == ["r"]
+    await server.call("delete", MOUNT + "cel/role/r")
     with pytest.raises(NotFound):
-        await server.call("read", AT + "cel/role/r")
+        await server.call("read", MOUNT + "cel/role/r")

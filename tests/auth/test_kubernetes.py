@@ -15,25 +15,25 @@ from caveau.framework.http_client import HttpClient
 from caveau.tests.rsa_keys import OTHER_RSA
 from caveau.tests.server.harness import Server
 
-from .kubernetes_api import REVIEWER, certified, kubernetes_api
+from .kubernetes_api import REVIEWER, kubernetes_api, self_signed_context
 
-AT = "auth/kubernetes/"
-UNASKED = "the API server of Kubernetes cannot be reached; the server's log says why"
+MOUNT = "auth/kubernetes/"
+UNREACHABLE = "the API server of Kubernetes cannot be reached; the server's log says why"
 
 
 @pytest.fixture(scope="module")
-def shared():
+def shared_api():
     with kubernetes_api() as mock:
         yield mock
 
 
 @pytest.fixture
-def api(shared):
-    shared.down, shared.crowded = False, 0
-    shared.reviews.clear()
-    shared.namespaces.clear()
-    shared.annotations.clear()
-    return shared
+def api(shared_api):
+    shared_api.down, shared_api.throttled_requests = False, 0
+    shared_api.reviews.clear()
+    shared_api.namespaces.clear()
+    shared_api.annotations.clear()
+    return shared_api
 
 
 @pytest.fixture
@@ -41,8 +41,8 @@ async def server(api):
     server = await Server().start()
     server.clock.advance(time.time() - server.clock.time())  # the API server uses the real time
     await server.call("update", "sys/auth/kubernetes", {"type": "kubernetes"})
-    await server.call("update", AT + "config", {"kubernetes_host": api.address, "kubernetes_ca_cert": api.ca})
-    await server.call("update", AT + "role/web", {
+    await server.call("update", MOUNT + "config", {"kubernetes_host": api.address, "kubernetes_ca_cert": api.ca})
+    await server.call("update", MOUNT + "role/web", {
         "bound_service_account_names": "web,job-*", "bound_service_account_namespaces": "shop,team-*", "policies": "p",
     })  # fmt: skip
     yield server
@@ -50,10 +50,10 @@ async def server(api):
 
 
 async def login(server, token, role="web"):
-    return (await server.call("update", AT + "login", {"role": role, "jwt": token}, token="")).auth
+    return (await server.call("update", MOUNT + "login", {"role": role, "jwt": token}, token="")).auth
 
 
-async def test_a_pod_logs_in_and_is_known_again(server, api):
+async def test_repeated_logins_of_a_pod_map_to_the_same_entity(server, api):
     auth = await login(server, api.token("shop", "web"))
     assert auth["policies"] == ("default", "p")
     uid = api.accounts["system:serviceaccount:shop:web"]
@@ -79,7 +79,7 @@ async def test_a_pod_logs_in_and_is_known_again(server, api):
     ("shop", "web", {"kubernetes.io": {"namespace": "shop", "serviceaccount": {"name": "web", "uid": "old"}}},
      "replaced by another one of the same name"),
 ])  # fmt: skip
-async def test_the_reason_of_a_refusal_is_for_the_operator(server, api, caplog, namespace, name, more, reason):
+async def test_the_reason_for_a_denial_is_only_logged(server, api, caplog, namespace, name, more, reason):
     api.token("kube-system", "reviewer")
     api.token("shop", "web")
     with pytest.raises(PermissionDenied, match=r"^permission denied$"):
@@ -87,7 +87,7 @@ async def test_the_reason_of_a_refusal_is_for_the_operator(server, api, caplog, 
     assert reason in caplog.text
 
 
-async def test_what_is_no_token_at_all(server, caplog):
+async def test_malformed_tokens_are_denied(server, caplog):
     for text in ("x", "a.b.c", "eyJhbGciOiJub25lIn0.e30.", "x" * 100_000):
         with pytest.raises(PermissionDenied):
             await login(server, text)
@@ -104,35 +104,35 @@ async def test_a_long_name_does_not_fill_the_log(server, api, caplog):
     assert "x" * 300 not in caplog.text
 
 
-async def test_an_outage_of_the_api_server_refuses_and_passes(server, api, caplog):
+async def test_logins_fail_during_an_api_server_outage_and_then_recover(server, api, caplog):
     token = api.token("shop", "web")
     api.down = True
-    with pytest.raises(InvalidRequest, match=UNASKED):
+    with pytest.raises(InvalidRequest, match=UNREACHABLE):
         await login(server, token)
     assert "the API server answered 500: etcdserver: request timed out" in caplog.text
     api.down = False
     await login(server, token)
-    other = {"kubernetes_host": api.address, "kubernetes_ca_cert": (await asyncio.to_thread(certified))[1]}
-    await server.call("update", AT + "config", other)
-    with pytest.raises(InvalidRequest, match=UNASKED):
+    other = {"kubernetes_host": api.address, "kubernetes_ca_cert": (await asyncio.to_thread(self_signed_context))[1]}
+    await server.call("update", MOUNT + "config", other)
+    with pytest.raises(InvalidRequest, match=UNREACHABLE):
         await login(server, token)
     assert "the API server cannot be reached: self-signed certificate" in caplog.text
 
 
-async def test_an_api_server_that_has_too_many_requests_is_asked_again(server, api):
+async def test_a_throttled_token_review_is_retried(server, api):
     """Thousands of pods may start at the same moment."""
-    api.crowded = 1
+    api.throttled_requests = 1
     await login(server, api.token("shop", "web"))
 
 
-async def test_who_asks_the_api_server(server, api, tmp_path, monkeypatch):
+async def test_which_token_authenticates_the_token_review(server, api, tmp_path, monkeypatch):
     token, config = api.token("shop", "web"), {"kubernetes_host": api.address}
     await login(server, token)
     assert api.reviews[-1]["by"] == "system:serviceaccount:shop:web"
-    monkeypatch.setattr(pod, "FOLDER", tmp_path)
+    monkeypatch.setattr(pod, "SERVICE_ACCOUNT_DIRECTORY", tmp_path)
     await asyncio.to_thread((tmp_path / "ca.crt").write_text, api.ca)
     await asyncio.to_thread((tmp_path / "token").write_text, api.token("caveau", "caveau") + "\n")
-    await server.call("update", AT + "config", config)
+    await server.call("update", MOUNT + "config", config)
     await login(server, token)
     assert api.reviews[-1]["by"] == "system:serviceaccount:caveau:caveau"
     await asyncio.to_thread((tmp_path / "token").write_text, api.token("caveau", "renewed"))
@@ -140,17 +140,17 @@ async def test_who_asks_the_api_server(server, api, tmp_path, monkeypatch):
     await login(server, token)
     assert api.reviews[-1]["by"] == "system:serviceaccount:caveau:renewed"
     reviewer = api.token("kube-system", "reviewer")
-    await server.call("update", AT + "config", config | {"token_reviewer_jwt": reviewer})
+    await server.call("update", MOUNT + "config", config | {"token_reviewer_jwt": reviewer})
     await login(server, token)
     assert api.reviews[-1]["by"] == REVIEWER
-    data = (await server.call("read", AT + "config")).data
+    data = (await server.call("read", MOUNT + "config")).data
     assert data["token_reviewer_jwt_set"] is True
     assert reviewer not in json.dumps(data)
 
 
 async def test_only_its_own_cluster_gets_the_token_of_the_pod(server, api, other_ca, tmp_path, monkeypatch):
     """Otherwise, anyone who can configure the auth method could obtain the token."""
-    monkeypatch.setattr(pod, "FOLDER", tmp_path)
+    monkeypatch.setattr(pod, "SERVICE_ACCOUNT_DIRECTORY", tmp_path)
     await asyncio.to_thread((tmp_path / "token").write_text, api.token("caveau", "caveau"))
     for pod_ca, reviewer_account in ((other_ca, "shop:web"), (other_ca + api.ca, "caveau:caveau")):
         await asyncio.to_thread((tmp_path / "ca.crt").write_text, pod_ca)
@@ -163,7 +163,7 @@ async def test_only_its_own_cluster_gets_the_token_of_the_pod(server, api, other
 async def test_in_a_namespace_only_the_address_that_the_pod_knows_gets_its_token(
     server, api, port, reviewer_account, tmp_path, monkeypatch, caplog
 ):
-    monkeypatch.setattr(pod, "FOLDER", tmp_path)
+    monkeypatch.setattr(pod, "SERVICE_ACCOUNT_DIRECTORY", tmp_path)
     for name, text in (("token", api.token("caveau", "caveau")), ("ca.crt", api.ca)):
         await asyncio.to_thread((tmp_path / name).write_text, text)
     host, _, own_port = api.address.removeprefix("https://").rpartition(":")
@@ -171,21 +171,21 @@ async def test_in_a_namespace_only_the_address_that_the_pod_knows_gets_its_token
     monkeypatch.setenv("KUBERNETES_SERVICE_PORT", port or own_port)
     await server.call("update", "sys/namespaces/team")
     await server.call("update", "team/sys/auth/kubernetes", {"type": "kubernetes"})
-    await server.call("update", f"team/{AT}config", {"kubernetes_host": api.address})
+    await server.call("update", f"team/{MOUNT}config", {"kubernetes_host": api.address})
     bound = {"bound_service_account_names": "web", "bound_service_account_namespaces": "shop"}
-    await server.call("update", f"team/{AT}role/web", bound)
-    await server.call("update", f"team/{AT}login", {"role": "web", "jwt": api.token("shop", "web")}, token="")
+    await server.call("update", f"team/{MOUNT}role/web", bound)
+    await server.call("update", f"team/{MOUNT}login", {"role": "web", "jwt": api.token("shop", "web")}, token="")
     assert api.reviews[-1]["by"] == f"system:serviceaccount:{reviewer_account}"
     assert ("the token of this server's pod is not sent" in caplog.text) == bool(port)
 
 
-async def test_without_a_ca_the_api_server_is_not_asked(server, api, tmp_path, monkeypatch, caplog):
+async def test_without_a_ca_the_api_server_is_not_contacted(server, api, tmp_path, monkeypatch, caplog):
     token, ca = api.token("shop", "web"), tmp_path / "ca.crt"
-    monkeypatch.setattr(pod, "FOLDER", tmp_path)
+    monkeypatch.setattr(pod, "SERVICE_ACCOUNT_DIRECTORY", tmp_path)
     await asyncio.to_thread(ca.write_text, api.ca)
-    await server.call("update", AT + "config", {"kubernetes_host": api.address})
+    await server.call("update", MOUNT + "config", {"kubernetes_host": api.address})
     await asyncio.to_thread(ca.unlink)
-    with pytest.raises(InvalidRequest, match=UNASKED):
+    with pytest.raises(InvalidRequest, match=UNREACHABLE):
         await login(server, token)
     assert "ca.crt cannot be read" in caplog.text
     await asyncio.to_thread(ca.write_text, api.ca)
@@ -194,23 +194,23 @@ async def test_without_a_ca_the_api_server_is_not_asked(server, api, tmp_path, m
 
 @pytest.fixture
 def other_ca():
-    return certified()[1]
+    return self_signed_context()[1]
 
 
 async def test_an_api_server_with_a_public_certificate(server, api, monkeypatch):
     """Its CA is in the system trust store, which is used only if the configuration opts in."""
     monkeypatch.setattr(api_server, "HttpClient", lambda trusted: HttpClient(trusted or api.ca))
     config = {"kubernetes_host": api.address.removeprefix("https://"), "disable_local_ca_jwt": True}
-    await server.call("update", AT + "config", config)
+    await server.call("update", MOUNT + "config", config)
     await login(server, api.token("shop", "web"))
 
 
 async def test_the_ca_of_the_pod_is_read_again(server, api, other_ca, tmp_path, monkeypatch):
     token, ca = api.token("shop", "web"), tmp_path / "ca.crt"
-    monkeypatch.setattr(pod, "FOLDER", tmp_path)
+    monkeypatch.setattr(pod, "SERVICE_ACCOUNT_DIRECTORY", tmp_path)
     await asyncio.to_thread(ca.write_text, other_ca)
-    await server.call("update", AT + "config", {"kubernetes_host": api.address})
-    with pytest.raises(InvalidRequest, match=UNASKED):
+    await server.call("update", MOUNT + "config", {"kubernetes_host": api.address})
+    with pytest.raises(InvalidRequest, match=UNREACHABLE):
         await login(server, token)
     await asyncio.to_thread(ca.write_text, api.ca)
     server.clock.advance(61)
@@ -219,9 +219,9 @@ async def test_the_ca_of_the_pod_is_read_again(server, api, other_ca, tmp_path, 
 
 async def test_audiences(server, api, caplog):
     role = {"bound_service_account_names": "web", "bound_service_account_namespaces": "shop", "audience": "vault"}
-    (warning,) = (await server.call("update", AT + "role/strict", role | {"audience": ""})).warnings
+    (warning,) = (await server.call("update", MOUNT + "role/strict", role | {"audience": ""})).warnings
     assert "also accepts tokens that service accounts have requested for other services" in warning
-    assert not (await server.call("update", AT + "role/strict", role)).warnings
+    assert not (await server.call("update", MOUNT + "role/strict", role)).warnings
     with pytest.raises(PermissionDenied):
         await login(server, api.token("shop", "web"), "strict")
     token = api.token("shop", "web", audience="vault")
@@ -229,7 +229,7 @@ async def test_audiences(server, api, caplog):
         await login(server, token, "strict")
     assert "401: Unauthorized; set token_reviewer_jwt" in caplog.text  # the client's own token cannot call the API
     reviewer = {"kubernetes_host": api.address, "kubernetes_ca_cert": api.ca, "token_reviewer_jwt": api.token("x", "y")}
-    await server.call("update", AT + "config", reviewer)
+    await server.call("update", MOUNT + "config", reviewer)
     await login(server, token, "strict")
     assert api.reviews[-1]["audiences"] == ["vault"]
     await login(server, token)  # any audience, if the role names none
@@ -238,7 +238,7 @@ async def test_audiences(server, api, caplog):
 async def test_namespaces_by_their_labels(server, api):
     selector = "matchLabels: {team: shop}\nmatchExpressions: [{key: env, operator: NotIn, values: [test]}]"
     role = {"bound_service_account_names": "*", "bound_service_account_namespace_selector": selector}
-    await server.call("update", AT + "role/team", role)
+    await server.call("update", MOUNT + "role/team", role)
     token = api.token("shop-eu", "web")
     for labels, allowed in (
         (None, False), ({"team": "shop"}, True), ({"team": "shop", "env": "test"}, False), ({"env": "prod"}, False),
@@ -255,31 +255,31 @@ async def test_namespaces_by_their_labels(server, api):
 async def test_an_issuer_counts_only_if_it_is_checked(server, api):
     """As in Vault. Setting an issuer without enabling the check returns a warning."""
     config = {"kubernetes_host": api.address, "kubernetes_ca_cert": api.ca, "issuer": "https://other"}
-    assert "disable_iss_validation=false" in (await server.call("update", AT + "config", config)).warnings[0]
+    assert "disable_iss_validation=false" in (await server.call("update", MOUNT + "config", config)).warnings[0]
     await login(server, api.token("shop", "web"))
-    assert not (await server.call("update", AT + "config", config | {"disable_iss_validation": False})).warnings
+    assert not (await server.call("update", MOUNT + "config", config | {"disable_iss_validation": False})).warnings
     with pytest.raises(PermissionDenied):
         await login(server, api.token("shop", "web"))
-    await server.call("update", AT + "config", config | {"disable_iss_validation": False, "issuer": ""})
+    await server.call("update", MOUNT + "config", config | {"disable_iss_validation": False, "issuer": ""})
     await login(server, api.token("shop", "web"))
 
 
 async def test_keys_of_the_cluster_verify_first(server, api):
     config = {"kubernetes_host": api.address, "kubernetes_ca_cert": api.ca, "pem_keys": [api.ca + api.public]}
-    await server.call("update", AT + "config", config)
+    await server.call("update", MOUNT + "config", config)
     await login(server, api.token("shop", "web"))
     api.reviews.clear()
     with pytest.raises(PermissionDenied):
         await login(server, api.token("shop", "web", key=OTHER_RSA))
     assert not api.reviews
     with pytest.raises(InvalidRequest, match="does not contain any valid public keys"):
-        await server.call("update", AT + "config", config | {"pem_keys": "x"})
+        await server.call("update", MOUNT + "config", config | {"pem_keys": "x"})
 
 
 async def test_annotations_become_metadata_of_the_alias(server, api):
     config = {"kubernetes_host": api.address, "kubernetes_ca_cert": api.ca, "use_annotations_as_alias_metadata": True}
-    await server.call("update", AT + "config", config)
-    assert (await server.call("read", AT + "config")).data["use_annotations_as_alias_metadata"] is True
+    await server.call("update", MOUNT + "config", config)
+    assert (await server.call("read", MOUNT + "config")).data["use_annotations_as_alias_metadata"] is True
     with pytest.raises(PermissionDenied):  # the API server returns no annotations
         await login(server, api.token("shop", "web"))
     prefix = "vault.hashicorp.com/alias-metadata-"
@@ -294,7 +294,7 @@ async def test_annotations_become_metadata_of_the_alias(server, api):
 
 
 async def test_an_alias_by_name_outlives_the_account(server, api):
-    await server.call("update", AT + "role/web", {"alias_name_source": "serviceaccount_name"})
+    await server.call("update", MOUNT + "role/web", {"alias_name_source": "serviceaccount_name"})
     first = await login(server, api.token("shop", "web"))
     del api.accounts["system:serviceaccount:shop:web"]
     assert (await login(server, api.token("shop", "web")))["entity_id"] == first["entity_id"]
@@ -302,10 +302,10 @@ async def test_an_alias_by_name_outlives_the_account(server, api):
 
 async def test_a_token_cannot_be_renewed_without_its_role(server, api):
     auth = await login(server, api.token("shop", "web"))
-    await server.call("update", AT + "role/web", {"token_policies": "p,q"})  # for new tokens
+    await server.call("update", MOUNT + "role/web", {"token_policies": "p,q"})  # for new tokens
     renewed = await server.call("update", "auth/token/renew-self", token=auth["client_token"])
     assert (renewed.auth["renewable"], renewed.auth["policies"]) == (True, ("default", "p"))
-    await server.call("delete", AT + "role/web")
+    await server.call("delete", MOUNT + "role/web")
     with pytest.raises(InvalidRequest, match="role of this token has been deleted"):
         await server.call("update", "auth/token/renew-self", token=auth["client_token"])
 
@@ -320,10 +320,10 @@ async def test_a_token_cannot_be_renewed_without_its_role(server, api):
     "matchLabels: {env: 2020-13-45}",
     "[" * 5000,
 ])  # fmt: skip
-def test_selectors_that_kubernetes_would_refuse(selector):
+def test_invalid_selectors_are_rejected(selector):
     """Some of them would allow the namespaces that they are meant to exclude."""
     with pytest.raises(InvalidRequest, match="bound_service_account_namespace_selector"):
-        roles.selector(selector)
+        roles.parse_namespace_selector(selector)
 
 
 @pytest.mark.parametrize(("values", "problem"), [
@@ -334,6 +334,6 @@ def test_selectors_that_kubernetes_would_refuse(selector):
     ({"bound_service_account_names": "a", "bound_service_account_namespaces": "n", "alias_name_source": "x"},
      "invalid alias_name_source"),
 ])  # fmt: skip
-async def test_roles_that_make_no_sense_are_refused(server, values, problem):
+async def test_invalid_roles_are_rejected(server, values, problem):
     with pytest.raises(InvalidRequest, match=problem):
-        await server.call("update", AT + "role/new", values)
+        await server.call("update", MOUNT + "role/new", values)

@@ -14,7 +14,7 @@ ROLE = {"bound_service_account_names": ["web"], "bound_service_account_namespace
 
 async def test_configuration_and_roles(server):
     report = await adopt_mount(server, "kubernetes", {"config": CONFIG, "role/web": ROLE}, table="auth")
-    assert not report.left
+    assert not report.warnings
     data = (await server.call("read", "auth/kubernetes/config")).data
     assert (data["kubernetes_host"], data["token_reviewer_jwt_set"]) == ("https://127.0.0.1:1", True)
     assert data["disable_iss_validation"] is False  # versions without this setting check the issuer

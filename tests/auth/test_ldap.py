@@ -10,15 +10,15 @@ import socket
 import pytest
 from caveau.framework.errors import InvalidRequest, PermissionDenied
 from caveau.framework.totp import Totp
-from caveau.tests.peers import NOWHERE
+from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.server.harness import Server
 
 from . import directory
 from .directory import BASE, GROUPS, PEOPLE, READER, READER_PASSWORD
 
-AT = "auth/ldap/"
-REFUSED = r"^ldap operation failed: failed to bind as user$"
-UNASKED = "the directory cannot be reached"
+MOUNT = "auth/ldap/"
+BIND_FAILED = r"^ldap operation failed: failed to bind as user$"
+UNREACHABLE = "the directory cannot be reached"
 MOVED = "url or rotation_url has changed: requests there now use the stored bindpass"
 SEARCHING = {"binddn": READER, "bindpass": READER_PASSWORD}
 
@@ -28,9 +28,9 @@ async def server(ldap):
     server = await Server().start()
     await server.call("update", "sys/auth/ldap", {"type": "ldap"})
     basic = {"url": ldap.url, "userdn": PEOPLE, "userattr": "uid", "groupdn": GROUPS}
-    await server.call("update", AT + "config", basic | SEARCHING)
+    await server.call("update", MOUNT + "config", basic | SEARCHING)
     for group in ("dev", "staff", "everyone"):
-        await server.call("update", AT + f"groups/{group}", {"policies": group})
+        await server.call("update", MOUNT + f"groups/{group}", {"policies": group})
     yield server
     await server.seal()
 
@@ -38,21 +38,21 @@ async def server(ldap):
 async def configure(server, **settings):
     if settings.keys() & {"url", "rotation_url"}:
         settings = {"bindpass": READER_PASSWORD} | settings
-    return await server.call("update", AT + "config", settings)
+    return await server.call("update", MOUNT + "config", settings)
 
 
 async def login(server, username="ann", password="correct-horse"):
-    return (await server.call("update", AT + f"login/{username}", {"password": password}, token="")).auth
+    return (await server.call("update", MOUNT + f"login/{username}", {"password": password}, token="")).auth
 
 
-async def refused(server, username, password, problem=REFUSED):
+async def assert_rejected(server, username, password, problem=BIND_FAILED):
     with pytest.raises(InvalidRequest, match=problem):
         await login(server, username, password)
 
 
 async def test_a_user_logs_in_with_the_policies_of_groups(server):
-    await server.call("update", AT + "users/Ann", {"policies": "P", "groups": "Night"})
-    await server.call("update", AT + "groups/Night", {"policies": "night"})
+    await server.call("update", MOUNT + "users/Ann", {"policies": "P", "groups": "Night"})
+    await server.call("update", MOUNT + "groups/Night", {"policies": "night"})
     auth = await login(server)
     assert auth["policies"] == ("default", "dev", "night", "p")
     assert auth["metadata"] == {"username": "ann"}
@@ -62,7 +62,7 @@ async def test_a_user_logs_in_with_the_policies_of_groups(server):
 
 @pytest.mark.advisory("CVE-2026-55770", "HCSEC-2025-33", "CVE-2025-13357")
 @pytest.mark.parametrize("bind_settings", [SEARCHING, {"binddn": ""}, {"binddn": "", "discoverdn": True}])
-async def test_who_is_refused(server, bind_settings):
+async def test_invalid_credentials_are_rejected(server, bind_settings):
     """Covers both ways to find the user: searching for the DN, and building it from the user name."""
     await configure(server, **bind_settings)
     await login(server)
@@ -71,19 +71,19 @@ async def test_who_is_refused(server, bind_settings):
         (f"ann,{PEOPLE}", "correct-horse"), ("a*", "correct-horse"), ("ann\ufe00", "correct-horse"),
         ("ann", "\u00ad"), ("ann", "x" * 5000), ("ann", "\ud800"), ('"', "x"), ("#", "x"), ("\\", "x"),
     ):  # fmt: skip
-        await refused(server, username, password)
-    await refused(server, "ann\x00", "correct-horse", "non-printable")
-    await refused(server, " ", "x", "empty or reserved")
-    await refused(server, "ann", "", "password cannot be of zero length")
+        await assert_rejected(server, username, password)
+    await assert_rejected(server, "ann\x00", "correct-horse", "non-printable")
+    await assert_rejected(server, " ", "x", "empty or reserved")
+    await assert_rejected(server, "ann", "", "password cannot be of zero length")
     await configure(server, deny_null_bind=False)
-    await refused(server, "ann", "", "password cannot be of zero length")
+    await assert_rejected(server, "ann", "", "password cannot be of zero length")
 
 
 @pytest.mark.advisory("CVE-2026-55770")
 @pytest.mark.parametrize("bind_settings", [SEARCHING, {"binddn": ""}])
 async def test_names_with_special_characters(server, bind_settings):
     await configure(server, **bind_settings)
-    await server.call("update", AT + 'users/o, "zoë" (*)', {"policies": "z"})
+    await server.call("update", MOUNT + 'users/o, "zoë" (*)', {"policies": "z"})
     assert (await login(server, 'o, "zoë" (*)', "zoës"))["policies"] == ("default", "z")
 
 
@@ -92,7 +92,7 @@ async def test_a_user_is_one_entity_however_the_name_is_typed(server, bind_setti
     await configure(server, **bind_settings)
     names = ("ann", "ANN", " ann ", "\uff41nn")
     assert len({(await login(server, name))["entity_id"] for name in names}) == 1
-    await refused(server, "ann\ufe0f", "correct-horse")
+    await assert_rejected(server, "ann\ufe0f", "correct-horse")
 
 
 @pytest.mark.advisory("HCSEC-2025-20", "CVE-2025-6013", "CVE-2025-55001")
@@ -111,7 +111,7 @@ async def test_no_spelling_of_a_name_bypasses_the_mfa_of_its_entity(server, bind
             assert (auth["client_token"], bool(auth["mfa_requirement"])) == ("", True), name
 
 
-async def test_a_user_turns_on_two_factor_authentication_without_any_policy_for_it(server):
+async def test_a_user_enables_mfa_without_a_policy_for_it(server):
     token = (await login(server))["client_token"]
     enrollment = (await server.call("update", "identity/mfa/self/generate", token=token)).data
     assert enrollment["account_name"] == "ann"
@@ -129,11 +129,11 @@ async def test_a_user_turns_on_two_factor_authentication_without_any_policy_for_
     assert (await login(server, "bob", "bobs"))["client_token"]
 
 
-async def test_a_user_with_several_names_gets_the_entity_of_none(server, caplog):
+async def test_a_multi_valued_userattr_fails_the_login(server, caplog):
     await configure(server, userfilter="(uid={{.Username}})", userattr="objectClass")
-    await refused(server, "ann", "correct-horse", UNASKED)
+    await assert_rejected(server, "ann", "correct-horse", UNREACHABLE)
     assert "several values of objectClass" in caplog.text
-    await refused(server, "ann", "wrong")
+    await assert_rejected(server, "ann", "wrong")
     await configure(server, username_as_alias=True)
     await login(server)
 
@@ -150,7 +150,7 @@ async def test_passwords_from_files_that_end_in_a_newline(server):
 
 async def test_names_in_upper_and_lower_case(server):
     await configure(server, case_sensitive_names=True)
-    await server.call("update", AT + "groups/Dev", {"policies": "exact"})
+    await server.call("update", MOUNT + "groups/Dev", {"policies": "exact"})
     assert (await login(server))["policies"] == ("default", "exact")
 
 
@@ -159,7 +159,7 @@ async def test_nested_groups(server):
     assert (await login(server))["policies"] == ("default", "dev", "staff")
 
 
-async def test_more_groups_than_the_directory_gives_at_once(server):
+async def test_more_groups_than_the_size_limit(server):
     kinds = "(|(objectClass=groupOfNames)(objectClass=organizationalUnit))"
     await configure(server, groupfilter=kinds, groupdn=BASE)
     assert (await login(server))["policies"] == ("default", "dev", "everyone", "staff")
@@ -184,7 +184,7 @@ async def test_active_directory(server, active_directory):
     assert (await login(server))["policies"] == ("default", "everyone")
     assert (await login(server, "ANN"))["entity_id"] == (await login(server))["entity_id"]
     for username in ("nobody", "ann@house.example", f"uid=ann,{PEOPLE}"):
-        await refused(server, username, "correct-horse")
+        await assert_rejected(server, username, "correct-horse")
 
 
 @pytest.mark.parametrize("bind_settings", [SEARCHING, {"binddn": ""}])
@@ -200,14 +200,14 @@ async def test_a_search_by_user_principal_name(server):
     await configure(server, upndomain="house.example", userattr="cn")
     assert (await login(server))["policies"] == ("default", "dev")
     for username in ("Ann Lee", "bob", "ann@house.example"):
-        await refused(server, username, "correct-horse")
+        await assert_rejected(server, username, "correct-horse")
 
 
 async def test_encrypted_connections(server, ldap, caplog):
     for settings in ({"url": ldap.tls_url}, {"url": ldap.url, "starttls": True}):
         certificate, key = ldap.client
         await configure(server, certificate=certificate, **settings)
-        await refused(server, "ann", "correct-horse", UNASKED)
+        await assert_rejected(server, "ann", "correct-horse", UNREACHABLE)
         assert "certificate verify failed" in caplog.text
         caplog.clear()
         await configure(server, certificate=ldap.ca, client_tls_cert=certificate, client_tls_key=key)
@@ -224,7 +224,7 @@ async def test_the_next_url_if_one_cannot_be_reached(server, ldap, caplog):
         await configure(server, url=f"{nowhere}, {ldap.url}")
         await login(server)
         await configure(server, url=nowhere)
-        await refused(server, "ann", "correct-horse", UNASKED)
+        await assert_rejected(server, "ann", "correct-horse", UNREACHABLE)
         assert f"{nowhere}: " in caplog.text
 
 
@@ -239,11 +239,11 @@ async def test_the_next_url_if_one_is_busy(server, ldap, busy, caplog):
     await login(server)
     await configure(server, url=busy)
     for _ in range(6):  # these failures must not count toward a lockout
-        await refused(server, "ann", "correct-horse", UNASKED)
+        await assert_rejected(server, "ann", "correct-horse", UNREACHABLE)
     assert "did not check a password: busy" in caplog.text
 
 
-async def test_a_directory_that_does_not_answer_holds_up_only_its_own_logins(server):
+async def test_a_hanging_directory_delays_only_its_own_logins(server):
     await server.call("update", "sys/auth/slow", {"type": "ldap"})
     with socket.create_server(("127.0.0.1", 0), backlog=100) as silent:
         url = f"ldap://127.0.0.1:{silent.getsockname()[1]}"
@@ -256,14 +256,14 @@ async def test_a_directory_that_does_not_answer_holds_up_only_its_own_logins(ser
         assert not any(task.done() for task in slow)
         silent.close()
         for task in slow:
-            with pytest.raises(InvalidRequest, match=UNASKED):
+            with pytest.raises(InvalidRequest, match=UNREACHABLE):
                 await task
 
 
 async def test_a_wrong_bind_password_locks_out_nobody(server, caplog):
     await configure(server, bindpass="wrong")
     for _ in range(6):
-        await refused(server, "ann", "correct-horse", UNASKED)
+        await assert_rejected(server, "ann", "correct-horse", UNREACHABLE)
     assert "does not accept binddn and bindpass" in caplog.text
     await configure(server, **SEARCHING)
     await login(server)
@@ -272,29 +272,29 @@ async def test_a_wrong_bind_password_locks_out_nobody(server, caplog):
 @pytest.mark.advisory("HCSEC-2025-16", "CVE-2025-6004", "CVE-2025-54998")
 async def test_lockout_whatever_the_spelling(server):
     for username in ("ann", "ANN", "\uff41nn", " ann", "Ann "):
-        await refused(server, username, "wrong")
+        await assert_rejected(server, username, "wrong")
     with pytest.raises(PermissionDenied):
         await login(server)
 
 
-async def test_renewal_asks_the_directory_again(server):
+async def test_renewal_queries_the_directory_again(server):
     await configure(server, token_policies="Ops")
     token = (await login(server))["client_token"]
     assert (await server.call("update", "auth/token/renew-self", token=token)).auth["renewable"]
-    await server.call("update", AT + "groups/dev", {"policies": "other"})
+    await server.call("update", MOUNT + "groups/dev", {"policies": "other"})
     with pytest.raises(InvalidRequest, match="policies have changed"):
         await server.call("update", "auth/token/renew-self", token=token)
 
 
 async def test_rotation_of_the_bind_password(server, ldap):
-    await server.call("update", AT + "config/rotate-root")
+    await server.call("update", MOUNT + "config/rotate-root")
     try:
         await login(server)
-        data = (await server.call("read", AT + "config")).data
+        data = (await server.call("read", MOUNT + "config")).data
         assert data["binddn"] == READER
         assert "bindpass" not in data
         await configure(server, **SEARCHING)
-        await refused(server, "ann", "correct-horse", UNASKED)
+        await assert_rejected(server, "ann", "correct-horse", UNREACHABLE)
     finally:
         await asyncio.to_thread(ldap.restore_reader)
 
@@ -304,14 +304,14 @@ async def test_the_new_bind_password_follows_its_policy(server, ldap):
     await server.call("update", "sys/policies/password/letters", {"policy": policy})
     await configure(server, **SEARCHING, password_policy="letters")
     try:
-        await server.call("update", AT + "config/rotate-root")
+        await server.call("update", MOUNT + "config/rotate-root")
         await configure(server, **SEARCHING | {"bindpass": "k" * 20})
         await login(server)
     finally:
         await asyncio.to_thread(ldap.restore_reader)
 
 
-async def knows_reader(ldap):
+async def accepts_initial_password(ldap):
     """Return whether the directory accepts the initial password of the READER account."""
     import ldap3
 
@@ -332,41 +332,41 @@ async def test_rotation_by_schedule(server, ldap):
 
     await configure(server, rotation_period="24h")
     await configure(server, rotation_schedule="0 3 * * *", rotation_window="1h")
-    data = (await server.call("read", AT + "config")).data
+    data = (await server.call("read", MOUNT + "config")).data
     assert (data["rotation_period"], data["rotation_schedule"], data["rotation_window"]) == (0, "0 3 * * *", 3600)
     until_three = 86400 - (server.clock.now - 3 * 3600) % 86400
     await pass_time(until_three + 3700)  # the server was down for too long
-    assert await knows_reader(ldap)
+    assert await accepts_initial_password(ldap)
     await configure(server, disable_automated_rotation=True)
     await pass_time(86400)
-    assert await knows_reader(ldap)
+    assert await accepts_initial_password(ldap)
     await configure(server, disable_automated_rotation=False, rotation_period="24h")
     await pass_time(86399)
-    assert await knows_reader(ldap)
+    assert await accepts_initial_password(ldap)
     try:
-        await configure(server, rotation_url=f"ldap://{NOWHERE}")
+        await configure(server, rotation_url=f"ldap://{REFUSING_ADDRESS}")
         await pass_time(2)
-        assert await knows_reader(ldap)
+        assert await accepts_initial_password(ldap)
         await configure(server, rotation_url="")
         await pass_time(61)  # the next attempt
-        assert not await knows_reader(ldap)
+        assert not await accepts_initial_password(ldap)
         await login(server)
     finally:
         await asyncio.to_thread(ldap.restore_reader)
 
 
 async def test_a_replica_that_does_not_know_the_new_password_yet(server, ldap):
-    await server.call("update", AT + "config/rotate-root")
+    await server.call("update", MOUNT + "config/rotate-root")
     await asyncio.to_thread(ldap.restore_reader)
     await login(server)
     server.clock.advance(86400)
-    await refused(server, "ann", "correct-horse", UNASKED)
+    await assert_rejected(server, "ann", "correct-horse", UNREACHABLE)
 
 
 async def test_the_password_stays_when_the_address_changes(server, ldap):
     """Terraform sends only what has changed."""
     await configure(server, url="ldap://a.example")
-    moved = await server.call("update", AT + "config", {"url": ldap.url})
+    moved = await server.call("update", MOUNT + "config", {"url": ldap.url})
     assert moved.warnings == [MOVED]
     await login(server)
 
@@ -378,12 +378,12 @@ async def test_the_password_stays_when_the_address_changes(server, ldap):
 ])  # fmt: skip
 async def test_the_same_server_may_get_the_password_over_tls(server, url, moved):
     await configure(server, url="ldap://a.example")
-    assert (await server.call("update", AT + "config", {"url": url})).warnings == ([MOVED] if moved else ())
+    assert (await server.call("update", MOUNT + "config", {"url": url})).warnings == ([MOVED] if moved else ())
 
 
 async def test_there_is_a_warning_if_the_password_is_sent_without_tls_later(server):
     await configure(server, url="ldaps://a.example")
-    assert (await server.call("update", AT + "config", {"url": "ldap://a.example"})).warnings == [MOVED]
+    assert (await server.call("update", MOUNT + "config", {"url": "ldap://a.example"})).warnings == [MOVED]
 
 
 async def test_no_groups_without_a_filter(server):
@@ -400,11 +400,11 @@ def active_directory_with_tls(ldap):
 async def test_rotation_in_active_directory(server, ldap, active_directory_with_tls):
     await configure(server, schema="ad")
     with pytest.raises(InvalidRequest, match="only over TLS"):
-        await server.call("update", AT + "config/rotate-root")
+        await server.call("update", MOUNT + "config/rotate-root")
     await configure(server, rotation_url=active_directory_with_tls, certificate=ldap.ca)
     try:
-        await server.call("update", AT + "config/rotate-root")
-        assert not await knows_reader(ldap)
+        await server.call("update", MOUNT + "config/rotate-root")
+        assert not await accepts_initial_password(ldap)
         await login(server)
     finally:
         await asyncio.to_thread(ldap.restore_reader)
@@ -418,9 +418,9 @@ async def test_an_interrupted_rotation(server, ldap, monkeypatch):
         raise RuntimeError("power failure")
 
     with monkeypatch.context() as patch:
-        patch.setattr(LdapLogins, "_store", broken)
+        patch.setattr(LdapLogins, "_store_password", broken)
         with pytest.raises(RuntimeError):
-            await server.call("update", AT + "config/rotate-root")
+            await server.call("update", MOUNT + "config/rotate-root")
     try:
         async with asyncio.timeout(30):
             while await server.tenant.intents.all():  # noqa: ASYNC110
@@ -442,7 +442,7 @@ async def test_users_log_in_during_a_rotation(server, ldap, monkeypatch):
 
     monkeypatch.setattr(Directory, "replace_password", replace_password)
     try:
-        await server.call("update", AT + "config/rotate-root")
+        await server.call("update", MOUNT + "config/rotate-root")
         await login(server)
     finally:
         await asyncio.to_thread(ldap.restore_reader)
@@ -460,8 +460,8 @@ async def test_a_directory_that_finishes_the_change_later(server, ldap, monkeypa
         raise DirectoryError("no answer in time")
 
     monkeypatch.setattr(Directory, "replace_password", hang)
-    with pytest.raises(InvalidRequest, match=UNASKED):
-        await server.call("update", AT + "config/rotate-root")
+    with pytest.raises(InvalidRequest, match=UNREACHABLE):
+        await server.call("update", MOUNT + "config/rotate-root")
     try:
         async with asyncio.timeout(30):
             while await server.tenant.intents.all():  # noqa: ASYNC110
@@ -487,10 +487,10 @@ async def test_a_cancelled_request_sends_no_password(ldap):
 async def test_without_a_bind_account_there_is_nothing_to_rotate(server):
     await configure(server, binddn="")
     with pytest.raises(InvalidRequest, match="set binddn and bindpass first"):
-        await server.call("update", AT + "config/rotate-root")
+        await server.call("update", MOUNT + "config/rotate-root")
 
 
-WRONG = [
+INVALID_SETTINGS = [
     ({"url": "directory"}, "url must have the form"),
     ({"url": "ldap://a:x"}, "url must have the form"),
     ({"url": ","}, "url must have the form"),
@@ -511,23 +511,23 @@ WRONG = [
 ]  # fmt: skip
 
 
-async def test_settings_that_make_no_sense_are_refused(server):
-    for settings, problem in WRONG:
+async def test_invalid_settings_are_rejected(server):
+    for settings, problem in INVALID_SETTINGS:
         with pytest.raises(InvalidRequest, match=problem):
             await configure(server, **settings)
     await login(server)
 
 
-async def test_what_is_shown(server):
-    await server.call("update", AT + "users/Ann", {"policies": "b,A", "groups": "Dev,x"})
-    assert (await server.call("read", AT + "users/ann")).data == {"policies": ["a", "b"], "groups": "dev,x"}
-    assert (await server.call("list", AT + "users")).data == {"keys": ["ann"]}
-    await server.call("update", AT + "groups/team/ops", {"policies": "ops"})
-    assert (await server.call("list", AT + "groups")).data == {"keys": ["dev", "everyone", "staff", "team/ops"]}
-    await server.call("delete", AT + "users/ANN")
+async def test_read_and_list_responses(server):
+    await server.call("update", MOUNT + "users/Ann", {"policies": "b,A", "groups": "Dev,x"})
+    assert (await server.call("read", MOUNT + "users/ann")).data == {"policies": ["a", "b"], "groups": "dev,x"}
+    assert (await server.call("list", MOUNT + "users")).data == {"keys": ["ann"]}
+    await server.call("update", MOUNT + "groups/team/ops", {"policies": "ops"})
+    assert (await server.call("list", MOUNT + "groups")).data == {"keys": ["dev", "everyone", "staff", "team/ops"]}
+    await server.call("delete", MOUNT + "users/ANN")
     response = await configure(server, userfilter="(mail={{.Username}})")
     assert "entity alias" in response.warnings[0]
     await configure(server, userattr="sAMAccountName", max_page_size=-1)
-    data = (await server.call("read", AT + "config")).data
+    data = (await server.call("read", MOUNT + "config")).data
     assert READER_PASSWORD not in json.dumps(data)
     assert (data["userattr"], data["max_page_size"]) == ("samaccountname", -1)  # as stored in Terraform's state

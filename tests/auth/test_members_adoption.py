@@ -26,7 +26,7 @@ async def login(server, path, **data):
 
 async def test_ldap(server, ldap):
     report = await adopt_mount(server, "ldap", {"config": LDAP | {"url": ldap.url}, **MEMBERS}, table="auth")
-    assert not report.left
+    assert not report.warnings
     auth = await login(server, "ldap/login/Ann", password=PASSWORD)
     assert (auth["policies"], auth["lease_duration"]) == (("default", "dev", "night", "p"), 3600)
     policies = ["default", "dev", "night", "p"]
@@ -40,7 +40,7 @@ async def test_settings_of_ldap_from_other_versions(server):
     newer = {"rotation_period": HOUR, "groupfilter": "", "password_policy": "strong", "x": 1}
     groups = {"group/Dev": {"Policies": ["dev"]}, "group/dev": {"Policies": None}}
     report = await adopt_mount(server, "ldap", {"config": older | newer, **groups}, table="auth")
-    assert [item.why for item in report.left] == ["it has settings that this server does not know: x"]
+    assert [item.reason for item in report.warnings] == ["it has settings that this server does not know: x"]
     data = (await server.call("read", "auth/ldap/config")).data
     assert (data["case_sensitive_names"], data["groupfilter"], data["rotation_period"]) == (True, "", 3600)
     assert data["password_policy"] == "strong"
@@ -56,7 +56,7 @@ async def test_radius(server, radius):
               "dial_timeout": 10, "read_timeout": 10, "nas_port": 10, "nas_identifier": ""}  # fmt: skip
     entries = {"config": config, "user/ann": {"Policies": ["ops"]}}
     report = await adopt_mount(server, "radius", entries, table="auth")
-    assert [item.why[:41] for item in report.left] == ["answers without a Message-Authenticator a"]
+    assert [item.reason[:41] for item in report.warnings] == ["answers without a Message-Authenticator a"]
     assert (await login(server, "radius/login/ann", password=PASSWORD))["policies"] == ("default", "ops")
     assert (await login(server, "radius/login/old", password="x"))["policies"] == ("default", "visitor")
     await renew(server, "radius", {"password": PASSWORD}, {"username": "ann"}, ["default", "ops"])
@@ -66,7 +66,7 @@ async def test_okta(server):
     config = {"organization": "acme", "token": "t", "base_url": "", "is_production": False, "ttl": HOUR}
     users = {"user/Ann": {"Groups": ["Staff"], "Policies": ["p"]}, "user/ann": {"Groups": None, "Policies": ["q"]}}
     report = await adopt_mount(server, "okta", {"config": config, **users}, table="auth")
-    assert [item.path for item in report.left] == ["auth/okta/users/ann"]
+    assert [item.path for item in report.warnings] == ["auth/okta/users/ann"]
     data = (await server.call("read", "auth/okta/config")).data
     assert (data["org_name"], data["base_url"], data["token_ttl"]) == ("acme", "oktapreview.com", 3600)
     assert (await server.call("list", "auth/okta/users")).data["keys"] == ["Ann"]
@@ -80,7 +80,7 @@ async def test_github(server, github, id):  # noqa: F811
             "users/bob": {"key": "Bob"}}  # fmt: skip
     entries = {"config": config, **{f"struct/map/{name}": value for name, value in maps.items()}}
     report = await adopt_mount(server, "github", entries, table="auth")
-    assert not report.left
+    assert not report.warnings
     assert (await server.call("read", "auth/github/map/users/bob")).data == {"key": "bob"}
     auth = await login(server, "github/login", token="ghp_ann")
     assert (auth["policies"], auth["lease_duration"]) == (("app", "core", "default", "own"), 3600)

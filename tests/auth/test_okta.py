@@ -10,11 +10,11 @@ import pytest
 from caveau.auth.okta import login as module
 from caveau.framework.errors import InvalidCredentials, InvalidRequest, NotFound, PermissionDenied
 from caveau.framework.http_client import HttpClient
-from caveau.tests.server.conftest import Authority
+from caveau.tests.server.conftest import CertificateAuthority
 from caveau.tests.server.harness import Server
-from caveau.tests.storage.seals.keepers import Refusal, serving
+from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json
 
-AT = "auth/okta/"
+MOUNT = "auth/okta/"
 API_TOKEN = "hush-api"
 NAME = "ann@house.example"
 PUSH = {"id": "opf1", "factorType": "push", "provider": "OKTA"}
@@ -22,8 +22,8 @@ TOTP = {"id": "ost1", "factorType": "token:software:totp", "provider": "GOOGLE"}
 SMS = {"id": "sms1", "factorType": "sms", "provider": "OKTA"}
 
 
-def refusal(status, code, summary):
-    return Refusal(status, {"errorCode": code, "errorSummary": summary, "errorCauses": []})
+def okta_error(status, code, summary):
+    return ErrorResponse(status, {"errorCode": code, "errorSummary": summary, "errorCauses": []})
 
 
 class Okta:
@@ -40,18 +40,20 @@ class Okta:
         self.status, self.factors, self.pushes, self.number = "SUCCESS", [], ["SUCCESS"], None
         self.groups = ["Everyone", "Dev/Ops"]
         self.next = "{base}/api/v1/users/00u1/groups?after=1&limit=1"
-        self.asked, self.crowded = [], 0
+        self.request_log, self.throttled_requests = [], 0
 
-    def answer(self, request, body):
-        self.asked.append((request.path, request.headers.get("X-Forwarded-For")))
-        if self.crowded:
-            self.crowded -= 1
-            raise refusal(429, "E0000047", "API call exceeded rate limit due to too many requests.")
+    def handle(self, request, body):
+        self.request_log.append((request.path, request.headers.get("X-Forwarded-For")))
+        if self.throttled_requests:
+            self.throttled_requests -= 1
+            raise okta_error(429, "E0000047", "API call exceeded rate limit due to too many requests.")
         media_types = {request.headers.get("Accept"), request.headers.get("Content-Type", "application/json")}
         if media_types != {"application/json"}:
-            raise refusal(415, "E0000021", "Accept and/or Content-Type headers likely do not match supported values.")
+            raise okta_error(
+                415, "E0000021", "Accept and/or Content-Type headers likely do not match supported values."
+            )
         if request.headers.get("Authorization") not in (None, f"SSWS {API_TOKEN}"):
-            raise refusal(401, "E0000011", "Invalid token provided")
+            raise okta_error(401, "E0000011", "Invalid token provided")
         if request.path.startswith("/api/v1/users/00u1/groups"):
             return self.page(request)
         data = json.loads(body)
@@ -62,13 +64,13 @@ class Okta:
         }
         if request.path == "/api/v1/authn":
             if data["username"] not in (NAME, "ann") or data["password"] != "correct-horse":
-                raise refusal(401, "E0000004", "Authentication failed")
+                raise okta_error(401, "E0000004", "Authentication failed")
             response["_embedded"]["factors"] = self.factors
             return response
         assert data["stateToken"] == "007"
         if request.path == "/api/v1/authn/factors/ost1/verify":
             if data["passCode"] != "123456":
-                raise refusal(403, "E0000068", "Invalid Passcode/Answer")
+                raise okta_error(403, "E0000068", "Invalid Passcode/Answer")
             return response | {"status": "SUCCESS"}
         assert request.path == "/api/v1/authn/factors/opf1/verify"
         result = self.pushes.pop(0) if len(self.pushes) > 1 else self.pushes[0]
@@ -88,11 +90,11 @@ class Okta:
 
 @pytest.fixture(scope="module")
 def okta(tmp_path_factory):
-    ca, mock = Authority(tmp_path_factory.mktemp("okta")), Okta()
+    ca, mock = CertificateAuthority(tmp_path_factory.mktemp("okta")), Okta()
     pair, context = ca.issue("okta"), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(pair.cert, pair.key)
     mock.trusted = ca.pem.read_text()
-    with serving(mock.answer, context) as address:
+    with serve_json(mock.handle, context) as address:
         mock.url = f"https://{address}"
         mock.place = dict(zip(("org_name", "base_url"), address.split(".", 1), strict=True))  # 127 and 0.0.1:PORT
         yield mock
@@ -111,48 +113,50 @@ async def server(okta, monkeypatch):
 
 
 async def configure(server, **settings):
-    return await server.call("update", AT + "config", settings)
+    return await server.call("update", MOUNT + "config", settings)
 
 
 async def login(server, username="ann@house.example", password="correct-horse", **more):
-    return await server.call("update", AT + f"login/{username}", {"password": password, **more}, token="")
+    return await server.call("update", MOUNT + f"login/{username}", {"password": password, **more}, token="")
 
 
-async def refused(server, problem, error=InvalidCredentials, **more):
+async def assert_rejected(server, problem, error=InvalidCredentials, **more):
     with pytest.raises(error, match=problem):
         await login(server, **more)
 
 
 async def test_policies_come_from_the_user_and_their_groups(server):
-    await server.call("update", AT + "users/Ann@house.example", {"policies": "mine", "groups": "Night"})
+    await server.call("update", MOUNT + "users/Ann@house.example", {"policies": "mine", "groups": "Night"})
     for group, policies in (("Everyone", "all"), ("dev/ops", "Dev"), ("night", "night"), ("others", "no")):
-        await server.call("update", AT + f"groups/{group}", {"policies": policies})
+        await server.call("update", MOUNT + f"groups/{group}", {"policies": policies})
     auth = (await login(server)).auth
     assert auth["policies"] == ("all", "default", "dev", "mine", "night")
     assert auth["metadata"] == {"username": "ann@house.example", "policies": "all,dev,mine,night"}
-    response = await server.call("read", AT + "users/ann@house.example")
+    response = await server.call("read", MOUNT + "users/ann@house.example")
     assert response.data == {"policies": ["mine"], "groups": ["Night"]}
     listed = {"keys": ["dev/ops", "everyone", "night", "others"]}  # Terraform's provider crashes if a name is cut off
-    assert (await server.call("list", AT + "groups")).data == listed
-    assert (await server.call("list", AT + "groups", {"after": "dev/ops", "limit": 1})).data == {"keys": ["everyone"]}
+    assert (await server.call("list", MOUNT + "groups")).data == listed
+    assert (await server.call("list", MOUNT + "groups", {"after": "dev/ops", "limit": 1})).data == {
+        "keys": ["everyone"]
+    }
 
 
-async def test_too_many_requests_are_no_wrong_password(server, okta):
+async def test_a_throttled_login_is_retried(server, okta):
     """Okta allows four logins per user per second."""
-    okta.crowded = 1
+    okta.throttled_requests = 1
     await login(server)
 
 
 async def test_users_are_listed_as_written(server):
     """Terraform would otherwise find a change whenever a name contains a capital letter."""
     for name in ("Zoe", "ann@house.example", "Ann@House.example", "bob"):
-        await server.call("update", AT + f"users/{name}", {"policies": "mine"})
-    assert (await server.call("list", AT + "users")).data == {"keys": ["Ann@House.example", "bob", "Zoe"]}
-    rest = await server.call("list", AT + "users", {"after": "Ann@House.example", "limit": 1})
+        await server.call("update", MOUNT + f"users/{name}", {"policies": "mine"})
+    assert (await server.call("list", MOUNT + "users")).data == {"keys": ["Ann@House.example", "bob", "Zoe"]}
+    rest = await server.call("list", MOUNT + "users", {"after": "Ann@House.example", "limit": 1})
     assert rest.data == {"keys": ["bob"]}
     assert "mine" in (await login(server)).auth["policies"]
-    await server.call("delete", AT + "users/zoe")
-    assert "Zoe" not in (await server.call("list", AT + "users")).data["keys"]
+    await server.call("delete", MOUNT + "users/zoe")
+    assert "Zoe" not in (await server.call("list", MOUNT + "users")).data["keys"]
 
 
 async def test_short_and_long_names_are_one_entity(server, okta):
@@ -164,7 +168,7 @@ async def test_short_and_long_names_are_one_entity(server, okta):
 
 
 async def test_another_organization(server, okta):
-    moved = await server.call("update", AT + "config", {"org_name": "elsewhere"})
+    moved = await server.call("update", MOUNT + "config", {"org_name": "elsewhere"})
     assert "org_name or base_url has changed: requests there now use the stored api_token" in moved.warnings
     await configure(server, org_name="elsewhere", api_token="another")
     await configure(server, **okta.place, api_token=API_TOKEN)
@@ -181,7 +185,7 @@ async def test_groups_are_external_groups_of_the_identity(server):
 
 async def test_without_an_api_token_there_are_only_local_groups(server, okta):
     await configure(server, api_token="")
-    await server.call("update", AT + "groups/everyone", {"policies": "all"})
+    await server.call("update", MOUNT + "groups/everyone", {"policies": "all"})
     response = await login(server)
     assert (response.auth["policies"], response.warnings) == (("default",), [])
     await configure(server, api_token=API_TOKEN)
@@ -189,17 +193,17 @@ async def test_without_an_api_token_there_are_only_local_groups(server, okta):
     assert "no Okta groups found" in (await login(server)).warnings[0]
 
 
-async def test_who_is_refused(server, okta):
-    await refused(server, "Okta auth failed: Authentication failed", password="wrong")
-    await refused(server, "Okta auth failed: Authentication failed", username="bob")
+async def test_rejected_logins(server, okta):
+    await assert_rejected(server, "Okta auth failed: Authentication failed", password="wrong")
+    await assert_rejected(server, "Okta auth failed: Authentication failed", username="bob")
     for more in ({"password": ""}, {"username": "a\ufe00"}, {"password": "\ud800"}):
-        await refused(server, "okta authentication failed", **more)
+        await assert_rejected(server, "okta authentication failed", **more)
     for status in ("LOCKED_OUT", "PASSWORD_EXPIRED", "RECOVERY", ""):
         okta.status = status
-        await refused(server, "^okta authentication failed$")
+        await assert_rejected(server, "^okta authentication failed$")
         await server.call("update", f"sys/locked-users/{await accessor(server)}/unlock/ann@house.example")
     okta.status = "MFA_ENROLL"
-    await refused(server, "you must complete MFA enrollment", InvalidRequest)
+    await assert_rejected(server, "you must complete MFA enrollment", InvalidRequest)
     okta.status = "PASSWORD_WARN"
     assert "expires soon" in (await login(server)).warnings[0]
 
@@ -211,12 +215,12 @@ async def accessor(server):
 async def test_a_passcode(server, okta):
     okta.status, okta.factors = "MFA_REQUIRED", [SMS, TOTP]
     assert (await login(server, totp="123456")).auth["client_token"]
-    await refused(server, "Invalid Passcode", totp="000000")
-    await refused(server, "'totp' passcode parameter is required", InvalidRequest)
-    await refused(server, "factor is required", InvalidRequest, totp="123456", provider="okta")
-    await refused(server, "provider must be one of", InvalidRequest, provider="duo")
+    await assert_rejected(server, "Invalid Passcode", totp="000000")
+    await assert_rejected(server, "'totp' passcode parameter is required", InvalidRequest)
+    await assert_rejected(server, "factor is required", InvalidRequest, totp="123456", provider="okta")
+    await assert_rejected(server, "provider must be one of", InvalidRequest, provider="duo")
     okta.factors = [SMS]
-    await refused(server, "factor is required", InvalidRequest, totp="123456")
+    await assert_rejected(server, "factor is required", InvalidRequest, totp="123456")
     await configure(server, bypass_okta_mfa=True)
     assert (await login(server)).auth["client_token"]
 
@@ -226,55 +230,57 @@ async def test_a_push(server, okta):
     assert (await login(server)).auth["client_token"]
     for result, problem in (("REJECTED", "denied"), ("TIMEOUT", "failed to complete"), ("ODD", "failed$")):
         okta.pushes = ["WAITING", result]
-        await refused(server, problem)
+        await assert_rejected(server, problem)
 
 
 async def test_a_push_with_a_number_to_choose(server, okta):
     okta.status, okta.factors, okta.pushes, okta.number = "MFA_REQUIRED", [PUSH], ["WAITING"], 42
-    await refused(server, "nonce must be provided", InvalidRequest)
+    await assert_rejected(server, "nonce must be provided", InvalidRequest)
     with pytest.raises(NotFound):
-        await server.call("read", AT + "verify/n1", token="")
+        await server.call("read", MOUNT + "verify/n1", token="")
     waiting = asyncio.create_task(login(server, nonce="n1"))
     async with asyncio.timeout(30):
-        while (challenge := await number(server)) is None:  # noqa: ASYNC110
+        while (challenge := await read_number_challenge(server)) is None:  # noqa: ASYNC110
             await asyncio.sleep(0.001)
     assert challenge == {"correct_answer": 42}
-    await refused(server, "another login of the same user", InvalidRequest, nonce="n2")
+    await assert_rejected(server, "another login of the same user", InvalidRequest, nonce="n2")
     okta.pushes = ["SUCCESS"]
     assert (await waiting).auth["client_token"]
-    assert await number(server) is None
+    assert await read_number_challenge(server) is None
 
 
-async def number(server):
+async def read_number_challenge(server):
     try:
-        return (await server.call("read", AT + "verify/n1", token="")).data
+        return (await server.call("read", MOUNT + "verify/n1", token="")).data
     except NotFound:
         return None
 
 
-async def test_a_push_that_nobody_answers(server, okta, monkeypatch):
-    monkeypatch.setattr(module, "_PUSH_SECONDS", 0.1)
+async def test_a_push_times_out(server, okta, monkeypatch):
+    monkeypatch.setattr(module, "_PUSH_TIMEOUT_SECONDS", 0.1)
     okta.status, okta.factors, okta.pushes = "MFA_REQUIRED", [PUSH], ["WAITING"]
-    await refused(server, "failed to complete multi-factor")
+    await assert_rejected(server, "failed to complete multi-factor")
 
 
-async def test_the_address_of_the_client_is_passed_on_if_the_mount_says_so(server, okta):
+async def test_x_forwarded_for_is_sent_only_if_it_is_a_passthrough_header(server, okta):
     okta.status, okta.factors = "MFA_REQUIRED", [PUSH]
     headers = {"x-forwarded-for": "192.0.2.7"}
     for tuned in ([], ["X-Forwarded-For"]):
         await server.call("update", "sys/auth/okta/tune", {"passthrough_request_headers": tuned})
-        await server.call("update", AT + "login/ann@house.example", {"password": "correct-horse"}, "", headers=headers)
-    assert [address for path, address in okta.asked if path.endswith("/verify")] == [None, "192.0.2.7"]
+        await server.call(
+            "update", MOUNT + "login/ann@house.example", {"password": "correct-horse"}, "", headers=headers
+        )
+    assert [address for path, address in okta.request_log if path.endswith("/verify")] == [None, "192.0.2.7"]
 
 
 async def test_problems_with_okta_lock_out_nobody(server, okta, caplog):
     okta.next = "https://127.0.0.1:1/api/v1/users/00u1/groups"
     await configure(server, api_token="wrong")
     for _ in range(6):
-        await refused(server, "Okta cannot be reached", InvalidRequest)
+        await assert_rejected(server, "Okta cannot be reached", InvalidRequest)
     assert "Okta answered 401: Invalid token provided" in caplog.text
     await configure(server, api_token=API_TOKEN)
-    await refused(server, "Okta cannot be reached", InvalidRequest)
+    await assert_rejected(server, "Okta cannot be reached", InvalidRequest)
     assert "the next page of groups has another address" in caplog.text
     okta.groups = []
     await login(server)
@@ -282,15 +288,15 @@ async def test_problems_with_okta_lock_out_nobody(server, okta, caplog):
 
 async def test_lockout(server):
     for _ in range(5):
-        await refused(server, "Authentication failed", password="wrong")
+        await assert_rejected(server, "Authentication failed", password="wrong")
     with pytest.raises(PermissionDenied):
         await login(server)
 
 
-async def test_renewal_asks_okta_again(server, okta):
+async def test_renewal_queries_okta_again(server, okta):
     token = (await login(server)).auth["client_token"]
     assert (await server.call("update", "auth/token/renew-self", token=token)).auth["renewable"]
-    await server.call("update", AT + "groups/everyone", {"policies": "more"})
+    await server.call("update", MOUNT + "groups/everyone", {"policies": "more"})
     with pytest.raises(InvalidRequest, match="policies have changed"):
         await server.call("update", "auth/token/renew-self", token=token)
     okta.status = "LOCKED_OUT"
@@ -307,7 +313,7 @@ async def test_the_configuration(server, okta):
     ):  # fmt: skip
         with pytest.raises(InvalidRequest, match=problem):
             await configure(server, **settings)
-    data = (await server.call("read", AT + "config")).data
+    data = (await server.call("read", MOUNT + "config")).data
     assert {name: value for name, value in data.items() if not name.startswith("token_")} == {
         **okta.place, "organization": "127", "bypass_okta_mfa": False, "alias_metadata": {},
     }  # fmt: skip

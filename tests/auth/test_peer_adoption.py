@@ -10,14 +10,14 @@ from typing import Any
 import orjson
 import pytest
 from caveau.framework.errors import InvalidRequest
+from caveau.server.adoption.migration import migrate_server
 from caveau.server.adoption.old_server import OldServer
-from caveau.server.adoption.takeover import take_over
 from caveau.storage.vault_data import OldBarrier
-from caveau.storage.vault_data.barrier import root_key, unseal_key
-from caveau.storage.vault_data.sources import entries
-from caveau.tests.adopting import Entries
+from caveau.storage.vault_data.barrier import combine_unseal_key, unwrap_root_key
+from caveau.storage.vault_data.sources import read_old_entries
+from caveau.tests.adopting import InMemoryCopy
 from caveau.tests.peers import bao_server_sealed, free_port
-from caveau.tests.server.adoption.test_peer import CONFIG, Bao, Old
+from caveau.tests.server.adoption.test_peer import CONFIG, Bao, SourceSnapshot
 from caveau.tests.server.harness import Server
 
 from .test_cert import CA, PEM, Identity, revocation_list
@@ -48,7 +48,7 @@ WRITTEN = {
 
 
 @pytest.fixture(scope="module")
-def old(tmp_path_factory: pytest.TempPathFactory) -> Old:
+def old(tmp_path_factory: pytest.TempPathFactory) -> SourceSnapshot:
     snapshot = tmp_path_factory.mktemp("old") / "snapshot"
     with bao_server_sealed(CONFIG.replace("$CLUSTER", str(free_port()))) as server:
         bao = Bao(server)
@@ -58,27 +58,29 @@ def old(tmp_path_factory: pytest.TempPathFactory) -> Old:
         for path, body in WRITTEN.items():
             bao("POST", f"auth/{path}", body)
         issued = bao("POST", "auth/approle/role/web/secret-id", {"metadata": '{"host": "a"}'})["data"]
-        bao.held["secret_id"] = issued["secret_id"]
-        bao.held["role_id"] = bao("GET", "auth/approle/role/web/role-id")["data"]["role_id"]
+        bao.tokens["secret_id"] = issued["secret_id"]
+        bao.tokens["role_id"] = bao("GET", "auth/approle/role/web/role-id")["data"]["role_id"]
         snapshot.write_bytes(bao.raw("GET", "sys/storage/raft/snapshot"))
         responses = {(f"auth/{path}", "read"): bao("GET", f"auth/{path}")["data"] for path in WRITTEN}
         lookup = "auth/approle/role/web/secret-id/lookup"
         responses[lookup, "update"] = bao("POST", lookup, {"secret_id": issued["secret_id"]})["data"]
-    return Old(dict(entries(snapshot)), bao.key, bao.held, responses)
+    return SourceSnapshot(dict(read_old_entries(snapshot)), bao.key, bao.tokens, responses)
 
 
 @pytest.fixture
-async def server(old: Old) -> AsyncIterator[Server]:
-    server, copy = Server(), Entries(old.entries)
+async def server(old: SourceSnapshot) -> AsyncIterator[Server]:
+    server, copy = Server(), InMemoryCopy(old.entries)
     server.clock.now = time.time()
     await server.start()
-    report = await take_over(OldServer(copy, OldBarrier(copy, root_key(copy, unseal_key([old.key])))), server.tenant)
-    assert not [item for item in report.left if item.path.startswith("auth/")]
+    report = await migrate_server(
+        OldServer(copy, OldBarrier(copy, unwrap_root_key(copy, combine_unseal_key([old.key])))), server.tenant
+    )
+    assert not [item for item in report.warnings if item.path.startswith("auth/")]
     yield server
     await server.core.stop()
 
 
-def normal(data: Any) -> Any:
+def normalize(data: Any) -> Any:
     """Remove irrelevant differences from a response.
 
     Caveau never returns null for an empty value, and its timestamps have microsecond precision. OpenBao does not return
@@ -91,19 +93,19 @@ def normal(data: Any) -> Any:
     }
 
 
-async def test_everything_is_shown_as_before(old: Old, server: Server) -> None:
-    for (path, op), expected in old.answers.items():
-        body = {"secret_id": old.held["secret_id"]} if op == "update" else {}
+async def test_everything_is_shown_as_before(old: SourceSnapshot, server: Server) -> None:
+    for (path, op), expected in old.responses.items():
+        body = {"secret_id": old.tokens["secret_id"]} if op == "update" else {}
         actual = json.loads(orjson.dumps((await server.call(op, path, body)).data))
-        assert normal(actual) == normal(expected), path
+        assert normalize(actual) == normalize(expected), path
 
 
-async def test_clients_log_in_with_what_they_have(old: Old, server: Server) -> None:
+async def test_clients_log_in_with_their_existing_credentials(old: SourceSnapshot, server: Server) -> None:
     async def login(path: str, body: dict[str, str], **request: Any) -> Any:
         return (await server.call("update", f"auth/{path}", body, token="", **request)).auth
 
     assert (await login("userpass/login/ann", {"password": "correct-horse"}))["lease_duration"] == 3600
-    auth = await login("approle/login", {name: old.held[name] for name in ("role_id", "secret_id")})
+    auth = await login("approle/login", {name: old.tokens[name] for name in ("role_id", "secret_id")})
     assert auth["metadata"] == {"host": "a", "role_name": "web"}
     assert (await login("jwt/login", {"jwt": token()}))["num_uses"] == 7
     assert "p" in (await login("jwt/cel/login", {"jwt": token(), "role": "ci"}))["policies"]

@@ -17,13 +17,13 @@ from caveau.clouds import azure_hosts
 from caveau.framework import pod
 from caveau.framework.clock import SystemClock
 from caveau.framework.errors import InvalidRequest
-from caveau.tests.auth.kubernetes_api import certified, kubernetes_api
+from caveau.tests.auth.kubernetes_api import kubernetes_api, self_signed_context
 from caveau.tests.auth.test_jwt import KEY, OTHER, pem, token
 from caveau.tests.server.harness import Server
-from caveau.tests.storage.seals.keepers import Refusal, serving
+from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json
 from cryptography.hazmat.primitives import serialization
 
-AT = "auth/jwt/"
+MOUNT = "auth/jwt/"
 PRIVATE = OTHER.private_bytes(
     serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
 ).decode()
@@ -36,7 +36,7 @@ async def server():
     server.clock.advance(time.time() - server.clock.time())
     await server.call("update", "sys/auth/jwt", {"type": "jwt"})
     role = {"role_type": "jwt", "user_claim": "sub", "bound_audiences": "vault", "groups_claim": "teams"}
-    await server.call("update", AT + "role/r", role | {"claim_mappings": {"/House/floor": "floor"}})
+    await server.call("update", MOUNT + "role/r", role | {"claim_mappings": {"/House/floor": "floor"}})
     accessor = (await server.call("read", "sys/auth")).data["jwt/"]["accessor"]
     for name in ("ops", "all"):
         group = (await server.call("update", "identity/group", {"type": "external", "policies": name})).data["id"]
@@ -47,11 +47,11 @@ async def server():
 
 
 async def login(server, text, **more):
-    return (await server.call("update", AT + "login", {"role": "r", "jwt": text, **more}, token="")).auth
+    return (await server.call("update", MOUNT + "login", {"role": "r", "jwt": text, **more}, token="")).auth
 
 
 async def configure(server, settings, **more):
-    await server.call("update", AT + "config", {"jwt_validation_pubkeys": pem(), "provider_config": settings} | more)
+    await server.call("update", MOUNT + "config", {"jwt_validation_pubkeys": pem(), "provider_config": settings} | more)
 
 
 @pytest.mark.parametrize(("provider", "teams"), [("secureauth", "ops, all"), ("ibmisam", "ops  all")])
@@ -64,7 +64,7 @@ async def test_names_of_groups_in_one_text(server, provider, teams):
 @pytest.fixture
 def azure():
     """Azure AD and Microsoft Graph at one address, and the CA of its certificate."""
-    context, ca = certified()
+    context, ca = self_signed_context()
 
     def handle(request, body):
         host = request.headers["Host"]
@@ -76,11 +76,11 @@ def azure():
             case "/v1.0/me/getMemberObjects":
                 assert json.loads(body) == {"securityEnabledOnly": False}
                 if request.headers["Authorization"] != "Bearer of ann":
-                    raise Refusal(401, {"error": {"code": "InvalidAuthenticationToken"}})
+                    raise ErrorResponse(401, {"error": {"code": "InvalidAuthenticationToken"}})
                 return {"value": ["ops", "all"]}
         raise AssertionError(request.path)
 
-    with serving(handle, context) as host:
+    with serve_json(handle, context) as host:
         yield f"https://{host}", ca
 
 
@@ -125,8 +125,8 @@ def google(monkeypatch):
             return {"groups": [{"email": "other"}], "nextPageToken": "2"}
         return {"groups": [{"email": {"ann": "ops", "ops": "all", "all": "ops"}.get(query["userKey"], "other")}]}
 
-    with serving(handle) as host:
-        monkeypatch.setattr(gsuite, "_API", f"http://{host}")
+    with serve_json(handle) as host:
+        monkeypatch.setattr(gsuite, "_DIRECTORY_URL", f"http://{host}")
         yield {"client_email": "caveau@house.example", "private_key": PRIVATE, "token_uri": f"http://{host}/token"}
 
 
@@ -144,7 +144,7 @@ async def test_groups_and_custom_fields_of_google_workspace(server, google, tmp_
         "groups_recurse_max_depth": 5, "gsuite_service_account": str(tmp_path / "key.json"),
     })  # fmt: skip
     assert set((await login(server, token()))["identity_policies"]) == {"ops", "all"}
-    assert "gsuite_service_account" not in (await server.call("read", AT + "config")).data["provider_config"]
+    assert "gsuite_service_account" not in (await server.call("read", MOUNT + "config")).data["provider_config"]
     await configure(server, settings | {"gsuite_service_account": str(tmp_path)})
     with pytest.raises(InvalidRequest, match="gsuite_service_account: must be the text itself"):
         await login(server, token())
@@ -155,17 +155,17 @@ async def test_a_namespace_cannot_use_the_key_files_of_the_server(server):
     await server.call("update", "sys/auth/jwt", {"type": "jwt"}, namespace="team/")
     settings = {"provider": "gsuite", "gsuite_admin_impersonate": "a", "gsuite_service_account": "/etc/google.json"}
     config = {"jwt_validation_pubkeys": pem(KEY), "provider_config": settings}
-    await server.call("update", AT + "config", config)
+    await server.call("update", MOUNT + "config", config)
     with pytest.raises(InvalidRequest, match="gsuite_service_account: must be the text itself"):
-        await server.call("update", AT + "config", config, namespace="team/")
+        await server.call("update", MOUNT + "config", config, namespace="team/")
     settings["gsuite_service_account"] = "{}"
-    await server.call("update", AT + "config", config, namespace="team/")
+    await server.call("update", MOUNT + "config", config, namespace="team/")
 
 
 @pytest.fixture
 def okta():
     """An authorization server of Okta, and the API with the groups of ann."""
-    context, ca = certified()
+    context, ca = self_signed_context()
 
     def handle(request, body):
         address = f"https://{request.headers['Host']}"
@@ -177,7 +177,7 @@ def okta():
         assert (request.path, request.headers["Authorization"]) == ("/api/v1/users/ann/groups", "SSWS key")
         return [{"profile": {"name": name}} for name in ("ops", "all", "everyone")]
 
-    with serving(handle, context) as host:
+    with serve_json(handle, context) as host:
         yield f"https://{host}/oauth2/default", ca
 
 
@@ -192,7 +192,7 @@ async def test_users_of_okta_with_too_many_groups_for_a_token(server, okta):
     ):  # fmt: skip
         await configure(server, settings, **config)
         assert set((await login(server, text))["identity_policies"]) == groups
-    assert "api_token" not in (await server.call("read", AT + "config")).data["provider_config"]
+    assert "api_token" not in (await server.call("read", MOUNT + "config")).data["provider_config"]
 
 
 async def test_a_stored_groups_filter_that_re2_rejects_keeps_its_meaning(server, monkeypatch):
@@ -204,7 +204,7 @@ async def test_a_stored_groups_filter_that_re2_rejects_keeps_its_meaning(server,
     with pytest.raises(InvalidRequest, match=r"groups_filter: .*no lookaround"):
         await configure(server, {"provider": "okta", "groups_filter": "^(?!dev)"})
     assert set((await login(server, token(teams=["ops", "all"])))["identity_policies"]) == {"all"}
-    assert (await server.call("read", AT + "config")).data["provider_config"]["groups_filter"] == "^(?!ops)"
+    assert (await server.call("read", MOUNT + "config")).data["provider_config"]["groups_filter"] == "^(?!ops)"
     await configure(server, {"provider": "okta", "groups_filter": "^[[:alpha:]]l"})
     assert set((await login(server, token(teams=["ops", "all"])))["identity_policies"]) == {"all"}
 
@@ -220,7 +220,7 @@ def issuer():
             forms.append({name: values[0] for name, values in parse_qs(body.decode()).items()})
         return {"issuer": address, "jwks_uri": f"{address}/keys", "token_endpoint": f"{address}/token", "keys": []}
 
-    with serving(handle) as host:
+    with serve_json(handle) as host:
         yield f"http://{host}", forms
 
 
@@ -236,9 +236,9 @@ async def test_clients_without_a_secret(issuer, monkeypatch, tmp_path):
         provider = Provider(config, keys, SystemClock())
         if settings:  # the token of the pod is sent only to Microsoft
             with pytest.raises(InvalidRequest, match="own credentials for Azure are not sent to http://127"):
-                await provider.tokens({"grant_type": "x"})
-            monkeypatch.setattr(azure_hosts, "OWN_URLS", {address})
-        await provider.tokens({"grant_type": "x"})
+                await provider.request_tokens({"grant_type": "x"})
+            monkeypatch.setattr(azure_hosts, "MICROSOFT_URLS", {address})
+        await provider.request_tokens({"grant_type": "x"})
         await keys.close()
     kind = "urn:ietf:params:oauth:client-assertion-type:jwt-bearer"
     public = {"grant_type": "x", "client_id": "app"}
@@ -255,7 +255,7 @@ def cluster():
 async def test_keys_of_kubernetes(server, cluster, issuer, tmp_path, monkeypatch, by_pod):
     """Kubernetes serves its keys to pods, and anonymously if its administrator allows that."""
     config = {"jwt_validation_pubkeys": "", "oidc_discovery_url": cluster.address}
-    monkeypatch.setattr(pod, "FOLDER", tmp_path)
+    monkeypatch.setattr(pod, "SERVICE_ACCOUNT_DIRECTORY", tmp_path)
     if by_pod:
         with pytest.raises(InvalidRequest, match="cannot be read"):
             await configure(server, {"provider": "kubernetes"}, **config)
@@ -279,11 +279,11 @@ async def test_settings_of_other_providers(server):
         "api_tokn": "key",
     }
     response = await server.call(
-        "update", AT + "config", {"jwt_validation_pubkeys": pem(), "provider_config": settings}
+        "update", MOUNT + "config", {"jwt_validation_pubkeys": pem(), "provider_config": settings}
     )
     ignored = "api_tokn, groups_recurse_max_depth, gsuite_service_account"
     assert response.warnings == [f"provider_config has settings without effect for azure: {ignored}"]
-    data = (await server.call("read", AT + "config")).data["provider_config"]
+    data = (await server.call("read", MOUNT + "config")).data["provider_config"]
     assert data == {"provider": "azure", "groups_recurse_max_depth": "1"}
 
 
@@ -298,6 +298,6 @@ async def test_settings_of_other_providers(server):
     ({"provider": "gsuite", "gsuite_service_account": "x", "gsuite_admin_impersonate": "x", "fetch_user_info": True},
      "needs user_custom_schemas"),
 ])  # fmt: skip
-async def test_settings_that_do_nothing_are_refused(server, settings, problem):
+async def test_invalid_provider_settings_are_rejected(server, settings, problem):
     with pytest.raises(InvalidRequest, match=problem):
         await configure(server, settings)

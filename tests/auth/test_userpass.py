@@ -24,7 +24,7 @@ async def login(server, name="ann", password="open sesame", **request_fields):
     return (await server.call("update", LOGIN + name, {"password": password}, token="", **request_fields)).auth
 
 
-async def test_the_right_password_opens(server):
+async def test_login_with_the_correct_password(server):
     auth = await login(server)
     assert auth["policies"] == ("default", "p")
     assert auth["metadata"] == {"username": "ann"}
@@ -48,7 +48,7 @@ async def test_policies_can_use_the_alias_metadata_of_a_user(server):
         await server.call("update", USERS + "ann", {"alias_metadata": {"a": "b" * 70_000}})
 
 
-async def test_a_login_says_that_the_password_has_to_be_changed(server):
+async def test_a_login_reports_must_change_password(server):
     async def login_data():
         response = await server.call("update", LOGIN + "ann", {"password": "first"}, token="")
         user = (await server.call("read", USERS + "ann")).data
@@ -100,7 +100,7 @@ async def test_case_of_a_name_does_not_matter(server):
     assert (await server.call("list", "auth/userpass/users")).data == {"keys": ["ann", "bob"]}
 
 
-async def test_a_login_from_elsewhere(server, caplog):
+async def test_a_login_outside_the_bound_cidrs(server, caplog):
     await server.call("update", USERS + "ann", {"token_bound_cidrs": "10.0.0.0/8"})
     errors = set()
     for password in ("open sesame", "guess"):  # the error must not reveal whether the password is right
@@ -128,7 +128,7 @@ async def test_nothing_shows_the_password(server):
     assert b"sesame" not in stored
 
 
-async def test_a_hash_from_elsewhere(server):
+async def test_an_imported_password_hash(server):
     hashed = bcrypt.hashpw(b"from another system", bcrypt.gensalt(4)).decode()
     await server.call("update", USERS + "old", {"password_hash": hashed.replace("$2b$", "$2y$")})
     assert await login(server, "old", "from another system")
@@ -151,7 +151,7 @@ async def test_a_hash_from_elsewhere(server):
         ({"password": "é" * 37}, "more than 72 bytes"),
     ],
 )
-async def test_passwords_that_are_refused(server, params, message):
+async def test_invalid_passwords_are_rejected(server, params, message):
     for path in (USERS + "new", USERS + "ann/password"):
         with pytest.raises(InvalidRequest, match=message):
             await server.call("update", path, params)
@@ -173,7 +173,7 @@ async def test_a_name_that_is_too_long(server):
         await server.call("update", USERS + "a" * 256, {"password": "x"})
 
 
-async def test_a_change_keeps_what_is_not_given(server):
+async def test_an_update_keeps_omitted_fields(server):
     await server.call("update", USERS + "ann", {"token_ttl": "1h", "password": ""})
     assert (await login(server))["lease_duration"] == 3600
     await server.call("update", USERS + "ann/policies", {"policies": "Q,r"})
@@ -185,12 +185,12 @@ async def test_a_change_keeps_what_is_not_given(server):
 
 
 @pytest.mark.parametrize("path", ["password", "policies"])
-async def test_changes_of_nobody(server, path):
+async def test_updating_an_unknown_user_returns_404(server, path):
     with pytest.raises(NotFound, match="username does not exist"):
         await server.call("update", f"{USERS}nobody/{path}", {"password": "x"})
 
 
-async def test_renewal_ends_with_the_user_and_with_a_change_of_policies(server):
+async def test_renewal_fails_after_a_policy_change_or_user_deletion(server):
     token = (await login(server))["client_token"]
     await server.call("update", USERS + "ann", {"token_ttl": "2h"})
     assert (await server.call("update", "auth/token/renew-self", token=token)).auth["lease_duration"] == 7200
@@ -227,7 +227,7 @@ async def test_a_hash_may_include_a_line_end(server):
     assert (await login(server, "bob", "from a file\n"))["client_token"]
 
 
-async def test_people_keep_their_own_login_in_order(server):
+async def test_users_manage_their_own_password_and_sessions(server):
     """The policy is the one that the UI writes. It lets users change their password and revoke their other sessions."""
     accessor = (await server.call("read", "sys/auth/userpass")).data["accessor"]
     name = f"{{{{identity.entity.aliases.{accessor}.name}}}}"

@@ -20,7 +20,7 @@ async def test_users_keep_their_passwords_and_settings(server):
     ann = {"PasswordHash": HASH, "token_policies": ["app"], "token_ttl": 3600 * 10**9, "token_type": 1,
            "token_bound_cidrs": ["127.0.0.0/8"], "Policies": None, "TTL": 0}  # fmt: skip
     report = await adopt_mount(server, "userpass", {"user/ann": ann}, table="auth")
-    assert not report.left
+    assert not report.warnings
     auth = await login(server, "Ann")
     assert (auth["policies"], auth["lease_duration"]) == (("app", "default"), 3600)
     with pytest.raises(InvalidCredentials):
@@ -46,4 +46,4 @@ async def test_passwords_that_were_not_hashed(server):
     users = {"user/first": {"Password": "secret", "PasswordHash": None}, "user/none": {"PasswordHash": None}}
     report = await adopt_mount(server, "userpass", users, table="auth", server_version="1.13.2")
     assert await login(server, "first")
-    assert [item.path for item in report.left] == ["auth/userpass/users/none"]
+    assert [item.path for item in report.warnings] == ["auth/userpass/users/none"]

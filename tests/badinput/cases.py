@@ -25,7 +25,7 @@ class Case:
     caveau: Status
     bao: Status | None = None
 
-    def allowed(self, product: str) -> tuple[int, ...]:
+    def allowed_statuses(self, product: str) -> tuple[int, ...]:
         status = self.caveau if product == "caveau" or self.bao is None else self.bao
         return status if isinstance(status, tuple) else (status,)
 
@@ -40,7 +40,7 @@ def get(target: str | bytes, *headers: tuple[str, str | bytes], token: bool = Tr
     return Request("GET", target, None, headers, token=token)
 
 
-def head(text: bytes, body: bytes = b"") -> Request:
+def raw_request(text: bytes, body: bytes = b"") -> Request:
     """Build a request from a raw request line and headers, converting LF to CRLF."""
     return Request(head=text.replace(b"\n", b"\r\n"), body=body)
 
@@ -50,7 +50,7 @@ def kv(body: bytes) -> Request:
     return post("secret/data/badinput", body)
 
 
-def value(text: bytes) -> Request:
+def kv_value(text: bytes) -> Request:
     """Build a KV v2 write whose only value is the raw JSON `text`."""
     return kv(b'{"data": {"a": ' + text + b"}}")
 
@@ -69,27 +69,27 @@ BODIES = (
     Case("only spaces", kv(b"   "), 400),
     Case("byte order mark", kv(b'\xef\xbb\xbf{"data": {}}'), 200, 400),
     Case("UTF-16", kv('{"data": {}}'.encode("utf-16")), 400),
-    Case("bytes that are no UTF-8", value(b'"\xff\xfe"'), (200, 400), 200),
-    Case("overlong UTF-8", value(b'"\xc0\xaf"'), (200, 400), 200),
-    Case("half a surrogate pair", value(b'"\\ud800"'), (200, 400), 200),
-    Case("a raw control character in a string", value(b'"a\x01b"'), 400),
-    Case("an escaped NUL in a string", value(b'"a\\u0000b"'), 200),
+    Case("bytes that are no UTF-8", kv_value(b'"\xff\xfe"'), (200, 400), 200),
+    Case("overlong UTF-8", kv_value(b'"\xc0\xaf"'), (200, 400), 200),
+    Case("half a surrogate pair", kv_value(b'"\\ud800"'), (200, 400), 200),
+    Case("a raw control character in a string", kv_value(b'"a\x01b"'), 400),
+    Case("an escaped NUL in a string", kv_value(b'"a\\u0000b"'), 200),
     Case("an empty key", kv(b'{"data": {"": 1}}'), 200),
     Case("single quotes", kv(b"{'data': {}}"), 400),
     Case("a trailing comma", kv(b'{"data": {"a": 1,}}'), 400),
-    Case("NaN", value(b"NaN"), 400),
-    Case("Infinity", value(b"-Infinity"), 400),
-    Case("a number beyond a float", value(b"1e400"), 400),
-    Case("a number with a leading zero", value(b"007"), 400),
-    Case("10,000 digits", value(b"9" * 10_000), (200, 400), 400),
-    Case("objects 9,000 deep", value(b'{"a":' * 9_000 + b"1" + b"}" * 9_000), (200, 400), 400),
-    Case("objects 10,000 deep", value(b'{"a":' * 10_000 + b"1" + b"}" * 10_000), 400),
-    Case("objects 100,000 deep", value(b'{"a":' * 100_000 + b"1" + b"}" * 100_000), 400),
-    Case("arrays 100,000 deep", value(b"[" * 100_000 + b"]" * 100_000), 400),
-    Case("arrays 100,000 deep, never closed", value(b"[" * 100_000), 400),
-    Case("an array of a million numbers", value(b"[" + b"0," * 999_999 + b"0]"), (200, 400, 413), 200),
-    Case("an array of a million strings", value(b"[" + b'"",' * 999_999 + b'""]'), (200, 400, 413), 400),
-    Case("an array of a million objects", value(b"[" + b"{}," * 999_999 + b"{}]"), (200, 400, 413), 400),
+    Case("NaN", kv_value(b"NaN"), 400),
+    Case("Infinity", kv_value(b"-Infinity"), 400),
+    Case("a number beyond a float", kv_value(b"1e400"), 400),
+    Case("a number with a leading zero", kv_value(b"007"), 400),
+    Case("10,000 digits", kv_value(b"9" * 10_000), (200, 400), 400),
+    Case("objects 9,000 deep", kv_value(b'{"a":' * 9_000 + b"1" + b"}" * 9_000), (200, 400), 400),
+    Case("objects 10,000 deep", kv_value(b'{"a":' * 10_000 + b"1" + b"}" * 10_000), 400),
+    Case("objects 100,000 deep", kv_value(b'{"a":' * 100_000 + b"1" + b"}" * 100_000), 400),
+    Case("arrays 100,000 deep", kv_value(b"[" * 100_000 + b"]" * 100_000), 400),
+    Case("arrays 100,000 deep, never closed", kv_value(b"[" * 100_000), 400),
+    Case("an array of a million numbers", kv_value(b"[" + b"0," * 999_999 + b"0]"), (200, 400, 413), 200),
+    Case("an array of a million strings", kv_value(b"[" + b'"",' * 999_999 + b'""]'), (200, 400, 413), 400),
+    Case("an array of a million objects", kv_value(b"[" + b"{}," * 999_999 + b"{}]"), (200, 400, 413), 400),
     Case(
         "an object of 200,000 keys",
         kv(json.dumps({"data": {str(n): n for n in range(200_000)}}).encode()),
@@ -154,7 +154,7 @@ PATCHES = (
 )
 
 
-def fields(
+def parameter_cases(
     target: str, name: str, *values: object, caveau: Status = 400, bao: Status | None = None
 ) -> tuple[Case, ...]:
     """Build one case for each of the given values of the parameter `name`."""
@@ -165,17 +165,17 @@ HUGE = 10**30
 
 PARAMETERS = (
     # A string
-    *fields("sys/policies/acl/bad", "policy", {"a": 1}, ["x"], True),
-    *fields("sys/mounts/bad", "type", {"a": 1}, [], 5),
-    *fields("auth/token/lookup", "token", {"a": 1}, ["x", "y"], caveau=(400, 403), bao=403),
+    *parameter_cases("sys/policies/acl/bad", "policy", {"a": 1}, ["x"], True),
+    *parameter_cases("sys/mounts/bad", "type", {"a": 1}, [], 5),
+    *parameter_cases("auth/token/lookup", "token", {"a": 1}, ["x", "y"], caveau=(400, 403), bao=403),
     # An integer
-    *fields("secret/config", "max_versions", "x", {}, [1, 2], HUGE, 1.5),
-    *fields("auth/token/create", "num_uses", "x", {}, [1], HUGE, -1),
+    *parameter_cases("secret/config", "max_versions", "x", {}, [1, 2], HUGE, 1.5),
+    *parameter_cases("auth/token/create", "num_uses", "x", {}, [1], HUGE, -1),
     # A boolean
-    *fields("secret/config", "cas_required", "maybe", {}, [True, False]),
-    *fields("auth/token/create", "renewable", "maybe", {}),
+    *parameter_cases("secret/config", "cas_required", "maybe", {}, [True, False]),
+    *parameter_cases("auth/token/create", "renewable", "maybe", {}),
     # A duration
-    *fields(
+    *parameter_cases(
         "auth/token/create",
         "ttl",
         "abc",
@@ -191,16 +191,16 @@ PARAMETERS = (
         "1e400",
         "\0",
     ),
-    *fields("secret/config", "delete_version_after", "abc", {}, HUGE),
-    *fields("sys/mounts/secret/tune", "default_lease_ttl", "abc", {}, HUGE),
-    *fields("sys/mounts/secret/tune", "default_lease_ttl", "-5h", bao=204),
+    *parameter_cases("secret/config", "delete_version_after", "abc", {}, HUGE),
+    *parameter_cases("sys/mounts/secret/tune", "default_lease_ttl", "abc", {}, HUGE),
+    *parameter_cases("sys/mounts/secret/tune", "default_lease_ttl", "-5h", bao=204),
     # A list
-    *fields("auth/token/create", "policies", {"a": 1}, [{"a": 1}], [["x"]]),
-    *fields("auth/token/create", "policies", 5, caveau=(200, 400), bao=200),
-    *fields("secret/delete/badinput", "versions", "x", {"a": 1}, ["x"], [{}], [HUGE]),
+    *parameter_cases("auth/token/create", "policies", {"a": 1}, [{"a": 1}], [["x"]]),
+    *parameter_cases("auth/token/create", "policies", 5, caveau=(200, 400), bao=200),
+    *parameter_cases("secret/delete/badinput", "versions", "x", {"a": 1}, ["x"], [{}], [HUGE]),
     # An object
-    *fields("auth/token/create", "meta", "x", 5, ["a"], {"a": {"b": 1}}, {"a": [1]}),
-    *fields(
+    *parameter_cases("auth/token/create", "meta", "x", 5, ["a"], {"a": {"b": 1}}, {"a": [1]}),
+    *parameter_cases(
         "secret/metadata/badinput",
         "custom_metadata",
         "x",
@@ -212,11 +212,11 @@ PARAMETERS = (
         {"k": "v" * 513},
         {str(n): "v" for n in range(65)},
     ),
-    *fields("sys/mounts/bad", "config", "x", 5, ["a"]),
-    *fields("sys/mounts/bad", "options", "x", 5, ["a"], {"a": {"b": 1}}),
+    *parameter_cases("sys/mounts/bad", "config", "x", 5, ["a"]),
+    *parameter_cases("sys/mounts/bad", "options", "x", 5, ["a"], {"a": {"b": 1}}),
     # KV version 2
-    *fields("secret/data/badinput", "data", "x", 5, ["a"]),
-    *fields("secret/data/badinput", "options", "x", 5, ["a"]),
+    *parameter_cases("secret/data/badinput", "data", "x", 5, ["a"]),
+    *parameter_cases("secret/data/badinput", "options", "x", 5, ["a"]),
     *(
         Case(f"cas={json.dumps(v)}", post("secret/data/badinput", {"data": {}, "options": {"cas": v}}), 400)
         for v in ("x", {}, [1], -1, HUGE, 10**9)
@@ -250,7 +250,7 @@ PARAMETERS = (
             (1.5, 1),
         )
     ),
-    *fields("sys/rekey/init", "secret_shares", "x", HUGE, {}, bao=(400, 405)),
+    *parameter_cases("sys/rekey/init", "secret_shares", "x", HUGE, {}, bao=(400, 405)),
     *(
         Case(f"generate-root with otp={json.dumps(v)}", post("sys/generate-root/attempt", {"otp": v}), 400, (400, 405))
         for v in ("short", "ü" * 26, 5, {})
@@ -268,13 +268,13 @@ PARAMETERS = (
         (400, 405),
     ),
     # Tokens
-    *fields("auth/token/renew", "increment", "abc", HUGE),
-    *fields("auth/token/lookup-accessor", "accessor", "", "x", {}, bao=(400, 403)),
-    *fields("auth/token/create", "type", "x", 5, {}),
-    *fields("auth/token/create", "id", "with.dot", "s.prefix", "hvs.x"),
-    *fields("auth/token/create", "id", "a b", caveau=(200, 400), bao=(200, 400)),
-    *fields("auth/token/create", "explicit_max_ttl", "abc", "-1h"),
-    *fields("auth/token/create", "period", "abc", "-1h"),
+    *parameter_cases("auth/token/renew", "increment", "abc", HUGE),
+    *parameter_cases("auth/token/lookup-accessor", "accessor", "", "x", {}, bao=(400, 403)),
+    *parameter_cases("auth/token/create", "type", "x", 5, {}),
+    *parameter_cases("auth/token/create", "id", "with.dot", "s.prefix", "hvs.x"),
+    *parameter_cases("auth/token/create", "id", "a b", caveau=(200, 400), bao=(200, 400)),
+    *parameter_cases("auth/token/create", "explicit_max_ttl", "abc", "-1h"),
+    *parameter_cases("auth/token/create", "period", "abc", "-1h"),
     # Policies, mounts
     *(
         Case(f"policy: {text[:30]!r}", post("sys/policies/acl/bad", {"policy": text}), 400)
@@ -385,7 +385,7 @@ def header(name: str, text: str | bytes, target: str = "/v1/auth/token/lookup-se
     return get(target, (name, text), token=token)
 
 
-_NOWHERE = (200, 404)  # Like Vault, a server that has never had a namespace ignores the header.
+_UNKNOWN_NAMESPACE_STATUSES = (200, 404)  # Like Vault, a server that has never had a namespace ignores the header.
 HEADERS = (
     *(
         Case(f"X-Vault-Wrap-TTL: {text[:20]}", header("X-Vault-Wrap-TTL", text), 400)
@@ -420,10 +420,10 @@ HEADERS = (
     ),
     Case("Authorization of another scheme", header("Authorization", "Basic cm9vdDo=", token=False), 403),
     Case("Authorization without a token", header("Authorization", "Bearer", token=False), 403),
-    Case("a namespace that climbs", header("X-Vault-Namespace", "../../x"), _NOWHERE, (400, 404)),
+    Case("a namespace that climbs", header("X-Vault-Namespace", "../../x"), _UNKNOWN_NAMESPACE_STATUSES, (400, 404)),
     Case("a namespace with a NUL", header("X-Vault-Namespace", b"a\0b"), (400, 404), 400),
-    Case("a namespace that is not ASCII", header("X-Vault-Namespace", "ü"), _NOWHERE, (400, 404)),
-    Case("a namespace of 5 kB", header("X-Vault-Namespace", "n" * 5_000), _NOWHERE, (400, 404)),
+    Case("a namespace that is not ASCII", header("X-Vault-Namespace", "ü"), _UNKNOWN_NAMESPACE_STATUSES, (400, 404)),
+    Case("a namespace of 5 kB", header("X-Vault-Namespace", "n" * 5_000), _UNKNOWN_NAMESPACE_STATUSES, (400, 404)),
     Case("a header of 1 MB", header("X-Big", "a" * 2**20), (400, 431, CLOSED), (200, 431)),
     Case("a header of 3 MB", header("X-Big", "a" * 3 * 2**20), (400, 431, CLOSED), (431, CLOSED)),
     Case(
@@ -447,80 +447,93 @@ HEADERS = (
     ),
 )
 
-_LINE = b"POST /v1/secret/data/x HTTP/1.1\nHost: localhost\nX-Vault-Token: $TOKEN\n"
+_POST_HEAD = b"POST /v1/secret/data/x HTTP/1.1\nHost: localhost\nX-Vault-Token: $TOKEN\n"
 
 PROTOCOL = (
-    Case("a length below zero", head(_LINE + b"Content-Length: -1\n\n"), (400, CLOSED)),
-    Case("a length that is no number", head(_LINE + b"Content-Length: abc\n\n"), (400, CLOSED)),
-    Case("a length with a sign", head(_LINE + b"Content-Length: +2\n\n", b"{}"), (400, CLOSED)),
-    Case("a length beyond 64 bits", head(_LINE + b"Content-Length: " + b"9" * 30 + b"\n\n"), (400, 413, CLOSED)),
-    Case("a length in hexadecimal", head(_LINE + b"Content-Length: 0x2\n\n", b"{}"), (400, CLOSED)),
-    Case("two lengths", head(_LINE + b"Content-Length: 2\nContent-Length: 3\n\n", b"{}"), (400, CLOSED)),
-    Case("a length and chunks", head(_LINE + b"Content-Length: 2\nTransfer-Encoding: chunked\n\n", b"0\r\n\r\n"), 400),
+    Case("a length below zero", raw_request(_POST_HEAD + b"Content-Length: -1\n\n"), (400, CLOSED)),
+    Case("a length that is no number", raw_request(_POST_HEAD + b"Content-Length: abc\n\n"), (400, CLOSED)),
+    Case("a length with a sign", raw_request(_POST_HEAD + b"Content-Length: +2\n\n", b"{}"), (400, CLOSED)),
+    Case(
+        "a length beyond 64 bits",
+        raw_request(_POST_HEAD + b"Content-Length: " + b"9" * 30 + b"\n\n"),
+        (400, 413, CLOSED),
+    ),
+    Case("a length in hexadecimal", raw_request(_POST_HEAD + b"Content-Length: 0x2\n\n", b"{}"), (400, CLOSED)),
+    Case("two lengths", raw_request(_POST_HEAD + b"Content-Length: 2\nContent-Length: 3\n\n", b"{}"), (400, CLOSED)),
+    Case(
+        "a length and chunks",
+        raw_request(_POST_HEAD + b"Content-Length: 2\nTransfer-Encoding: chunked\n\n", b"0\r\n\r\n"),
+        400,
+    ),
     Case(
         "a transfer encoding nobody knows",
-        head(_LINE + b"Transfer-Encoding: bogus\n\n", b"{}"),
+        raw_request(_POST_HEAD + b"Transfer-Encoding: bogus\n\n", b"{}"),
         (400, CLOSED),
         (400, 501),
     ),
     Case(
         "chunked twice",
-        head(_LINE + b"Transfer-Encoding: chunked, chunked\n\n", b"0\r\n\r\n"),
+        raw_request(_POST_HEAD + b"Transfer-Encoding: chunked, chunked\n\n", b"0\r\n\r\n"),
         (400, CLOSED),
         (400, 501),
     ),
     Case(
         "a chunk size that is no number",
-        head(_LINE + b"Transfer-Encoding: chunked\n\n", b"xyz\r\n{}\r\n0\r\n\r\n"),
+        raw_request(_POST_HEAD + b"Transfer-Encoding: chunked\n\n", b"xyz\r\n{}\r\n0\r\n\r\n"),
         (400, CLOSED),
         500,
     ),
     Case(
         "a chunk size below zero",
-        head(_LINE + b"Transfer-Encoding: chunked\n\n", b"-2\r\n{}\r\n0\r\n\r\n"),
+        raw_request(_POST_HEAD + b"Transfer-Encoding: chunked\n\n", b"-2\r\n{}\r\n0\r\n\r\n"),
         (400, CLOSED),
         500,
     ),
     Case(
         "a chunk size beyond 64 bits",
-        head(_LINE + b"Transfer-Encoding: chunked\n\n", b"f" * 20 + b"\r\n{}\r\n0\r\n\r\n"),
+        raw_request(_POST_HEAD + b"Transfer-Encoding: chunked\n\n", b"f" * 20 + b"\r\n{}\r\n0\r\n\r\n"),
         (400, 413, CLOSED),
         500,
     ),
     Case(
         "a chunk longer than it says",
-        head(_LINE + b"Transfer-Encoding: chunked\n\n", b"2\r\n{}{}{}\r\n0\r\n\r\n"),
+        raw_request(_POST_HEAD + b"Transfer-Encoding: chunked\n\n", b"2\r\n{}{}{}\r\n0\r\n\r\n"),
         (400, CLOSED),
         500,
     ),
     Case(
         "a chunk extension of 1 MB",
-        head(_LINE + b"Transfer-Encoding: chunked\n\n", b"2;" + b"x" * 2**20 + b"\r\n{}\r\n0\r\n\r\n"),
+        raw_request(_POST_HEAD + b"Transfer-Encoding: chunked\n\n", b"2;" + b"x" * 2**20 + b"\r\n{}\r\n0\r\n\r\n"),
         (400, CLOSED),
         500,
     ),
-    Case("a header without a colon", head(_LINE + b"nonsense\n\n"), (400, CLOSED)),
-    Case("a header without a name", head(_LINE + b": value\n\n"), (400, CLOSED)),
-    Case("a space before the colon", head(_LINE + b"X-A : value\n\n"), (400, CLOSED)),
-    Case("a folded header", head(_LINE + b"X-A: one\n two\n\n"), (400, CLOSED)),
-    Case("no host", head(b"GET /v1/sys/health HTTP/1.1\n\n"), 400),
-    Case("two hosts", head(b"GET /v1/sys/health HTTP/1.1\nHost: a\nHost: b\n\n"), 400),
-    Case("a host that is none", head(b"GET /v1/sys/health HTTP/1.1\nHost: a b/c@d\n\n"), 400),
-    Case("HTTP/0.9, which cannot carry a token", head(b"GET /v1/sys/health\n\n"), 400),
-    Case("HTTP/9.9", head(b"GET /v1/sys/health HTTP/9.9\nHost: a\n\n"), (400, CLOSED), 505),
-    Case("HTTP/2 where none is spoken", head(b"PRI * HTTP/2.0\n\nSM\n\n"), (400, 404, CLOSED), 404),
+    Case("a header without a colon", raw_request(_POST_HEAD + b"nonsense\n\n"), (400, CLOSED)),
+    Case("a header without a name", raw_request(_POST_HEAD + b": value\n\n"), (400, CLOSED)),
+    Case("a space before the colon", raw_request(_POST_HEAD + b"X-A : value\n\n"), (400, CLOSED)),
+    Case("a folded header", raw_request(_POST_HEAD + b"X-A: one\n two\n\n"), (400, CLOSED)),
+    Case("no host", raw_request(b"GET /v1/sys/health HTTP/1.1\n\n"), 400),
+    Case("two hosts", raw_request(b"GET /v1/sys/health HTTP/1.1\nHost: a\nHost: b\n\n"), 400),
+    Case("a host that is none", raw_request(b"GET /v1/sys/health HTTP/1.1\nHost: a b/c@d\n\n"), 400),
+    Case("HTTP/0.9, which cannot carry a token", raw_request(b"GET /v1/sys/health\n\n"), 400),
+    Case("HTTP/9.9", raw_request(b"GET /v1/sys/health HTTP/9.9\nHost: a\n\n"), (400, CLOSED), 505),
+    Case("HTTP/2 where none is spoken", raw_request(b"PRI * HTTP/2.0\n\nSM\n\n"), (400, 404, CLOSED), 404),
     Case(
         "a TLS hello",
         Request(head=bytes.fromhex("16030100a5010000a10303") + b"\xab" * 160 + b"\r\n\r\n"),
         (400, CLOSED),
     ),
     Case("random bytes", Request(head=bytes(range(255, -1, -1)) * 8 + b"\r\n\r\n"), (400, CLOSED)),
-    Case("empty lines first", head(b"\n\n\nGET /v1/sys/health HTTP/1.1\nHost: a\n\n"), (200, 400, CLOSED), (200, 400)),
+    Case(
+        "empty lines first",
+        raw_request(b"\n\n\nGET /v1/sys/health HTTP/1.1\nHost: a\n\n"),
+        (200, 400, CLOSED),
+        (200, 400),
+    ),
     Case("only line feeds", Request(head=b"GET /v1/sys/health HTTP/1.1\nHost: a\n\n"), (200, 400, CLOSED), 200),
 )
 
 SEALED = (
-    *fields(
+    *parameter_cases(
         "sys/unseal",
         "key",
         "",

@@ -21,7 +21,7 @@ from ..peers import Server, caveau_server
 
 EXAMPLES = int(os.environ.get("CAVEAU_FUZZ_EXAMPLES", "2"))
 
-LEFT_OUT = {
+EXCLUDED_PATHS = {
     "/sys/seal": "ends the server's work",
     "/sys/step-down": "may end it",
     "/auth/token/revoke-self": "ends the token that all the requests use",
@@ -37,7 +37,7 @@ LEFT_OUT = {
 }
 
 
-def connected(server: Server) -> requests.Session:
+def root_session(server: Server) -> requests.Session:
     """Return an HTTP session that sends the root token."""
     session = requests.Session()
     session.trust_env = False  # Otherwise it looks up proxy settings before each request.
@@ -45,7 +45,7 @@ def connected(server: Server) -> requests.Session:
     return session
 
 
-def alive(server: Server, session: requests.Session) -> bool:
+def is_alive(server: Server, session: requests.Session) -> bool:
     """Return whether the server still responds and accepts the root token."""
     try:
         return session.get(f"{server.address}/v1/auth/token/lookup-self", timeout=30).ok
@@ -53,7 +53,9 @@ def alive(server: Server, session: requests.Session) -> bool:
         return False
 
 
-def complaints(operation: APIOperation, server: Server, session: requests.Session, mode: GenerationMode) -> list[str]:
+def fuzz_operation(
+    operation: APIOperation, server: Server, session: requests.Session, mode: GenerationMode
+) -> list[str]:
     """Fuzz one operation and return reports of requests that got a 5xx response or none, one for each status."""
     reports: dict[int, str] = {}
 
@@ -85,11 +87,11 @@ def complaints(operation: APIOperation, server: Server, session: requests.Sessio
 @pytest.mark.slow
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("mode", GenerationMode)
-def test_no_operation_answers_with_a_server_error(mode: GenerationMode) -> None:
+def test_no_operation_returns_a_server_error(mode: GenerationMode) -> None:
     failures: list[str] = []
     with ExitStack() as servers:
         server = servers.enter_context(caveau_server())
-        session = servers.enter_context(connected(server))
+        session = servers.enter_context(root_session(server))
         document = session.get(f"{server.address}/v1/sys/internal/specs/openapi", timeout=30)
         schema = schemathesis.openapi.from_dict(document.json())
         schema.config.output.sanitization.update(enabled=False)  # a report must be repeatable; there are no secrets
@@ -99,12 +101,12 @@ def test_no_operation_answers_with_a_server_error(mode: GenerationMode) -> None:
         operations = [result.ok() for result in schema.get_all_operations()]
         assert len(operations) > 50
         for operation in operations:
-            if operation.path in LEFT_OUT:
+            if operation.path in EXCLUDED_PATHS:
                 continue
-            failures += complaints(operation, server, session, mode)
-            if not alive(server, session):
+            failures += fuzz_operation(operation, server, session, mode)
+            if not is_alive(server, session):
                 failures.append(f"{operation.label}: after it the server or its root token is gone")
                 servers.close()
                 server = servers.enter_context(caveau_server())
-                session = servers.enter_context(connected(server))
+                session = servers.enter_context(root_session(server))
     assert not failures, "\n".join(failures)

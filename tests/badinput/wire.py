@@ -34,17 +34,20 @@ class Request:
         token = server.token.encode()
         if self.head is not None:
             return self.head.replace(b"$TOKEN", token) + (self.body or b"")
-        lines = [_bytes(self.method) + b" " + _bytes(self.target) + b" HTTP/1.1", b"Host: " + server.netloc.encode()]
+        lines = [
+            _to_bytes(self.method) + b" " + _to_bytes(self.target) + b" HTTP/1.1",
+            b"Host: " + server.netloc.encode(),
+        ]
         if self.token:
             lines.append(b"X-Vault-Token: " + token)
         if self.body is not None:
             lines.append(b"Content-Length: %d" % len(self.body))
-        lines += [_bytes(name) + b": " + _bytes(value) for name, value in self.headers]
+        lines += [_to_bytes(name) + b": " + _to_bytes(value) for name, value in self.headers]
         return b"\r\n".join(lines) + b"\r\n\r\n" + (self.body or b"")
 
 
 @dataclass(slots=True)
-class Answer:
+class RawResponse:
     """An HTTP response. `sent` is the number of request bytes that were sent before it arrived."""
 
     status: int
@@ -53,7 +56,7 @@ class Answer:
     sent: int = 0
 
 
-def exchange(server: Server, chunks: Iterable[bytes], method: str = "GET", timeout: float = 120) -> Answer:
+def exchange(server: Server, chunks: Iterable[bytes], method: str = "GET", timeout: float = 120) -> RawResponse:
     """Send `chunks` until they are exhausted or the server responds, then read one response."""
     sent = 0
     with connect(server, timeout) as connection:
@@ -65,7 +68,7 @@ def exchange(server: Server, chunks: Iterable[bytes], method: str = "GET", timeo
                 sent += len(chunk)
         except (BrokenPipeError, ConnectionResetError):
             pass  # The server may have responded before it closed the connection.
-        response = read_answer(connection, method)
+        response = read_response(connection, method)
     response.sent = sent
     return response
 
@@ -75,33 +78,33 @@ def connect(server: Server, timeout: float = 120) -> socket.socket:
     return socket.create_connection((host, int(port)), timeout=timeout)
 
 
-def read_answer(connection: socket.socket, method: str = "GET") -> Answer:
+def read_response(connection: socket.socket, method: str = "GET") -> RawResponse:
     """Read one response. Its status is CLOSED if the connection closed or the response was malformed."""
     with http.client.HTTPResponse(connection, method=method) as response:
         try:
             response.begin()
-            return Answer(response.status, {k.lower(): v for k, v in response.getheaders()}, response.read())
+            return RawResponse(response.status, {k.lower(): v for k, v in response.getheaders()}, response.read())
         except (ConnectionError, http.client.HTTPException):
-            return Answer(CLOSED)
+            return RawResponse(CLOSED)
 
 
 @dataclass(slots=True)
-class Peak:
+class PeakMemory:
     """A context manager that measures the peak growth of a process's resident memory, in bytes."""
 
     pid: int
-    grown: int = 0
+    growth_bytes: int = 0
     _before: int = 0
 
     def __enter__(self) -> Self:
         Path(f"/proc/{self.pid}/clear_refs").write_text("5")  # Reset the high-water mark.
-        self._before = self._read("VmRSS")
+        self._before = self._read_status_bytes("VmRSS")
         return self
 
     def __exit__(self, *_: object) -> None:
-        self.grown = self._read("VmHWM") - self._before
+        self.growth_bytes = self._read_status_bytes("VmHWM") - self._before
 
-    def _read(self, name: str) -> int:
+    def _read_status_bytes(self, name: str) -> int:
         """Return a memory field of /proc/PID/status in bytes."""
         for line in Path(f"/proc/{self.pid}/status").read_text().splitlines():
             if line.startswith(name + ":"):
@@ -109,5 +112,5 @@ class Peak:
         raise ProcessLookupError(self.pid)
 
 
-def _bytes(value: str | bytes) -> bytes:
+def _to_bytes(value: str | bytes) -> bytes:
     return value.encode() if isinstance(value, str) else value

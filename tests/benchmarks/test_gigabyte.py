@@ -9,14 +9,14 @@ from pathlib import Path
 
 import pytest
 
-PROGRAM = Path(__file__).parents[2] / "benchmarks" / "gigabyte.py"
+SCRIPT = Path(__file__).parents[2] / "benchmarks" / "gigabyte.py"
 
 
 @pytest.mark.long
 @pytest.mark.timeout(1200)
-def test_every_phase_ends_with_all_data_where_it_belongs(tmp_path: Path) -> None:
+def test_every_phase_completes_with_all_data_intact(tmp_path: Path) -> None:
     results_file = tmp_path / "figures.json"
-    command = [sys.executable, str(PROGRAM), "--size", "4", "--dir", str(tmp_path), "--json", str(results_file)]
+    command = [sys.executable, str(SCRIPT), "--size", "4", "--dir", str(tmp_path), "--json", str(results_file)]
     result = subprocess.run(command, capture_output=True, text=True)
     assert results_file.exists(), result.stdout + result.stderr
     phases = json.loads(results_file.read_text())

@@ -21,14 +21,14 @@ BENCHMARKS = Path(__file__).parents[2] / "benchmarks"
 @pytest.mark.parametrize(
     "program", ["beside", "bodies", "clusters", "compare", "databases", "large_secrets", "logins", "pki", "transit"]
 )
-def test_a_quick_run_ends_well(program: str, tmp_path: Path) -> None:
+def test_quick_run_succeeds(program: str, tmp_path: Path) -> None:
     command = [sys.executable, str(BENCHMARKS / f"{program}.py"), "--quick", "--dir", str(tmp_path)]
     result = subprocess.run(command, capture_output=True, text=True)
     assert result.returncode == 0, result.stdout + result.stderr
 
 
 @pytest.mark.slow
-def test_ctrl_c_ends_the_zones_at_once(tmp_path: Path) -> None:
+def test_ctrl_c_stops_the_zones_benchmark_immediately(tmp_path: Path) -> None:
     command = [sys.executable, str(BENCHMARKS / "zones.py")]
     environment = {**os.environ, "TMPDIR": str(tmp_path)}
     with subprocess.Popen(command, stderr=subprocess.PIPE, env=environment, start_new_session=True) as zones:

@@ -22,16 +22,16 @@ from cryptography.x509.oid import NameOID
 
 from ..logs import logging_restored
 from ..peers import Server, bao_binary, bao_server
-from .stub import Answer, Stub, serving
+from .stub import Stub, StubResponse, serving
 
 
-class Ran(NamedTuple):
+class CommandResult(NamedTuple):
     code: int
     out: str
     err: str
 
 
-Runner = Callable[..., Ran]
+Runner = Callable[..., CommandResult]
 
 
 @pytest.fixture(autouse=True)
@@ -53,14 +53,14 @@ def caveau(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) 
     ``stdin`` is piped input. ``typed`` is used instead to simulate input from a terminal.
     """
 
-    def run(*argv: str, stdin: str | bytes = "", typed: str | None = None) -> Ran:
+    def run(*argv: str, stdin: str | bytes = "", typed: str | None = None) -> CommandResult:
         stdin = stdin if typed is None else typed
         piped = io.BytesIO(stdin.encode() if isinstance(stdin, str) else stdin)
         monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(piped, "utf-8", newline=""))
         monkeypatch.setattr(sys.stdin, "isatty", lambda: typed is not None)
         capsys.readouterr()
         code = main(list(argv))
-        return Ran(code, *capsys.readouterr())
+        return CommandResult(code, *capsys.readouterr())
 
     with logging_restored():
         yield run
@@ -85,9 +85,9 @@ def at_server(server: Server, monkeypatch: pytest.MonkeyPatch) -> Server:
 def bao() -> Runner:
     """A function that runs the real ``bao`` in the test's environment."""
 
-    def run(*argv: str, stdin: str = "") -> Ran:
+    def run(*argv: str, stdin: str = "") -> CommandResult:
         result = subprocess.run([bao_binary(), *argv], input=stdin, capture_output=True, text=True)
-        return Ran(result.returncode, result.stdout, result.stderr)
+        return CommandResult(result.returncode, result.stdout, result.stderr)
 
     return run
 
@@ -124,5 +124,5 @@ def certificate(tmp_path_factory: pytest.TempPathFactory) -> Files:
 def https(certificate: Files) -> Iterator[Stub]:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(certificate.cert, certificate.key)
-    with serving(Answer(200, {"data": {"a": 1}}), tls=context) as stub:
+    with serving(StubResponse(200, {"data": {"a": 1}}), tls=context) as stub:
         yield stub

@@ -12,14 +12,14 @@ from http.server import BaseHTTPRequestHandler
 from typing import Any, NamedTuple
 
 
-class Asked(NamedTuple):
+class RecordedRequest(NamedTuple):
     method: str
     path: str
     headers: dict[str, str]  # names in lower case; several lines are separated by line feeds
     body: Any
 
 
-class Answer(NamedTuple):
+class StubResponse(NamedTuple):
     status: int = 204
     body: Any = None
     headers: dict[str, str] = {}
@@ -30,14 +30,14 @@ class Stub:
     repeats.
     """
 
-    def __init__(self, responses: list[Answer]) -> None:
-        self.answers = list(responses)
-        self.asked: list[Asked] = []
+    def __init__(self, responses: list[StubResponse]) -> None:
+        self.responses = list(responses)
+        self.requests: list[RecordedRequest] = []
         self.raw: list[bytes] = []  # the exact request bodies
         self.address = ""
 
-    def next(self) -> Answer:
-        return self.answers.pop(0) if len(self.answers) > 1 else self.answers[0]
+    def next(self) -> StubResponse:
+        return self.responses.pop(0) if len(self.responses) > 1 else self.responses[0]
 
 
 class _Threaded(socketserver.ThreadingMixIn, socketserver.TCPServer):
@@ -61,7 +61,7 @@ def _handler(stub: Stub) -> type[BaseHTTPRequestHandler]:
             raw = self.rfile.read(length)
             stub.raw.append(raw)
             headers = {name.lower(): "\n".join(self.headers.get_all(name, [])) for name in self.headers}
-            stub.asked.append(Asked(self.command, self.path, headers, json.loads(raw) if raw else None))
+            stub.requests.append(RecordedRequest(self.command, self.path, headers, json.loads(raw) if raw else None))
             response = stub.next()
             body = (
                 b""
@@ -87,9 +87,9 @@ def _handler(stub: Stub) -> type[BaseHTTPRequestHandler]:
 
 
 @contextlib.contextmanager
-def serving(*responses: Answer, tls: ssl.SSLContext | None = None, unix: str = "") -> Iterator[Stub]:
+def serving(*responses: StubResponse, tls: ssl.SSLContext | None = None, unix: str = "") -> Iterator[Stub]:
     """Run a stub server that returns ``responses``, on loopback or on the Unix socket ``unix``."""
-    stub = Stub(list(responses) or [Answer()])
+    stub = Stub(list(responses) or [StubResponse()])
     server: socketserver.BaseServer
     if unix:
         server = _Unix(unix, _handler(stub))

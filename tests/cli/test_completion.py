@@ -33,7 +33,7 @@ def test_only_the_text_before_the_cursor_counts() -> None:
     assert completions("caveau kv g secret/a", len("caveau kv g")) == ["get"]
 
 
-def test_the_program_answers_the_shell() -> None:
+def test_the_binary_prints_completions_for_the_shell() -> None:
     environment = os.environ | {"COMP_LINE": "caveau stat", "COMP_POINT": "11"}
     result = subprocess.run(
         [sys.executable, "-m", "caveau", "caveau", "stat", "caveau"], capture_output=True, env=environment

@@ -26,8 +26,8 @@ def test_parse(text: str, nanoseconds: int | None) -> None:
     [(0, "0s"), (3600 * SECOND, "1h0m0s"), (90 * SECOND, "1m30s"), (1_500_000_000, "1.5s"), (250_000_000, "250ms"),
      (1_500, "1.5µs"), (7, "7ns"), (-SECOND, "-1s")],
 )  # fmt: skip
-def test_text_is_gos(nanoseconds: int, text: str) -> None:
-    assert durations.text(nanoseconds) == text
+def test_text_matches_gos_format(nanoseconds: int, text: str) -> None:
+    assert durations.format_go(nanoseconds) == text
 
 
 @pytest.mark.parametrize(
@@ -36,12 +36,12 @@ def test_text_is_gos(nanoseconds: int, text: str) -> None:
      (36000, "10h"), (86399, "23h59m59s")],
 )  # fmt: skip
 def test_human_leaves_empty_parts_out(seconds: int, text: str) -> None:
-    assert durations.human(seconds) == text
+    assert durations.format_compact(seconds) == text
 
 
 @given(st.integers(min_value=-(10**15), max_value=10**15))
 def test_durations_survive_being_written_and_read(nanoseconds: int) -> None:
-    assert durations.parse(durations.text(nanoseconds)) == nanoseconds
+    assert durations.parse(durations.format_go(nanoseconds)) == nanoseconds
 
 
 @pytest.mark.parametrize("unit", ["", "h"])

@@ -17,13 +17,13 @@ AUTH = {
 WRAP = {"token": "hvs.w", "accessor": "a", "ttl": 60, "creation_time": "2026-11-24T08:04:13.5Z", "creation_path": "p"}
 
 
-def test_a_lease_stands_before_the_data() -> None:
+def test_lease_rows_precede_the_data() -> None:
     secret = SECRET | {"lease_id": "db/1", "lease_duration": 3600, "renewable": True, "data": {"user": "u"}}
-    assert envelope.rows(secret) == [("lease_id", "db/1"), ("lease_duration", "1h"), ("lease_renewable", "true"),
+    assert envelope.secret_rows(secret) == [("lease_id", "db/1"), ("lease_duration", "1h"), ("lease_renewable", "true"),
                                      ("user", "u")]  # fmt: skip
 
 
-def test_names_of_durations_decide_how_numbers_read() -> None:
+def test_numbers_are_formatted_as_durations_by_field_name() -> None:
     data = {"ttl": 61, "max_ttl": 86400, "period": 60, "num_uses": 60, "x_ttl": "70", "creation_time": 5}
     assert dict(envelope.data_rows(data)) == {
         "ttl": "1m1s", "max_ttl": "24h", "period": "1m", "num_uses": "60", "x_ttl": "70", "creation_time": "5"
@@ -31,31 +31,33 @@ def test_names_of_durations_decide_how_numbers_read() -> None:
 
 
 def test_auth_rows() -> None:
-    assert envelope.rows(SECRET | {"auth": AUTH}) == [
+    assert envelope.secret_rows(SECRET | {"auth": AUTH}) == [
         ("token", "hvs.x"), ("token_accessor", "acc"), ("token_duration", "∞"), ("token_renewable", "true"),
         ("token_policies", '["default"]'), ("identity_policies", '["pol"]'), ("policies", '["default" "pol"]'),
         ("token_meta_username", "ann"),
     ]  # fmt: skip
 
 
-def test_a_second_factor_hides_the_token() -> None:
+def test_an_mfa_requirement_replaces_the_token_rows() -> None:
     requirement = {"mfa_request_id": "q", "mfa_constraints": {"c": {"any": [{"type": "totp", "id": "m",
                    "uses_passcode": True, "name": "n"}]}}}  # fmt: skip
-    assert envelope.rows(SECRET | {"auth": AUTH | {"mfa_requirement": requirement}}) == [
+    assert envelope.secret_rows(SECRET | {"auth": AUTH | {"mfa_requirement": requirement}}) == [
         ("mfa_request_id", "q"), ("mfa_constraint_c_totp_id", "m"), ("mfa_constraint_c_totp_uses_passcode", "true"),
         ("mfa_constraint_c_totp_name", "n"),
     ]  # fmt: skip
 
 
 def test_wrap_rows_show_go_time() -> None:
-    rows = dict(envelope.rows(SECRET | {"wrap_info": WRAP}))
+    rows = dict(envelope.secret_rows(SECRET | {"wrap_info": WRAP}))
     assert rows["wrapping_token_creation_time:"] == "2026-11-24 08:04:13.5 +0000 UTC"
     assert rows["wrapping_token_ttl:"] == "1m"
     assert "wrapped_accessor:" not in rows
 
 
-def test_machine_form_has_the_originals_keys_and_order() -> None:
-    output = envelope.machine(SECRET | {"data": {"b": 1, "a": {"d": 1, "c": 2}}, "auth": AUTH, "mount_type": "kv"})
+def test_machine_output_has_vaults_keys_and_order() -> None:
+    output = envelope.structured_output(
+        SECRET | {"data": {"b": 1, "a": {"d": 1, "c": 2}}, "auth": AUTH, "mount_type": "kv"}
+    )
     assert list(output) == ["request_id", "lease_id", "lease_duration", "renewable", "data", "warnings", "auth",
                            "mount_type"]  # fmt: skip
     assert list(output["data"]) == ["a", "b"]
@@ -73,7 +75,7 @@ def test_machine_form_has_the_originals_keys_and_order() -> None:
 def test_field(name: str, value: Any) -> None:
     secret = SECRET | {"lease_duration": 5, "data": {"a": "1", "n": None}, "auth": AUTH, "wrap_info": WRAP}
     secret["data"]["lease_id"] = "the envelope's own wins"
-    assert envelope.field(secret, name) == value
+    assert envelope.get_field(secret, name) == value
 
 
 @pytest.mark.parametrize(
@@ -83,4 +85,4 @@ def test_field(name: str, value: Any) -> None:
 )  # fmt: skip
 def test_the_field_data_is_the_secret(data: Any, value: Any) -> None:
     """The metadata that KV version 2 returns next to it is left out."""
-    assert envelope.field(SECRET | {"data": data}, "data") == value
+    assert envelope.get_field(SECRET | {"data": data}, "data") == value

@@ -7,7 +7,7 @@ import json
 from pathlib import Path
 
 import pytest
-from caveau.cli.hcl_format import formatted, same
+from caveau.cli.hcl_format import format_hcl, is_equivalent
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -81,22 +81,22 @@ SAMPLES = [
 
 
 def test_layout() -> None:
-    assert formatted(MESSY) == TIDY
+    assert format_hcl(MESSY) == TIDY
 
 
 @pytest.mark.parametrize("source", SAMPLES)
-def test_twice_is_once(source: str) -> None:
-    assert formatted(formatted(source)) == formatted(source)
+def test_formatting_is_idempotent(source: str) -> None:
+    assert format_hcl(format_hcl(source)) == format_hcl(source)
 
 
 def test_heredocs_stay_as_they_are() -> None:
     source = "a {\nb = <<EOT\n  x\n y\nEOT\nc=1\n}\n"
-    assert formatted(source) == "a {\n  b = <<EOT\n  x\n y\nEOT\n\n  c = 1\n}\n"
+    assert format_hcl(source) == "a {\n  b = <<EOT\n  x\n y\nEOT\n\n  c = 1\n}\n"
 
 
 @pytest.mark.peer
 @pytest.mark.parametrize("source", SAMPLES)
-def test_the_original_agrees(caveau: Runner, bao: Runner, tmp_path: Path, source: str) -> None:
+def test_the_output_matches_bao(caveau: Runner, bao: Runner, tmp_path: Path, source: str) -> None:
     ours, theirs = tmp_path / "ours.hcl", tmp_path / "theirs.hcl"
     for file, runner in ((ours, caveau), (theirs, bao)):
         file.write_text(source)
@@ -133,15 +133,15 @@ COMMENTS = st.sampled_from([" ", "\n", " # a\n", "\n// b {\n", " /* c\n  d */ "]
 def test_meaning_and_comments_stay(source: str, comments: list[str]) -> None:
     parts = source.split(GAP)
     source = "".join(part + comment for part, comment in zip(parts, itertools.cycle(comments), strict=False)) + "\n"
-    tidy = formatted(source)
-    assert same(source, tidy)
-    assert formatted(tidy) == tidy
+    tidy = format_hcl(source)
+    assert is_equivalent(source, tidy)
+    assert format_hcl(tidy) == tidy
 
 
 def test_a_change_of_meaning_or_comments_is_seen() -> None:
-    assert same("a=1 # b", "# b\na = 1")
-    assert not same("a = 1", "a = 2")
-    assert not same("a = 1 # b", "a = 1")
+    assert is_equivalent("a=1 # b", "# b\na = 1")
+    assert not is_equivalent("a = 1", "a = 2")
+    assert not is_equivalent("a = 1 # b", "a = 1")
 
 
 def test_json_is_left_alone(caveau: Runner, tmp_path: Path) -> None:
@@ -154,7 +154,7 @@ def test_json_is_left_alone(caveau: Runner, tmp_path: Path) -> None:
 def test_a_layout_that_means_something_else_is_not_written(
     caveau: Runner, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("caveau.cli.hcl_format.formatted", lambda source: "")
+    monkeypatch.setattr("caveau.cli.hcl_format.format_hcl", lambda source: "")
     file = tmp_path / "app.hcl"
     file.write_text(MESSY)
     result = caveau("policy", "fmt", str(file))

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import pytest
-from caveau.cli.hints import meant
+from caveau.cli.hints import suggest_commands
 from caveau.cli.tree import ROOT
 
 from ..peers import Server
 from .conftest import Runner
-from .stub import Answer, serving
+from .stub import StubResponse, serving
 
-SEALED = Answer(503, {"errors": ["Vault is sealed"]})
+SEALED = StubResponse(503, {"errors": ["Vault is sealed"]})
 
 
 @pytest.mark.parametrize(
@@ -22,8 +22,8 @@ SEALED = Answer(503, {"errors": ["Vault is sealed"]})
         ("zz", []),
     ],
 )
-def test_similar_commands_are_named(typed: str, commands: list[str]) -> None:
-    assert meant(ROOT, [], typed) == [f"caveau {command}" for command in commands]
+def test_similar_commands_are_suggested(typed: str, commands: list[str]) -> None:
+    assert suggest_commands(ROOT, [], typed) == [f"caveau {command}" for command in commands]
 
 
 def test_a_mistyped_command_gets_a_suggestion(caveau: Runner) -> None:
@@ -42,17 +42,17 @@ def test_a_mistyped_command_gets_a_suggestion(caveau: Runner) -> None:
 )
 def test_a_sealed_server_needs_a_next_step(caveau: Runner, status: dict[str, bool], step: str) -> None:
     for command in (("kv", "get", "secret/a"), ("read", "secret/a"), ("login", "hvs.x")):
-        with serving(SEALED, Answer(200, status)) as stub:
+        with serving(SEALED, StubResponse(200, status)) as stub:
             result = caveau(command[0], *command[1:-1], f"-address={stub.address}", command[-1])
         assert (result.code, result.out) == (2, "")
         assert "* Vault is sealed\n" in result.err
         assert step in result.err.splitlines()[-1]
 
 
-def test_other_failures_ask_the_server_nothing_more(caveau: Runner) -> None:
-    with serving(Answer(503, {"errors": ["the store does not answer"]})) as stub:
+def test_other_failures_send_no_extra_request(caveau: Runner) -> None:
+    with serving(StubResponse(503, {"errors": ["the store does not answer"]})) as stub:
         assert caveau("read", f"-address={stub.address}", "secret/a").code == 2
-    assert len(stub.asked) == 1
+    assert len(stub.requests) == 1
 
 
 @pytest.mark.usefixtures("at_server")

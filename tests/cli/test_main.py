@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 from caveau import __version__
 from caveau.cli import terminal
-from caveau.cli.main import Terminal, main
+from caveau.cli.main import EscapingWriter, main
 
 from .conftest import Runner
-from .stub import Answer, serving
+from .stub import StubResponse, serving
 
 
 @pytest.mark.parametrize("argv", [["version"], ["-v"], ["-version"], ["--version"], ["version", "x", "-zz"]])
@@ -47,7 +47,7 @@ def test_help_goes_to_standard_output(caveau: Runner, flag: str) -> None:
 
 
 def test_help_after_two_dashes_is_an_argument(caveau: Runner) -> None:
-    with serving(Answer(404, {"errors": []})) as stub:
+    with serving(StubResponse(404, {"errors": []})) as stub:
         result = caveau("read", f"-address={stub.address}", "--", "-h")
     assert result.code == 2
     assert result.err.endswith("No value found at -h\n")
@@ -80,7 +80,7 @@ def test_a_closed_pipe_causes_no_traceback() -> None:
     assert "Traceback" not in result.stderr
 
 
-def test_a_full_disk_is_an_error_and_a_closed_stream_is_none() -> None:
+def test_a_full_disk_is_an_error_but_a_closed_stream_is_not() -> None:
     caveau = f"{sys.executable} -m caveau version"
     result = subprocess.run(
         f"{caveau} >/dev/full; echo $?; {caveau} <&- >&-; echo $?",
@@ -92,7 +92,7 @@ def test_a_full_disk_is_an_error_and_a_closed_stream_is_none() -> None:
 @pytest.mark.parametrize("unbuffered", ["", "1"])
 def test_a_value_of_which_only_a_part_could_be_written_is_an_error(tmp_path: Path, unbuffered: str) -> None:
     """The container image sets PYTHONUNBUFFERED. Python then writes once, and ignores how much of it was written."""
-    with serving(Answer(200, {"data": {"a": "x" * 100_000}})) as stub:
+    with serving(StubResponse(200, {"data": {"a": "x" * 100_000}})) as stub:
         result = subprocess.run(
             f"ulimit -f 10; {sys.executable} -m caveau read -address={stub.address} -field=a b >{tmp_path}/out",
             shell=True, executable="/bin/bash", capture_output=True, text=True, env={"PYTHONUNBUFFERED": unbuffered},
@@ -108,10 +108,10 @@ def test_a_token_file_that_cannot_be_read_is_an_error(caveau: Runner, home: Path
         assert "cannot read the token file" in result.err
 
 
-def test_a_terminal_shows_control_characters() -> None:
+def test_control_characters_are_escaped_on_a_terminal() -> None:
     """A secret must not rewrite what is on the screen."""
     screen = io.BytesIO()
-    terminal_out = Terminal(screen, "utf-8")
+    terminal_out = EscapingWriter(screen, "utf-8")
     terminal_out.write("a\033[2J\x9b1Ab\tü\n")
     terminal_out.flush()
     assert screen.getvalue().decode() == "a\\x1b[2J\\x9b1Ab\tü\n"
@@ -121,12 +121,12 @@ def test_interruption_is_130(caveau: Runner, monkeypatch: pytest.MonkeyPatch) ->
     def interrupted(*_: object) -> None:
         raise KeyboardInterrupt
 
-    monkeypatch.setattr("caveau.cli.main._run", interrupted)
+    monkeypatch.setattr("caveau.cli.main._run_command", interrupted)
     assert caveau("status").code == 130
 
 
 def test_format_comes_from_flag_then_environment(caveau: Runner, monkeypatch: pytest.MonkeyPatch) -> None:
-    with serving(Answer(200, {"data": {"keys": ["a"]}})) as stub:
+    with serving(StubResponse(200, {"data": {"keys": ["a"]}})) as stub:
         monkeypatch.setenv("VAULT_ADDR", stub.address)
         assert caveau("list", "x").out == "Keys\n----\na\n"
         monkeypatch.setenv("VAULT_FORMAT", "JSON")
@@ -141,18 +141,18 @@ def test_no_colour_for_scripts_and_colour_for_people(caveau: Runner, monkeypatch
     assert "\033" not in caveau("read").err
     monkeypatch.setattr("sys.stderr.isatty", lambda: True, raising=False)
     monkeypatch.setenv("TERM", "xterm")
-    assert terminal.coloured()
+    assert terminal.supports_colour()
     for name in ("NO_COLOR", "VAULT_CLI_NO_COLOR", "BAO_CLI_NO_COLOR"):
         monkeypatch.setenv(name, "1")
-        assert not terminal.coloured()
+        assert not terminal.supports_colour()
         monkeypatch.delenv(name)
     monkeypatch.setenv("TERM", "dumb")
-    assert not terminal.coloured()
+    assert not terminal.supports_colour()
 
 
 def test_the_token_is_in_no_output_of_a_failure(caveau: Runner, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("VAULT_TOKEN", "hvs.very-secret")
-    with serving(Answer(500, {"errors": ["internal error"]})) as stub:
+    with serving(StubResponse(500, {"errors": ["internal error"]})) as stub:
         monkeypatch.setenv("VAULT_ADDR", stub.address)
         for argv in (["read", "x"], ["write", "x", "password=hunter2"], ["kv", "put", "x/y", "password=hunter2"],
                      ["write", "-output-curl-string", "x", "a=b"], ["token", "lookup"], ["status"]):  # fmt: skip
@@ -166,7 +166,7 @@ def test_a_dry_run_sends_nothing_and_a_failed_one_says_so(caveau: Runner, monkey
         monkeypatch.setenv("VAULT_ADDR", stub.address)
         assert caveau("read", "-output-curl-string", "a").out.startswith("curl ")
         assert caveau("read", "-output-policy", "a").out == 'path "a" {\n  capabilities = ["read"]\n}\n'
-        assert not stub.asked
+        assert not stub.requests
     result = caveau("read", "-output-curl-string", "a", "b")
     assert result.code == 1
     assert result.err.endswith("Unable to generate cURL string from command\n")
@@ -186,7 +186,7 @@ def test_dry_run_quotes_for_the_shell(caveau: Runner, monkeypatch: pytest.Monkey
     assert caveau("scan", "-output-policy", "a").out == 'path "a" {\n  capabilities = ["scan"]\n}\n'
 
 
-def test_a_request_as_curl_calls_the_program_by_its_name(caveau: Runner, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_curl_string_uses_the_name_of_the_binary(caveau: Runner, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("VAULT_TOKEN", "t")
     monkeypatch.setattr(sys, "argv", ["/usr/local/bin/vault"])
     assert "$(vault print token)" in caveau("read", "-output-curl-string", "a").out
@@ -204,7 +204,7 @@ def test_secrets_typed_at_a_prompt_are_not_shown() -> None:
     import os
     import pty
 
-    with serving(Answer(200, {"sealed": True, "t": 3, "n": 5, "progress": 1, "type": "shamir"})) as stub:
+    with serving(StubResponse(200, {"sealed": True, "t": 3, "n": 5, "progress": 1, "type": "shamir"})) as stub:
         pid, terminal_end = pty.fork()
         if pid == 0:
             os.environ["VAULT_ADDR"] = stub.address
@@ -220,7 +220,7 @@ def test_secrets_typed_at_a_prompt_are_not_shown() -> None:
             pass
         os.close(terminal_end)
         assert os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) == 0
-        assert stub.asked[0].body["key"] == "my-share"
+        assert stub.requests[0].body["key"] == "my-share"
     assert b"Unseal Progress    1/3" in output
     assert b"my-share" not in output
 
@@ -236,8 +236,8 @@ def test_text_goes_through_as_it_is_whatever_the_locale() -> None:
     assert '{"b":"ü\\r\\n"}'.encode() in result.stdout
 
 
-def test_a_raw_answer_need_not_be_text() -> None:
-    with serving(Answer(200, b"\x30\x82\xff")) as stub:
+def test_a_raw_response_need_not_be_text() -> None:
+    with serving(StubResponse(200, b"\x30\x82\xff")) as stub:
         result = subprocess.run(
             [sys.executable, "-m", "caveau", "read", "-format=raw", f"-address={stub.address}", "pki/ca"],
             capture_output=True,

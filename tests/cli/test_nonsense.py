@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from .conftest import Runner
-from .stub import Answer, serving
+from .stub import StubResponse, serving
 
 COMMANDS = [
     "read a", "list a", "scan -detailed a", "write a b=c", "delete a", "patch a b=c", "unwrap x", "status",
@@ -23,7 +23,7 @@ COMMANDS = [
     "operator rekey x", "operator generate-root -status", "operator generate-root -generate-otp", "login x",
     "login -method=cert",
 ]  # fmt: skip
-ANSWERS: list[Any] = [
+MALFORMED_BODIES: list[Any] = [
     None, [], "text", 5, {}, {"data": []}, {"data": "x"}, {"data": {"keys": []}}, {"auth": []}, {"warnings": "w"},
     {"data": None, "auth": None, "wrap_info": None}, b"<html>", b"\xff\xfe", b"{",
     {"data": {"data": [], "metadata": 5, "versions": [], "key_info": [], "keys": 5}},
@@ -33,12 +33,14 @@ ANSWERS: list[Any] = [
 
 @pytest.mark.parametrize("command", COMMANDS)
 def test_no_traceback(caveau: Runner, monkeypatch: pytest.MonkeyPatch, command: str) -> None:
-    with serving(Answer()) as stub:
+    with serving(StubResponse()) as stub:
         monkeypatch.setenv("VAULT_ADDR", stub.address)
-        for body in ANSWERS:
+        for body in MALFORMED_BODIES:
             for status in (200, 404, 500):
-                mount = [Answer(200, {"data": {"path": "a/", "options": {"version": "2"}}})] * command.startswith("kv")
-                stub.answers = [*mount, Answer(status, body)]
+                mount = [StubResponse(200, {"data": {"path": "a/", "options": {"version": "2"}}})] * command.startswith(
+                    "kv"
+                )
+                stub.responses = [*mount, StubResponse(status, body)]
                 result = caveau(*command.split())
                 assert result.code in (0, 1, 2), (status, body)
                 if status == 500:
@@ -46,9 +48,9 @@ def test_no_traceback(caveau: Runner, monkeypatch: pytest.MonkeyPatch, command: 
                     assert result.err
 
 
-def test_an_endless_answer_is_cut_off(caveau: Runner, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("caveau.cli.transport.MAX_BODY", 10)
-    with serving(Answer(200, b"x" * 11)) as stub:
+def test_an_oversized_response_is_rejected(caveau: Runner, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("caveau.cli.transport.MAX_BODY_BYTES", 10)
+    with serving(StubResponse(200, b"x" * 11)) as stub:
         monkeypatch.setenv("VAULT_ADDR", stub.address)
         result = caveau("read", "a")
     assert result.code == 2

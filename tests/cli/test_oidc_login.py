@@ -30,6 +30,6 @@ def test_the_browser_returns_to_the_server(config, uri):
 
 
 @pytest.mark.parametrize("config", [{"port": "x"}, {"port": "70000"}, {"callbackmode": "x"}])
-def test_wrong_settings_are_named(config):
+def test_invalid_settings_are_reported(config):
     with pytest.raises(ClientError, match=next(iter(config))):
         log_in(Stub(Settings(parse_address("https://vault.example"))), "sso", config)

@@ -10,11 +10,11 @@ import threading
 from pathlib import Path
 
 import pytest
-from caveau.cli.outputs import writing
+from caveau.cli.outputs import open_output
 
 
 def write(path: Path | str, content: bytes = b"new") -> None:
-    with writing(str(path)) as file:
+    with open_output(str(path)) as file:
         file.write(content)
 
 
@@ -32,7 +32,7 @@ def test_a_file_keeps_its_mode_and_stays_whole_after_a_failure(tmp_path: Path) -
     file = tmp_path / "a"
     file.write_bytes(b"old")
     file.chmod(0o640)
-    with pytest.raises(TypeError), writing(str(file)) as part:
+    with pytest.raises(TypeError), open_output(str(file)) as part:
         part.writelines([b"ne", None])  # type: ignore[list-item]
     assert (file.read_bytes(), names(tmp_path)) == (b"old", ["a"])
     write(file)

@@ -7,7 +7,7 @@ from pathlib import Path
 from unittest import mock
 
 import pytest
-from caveau.cli.pairs import PairError, parse, strings
+from caveau.cli.pairs import PairError, parse, parse_query
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -72,9 +72,9 @@ def test_an_object_comes_from_files_as_windows_saves_them(tmp_path: Path, encodi
 
 
 def test_query_values_are_lists_of_text() -> None:
-    assert strings(["a=1", "a=2", "b=x"]) == {"a": ["1", "2"], "b": ["x"]}
+    assert parse_query(["a=1", "a=2", "b=x"]) == {"a": ["1", "2"], "b": ["x"]}
     with piped('{"n": 5, "t": true, "f": 0.00001}'):
-        assert strings(["-"]) == {"n": ["5"], "t": ["true"], "f": ["0.00001"]}
+        assert parse_query(["-"]) == {"n": ["5"], "t": ["true"], "f": ["0.00001"]}
 
 
 @pytest.mark.parametrize(
@@ -117,13 +117,13 @@ def test_standard_input_is_read_for_one_value() -> None:
             parse(arguments)
 
 
-def test_bytes_that_are_no_text_are_refused() -> None:
+def test_invalid_utf8_is_rejected() -> None:
     with piped(b"caf\xe9"), pytest.raises(PairError, match="standard input is not UTF-8 text") as caught:
         parse(["a=-"])
     assert "caf" not in str(caught.value)
 
 
 @pytest.mark.parametrize("value", ["NaN", "[" * 100_000 + "]" * 100_000])
-def test_json_that_no_server_takes(value: str) -> None:
+def test_nan_and_deeply_nested_json_are_rejected(value: str) -> None:
     with piped(f'{{"a": {value}}}'), pytest.raises(PairError, match='invalid key/value pair "-": '):
         parse(["-"])

@@ -24,7 +24,7 @@ import orjson
 import pytest
 
 from ..peers import Server, bao_server
-from .conftest import Ran, Runner
+from .conftest import CommandResult, Runner
 
 RECORD = Path(__file__).with_name("bao.json")
 
@@ -586,7 +586,7 @@ def record() -> Iterator[tuple[dict[str, list[object]], Server | None]]:
     yield recording["answers"], None
 
 
-Commands = Callable[[Runner], Ran]
+Commands = Callable[[Runner], CommandResult]
 
 
 @pytest.fixture
@@ -597,33 +597,33 @@ def compared(
     record: tuple[dict[str, list[object]], Server | None],
     request: pytest.FixtureRequest,
     monkeypatch: pytest.MonkeyPatch,
-) -> Callable[[Commands], tuple[Ran, Ran]]:
+) -> Callable[[Commands], tuple[CommandResult, CommandResult]]:
     """A function that runs the same commands with ``caveau`` and ``bao``, and returns both results."""
     results, bao_target = record
 
-    def compare(commands: Commands) -> tuple[Ran, Ran]:
+    def compare(commands: Commands) -> tuple[CommandResult, CommandResult]:
         result = commands(caveau)
-        ours = Ran(result.code, normal(result.out), normal(result.err))
+        ours = CommandResult(result.code, normalize(result.out), normalize(result.err))
         if bao_target is not None:
             monkeypatch.setenv("VAULT_ADDR", bao_target.address)
             result = commands(bao)
-            theirs = Ran(result.code, normal(result.out), normal(result.err))
+            theirs = CommandResult(result.code, normalize(result.out), normalize(result.err))
             results[request.node.name] = list(hashed(theirs))
             return ours, theirs
         if request.node.name not in results:
             pytest.fail("a new command: run this with BAO_CLI_RECORD=1")
-        return hashed(ours), Ran(*results[request.node.name])
+        return hashed(ours), CommandResult(*results[request.node.name])
 
     return compare
 
 
-def hashed(result: Ran) -> Ran:
-    return Ran(
+def hashed(result: CommandResult) -> CommandResult:
+    return CommandResult(
         result.code, *(hashlib.blake2b(text.encode(), digest_size=8).hexdigest() for text in (result.out, result.err))
     )
 
 
-def normal(text: str) -> str:
+def normalize(text: str) -> str:
     """Return ``text`` with placeholders for everything that varies between runs, and for the name of the binary."""
     text = text.replace(os.environ["VAULT_ADDR"], "ADDRESS")
     lines = []
@@ -666,17 +666,19 @@ def words(line: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[st
     return shlex.split(line)
 
 
-EVERY = commands(READING + WRITING + KV + MOUNTS + PLUGINS + POLICY_TOKEN_LEASE + SYSTEM + DRY)
+ALL_COMMANDS = commands(READING + WRITING + KV + MOUNTS + PLUGINS + POLICY_TOKEN_LEASE + SYSTEM + DRY)
 
 
-@pytest.mark.parametrize("line", EVERY, ids=str)  # without ids, pytest numbers the long ones
-def test_same_bytes(compared: Callable[[Commands], tuple[Ran, Ran]], words: list[str]) -> None:
+@pytest.mark.parametrize("line", ALL_COMMANDS, ids=str)  # without ids, pytest numbers the long ones
+def test_same_bytes(compared: Callable[[Commands], tuple[CommandResult, CommandResult]], words: list[str]) -> None:
     ours, theirs = compared(lambda run: run(*words))
     assert ours == theirs
 
 
 @pytest.mark.parametrize("line", commands(FREE_TEXT), ids=str)
-def test_same_exit_code(compared: Callable[[Commands], tuple[Ran, Ran]], words: list[str], line: str) -> None:
+def test_same_exit_code(
+    compared: Callable[[Commands], tuple[CommandResult, CommandResult]], words: list[str], line: str
+) -> None:
     ours, theirs = compared(lambda run: run(*words))
     assert ours.code == theirs.code
     if line != "operator unseal":  # bao prompts on standard output
@@ -684,8 +686,10 @@ def test_same_exit_code(compared: Callable[[Commands], tuple[Ran, Ran]], words: 
 
 
 @pytest.mark.parametrize("line", ["unwrap", "unwrap -format=json", "unwrap -format=yaml", "unwrap -field=a"])
-def test_same_bytes_unwrapped(compared: Callable[[Commands], tuple[Ran, Ran]], words: list[str]) -> None:
-    def unwrapped(run: Runner) -> Ran:
+def test_same_bytes_unwrapped(
+    compared: Callable[[Commands], tuple[CommandResult, CommandResult]], words: list[str]
+) -> None:
+    def unwrapped(run: Runner) -> CommandResult:
         return run(*words, run("read", "-wrap-ttl=60", "-field=wrapping_token", "kv1/foo").out)
 
     ours, theirs = compared(unwrapped)

@@ -16,7 +16,7 @@ from caveau.cli.transport import TLS, TransportError, parse_address
 from .conftest import Files
 from .stub import Stub
 
-Asked = tuple[str, list[tuple[str, str, str | None]]]
+RecordingProxy = tuple[str, list[tuple[str, str, str | None]]]
 
 
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -45,7 +45,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 
 @pytest.fixture
-def proxy() -> Iterator[Asked]:
+def proxy() -> Iterator[RecordingProxy]:
     """The ``USER:PASSWORD@HOST:PORT`` of a proxy, and the requests that it has received."""
     handler_class = type("Recording", (Handler,), {"seen": []})
     server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), handler_class)
@@ -60,7 +60,7 @@ def proxy() -> Iterator[Asked]:
 def test_tls_goes_through_the_proxy(
     https: Stub,
     certificate: Files,
-    proxy: Asked,
+    proxy: RecordingProxy,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setenv("VAULT_PROXY_ADDR", f"http://{proxy[0]}")
@@ -70,7 +70,7 @@ def test_tls_goes_through_the_proxy(
     assert proxy[1] == [("CONNECT", f"{address.host}:{address.port}", "Basic bWU6cEBzcw==")]
 
 
-def test_plain_http_goes_through_the_proxy(proxy: Asked, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_plain_http_goes_through_the_proxy(proxy: RecordingProxy, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("http_proxy", proxy[0])
     client = Client(Settings(parse_address("http://vault.example")))
     assert client.read("secret/a") == {"data": {"from": "proxy"}}
@@ -96,7 +96,7 @@ def test_plain_http_goes_through_the_proxy(proxy: Asked, monkeypatch: pytest.Mon
         ("unix:///run/agent.sock", "", False),
     ],
 )
-def test_which_servers_are_behind_it(
+def test_which_addresses_use_the_proxy(
     server: str, excluded: str, is_used: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name in ("HTTP_PROXY", "http_proxy", "no_proxy"):

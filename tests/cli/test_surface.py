@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 from caveau.cli import global_flags, help
-from caveau.cli.command import Command, Group, Lazy, find
-from caveau.cli.help import declared
+from caveau.cli.command import Command, Group, Lazy, find_command
+from caveau.cli.help import accepted_flags
 from caveau.cli.tree import ROOT
 
 SURFACE = json.loads((Path(__file__).parent / "surface.json").read_text())
@@ -25,11 +25,15 @@ MISSING = {
     "depth",  # refers to storage keys, which have a different layout here
     "consul-auto", "consul-service",  # Consul is not supported as a store
 }  # fmt: skip
-_OF_ENGINES = {"allowed-managed-keys", "delegated-auth-accessors"}
-OWN_FLAGS = {"operator raft join": {"join-token-file"}, "auth enable": _OF_ENGINES, "auth tune": _OF_ENGINES}
+_ENGINE_FLAGS = {"allowed-managed-keys", "delegated-auth-accessors"}
+CAVEAU_ONLY_FLAGS = {
+    "operator raft join": {"join-token-file"},
+    "auth enable": _ENGINE_FLAGS,
+    "auth tune": _ENGINE_FLAGS,
+}
 ENTRIES = [(entry, words) for entry in ROOT.children if entry.name != "server" for words in [[entry.name]]]
 
-OWN = {
+CAVEAU_ONLY_COMMANDS = {
     "apply", "audit report", "auth restore", "export", "kv copy", "kv move", "kv restore",
     "mfa disable", "mfa enable", "mfa list", "mfa recovery-codes", "mfa require", "mfa status",
     "lab", "operator adopt", "operator copy", "operator raft join-token", "operator raft recover",
@@ -50,59 +54,59 @@ def _walk(entry: Command | Group | Lazy, words: list[str]) -> Iterator[tuple[lis
 
 
 NODES = [node for entry, words in ENTRIES for node in _walk(entry, words)]
-OWN_USAGE = {"token capabilities": "[options] [TOKEN | ACCESSOR] PATH"}
+USAGE_OVERRIDES = {"token capabilities": "[options] [TOKEN | ACCESSOR] PATH"}
 FILES = {"keybase:user": "file", "keybase:user1, keybase:user2, ...": "file,..."}  # Keybase is not supported
 COMMANDS = {" ".join(words): node for words, node in NODES if isinstance(node, Command)}
 
 
 @pytest.mark.parametrize("name", SURFACE["commands"])
-def test_command_has_the_originals_flags(name: str) -> None:
+def test_command_has_the_flags_of_the_reference_cli(name: str) -> None:
     expected: dict[str, Any] = SURFACE["commands"][name]
     command = COMMANDS[name]
-    flags = {flag.name: flag.shown_type for flag in declared(command)}
+    flags = {flag.name: flag.display_type for flag in accepted_flags(command)}
     if command.http:
         for http in SURFACE["http_flags"]:
             # "-unlock-key" and "-policy-override" apply to every request, so they are not repeated.
             assert flags.pop(http) == SURFACE["http_flags"][http]
     assert command.http is expected["http"]
     expected_flags = {key: FILES.get(kind, kind) for key, kind in expected["flags"].items()}
-    others = {*VAULT.get(name, ()), *OWN_FLAGS.get(name, ())} - expected_flags.keys()
+    others = {*VAULT.get(name, ()), *CAVEAU_ONLY_FLAGS.get(name, ())} - expected_flags.keys()
     assert {key: kind for key, kind in flags.items() if key not in others} == expected_flags
-    usage = OWN_USAGE.get(name, expected["usage"])
+    usage = USAGE_OVERRIDES.get(name, expected["usage"])
     assert command.usage.replace(" [K=V...]", "") == usage.replace(" [K=V...]", "")
 
 
 @pytest.mark.parametrize("name", sorted(VAULT.keys() - ENTERPRISE - MISSING))
 def test_command_has_the_flags_of_vault(name: str) -> None:
-    entry, _, _ = find(ROOT, name.split())
+    entry, _, _ = find_command(ROOT, name.split())
     assert isinstance(entry, Command)
-    flag_names = {flag_name for flag in declared(entry) for flag_name in (flag.name, *flag.aliases)}
+    flag_names = {flag_name for flag in accepted_flags(entry) for flag_name in (flag.name, *flag.aliases)}
     assert VAULT[name].keys() - ENTERPRISE - MISSING <= flag_names
 
 
-def test_nothing_is_declared_that_the_originals_lack() -> None:
-    assert COMMANDS.keys() - SURFACE["commands"].keys() - VAULT.keys() == OWN
+def test_only_the_listed_commands_are_caveau_only() -> None:
+    assert COMMANDS.keys() - SURFACE["commands"].keys() - VAULT.keys() == CAVEAU_ONLY_COMMANDS
 
 
 def test_environment_names_are_read() -> None:
-    env_names = {flag.env for command in COMMANDS.values() for flag in declared(command) if flag.env}
+    env_names = {flag.env for command in COMMANDS.values() for flag in accepted_flags(command) if flag.env}
     assert set(SURFACE["environment"]) <= env_names
 
 
 def test_names_are_unique_and_sorted_lookups_work() -> None:
     for words, node in NODES:
         names = [child.name for child in node.children] if isinstance(node, Group) else [
-            name for flag in declared(node) for name in (flag.name, *flag.aliases)]  # fmt: skip
+            name for flag in accepted_flags(node) for name in (flag.name, *flag.aliases)]  # fmt: skip
         assert len(names) == len(set(names)), words
 
 
 @pytest.mark.parametrize(("words", "node"), NODES, ids=lambda value: " ".join(value) if isinstance(value, list) else "")
 def test_help_page_shows_each_flag(words: list[str], node: Command | Group) -> None:
-    text = help.page(node, words)
+    text = help.help_page(node, words)
     assert text.startswith(f"Usage: caveau {' '.join(words)}")
     assert all(line == line.rstrip() for line in text.split("\n"))
     if isinstance(node, Command):
-        for flag in declared(node):
+        for flag in accepted_flags(node):
             assert (f"\n  -{flag.name}=" in text or f"\n  -{flag.name}\n" in text) != flag.hidden
         if node.http:
             specific, _, common = text.partition("\n\nHTTP Options:\n")
@@ -117,6 +121,6 @@ def test_help_page_shows_each_flag(words: list[str], node: Command | Group) -> N
 def test_help_page_leaves_out_flags_without_effect() -> None:
     (entry,) = [entry for entry in ROOT.children if entry.name == "server"]
     assert isinstance(entry, Lazy)
-    text = help.page(entry.load(), ["server"])
+    text = help.help_page(entry.load(), ["server"])
     assert "\n  -dev-persist" in text
     assert "\n  -dev-consul" not in text

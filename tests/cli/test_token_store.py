@@ -31,22 +31,22 @@ def test_the_file_is_for_its_owner_only_and_replaced_whole(home: Path) -> None:
 
 
 def test_environment_wins_over_the_file(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    assert token_store.current() == ""
+    assert token_store.current_token() == ""
     (home / ".vault-token").write_text("stored\n")
-    assert token_store.current() == "stored"
+    assert token_store.current_token() == "stored"
     monkeypatch.setenv("VAULT_TOKEN", "vault")
-    assert token_store.current() == "vault"
+    assert token_store.current_token() == "vault"
     monkeypatch.setenv("BAO_TOKEN", "bao")
-    assert token_store.current() == "bao"
+    assert token_store.current_token() == "bao"
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 def test_files_as_windows_saves_them(home: Path, encoding: str) -> None:
     (home / ".vault-token").write_text("hvs.stored\r\n", encoding=encoding)
-    assert token_store.current() == "hvs.stored"
+    assert token_store.current_token() == "hvs.stored"
     (home / ".vault").write_text('token_helper = "/bin/false"\r\n', encoding=encoding)
     with pytest.raises(token_store.TokenStoreError, match="failed"):
-        token_store.current()
+        token_store.current_token()
 
 
 def test_a_failed_write_keeps_the_old_token(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -59,7 +59,7 @@ def test_a_failed_write_keeps_the_old_token(home: Path, monkeypatch: pytest.Monk
     with pytest.raises(token_store.TokenStoreError, match="No space left"):
         token_store.store("hvs.secret")
     assert os.listdir(home) == [".vault-token"]
-    assert token_store.current() == "old"
+    assert token_store.current_token() == "old"
 
 
 def test_a_helper_gets_the_token_on_standard_input(home: Path) -> None:
@@ -68,7 +68,7 @@ def test_a_helper_gets_the_token_on_standard_input(home: Path) -> None:
     helper.chmod(0o755)
     (home / ".vault").write_text(f'# mine\ntoken_helper = "{helper}"\n')
     token_store.store("hvs.secret")
-    assert token_store.current() == "hvs.secret"
+    assert token_store.current_token() == "hvs.secret"
     assert (home / "args").read_text() == "store\nget\n"
     assert not (home / ".vault-token").exists()
 
@@ -76,7 +76,7 @@ def test_a_helper_gets_the_token_on_standard_input(home: Path) -> None:
 def test_a_helper_that_fails_is_an_error(home: Path) -> None:
     (home / ".vault").write_text('token_helper = "/bin/false"\n')
     with pytest.raises(token_store.TokenStoreError, match="failed"):
-        token_store.current()
+        token_store.current_token()
     (home / ".vault").write_text('token_helper = "relative"\n')
     with pytest.raises(token_store.TokenStoreError, match="absolute"):
-        token_store.current()
+        token_store.current_token()

@@ -23,23 +23,23 @@ JSON = st.recursive(
     [(None, "<nil>"), (True, "true"), (12, "12"), ("x", "x"), ([1, "x", {"z": None}], "[1 x map[z:<nil>]]"),
      ({"b": 1, "a": []}, "map[a:[] b:1]"), ({}, "map[]")],
 )  # fmt: skip
-def test_text_is_gos(value: Any, text: str) -> None:
-    assert values.text(value) == text
+def test_text_matches_gos_format(value: Any, text: str) -> None:
+    assert values.to_text(value) == text
 
 
 def test_numbers_keep_their_digits() -> None:
     parsed = values.loads('{"a": 1e3, "b": 1.10, "c": 12345678901234567890}')
-    assert values.text(parsed) == "map[a:1e3 b:1.10 c:12345678901234567890]"
+    assert values.to_text(parsed) == "map[a:1e3 b:1.10 c:12345678901234567890]"
     assert values.to_json(parsed) == '{\n  "a": 1e3,\n  "b": 1.10,\n  "c": 12345678901234567890\n}'
 
 
 def test_a_number_of_any_length_is_passed_on() -> None:
     number = "9" * 5000
-    assert values.wire(values.loads(f'{{"n":{number}}}')) == f'{{"n":{number}}}'
+    assert values.encode_json(values.loads(f'{{"n":{number}}}')) == f'{{"n":{number}}}'
 
 
 def test_table_is_aligned_by_characters_and_has_no_empty_cell() -> None:
-    assert values.table(("Key", "Value"), [("token_duration", "∞"), ("é", " padded "), ("c", "")]) == (
+    assert values.format_table(("Key", "Value"), [("token_duration", "∞"), ("é", " padded "), ("c", "")]) == (
         "Key               Value\n---               -----\n"
         "token_duration    ∞\né                 padded\nc                 n/a"
     )
@@ -51,9 +51,9 @@ def test_json_is_escaped_as_go_escapes() -> None:
 
 
 @given(JSON)
-def test_json_means_what_it_meant(value: Any) -> None:
+def test_json_round_trips(value: Any) -> None:
     assert json.loads(values.to_json(value)) == value
-    assert json.loads(values.compact(value)) == value
+    assert json.loads(values.to_compact_json(value)) == value
 
 
 YAML_TEXT = st.text(st.characters(codec="utf-8")) | st.text(st.sampled_from("abn1ye.²:-=<#\n\x85 ~"), max_size=5)
@@ -65,7 +65,7 @@ YAML = st.recursive(
 
 
 @given(YAML)
-def test_yaml_means_what_it_meant(value: Any) -> None:
+def test_yaml_round_trips(value: Any) -> None:
     assert yaml.safe_load(values.to_yaml(values.loads(json.dumps(value)))) == value
 
 

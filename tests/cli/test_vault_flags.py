@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from caveau.cli.command import Group, find
+from caveau.cli.command import Group, find_command
 from caveau.cli.global_flags import HTTP
-from caveau.cli.help import declared
+from caveau.cli.help import accepted_flags
 from caveau.cli.tree import ROOT
 
 ENTERPRISE = {"hcp", "transform"}
@@ -30,10 +30,10 @@ def test_every_command_and_flag_of_vault_exists() -> None:
         words, _, flags = line.partition(":")
         if words.split()[0] in ENTERPRISE:
             continue
-        command, _, rest = find(ROOT, words.split())
+        command, _, rest = find_command(ROOT, words.split())
         assert not rest, words
         if not isinstance(command, Group):
-            names = {name for flag in declared(command) for name in (flag.name, *flag.aliases)}
+            names = {name for flag in accepted_flags(command) for name in (flag.name, *flag.aliases)}
             expected = set(flags.split())
             if "HTTP" in expected:
                 expected = expected - {"HTTP"} | {flag.name for flag in HTTP}

@@ -14,16 +14,16 @@ from typing import Any
 
 from caveau.tests.waiting import until
 
-from ..databases import running
+from ..databases import run_process
 from ..peers import free_port
 
-SECONDS = 120
+TIMEOUT_SECONDS = 120
 # The one in bin/ is a wrapper script; stopping it would leave Chromium running.
-_PROGRAM = Path("/usr/lib/chromium/chromium-headless-shell")
+_CHROMIUM_BINARY = Path("/usr/lib/chromium/chromium-headless-shell")
 KEYS = {"Tab": "\ue004", "Enter": "\ue007", "Escape": "\ue00c", "Up": "\ue013", "Down": "\ue015", "End": "\ue010"}
 _SELECT_ALL, _DELETE = "\ue009a\ue000", "\ue017"  # Ctrl+A, and the key Delete
 
-USABLE = """
+FIND_USABLE_ELEMENTS_JS = """
     const found = document.evaluate(arguments[0], document, null, XPathResult.ORDERED_NODE_SNAPSHOT_TYPE);
     const all = Array.from({ length: found.snapshotLength }, (_, place) => found.snapshotItem(place));
     const dialog = document.querySelector("dialog[open]");  // nothing else can be used then
@@ -31,10 +31,10 @@ USABLE = """
     return all.filter((each) => isShown(each) && (!dialog || dialog.contains(each)));
 """
 
-_FOR_A_MOMENT = ("stale element", "element click intercepted", "element not interactable")
+_TRANSIENT_ERRORS = ("stale element", "element click intercepted", "element not interactable")
 
 
-def _field(label: str) -> str:
+def _field_xpath(label: str) -> str:
     """Return the XPath of the form field with this label."""
     quoted = json.dumps(label)
     return f"//*[@id=//label[normalize-space(.)={quoted}]/@for or @aria-label={quoted}]"
@@ -47,24 +47,24 @@ class Browser:
         self._session = session
 
     def open(self, address: str) -> None:
-        _call("POST", f"{self._session}/url", {"url": address})
+        _webdriver_request("POST", f"{self._session}/url", {"url": address})
 
-    def forget(self) -> None:
+    def delete_cookies(self) -> None:
         """Delete the cookies of the current site."""
-        _call("DELETE", f"{self._session}/cookie")
+        _webdriver_request("DELETE", f"{self._session}/cookie")
 
     def run(self, script: str, *arguments: Any) -> Any:
         """Run JavaScript in the page and return its result, awaiting it if it is a promise."""
         wrapped = f"(async function () {{ {script} }})(...arguments).then(arguments[arguments.length - 1])"
-        return _call("POST", f"{self._session}/execute/async", {"script": wrapped, "args": arguments})
+        return _webdriver_request("POST", f"{self._session}/execute/async", {"script": wrapped, "args": arguments})
 
     @property
     def text(self) -> str:
         script = {"script": "return document.body?.innerText ?? ''", "args": []}
-        text: str = _call("POST", f"{self._session}/execute/sync", script)
+        text: str = _webdriver_request("POST", f"{self._session}/execute/sync", script)
         return text
 
-    def sees(self, text: str) -> None:
+    def wait_for_text(self, text: str) -> None:
         """Wait until the page contains a text."""
         until(lambda: text in self.text, problem=lambda: f"{text!r} is not on the page:\n{self.text}")
 
@@ -73,34 +73,34 @@ class Browser:
         # A link in a list also has facts below its name, which is in <strong>.
         quoted = json.dumps(text, ensure_ascii=False)
         named = f"normalize-space(.)={quoted} or normalize-space(.//strong)={quoted} or @aria-label={quoted}"
-        self._use("click", {}, f"//*[self::button or self::a][{named}]")
+        self._send_element_command("click", {}, f"//*[self::button or self::a][{named}]")
 
-    def fill(self, label: str, text: str, place: int = 1) -> None:
+    def fill(self, label: str, text: str, position: int = 1) -> None:
         """Replace the contents of the field with this label. ``position`` (from 1) chooses among several matches.
 
         This selects the text and types over it, as a user does. After WebDriver's clear command, a page that is
         re-rendering could restore the old text.
         """
-        self._use("value", {"text": _SELECT_ALL + (text or _DELETE)}, _field(label), place)
+        self._send_element_command("value", {"text": _SELECT_ALL + (text or _DELETE)}, _field_xpath(label), position)
 
     def upload(self, label: str, file: Path) -> None:
         """Choose a file in the field with this label."""
-        self._use("value", {"text": str(file)}, _field(label))
+        self._send_element_command("value", {"text": str(file)}, _field_xpath(label))
 
     def choose(self, option: str, within: str = "") -> None:
         """Select an option. ``within`` is the label of its field, for when several fields have that option."""
         field = f"[../@id=//label[normalize-space(.)={json.dumps(within)}]/@for]" if within else ""
-        self._use("click", {}, f"//option[normalize-space(.)={json.dumps(option)}]{field}")
+        self._send_element_command("click", {}, f"//option[normalize-space(.)={json.dumps(option)}]{field}")
 
     def press(self, *keys: str) -> None:
         """Press keys in sequence in the focused element. Special keys are named in ``KEYS``."""
         strokes = [{"type": kind, "value": KEYS.get(key, key)} for key in keys for kind in ("keyDown", "keyUp")]
         actions = {"actions": [{"type": "key", "id": "keyboard", "actions": strokes}]}
-        _call("POST", f"{self._session}/actions", actions)
+        _webdriver_request("POST", f"{self._session}/actions", actions)
 
     def screenshot(self) -> str:
         """Return a screenshot as a base64-encoded PNG."""
-        png: str = _call("GET", f"{self._session}/screenshot")
+        png: str = _webdriver_request("GET", f"{self._session}/screenshot")
         return png
 
     @contextlib.contextmanager
@@ -110,30 +110,30 @@ class Browser:
         """
         screen = {"width": width, "height": 800, "deviceScaleFactor": 1, "mobile": True}
         user_agent = self.run("return navigator.userAgent")
-        self._command("Emulation.setDeviceMetricsOverride", screen)
-        self._command("Emulation.setUserAgentOverride", {"userAgent": f"{user_agent} iPhone"})
-        self._command("Page.setFontSizes", {"fontSizes": {"standard": text_size}})
+        self._send_cdp_command("Emulation.setDeviceMetricsOverride", screen)
+        self._send_cdp_command("Emulation.setUserAgentOverride", {"userAgent": f"{user_agent} iPhone"})
+        self._send_cdp_command("Page.setFontSizes", {"fontSizes": {"standard": text_size}})
         try:
             yield
         finally:
-            self._command("Page.setFontSizes", {"fontSizes": {"standard": 16}})
-            self._command("Emulation.setUserAgentOverride", {"userAgent": user_agent})
-            self._command("Emulation.clearDeviceMetricsOverride", {})
+            self._send_cdp_command("Page.setFontSizes", {"fontSizes": {"standard": 16}})
+            self._send_cdp_command("Emulation.setUserAgentOverride", {"userAgent": user_agent})
+            self._send_cdp_command("Emulation.clearDeviceMetricsOverride", {})
 
     def allow_copying(self) -> None:
         """Grant clipboard access, which non-headless browsers grant after a click."""
         allowed = {"permissions": ["clipboardReadWrite", "clipboardSanitizedWrite"]}
-        self._command("Browser.grantPermissions", allowed)
+        self._send_cdp_command("Browser.grantPermissions", allowed)
 
-    def save_to(self, directory: Path) -> None:
+    def set_download_directory(self, directory: Path) -> None:
         """Save downloads to this directory."""
-        self._command("Browser.setDownloadBehavior", {"behavior": "allow", "downloadPath": str(directory)})
+        self._send_cdp_command("Browser.setDownloadBehavior", {"behavior": "allow", "downloadPath": str(directory)})
 
-    def _command(self, name: str, parameters: dict[str, Any]) -> Any:
+    def _send_cdp_command(self, name: str, parameters: dict[str, Any]) -> Any:
         """Send a Chrome DevTools Protocol command and return its result."""
-        return _call("POST", f"{self._session}/goog/cdp/execute", {"cmd": name, "params": parameters})
+        return _webdriver_request("POST", f"{self._session}/goog/cdp/execute", {"cmd": name, "params": parameters})
 
-    def _use(self, command: str, body: Any, xpath: str, position: int = 1) -> None:
+    def _send_element_command(self, command: str, body: Any, xpath: str, position: int = 1) -> None:
         """Send a WebDriver command to the visible element at ``position`` (from 1) among those that match ``xpath``.
 
         Waits for the element, and retries if it has just been re-rendered or is still covered by another element.
@@ -142,16 +142,16 @@ class Browser:
 
         def try_command() -> bool:
             nonlocal problem
-            script = {"script": USABLE, "args": [xpath]}
-            elements = _call("POST", f"{self._session}/execute/sync", script)
+            script = {"script": FIND_USABLE_ELEMENTS_JS, "args": [xpath]}
+            elements = _webdriver_request("POST", f"{self._session}/execute/sync", script)
             if len(elements) < position:
                 return False
             element = next(iter(elements[position - 1].values()))
             try:
-                _call("POST", f"{self._session}/element/{element}/{command}", body)
+                _webdriver_request("POST", f"{self._session}/element/{element}/{command}", body)
             except AssertionError as error:
                 problem = str(error)
-                if not problem.startswith(_FOR_A_MOMENT):
+                if not problem.startswith(_TRANSIENT_ERRORS):
                     raise
                 return False
             return True
@@ -159,7 +159,7 @@ class Browser:
         until(try_command, problem=lambda: f"{xpath}: {problem}:\n{self.text}")
 
 
-def _home() -> tempfile.TemporaryDirectory[str]:
+def _temporary_home() -> tempfile.TemporaryDirectory[str]:
     """Create a temporary directory that tolerates Chromium still writing to it briefly after it is stopped."""
     return tempfile.TemporaryDirectory(prefix="caveau-browser-", ignore_cleanup_errors=True)
 
@@ -172,11 +172,11 @@ def browser(**preferences: str) -> Iterator[Browser]:
     chromedriver is not installed.
     """
     driver = shutil.which("chromedriver")
-    if not _PROGRAM.exists():
+    if not _CHROMIUM_BINARY.exists():
         raise FileNotFoundError("chromium-headless-shell is not installed")
     if driver is None:
         raise FileNotFoundError("chromedriver is not installed")
-    with _home() as name, contextlib.ExitStack() as stack:
+    with _temporary_home() as name, contextlib.ExitStack() as stack:
         home, port, debugger = Path(name), free_port(), free_port()
         arguments = [
             "--no-sandbox", "--in-process-gpu", "--disable-background-networking", "--force-prefers-reduced-motion",
@@ -185,27 +185,27 @@ def browser(**preferences: str) -> Iterator[Browser]:
             *(f"--{name.replace('_', '-')}={value}" for name, value in preferences.items()),
             "about:blank",
         ]  # fmt: skip
-        stack.enter_context(running([str(_PROGRAM), *arguments], home, debugger))
-        stack.enter_context(running([driver, f"--port={port}"], home, port))
+        stack.enter_context(run_process([str(_CHROMIUM_BINARY), *arguments], home, debugger))
+        stack.enter_context(run_process([driver, f"--port={port}"], home, port))
         capabilities = {
             "goog:chromeOptions": {"debuggerAddress": f"127.0.0.1:{debugger}"},
-            "timeouts": {"script": SECONDS * 1000},
+            "timeouts": {"script": TIMEOUT_SECONDS * 1000},
         }
         sessions = f"http://127.0.0.1:{port}/session"
-        created = _call("POST", sessions, {"capabilities": {"alwaysMatch": capabilities}})
+        created = _webdriver_request("POST", sessions, {"capabilities": {"alwaysMatch": capabilities}})
         session = f"{sessions}/{created['sessionId']}"
         try:
             yield Browser(session)
         finally:
-            _call("DELETE", session)
+            _webdriver_request("DELETE", session)
 
 
-def _call(verb: str, url: str, body: Any = None) -> Any:
+def _webdriver_request(verb: str, url: str, body: Any = None) -> Any:
     """Send a WebDriver request and return its value. Raises AssertionError with the driver's message on failure."""
     data = None if body is None else json.dumps(body).encode()
     request = urllib.request.Request(url, data, {"Content-Type": "application/json"}, method=verb)
     try:
-        with urllib.request.urlopen(request, timeout=2 * SECONDS) as response:
+        with urllib.request.urlopen(request, timeout=2 * TIMEOUT_SECONDS) as response:
             return json.load(response)["value"]
     except urllib.error.HTTPError as error:
         raise AssertionError(json.load(error)["value"]["message"]) from None

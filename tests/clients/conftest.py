@@ -28,7 +28,7 @@ from ..peers import (
 )
 from ..tools import require, require_for_script
 from .browser import Browser, browser
-from .transit_exchange import HEAD
+from .transit_exchange import SUMMARY_HEADER
 
 EXCHANGED = "exchanged"  # The user property that holds a test's row in the interoperability summary table.
 _numbers = itertools.count()
@@ -39,7 +39,7 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     passed = [row for report in terminalreporter.getreports("passed") for row in report.user_properties]
     if rows := [row for name, row in passed if name == EXCHANGED]:
         terminalreporter.section("exchanged with OpenBao, both ways")
-        for row in (HEAD, *rows):
+        for row in (SUMMARY_HEADER, *rows):
             terminalreporter.write_line("{:40} {:>12} {:>12} {:>6}  {:10} {:10}".format(*row))
 
 
@@ -73,14 +73,14 @@ def name() -> str:
     return f"t{next(_numbers)}"
 
 
-PROGRAM = Path(__file__).parents[2] / ".venv" / "bin" / "caveau"
+CAVEAU_BINARY = Path(__file__).parents[2] / ".venv" / "bin" / "caveau"
 
 
 @pytest.fixture
 def environment(tmp_path: Path) -> dict[str, str]:
     """A clean environment in which the ``vault`` command is a symlink to ``caveau``."""
     (tmp_path / "bin").mkdir()
-    (tmp_path / "bin" / "vault").symlink_to(PROGRAM)
+    (tmp_path / "bin" / "vault").symlink_to(CAVEAU_BINARY)
     cleaned = clean_environment(tmp_path)
     return cleaned | {"PATH": f"{tmp_path}/bin:{cleaned['PATH']}"}
 
@@ -102,16 +102,16 @@ NODE = Path(__file__).parent / "node"
 @pytest.fixture(scope="session")
 def node(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The directory of the Node.js test clients, with their dependencies installed from the lock file."""
-    return installed(NODE, tmp_path_factory.mktemp("node"))
+    return install_node_project(NODE, tmp_path_factory.mktemp("node"))
 
 
 @pytest.fixture(scope="session")
 def page_sources(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A copy of the web UI's sources, with its dependencies installed."""
-    return installed(Path(caveau.__file__).parent / "ui", tmp_path_factory.mktemp("page"))
+    return install_node_project(Path(caveau.__file__).parent / "ui", tmp_path_factory.mktemp("page"))
 
 
-def installed(project: Path, directory: Path) -> Path:
+def install_node_project(project: Path, directory: Path) -> Path:
     """Copy a Node.js project to ``directory``, install its dependencies there and return the directory."""
     require("node", "npm")
     shutil.copytree(project, directory, dirs_exist_ok=True, ignore=shutil.ignore_patterns("node_modules"))
@@ -194,7 +194,7 @@ def page(chromium: Browser, page_server: Server) -> Browser:
 def log_in(page: Browser, server: Server) -> None:
     """Open the web UI, logged in with the server's token."""
     log_out(page, server, "sessionStorage.setItem('caveau-token', arguments[0])", server.token)
-    page.sees("Secrets")
+    page.wait_for_text("Secrets")
 
 
 def log_out(page: Browser, server: Server, script: str = "", *arguments: str) -> None:

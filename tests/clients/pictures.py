@@ -14,8 +14,8 @@ from pathlib import Path
 
 import caveau
 import hvac
-from caveau.lab.experiments.language import read
-from caveau.lab.simulation.world import simulated
+from caveau.lab.experiments.language import parse_experiment
+from caveau.lab.simulation.world import simulate_run
 from caveau.lab.timeline.page import write
 from caveau.tests.clients.browser import Browser, browser
 from caveau.tests.clients.conftest import log_in
@@ -37,7 +37,7 @@ FONTS = """
 """
 
 
-def fill(server: Server) -> None:
+def write_sample_secrets(server: Server) -> None:
     client = hvac.Client(url=server.address, token=server.token)
     with closing(client.adapter):
         client.sys.enable_secrets_engine("kv", path="home", options={"version": "2"})
@@ -52,19 +52,19 @@ def fill(server: Server) -> None:
             client.write_data(f"home/metadata/{name}", data={"custom_metadata": {"expires": expires}})
 
 
-def picture(page: Browser, route: str, expected_text: str, theme: str = "light") -> Image.Image:
+def take_screenshot(page: Browser, route: str, expected_text: str, theme: str = "light") -> Image.Image:
     """Open a UI route, wait for ``expected_text`` and return a screenshot."""
     page.run("location.hash = arguments[0]", f"#/{route}")
-    page.sees(expected_text)
+    page.wait_for_text(expected_text)
     page.run(FONTS, theme)
     return Image.open(io.BytesIO(base64.b64decode(page.screenshot()))).convert("RGB")
 
 
-def election(page: Browser, directory: Path) -> Image.Image:
+def screenshot_election(page: Browser, directory: Path) -> Image.Image:
     """Return a screenshot of the timeline of the first experiment in the documentation."""
     text = (DOCS / "experiments.md").read_text().partition("```text\n")[2].partition("```")[0]
-    run = simulated(read(text), 1)
-    elected_at = next(turn.at for turn in run.turns if turn.node == turn.leader)
+    run = simulate_run(parse_experiment(text), 1)
+    elected_at = next(turn.at for turn in run.leader_changes if turn.node == turn.leader)
     write(directory / "run.html", run, {})
     page.open(f"file://{directory}/run.html")
     page.run(
@@ -89,18 +89,18 @@ def main() -> None:
             caveau_server(f"-config={config}") as server,
             browser(window_size="{},{}".format(*WIDE), hide_scrollbars="") as page,
         ):
-            fill(server)
+            write_sample_secrets(server)
             log_in(page, server)
-            save(picture(page, "secrets/home/GitHub", "Version 3"), "web.png")
+            save(take_screenshot(page, "secrets/home/GitHub", "Version 3"), "web.png")
             page.run("location.hash = '#/certificates'")
             page.fill("Domain of your network", "home.lan")
             page.press("Enter")
-            save(picture(page, "certificates", "Create a role"), "web-certificates.png")
-            save(election(page, Path(directory)), "experiments.png")
+            save(take_screenshot(page, "certificates", "Create a role"), "web-certificates.png")
+            save(screenshot_election(page, Path(directory)), "experiments.png")
             log_in(page, server)
             with page.as_phone():
-                start = picture(page, "start", "What is new")
-                secret = picture(page, "secrets/home/GitHub", "Version 3", "dark")
+                start = take_screenshot(page, "start", "What is new")
+                secret = take_screenshot(page, "secrets/home/GitHub", "Version 3", "dark")
                 both = Image.new("RGB", (2 * PHONE[0] + GAP, PHONE[1]), "white")
                 both.paste(start, (0, 0))
                 both.paste(secret, (PHONE[0] + GAP, 0))

@@ -16,7 +16,7 @@ from pathlib import Path
 import caveau
 import hvac
 import pytest
-from caveau.tests.engines.pki.acme.names import Names, serving_names
+from caveau.tests.engines.pki.acme.dns_server import DnsServer, serve_dns
 from cryptography import x509
 
 from ..peers import caveau_server, caveau_server_sealed, clean_environment
@@ -31,7 +31,7 @@ if [ "$1" = present ]; then echo "$3" >>"$DNS/${2%.}"; else rm -f "$DNS/${2%.}";
 
 
 @dataclass
-class Place:
+class AcmeSetup:
     """A PKI mount that serves ACME, and the environment in which its clients run.
 
     ``address`` is an otherwise unused loopback address, to which the names under ``example`` resolve.
@@ -39,7 +39,7 @@ class Place:
 
     root: hvac.Client
     directory: str
-    names: Names
+    names: DnsServer
     home: Path
     address: str
 
@@ -58,20 +58,20 @@ class Place:
     def lego(self, *args: object) -> None:
         self.run("lego", "--server", self.directory, "--accept-tos", "--email=a@example.com", "--path=lego", *args)
 
-    def certificate(self, path: str, *names: str) -> x509.Certificate:
+    def load_certificate(self, path: str, *names: str) -> x509.Certificate:
         """Load a certificate from a file, assert that it is for exactly these DNS names, and return it."""
         certificate = x509.load_pem_x509_certificate((self.home / path).read_bytes())
         alt_names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
         assert sorted(alt_names.get_values_for_type(x509.DNSName)) == sorted(names)
         return certificate
 
-    def revoked(self, certificate: x509.Certificate) -> bool:
+    def is_revoked(self, certificate: x509.Certificate) -> bool:
         serial = certificate.serial_number.to_bytes(20).lstrip(b"\0").hex(":")
         return bool(self.root.read(f"pki/cert/{serial}")["data"]["revocation_time"])
 
 
 @pytest.fixture(scope="module")
-def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Place]:
+def acme_setup(tmp_path_factory: pytest.TempPathFactory) -> Iterator[AcmeSetup]:
     home = tmp_path_factory.mktemp("acme")
     (home / "dns").mkdir()
     (home / "hook").write_text(HOOK)
@@ -82,7 +82,7 @@ def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Place]:
             probe.bind((address, 80))
         except PermissionError:
             pytest.skip("only root may listen at port 80 and 443 here")
-    with caveau_server() as server, serving_names(home / "dns") as names:
+    with caveau_server() as server, serve_dns(home / "dns") as names:
         root = hvac.Client(url=server.address, token=server.token)
         root.sys.enable_secrets_engine("pki")
         base = f"{server.address}/v1/pki"
@@ -100,93 +100,93 @@ def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Place]:
             ),
         ):
             root.write_data(f"pki/{path}", data=data)
-        yield Place(root, f"{base}/acme/directory", names, home, address)
+        yield AcmeSetup(root, f"{base}/acme/directory", names, home, address)
         root.adapter.close()
 
 
 @pytest.mark.parametrize("kind", ["http", "dns"])
-def test_certbot(place: Place, kind: str) -> None:
+def test_certbot(acme_setup: AcmeSetup, kind: str) -> None:
     name = f"certbot-{kind}.example"
     names = [name, f"*.{name}"] if kind == "dns" else [name]
-    place.names.host(name, place.address)
-    server = ("--server", place.directory)
+    acme_setup.names.host(name, acme_setup.address)
+    server = ("--server", acme_setup.directory)
     challenge = {
-        "http": ("--standalone", f"--http-01-address={place.address}"),
-        "dns": ("--manual", "--preferred-challenges=dns", f"--manual-auth-hook={place.home / 'hook'}"),
+        "http": ("--standalone", f"--http-01-address={acme_setup.address}"),
+        "dns": ("--manual", "--preferred-challenges=dns", f"--manual-auth-hook={acme_setup.home / 'hook'}"),
     }[kind]
     domains = [f"--domain={domain}" for domain in names]
-    place.certbot("certonly", *server, "--agree-tos", "--register-unsafely-without-email", *challenge, *domains)
+    acme_setup.certbot("certonly", *server, "--agree-tos", "--register-unsafely-without-email", *challenge, *domains)
     path = f"certbot/live/{name}/cert.pem"
-    first = place.certificate(path, *names)
-    place.certbot("renew", f"--cert-name={name}", "--force-renewal", "--no-random-sleep-on-renew")
-    second = place.certificate(path, *names)
+    first = acme_setup.load_certificate(path, *names)
+    acme_setup.certbot("renew", f"--cert-name={name}", "--force-renewal", "--no-random-sleep-on-renew")
+    second = acme_setup.load_certificate(path, *names)
     assert first.serial_number != second.serial_number
-    place.certbot("revoke", f"--cert-name={name}", "--no-delete-after-revoke", *server)
-    assert (place.revoked(first), place.revoked(second)) == (False, True)
+    acme_setup.certbot("revoke", f"--cert-name={name}", "--no-delete-after-revoke", *server)
+    assert (acme_setup.is_revoked(first), acme_setup.is_revoked(second)) == (False, True)
 
 
 @pytest.mark.parametrize("kind", ["http", "tls", "dns"])
-def test_lego(place: Place, kind: str) -> None:
+def test_lego(acme_setup: AcmeSetup, kind: str) -> None:
     name = f"lego-{kind}.example"
-    place.names.host(name, place.address)
+    acme_setup.names.host(name, acme_setup.address)
     challenge = {
-        "http": ("--http", f"--http.port={place.address}:80"),
-        "tls": ("--tls", f"--tls.port={place.address}:443"),
-        "dns": ("--dns=exec", "--dns.disable-cp", f"--dns.resolvers={place.names.address}"),
+        "http": ("--http", f"--http.port={acme_setup.address}:80"),
+        "tls": ("--tls", f"--tls.port={acme_setup.address}:443"),
+        "dns": ("--dns=exec", "--dns.disable-cp", f"--dns.resolvers={acme_setup.names.address}"),
     }[kind]
-    place.lego(f"--domains={name}", *challenge, "run")
+    acme_setup.lego(f"--domains={name}", *challenge, "run")
     path = f"lego/certificates/{name}.crt"
-    first = place.certificate(path, name)
-    place.lego(f"--domains={name}", *challenge, "renew", "--days=9999", "--no-random-sleep")
-    second = place.certificate(path, name)
+    first = acme_setup.load_certificate(path, name)
+    acme_setup.lego(f"--domains={name}", *challenge, "renew", "--days=9999", "--no-random-sleep")
+    second = acme_setup.load_certificate(path, name)
     assert first.serial_number != second.serial_number
-    place.lego(f"--domains={name}", "revoke", "--keep")
-    assert (place.revoked(first), place.revoked(second)) == (False, True)
+    acme_setup.lego(f"--domains={name}", "revoke", "--keep")
+    assert (acme_setup.is_revoked(first), acme_setup.is_revoked(second)) == (False, True)
 
 
-def test_networks_that_challenges_must_not_reach(place: Place) -> None:
+def test_challenges_to_excluded_networks_fail(acme_setup: AcmeSetup) -> None:
     """Validation fails if certbot listens on an address that the configuration excludes."""
-    place.names.host("excluded.example", place.address)
-    place.root.write_data("pki/config/acme", data={"challenge_excluded_ip_ranges": place.address})
+    acme_setup.names.host("excluded.example", acme_setup.address)
+    acme_setup.root.write_data("pki/config/acme", data={"challenge_excluded_ip_ranges": acme_setup.address})
     try:
         with pytest.raises(AssertionError, match="validation may not connect to"):
-            place.certbot(
-                "certonly", "--server", place.directory, "--agree-tos", "--register-unsafely-without-email",
-                "--standalone", f"--http-01-address={place.address}", "--domain=excluded.example",
+            acme_setup.certbot(
+                "certonly", "--server", acme_setup.directory, "--agree-tos", "--register-unsafely-without-email",
+                "--standalone", f"--http-01-address={acme_setup.address}", "--domain=excluded.example",
             )  # fmt: skip
     finally:
-        place.root.write_data("pki/config/acme", data={"challenge_excluded_ip_ranges": ""})
+        acme_setup.root.write_data("pki/config/acme", data={"challenge_excluded_ip_ranges": ""})
 
 
-def test_the_role_in_the_manual(place: Place) -> None:
+def test_documented_role(acme_setup: AcmeSetup) -> None:
     """Clients choose their own key type, so the documented role must allow it."""
     page = Path(caveau.__file__).with_name("docs") / "acme.md"
     (settings,) = re.findall("caveau write pki/roles/home (.*) >", page.read_text())
-    place.root.write_data("pki/roles/home", data=dict(setting.split("=") for setting in settings.split()))
-    server = place.directory.replace("/pki/", "/pki/roles/home/")
-    place.names.host("www.home.example", place.address)
-    place.certbot(
+    acme_setup.root.write_data("pki/roles/home", data=dict(setting.split("=") for setting in settings.split()))
+    server = acme_setup.directory.replace("/pki/", "/pki/roles/home/")
+    acme_setup.names.host("www.home.example", acme_setup.address)
+    acme_setup.certbot(
         "certonly", "--server", server, "--agree-tos", "--register-unsafely-without-email", "--standalone",
-        f"--http-01-address={place.address}", "--domain=www.home.example",
+        f"--http-01-address={acme_setup.address}", "--domain=www.home.example",
     )  # fmt: skip
-    place.certificate("certbot/live/www.home.example/cert.pem", "www.home.example")
+    acme_setup.load_certificate("certbot/live/www.home.example/cert.pem", "www.home.example")
 
 
-def test_external_account_binding(place: Place) -> None:
+def test_external_account_binding(acme_setup: AcmeSetup) -> None:
     """Both clients can decode and use an EAB key."""
-    place.root.write_data("pki/config/acme", data={"eab_policy": "new-account-required"})
+    acme_setup.root.write_data("pki/config/acme", data={"eab_policy": "new-account-required"})
     try:
-        keys = [place.root.write_data("pki/acme/new-eab")["data"] for _ in range(2)]
-        place.names.host("eab.example", place.address)
+        keys = [acme_setup.root.write_data("pki/acme/new-eab")["data"] for _ in range(2)]
+        acme_setup.names.host("eab.example", acme_setup.address)
         eab = ("--eab", f"--kid={keys[0]['id']}", f"--hmac={keys[0]['key']}", "--email=eab@example.com")
-        place.lego(*eab, "--domains=eab.example", "--http", f"--http.port={place.address}:80", "run")
+        acme_setup.lego(*eab, "--domains=eab.example", "--http", f"--http.port={acme_setup.address}:80", "run")
         eab = (f"--eab-kid={keys[1]['id']}", f"--eab-hmac-key={keys[1]['key']}")
-        config_flag = f"--config-dir={place.home / 'eab'}"  # Use a separate account.
-        server = ("--server", place.directory, "--agree-tos", "--register-unsafely-without-email")
-        place.certbot("register", config_flag, *server, *eab)
-        assert place.root.list("pki/eab") is None  # both are used
+        config_flag = f"--config-dir={acme_setup.home / 'eab'}"  # Use a separate account.
+        server = ("--server", acme_setup.directory, "--agree-tos", "--register-unsafely-without-email")
+        acme_setup.certbot("register", config_flag, *server, *eab)
+        assert acme_setup.root.list("pki/eab") is None  # both are used
     finally:
-        place.root.write_data("pki/config/acme", data={"eab_policy": "not-required"})
+        acme_setup.root.write_data("pki/config/acme", data={"eab_policy": "not-required"})
 
 
 LISTENERS = """
@@ -216,19 +216,19 @@ listener "tcp" {{
 """
 
 
-def test_the_listeners_of_another_server(place: Place) -> None:
+def test_another_server_obtains_listener_certificates(acme_setup: AcmeSetup) -> None:
     """As an ACME client, Caveau obtains listener certificates while it is still sealed."""
-    root = x509.load_pem_x509_certificate(place.root.read("pki/cert/ca")["data"]["certificate"].encode())
+    root = x509.load_pem_x509_certificate(acme_setup.root.read("pki/cert/ca")["data"]["certificate"].encode())
     for name in ("by-tls.example", "by-http.example"):
-        place.names.host(name, place.address)
-    place.root.write_data("pki/roles/strict", data={"allowed_domains": "other.example"})
-    strict = place.directory.replace("/pki/", "/pki/roles/strict/")
-    config = LISTENERS.format(address=place.address, directory=place.directory, strict=strict)
+        acme_setup.names.host(name, acme_setup.address)
+    acme_setup.root.write_data("pki/roles/strict", data={"allowed_domains": "other.example"})
+    strict = acme_setup.directory.replace("/pki/", "/pki/roles/strict/")
+    config = LISTENERS.format(address=acme_setup.address, directory=acme_setup.directory, strict=strict)
     with caveau_server_sealed(config) as server:
         for port, name in ((443, "by-tls.example"), (8443, "by-http.example")):
             deadline = time.monotonic() + 120
             while True:
-                served = x509.load_pem_x509_certificate(ssl.get_server_certificate((place.address, port)).encode())
+                served = x509.load_pem_x509_certificate(ssl.get_server_certificate((acme_setup.address, port)).encode())
                 if served.issuer == root.subject:
                     break
                 assert time.monotonic() < deadline, server.log.read_text()
@@ -242,4 +242,4 @@ def test_the_listeners_of_another_server(place: Place) -> None:
             while expected not in server.log.read_text():
                 assert time.monotonic() < deadline, server.log.read_text()
                 time.sleep(0.1)
-        assert f"error while attempting to bind on address ('{place.address}', 80)" not in server.log.read_text()
+        assert f"error while attempting to bind on address ('{acme_setup.address}', 80)" not in server.log.read_text()

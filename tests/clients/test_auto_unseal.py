@@ -31,7 +31,7 @@ seal "transit" {
 """
 
 
-def keeper_of(server) -> tuple[hvac.Client, str]:
+def set_up_transit(server) -> tuple[hvac.Client, str]:
     """Set up a transit key for auto-unseal. Return a root client and a token that may use the key."""
     client = hvac.Client(server.address, token=server.token)
     client.sys.enable_secrets_engine("transit")
@@ -41,7 +41,7 @@ def keeper_of(server) -> tuple[hvac.Client, str]:
     return client, response["auth"]["client_token"]
 
 
-def opened(server, token: str = "") -> hvac.Client:
+def wait_until_active(server, token: str = "") -> hvac.Client:
     """Wait until the server has auto-unsealed and is active, and return a client for it."""
     client = hvac.Client(server.address, token=token)
     until(lambda: isinstance(client.sys.read_health_status(method="GET"), dict), problem=server.log.read_text)  # a 200
@@ -53,18 +53,18 @@ def opened(server, token: str = "") -> hvac.Client:
 @pytest.mark.parametrize(("keeper", "server"), [
     (bao_server, CAVEAU), (caveau_server, CAVEAU), (caveau_server, [bao_binary()]),
 ], ids=["caveau by openbao", "caveau by caveau", "openbao by caveau"])  # fmt: skip
-def test_a_server_opens_after_every_start(keeper, server, tmp_path):
+def test_server_auto_unseals_after_every_start(keeper, server, tmp_path):
     with keeper() as other:
-        transit, token = keeper_of(other)
+        transit, token = set_up_transit(other)
         config = CONFIG.replace("KEEPER", other.address).replace("TOKEN", token)
         with server_at(tmp_path, server, config) as first:
             init_response = hvac.Client(first.address).sys.initialize(secret_shares=None, secret_threshold=None,
                                                              recovery_shares=1, recovery_threshold=1)  # fmt: skip
             assert len(init_response["recovery_keys"]) == 1
-            client = opened(first, init_response["root_token"])
+            client = wait_until_active(first, init_response["root_token"])
             client.sys.enable_secrets_engine("kv", options={"version": "1"})
             client.secrets.kv.v1.create_or_update_secret("a", {"value": "kept"}, mount_point="kv")
         transit.secrets.transit.rotate_key("unseal")
         with server_at(tmp_path, server, config) as again:
-            client = opened(again, init_response["root_token"])
+            client = wait_until_active(again, init_response["root_token"])
             assert client.secrets.kv.v1.read_secret("a", mount_point="kv")["data"] == {"value": "kept"}

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from caveau.tests.peers import CAVEAU, Server, bao_binary, clean_environment, server_at
 
-from .test_auto_unseal import opened
+from .test_auto_unseal import wait_until_active
 
 CONFIG = """
 storage "raft" {
@@ -30,7 +30,7 @@ seal "static" {
   current_key    = "%s"
 }
 """ % ("6b" * 32)
-OWN = (
+SERVER_SPECIFIC_PREFIXES = (
     "Cluster",
     "Version",
     "Build Date",
@@ -50,28 +50,31 @@ class Operator:
 
     def __init__(self, server: Server, home: Path) -> None:
         self.server, self.home = server, home
-        self.known = {"token": ""}
+        self.variables = {"token": ""}
 
     def __call__(self, command: str, sent: str) -> subprocess.CompletedProcess[str]:
         environment = clean_environment(self.home) | {
             "BAO_ADDR": self.server.address,
-            "BAO_TOKEN": self.known["token"],
+            "BAO_TOKEN": self.variables["token"],
         }
         return subprocess.run(
-            [bao_binary(), *command.format(**self.known).split()], env=environment, input=sent.format(**self.known),
-            capture_output=True, text=True,
-        )  # fmt: skip
+            [bao_binary(), *command.format(**self.variables).split()],
+            env=environment,
+            input=sent.format(**self.variables),
+            capture_output=True,
+            text=True,
+        )
 
 
-def shape(text: str) -> list[str]:
+def normalize_output(text: str) -> list[str]:
     """Return the lines of ``text`` without server-specific lines, and with secrets masked."""
-    lines = (re.sub(r"\s+", " ", line) for line in text.splitlines() if not line.startswith(OWN))
+    lines = (re.sub(r"\s+", " ", line) for line in text.splitlines() if not line.startswith(SERVER_SPECIFIC_PREFIXES))
     return [SECRET.sub("SECRET", line) for line in lines]
 
 
 @pytest.mark.peer
 @pytest.mark.slow
-def test_the_operator_functions_answer_as_openbaos(tmp_path):
+def test_operator_commands_match_openbao(tmp_path):
     homes = tmp_path / "bao", tmp_path / "caveau"
     for home in homes:
         home.mkdir()
@@ -80,7 +83,11 @@ def test_the_operator_functions_answer_as_openbaos(tmp_path):
 
         def same(command: str, stdin: str = "") -> None:
             theirs, ours = (operator(command, stdin) for operator in operators)
-            assert [command, ours.returncode, shape(ours.stdout)] == [command, theirs.returncode, shape(theirs.stdout)]
+            assert [command, ours.returncode, normalize_output(ours.stdout)] == [
+                command,
+                theirs.returncode,
+                normalize_output(theirs.stdout),
+            ]
 
         def learn(command: str, stdin: str = "", **fields: str) -> None:
             """Run the command against both servers and capture fields of its JSON output."""
@@ -89,7 +96,7 @@ def test_the_operator_functions_answer_as_openbaos(tmp_path):
                 assert result.returncode == 0, result.stderr
                 response = json.loads(result.stdout)
                 for name, field in fields.items():
-                    operator.known[name] = response[field]
+                    operator.variables[name] = response[field]
 
         same("status")
         same("operator init -key-shares=1 -key-threshold=1")
@@ -99,7 +106,7 @@ def test_the_operator_functions_answer_as_openbaos(tmp_path):
             shares="recovery_keys_b64",
         )
         for operator in operators:
-            opened(operator.server, operator.known["token"]).adapter.close()
+            wait_until_active(operator.server, operator.variables["token"]).adapter.close()
         same("status")
         same("operator unseal {shares[0]}")
         same("operator key-status")

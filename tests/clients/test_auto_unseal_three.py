@@ -11,7 +11,7 @@ import hvac
 import pytest
 from caveau.tests.waiting import until
 
-from ..three import Node, three
+from ..three import Node, three_node_cluster
 
 SEAL = """
 seal "static" {
@@ -23,8 +23,8 @@ seal "static" {
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-def test_a_cluster_opens_by_itself_after_all_were_killed(tmp_path):
-    with three(tmp_path) as cluster:
+def test_cluster_auto_unseals_after_all_nodes_are_killed(tmp_path):
+    with three_node_cluster(tmp_path) as cluster:
         nodes = cluster.nodes
         nodes["a"].client.sys.enable_secrets_engine("kv", options={"version": "1"})
         nodes["a"].client.secrets.kv.v1.create_or_update_secret("a", {"value": "kept"}, mount_point="kv")
@@ -33,19 +33,19 @@ def test_a_cluster_opens_by_itself_after_all_were_killed(tmp_path):
             with (nodes[name].home / "server.hcl").open("a") as file:
                 file.write(SEAL % ("6b" * 32))
             nodes[name].start()
-            until(partial(gives_key, nodes[name], cluster.key))
-        until(lambda: not any(node.ask("sys/seal-status")[1]["migration"] for node in nodes.values()))
+            until(partial(try_unseal, nodes[name], cluster.key))
+        until(lambda: not any(node.get("sys/seal-status")[1]["migration"] for node in nodes.values()))
         for node in nodes.values():
             os.kill(node.server.pid, signal.SIGKILL)
         for node in nodes.values():
             node.stop()
             node.start()
         for node in nodes.values():
-            until(lambda node=node: node.ask("kv/a", cluster.token)[0] == 200)
-            assert node.ask("kv/a", cluster.token)[1]["data"] == {"value": "kept"}
+            until(lambda node=node: node.get("kv/a", cluster.token)[0] == 200)
+            assert node.get("kv/a", cluster.token)[1]["data"] == {"value": "kept"}
 
 
-def gives_key(node: Node, key: str) -> bool:
+def try_unseal(node: Node, key: str) -> bool:
     """Submit an unseal key share for seal migration, ignoring errors, and return whether the node is unsealed."""
     with contextlib.suppress(hvac.exceptions.VaultError):
         node.client.sys.submit_unseal_key(key, migrate=True)

@@ -24,8 +24,8 @@ pytestmark = [pytest.mark.peer, pytest.mark.slow, pytest.mark.own_client]
 
 TTL, MAX_TTL = 3, 10  # seconds
 CYCLES = 3
-PROGRAMS = ("bao", "caveau")
-PATIENCE = 60.0
+AGENT_BINARIES = ("bao", "caveau")
+TIMEOUT_SECONDS = 60.0
 
 CONFIG = """
 vault {{
@@ -91,12 +91,12 @@ def agent(
             yield process
         finally:
             process.terminate()
-            process.wait(PATIENCE)
+            process.wait(TIMEOUT_SECONDS)
 
 
 def until(condition: Callable[[], Any], home: Path) -> Any:
     """Poll ``condition`` and return its first truthy result. On timeout, fail with the agent logs under ``home``."""
-    deadline = time.monotonic() + PATIENCE
+    deadline = time.monotonic() + TIMEOUT_SECONDS
     while time.monotonic() < deadline:
         with contextlib.suppress(FileNotFoundError, Forbidden):
             if value := condition():
@@ -115,7 +115,7 @@ def test_the_agent_renders_a_secret_and_renews_its_token(
     root.auth.approle.create_or_update_approle(
         name, token_policies=[name], token_ttl=TTL, token_max_ttl=MAX_TTL, mount_point=mount
     )
-    homes = {program: tmp_path / program for program in PROGRAMS}
+    homes = {program: tmp_path / program for program in AGENT_BINARIES}
     for home in homes.values():
         home.mkdir()
         (home / "role-id").write_text(root.auth.approle.read_role_id(name, mount_point=mount)["data"]["role_id"])
@@ -136,7 +136,7 @@ def test_the_agent_renders_a_secret_and_renews_its_token(
                 seen[program].setdefault(current, set()).add(last)
         return all(any(len(renewals) >= times for renewals in found.values()) for found in seen.values())
 
-    seen: dict[str, dict[str, set[int]]] = {program: {} for program in PROGRAMS}
+    seen: dict[str, dict[str, set[int]]] = {program: {} for program in AGENT_BINARIES}
     with contextlib.ExitStack() as stack:
         started = [
             stack.enter_context(agent(dev_server, home, mount, name, program=program))
@@ -161,14 +161,14 @@ def last_renewal(root: hvac.Client, home: Path) -> Any:
     return root.auth.token.lookup((home / "token").read_text())["data"].get("last_renewal_time")
 
 
-class Restarted:
+class RestartableServer:
     """A server that keeps its data and addresses across restarts. Its second listener uses TLS and requests client
     certificates.
     """
 
     def __init__(self, home: Path) -> None:
         self._home, self._port, tls = home, free_port(), free_port()
-        self.safe = f"https://127.0.0.1:{tls}"
+        self.tls_address = f"https://127.0.0.1:{tls}"
         self._config = CAVEAU_CONFIG + TLS_LISTENER.format(port=tls)
         self._keys: list[str] = []
         self._token = ""
@@ -209,7 +209,7 @@ MACHINE = """name = "machine"
 
 
 def test_agents_of_pods_jobs_and_machines_outlive_their_tokens_and_a_restart(tmp_path: Path) -> None:
-    restartable = Restarted(tmp_path)
+    restartable = RestartableServer(tmp_path)
     write_certificates(tmp_path)
     with contextlib.ExitStack() as stack:
         api = stack.enter_context(kubernetes_api())
@@ -229,9 +229,14 @@ def test_agents_of_pods_jobs_and_machines_outlive_their_tokens_and_a_restart(tmp
             root.write("auth/jwt/config", jwt_validation_pubkeys=pem())
             root.write("auth/jwt/role/job", role_type="jwt", user_claim="sub", bound_audiences="vault", **short)
             root.write("auth/cert/certs/machine", certificate=CA.pem, **short)
-            for program, (method, config, address) in itertools.product(PROGRAMS, (
-                ("kubernetes", POD, server.address), ("jwt", JOB, server.address), ("cert", MACHINE, restartable.safe),
-            )):  # fmt: skip
+            for program, (method, config, address) in itertools.product(
+                AGENT_BINARIES,
+                (
+                    ("kubernetes", POD, server.address),
+                    ("jwt", JOB, server.address),
+                    ("cert", MACHINE, restartable.tls_address),
+                ),
+            ):
                 agents[program, method] = home = tmp_path / f"{program}-{method}"
                 home.mkdir()
                 reached = replace(server, address=address)

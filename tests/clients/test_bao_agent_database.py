@@ -13,7 +13,7 @@ import pytest
 
 from ..peers import Server, clean_environment
 from ..postgresql import Cluster
-from .test_bao_agent import PROGRAMS, command, until
+from .test_bao_agent import AGENT_BINARIES, command, until
 
 pytestmark = [pytest.mark.peer, pytest.mark.slow, pytest.mark.own_client]
 
@@ -50,7 +50,7 @@ def test_the_agent_renders_users_that_can_log_in(
         connection_url=postgresql.url("postgres", "{{username}}", "{{password}}") + "?sslmode=disable",
     )  # fmt: skip
     database.create_role("web", "pg", [CREATE], default_ttl="3s", max_ttl="5s", mount_point=name)
-    seen: dict[Path, list[str]] = {tmp_path / program: [] for program in PROGRAMS}
+    seen: dict[Path, list[str]] = {tmp_path / program: [] for program in AGENT_BINARIES}
 
     def another(home: Path) -> str:
         rendered = (home / "user").read_text()

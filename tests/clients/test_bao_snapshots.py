@@ -15,7 +15,7 @@ from ..peers import Server, bao_binary, bao_server_sealed, caveau_server_sealed,
 
 pytestmark = [pytest.mark.peer, pytest.mark.slow]
 
-_REST = """
+_COMMON_CONFIG = """
 listener "tcp" {
   address = "127.0.0.1:$PORT"
   tls_disable = true
@@ -23,8 +23,8 @@ listener "tcp" {
 api_addr = "http://127.0.0.1:$PORT"
 disable_mlock = true
 """
-RAFT = 'storage "raft" {\n  path = "$HOME"\n  node_id = "a"\n}\ncluster_addr = "https://127.0.0.1:1"' + _REST
-SQLITE = 'storage "sqlite" {\n  path = "$HOME/data"\n}' + _REST
+RAFT = 'storage "raft" {\n  path = "$HOME"\n  node_id = "a"\n}\ncluster_addr = "https://127.0.0.1:1"' + _COMMON_CONFIG
+SQLITE = 'storage "sqlite" {\n  path = "$HOME/data"\n}' + _COMMON_CONFIG
 SERVERS = {
     "caveau-raft": lambda: caveau_server_sealed(RAFT),
     "bao-raft": lambda: bao_server_sealed(RAFT),
@@ -48,7 +48,7 @@ def connect() -> Iterator[Connect]:
         yield make
 
 
-def opened(client: hvac.Client, init_response: dict[str, list[str]]) -> hvac.Client:
+def unseal_and_wait(client: hvac.Client, init_response: dict[str, list[str]]) -> hvac.Client:
     """Unseal the server with the keys in ``init_response``, wait until it is active and return the root client."""
     client.token = init_response["root_token"]
     client.sys.submit_unseal_keys(init_response["keys"][:2])
@@ -57,7 +57,7 @@ def opened(client: hvac.Client, init_response: dict[str, list[str]]) -> hvac.Cli
     return client
 
 
-def bao(server: Server, token: str, home: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
+def run_bao_snapshot(server: Server, token: str, home: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     """Run ``bao operator raft snapshot`` with the given arguments."""
     environment = clean_environment(home) | {"BAO_ADDR": server.address, "BAO_TOKEN": token}
     return subprocess.run(
@@ -72,36 +72,36 @@ def test_save_and_restore(connect: Connect, kind: str, tmp_path: Path) -> None:
     file = tmp_path / "a.snap"
     with start() as server:
         init_response = connect(server).sys.initialize(3, 2)
-        client, token = opened(connect(server), init_response), init_response["root_token"]
+        client, token = unseal_and_wait(connect(server), init_response), init_response["root_token"]
         client.sys.enable_secrets_engine("kv", options={"version": "1"})
         client.secrets.kv.v1.create_or_update_secret("app", {"v": "before"}, mount_point="kv")
-        result = bao(server, token, tmp_path, "save", str(file))
+        result = run_bao_snapshot(server, token, tmp_path, "save", str(file))
         assert (result.returncode, result.stdout, result.stderr) == (0, "", "")
         client.secrets.kv.v1.create_or_update_secret("app", {"v": "after"}, mount_point="kv")
-        rejected = bao(server, "wrong", tmp_path, "restore", str(file))
+        rejected = run_bao_snapshot(server, "wrong", tmp_path, "restore", str(file))
         assert rejected.returncode != 0
         assert "permission denied" in rejected.stderr
         assert client.secrets.kv.v1.read_secret("app", mount_point="kv")["data"] == {"v": "after"}
-        result = bao(server, token, tmp_path, "restore", str(file))
+        result = run_bao_snapshot(server, token, tmp_path, "restore", str(file))
         assert (result.returncode, result.stderr) == (0, "")
         assert client.secrets.kv.v1.read_secret("app", mount_point="kv")["data"] == {"v": "before"}
     with start() as other:
         theirs = connect(other).sys.initialize(1, 1)
-        opened(connect(other), theirs)
-        rejected = bao(other, theirs["root_token"], tmp_path, "restore", str(file))
+        unseal_and_wait(connect(other), theirs)
+        rejected = run_bao_snapshot(other, theirs["root_token"], tmp_path, "restore", str(file))
         assert "use the snapshot-force API to bypass this check" in rejected.stderr
-        result = bao(other, theirs["root_token"], tmp_path, "restore", "-force", str(file))
+        result = run_bao_snapshot(other, theirs["root_token"], tmp_path, "restore", "-force", str(file))
         assert (result.returncode, result.stderr) == (0, "")
         if kind == "bao-raft":  # Until it is restarted, OpenBao still requires its own previous number of key shares.
             return
-        client = opened(connect(other), init_response)
+        client = unseal_and_wait(connect(other), init_response)
         assert client.secrets.kv.v1.read_secret("app", mount_point="kv")["data"] == {"v": "before"}
 
 
 def test_hvac(connect: Connect, tmp_path: Path) -> None:
     with caveau_server_sealed(RAFT) as server:
         init_response = connect(server).sys.initialize(3, 2)
-        client = opened(connect(server), init_response)
+        client = unseal_and_wait(connect(server), init_response)
         client.sys.enable_secrets_engine("kv", options={"version": "1"})
         client.secrets.kv.v1.create_or_update_secret("app", {"v": "before"}, mount_point="kv")
         content = client.sys.take_raft_snapshot().content

@@ -54,7 +54,7 @@ def test_a_certificate_authority(shell: Shell) -> None:
     assert "revocation_time_rfc3339" in output
 
 
-def test_a_root_is_replaced(shell: Shell) -> None:
+def test_root_rotation(shell: Shell) -> None:
     """The old root cross-signs the new one and stops issuing. Clients that trust either root accept new
     certificates.
     """
@@ -103,7 +103,7 @@ END
     assert "Principals: *.localdomain *.orchard.example" in output
 
 
-APART = """
+TWO_HOSTS_SETUP = """
 ip link set lo up
 mount -t tmpfs none /run
 ip netns add web
@@ -136,7 +136,7 @@ def test_caddy_gets_its_certificate(tmp_path: Path, environment: dict[str, str])
             respond "ripe"
         }
     """)
-    output = run(f"""{APART}{ROOT_AND_INTERMEDIATE}
+    output = run(f"""{TWO_HOSTS_SETUP}{ROOT_AND_INTERMEDIATE}
         for mount in pki pki_int; do
             vault write $mount/config/cluster path=http://10.1.1.100:8200/v1/$mount \
                 aia_path=http://10.1.1.100:8200/v1/$mount

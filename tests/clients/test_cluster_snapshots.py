@@ -27,7 +27,7 @@ disable_mlock = true
 """
 
 
-def value(client: hvac.Client) -> str:
+def read_value(client: hvac.Client) -> str:
     try:
         secret_value: str = client.secrets.kv.v1.read_secret("app", mount_point="kv")["data"]["v"]
     except hvac.exceptions.VaultDown:  # The node is still unsealing.
@@ -35,7 +35,7 @@ def value(client: hvac.Client) -> str:
     return secret_value
 
 
-def test_all_nodes_have_what_was_restored(tmp_path: Path) -> None:
+def test_restore_reaches_all_nodes(tmp_path: Path) -> None:
     with ExitStack() as stack:
         servers = [stack.enter_context(caveau_server_sealed(CONFIG.replace("NAME", name))) for name in "abc"]
         nodes = [hvac.Client(url=server.address) for server in servers]
@@ -50,16 +50,16 @@ def test_all_nodes_have_what_was_restored(tmp_path: Path) -> None:
             until(lambda node=node: not node.sys.is_sealed())
         first.sys.enable_secrets_engine("kv", options={"version": "1"})
         first.secrets.kv.v1.create_or_update_secret("app", {"v": "before"}, mount_point="kv")
-        until(lambda: all(value(node) == "before" for node in nodes))
+        until(lambda: all(read_value(node) == "before" for node in nodes))
         content = nodes[1].sys.take_raft_snapshot().content
         first.secrets.kv.v1.create_or_update_secret("app", {"v": "after"}, mount_point="kv")
         first.sys.enable_secrets_engine("kv", path="later")
         nodes[2].sys.restore_raft_snapshot(content)
         for node in nodes:
-            until(lambda node=node: value(node) == "before")
+            until(lambda node=node: read_value(node) == "before")
             assert "later/" not in node.sys.list_mounted_secrets_engines()["data"]
         nodes[2].secrets.kv.v1.create_or_update_secret("app", {"v": "later"}, mount_point="kv")
         for node in nodes:
-            until(lambda node=node: value(node) == "later")
+            until(lambda node=node: read_value(node) == "later")
             assert len(node.sys.read_raft_config()["data"]["config"]["servers"]) == 3
             node.adapter.close()

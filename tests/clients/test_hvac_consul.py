@@ -5,14 +5,14 @@ from __future__ import annotations
 import hvac
 import pytest
 
-from ..acl_servers import DescribedConsul, described
+from ..acl_servers import FakeConsul, run_fake_server
 
 
 @pytest.mark.parametrize("dev_server", ["caveau"], indirect=True)
 def test_roles_and_tokens(root: hvac.Client, name: str) -> None:
     root.sys.enable_secrets_engine("consul", path=name)
     engine, mount_args = root.secrets.consul, {"mount_point": name}
-    with described(DescribedConsul) as consul:
+    with run_fake_server(FakeConsul) as consul:
         consul.bootstrap()
         engine.configure_access(consul.address, consul.token, scheme="http", **mount_args)
         engine.create_or_update_role("web", policies=["reader"], ttl="10m", max_ttl="1h", **mount_args)

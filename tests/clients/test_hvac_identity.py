@@ -76,7 +76,7 @@ def test_groups(root: hvac.Client, name: str, accessor: str) -> None:
         identity.read_group(group)
 
 
-def test_a_login_gets_what_its_entity_and_groups_have(
+def test_login_inherits_entity_and_group_policies(
     dev_server: Server, root: hvac.Client, name: str, accessor: str
 ) -> None:
     identity = root.secrets.identity

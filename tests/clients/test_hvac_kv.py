@@ -45,7 +45,7 @@ class TestV1:
         with pytest.raises(InvalidPath):
             kv.list_secrets("", mount_point=name)
 
-    def test_an_empty_write_is_refused(self, kv: Any, name: str) -> None:
+    def test_empty_write_is_rejected(self, kv: Any, name: str) -> None:
         with pytest.raises(InvalidRequest):
             kv.create_or_update_secret("empty", {}, method="POST", mount_point=name)
 
@@ -133,7 +133,7 @@ class TestV2:
         assert metadata["versions"]["1"]["destroyed"] is True
         assert metadata["versions"]["2"]["destroyed"] is False
 
-    def test_metadata_says_what_exists_and_takes_settings(self, kv: Any, name: str) -> None:
+    def test_metadata_lists_versions_and_stores_settings(self, kv: Any, name: str) -> None:
         kv.update_metadata(
             "m",
             max_versions=2,
@@ -153,7 +153,7 @@ class TestV2:
         assert read["metadata"]["custom_metadata"] == {"owner": "ops"}
         assert read["metadata"]["deletion_time"], "delete_version_after sets the time ahead"
 
-    def test_a_key_can_insist_on_check_and_set(self, kv: Any, name: str) -> None:
+    def test_key_can_require_check_and_set(self, kv: Any, name: str) -> None:
         kv.update_metadata("strict", cas_required=True, mount_point=name)
         with pytest.raises(InvalidRequest, match="check-and-set"):
             kv.create_or_update_secret("strict", {"v": 1}, mount_point=name)
@@ -197,7 +197,7 @@ class TestV2:
         shallow = root.adapter.get(f"/v1/{name}/subkeys/s", params={"depth": 1})["data"]
         assert shallow["subkeys"] == {"a": None, "b": None}
 
-    def test_the_generic_front_reads_and_writes_version_2(self, kv: Any, root: hvac.Client, name: str) -> None:
+    def test_default_kv_api_uses_version_2(self, kv: Any, root: hvac.Client, name: str) -> None:
         assert root.secrets.kv.default_kv_version == "2"
         root.secrets.kv.create_or_update_secret("g", {"v": "1"}, mount_point=name)
         assert root.secrets.kv.read_secret_version("g", mount_point=name, raise_on_deleted_version=True)["data"][

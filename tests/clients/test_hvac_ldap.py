@@ -45,7 +45,7 @@ def test_static_roles(root: hvac.Client, name: str, manager) -> None:
             call(mount_point="invalid")
 
 
-def test_terraform_finds_what_it_has_written(root: hvac.Client, name: str, manager) -> None:
+def test_terraform_reads_back_what_it_wrote(root: hvac.Client, name: str, manager) -> None:
     """Otherwise every Terraform plan would show changes."""
 
     def write_and_verify(path: str, **settings: object) -> None:

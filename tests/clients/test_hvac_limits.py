@@ -19,7 +19,7 @@ def test_a_quota_from_creation_to_deletion(root: hvac.Client, name: str) -> None
         root.sys.read_quota(name)
 
 
-def test_a_request_too_many(root: hvac.Client, name: str) -> None:
+def test_exceeding_the_rate_limit(root: hvac.Client, name: str) -> None:
     root.sys.enable_secrets_engine("kv", path=name, options={"version": "1"})
     root.sys.create_or_update_quota(name, rate=3, path=f"{name}/a*", interval="1h")
     # This makes two requests: hvac first checks whether the secret exists.
@@ -33,7 +33,7 @@ def test_a_request_too_many(root: hvac.Client, name: str) -> None:
     assert root.secrets.kv.v1.read_secret("ab", mount_point=name)["data"] == {"x": 1}
 
 
-def test_what_is_refused(root: hvac.Client, name: str) -> None:
+def test_invalid_quotas_are_rejected(root: hvac.Client, name: str) -> None:
     for rate, path, role in ((0, "", None), (1000, f"{name}/", None), (1000, "auth/token", "r")):
         with pytest.raises(InvalidRequest):
             root.sys.create_or_update_quota(name, rate=rate, path=path, role=role)

@@ -12,7 +12,7 @@ from ..peers import Server
 
 
 @pytest.fixture
-def visitor(dev_server: Server) -> Iterator[hvac.Client]:
+def anonymous(dev_server: Server) -> Iterator[hvac.Client]:
     """A client without a token."""
     client = hvac.Client(url=dev_server.address, token="")
     yield client
@@ -47,27 +47,27 @@ def test_users(root: hvac.Client, userpass: str) -> None:
         users.read_user("bob", mount_point=userpass)
 
 
-def test_a_user_logs_in_and_changes_password(visitor: hvac.Client, root: hvac.Client, userpass: str) -> None:
-    auth = visitor.auth.userpass.login("ann", "first", mount_point=userpass)["auth"]
-    assert visitor.token == auth["client_token"]  # hvac switches to the new token.
+def test_a_user_logs_in_and_changes_password(anonymous: hvac.Client, root: hvac.Client, userpass: str) -> None:
+    auth = anonymous.auth.userpass.login("ann", "first", mount_point=userpass)["auth"]
+    assert anonymous.token == auth["client_token"]  # hvac switches to the new token.
     assert auth["metadata"] == {"username": "ann"}
-    assert visitor.auth.token.lookup_self()["data"]["display_name"] == f"{userpass}-ann"
-    assert visitor.auth.token.renew_self()["auth"]["renewable"] is True
+    assert anonymous.auth.token.lookup_self()["data"]["display_name"] == f"{userpass}-ann"
+    assert anonymous.auth.token.renew_self()["auth"]["renewable"] is True
     root.auth.userpass.update_password_on_user("ann", "second", mount_point=userpass)
     with pytest.raises(InvalidRequest, match="invalid username or password"):
-        visitor.auth.userpass.login("ann", "first", mount_point=userpass)
-    visitor.auth.userpass.login("ann", "second", mount_point=userpass)
+        anonymous.auth.userpass.login("ann", "first", mount_point=userpass)
+    anonymous.auth.userpass.login("ann", "second", mount_point=userpass)
 
 
-def test_too_many_wrong_passwords(visitor: hvac.Client, root: hvac.Client, userpass: str) -> None:
+def test_too_many_wrong_passwords(anonymous: hvac.Client, root: hvac.Client, userpass: str) -> None:
     for _ in range(5):
         with pytest.raises(InvalidRequest):
-            visitor.auth.userpass.login("ann", "wrong", mount_point=userpass)
+            anonymous.auth.userpass.login("ann", "wrong", mount_point=userpass)
     with pytest.raises(Forbidden):
-        visitor.auth.userpass.login("ann", "first", mount_point=userpass)
+        anonymous.auth.userpass.login("ann", "first", mount_point=userpass)
     accessor = root.sys.list_auth_methods()["data"][f"{userpass}/"]["accessor"]
     root.write_data(f"sys/locked-users/{accessor}/unlock/ann", data={})
-    visitor.auth.userpass.login("ann", "first", mount_point=userpass)
+    anonymous.auth.userpass.login("ann", "first", mount_point=userpass)
 
 
 def test_roles(root: hvac.Client, approle: str) -> None:
@@ -82,17 +82,17 @@ def test_roles(root: hvac.Client, approle: str) -> None:
         roles.read_role("app", mount_point=approle)
 
 
-def test_a_machine_logs_in(visitor: hvac.Client, root: hvac.Client, approle: str) -> None:
+def test_a_machine_logs_in(anonymous: hvac.Client, root: hvac.Client, approle: str) -> None:
     roles = root.auth.approle
     role_id = roles.read_role_id("app", mount_point=approle)["data"]["role_id"]
     generated = roles.generate_secret_id("app", metadata={"site": "north"}, mount_point=approle)["data"]
-    auth = visitor.auth.approle.login(role_id, generated["secret_id"], mount_point=approle)["auth"]
+    auth = anonymous.auth.approle.login(role_id, generated["secret_id"], mount_point=approle)["auth"]
     assert auth["metadata"] == {"role_name": "app", "site": "north"}
     assert (auth["lease_duration"], auth["token_type"]) == (3600, "service")
-    assert visitor.is_authenticated()
+    assert anonymous.is_authenticated()
 
 
-def test_secret_ids_and_their_accessors(visitor: hvac.Client, root: hvac.Client, approle: str) -> None:
+def test_secret_ids_and_their_accessors(anonymous: hvac.Client, root: hvac.Client, approle: str) -> None:
     roles = root.auth.approle
     role_id = roles.read_role_id("app", mount_point=approle)["data"]["role_id"]
     generated = roles.create_custom_secret_id("app", "chosen", cidr_list=["127.0.0.0/8"], mount_point=approle)["data"]
@@ -101,20 +101,20 @@ def test_secret_ids_and_their_accessors(visitor: hvac.Client, root: hvac.Client,
     by_secret_id = roles.read_secret_id("app", "chosen", mount_point=approle)["data"]
     assert by_secret_id["cidr_list"] == ["127.0.0.0/8"]
     assert roles.read_secret_id_accessor("app", accessor, mount_point=approle)["data"] == by_secret_id
-    visitor.auth.approle.login(role_id, "chosen", mount_point=approle)
+    anonymous.auth.approle.login(role_id, "chosen", mount_point=approle)
     roles.destroy_secret_id_accessor("app", accessor, mount_point=approle)
     with pytest.raises(InvalidRequest, match="invalid role or secret ID"):
-        visitor.auth.approle.login(role_id, "chosen", mount_point=approle)
+        anonymous.auth.approle.login(role_id, "chosen", mount_point=approle)
     roles.create_custom_secret_id("app", "another", mount_point=approle)
     roles.destroy_secret_id("app", "another", mount_point=approle)
     with pytest.raises(InvalidPath):
         roles.list_secret_id_accessors("app", mount_point=approle)
 
 
-def test_a_wrapped_secret_id(visitor: hvac.Client, root: hvac.Client, approle: str) -> None:
+def test_a_wrapped_secret_id(anonymous: hvac.Client, root: hvac.Client, approle: str) -> None:
     role_id = root.auth.approle.read_role_id("app", mount_point=approle)["data"]["role_id"]
     wrap = root.auth.approle.generate_secret_id("app", wrap_ttl="60s", mount_point=approle)["wrap_info"]
-    visitor.token = wrap["token"]
-    inner = visitor.sys.unwrap()["data"]
+    anonymous.token = wrap["token"]
+    inner = anonymous.sys.unwrap()["data"]
     assert inner["secret_id_accessor"] == wrap["wrapped_accessor"]
-    visitor.auth.approle.login(role_id, inner["secret_id"], mount_point=approle)
+    anonymous.auth.approle.login(role_id, inner["secret_id"], mount_point=approle)

@@ -10,7 +10,7 @@ from cryptography import x509
 from hvac.exceptions import InvalidRequest
 
 
-def certificate(text: str) -> x509.Certificate:
+def load_certificate(text: str) -> x509.Certificate:
     return x509.load_pem_x509_certificate(text.encode())
 
 
@@ -30,16 +30,16 @@ def pki(root: hvac.Client, name: str) -> Any:
 
 def test_from_a_root_to_a_certificate(pki: Any, name: str) -> None:
     issued = pki.generate_certificate("web", "a.example.com", {"alt_names": "b.example.com"}, mount_point=name)["data"]
-    leaf, issuer = certificate(issued["certificate"]), certificate(pki.read_ca_certificate(mount_point=name))
+    leaf, issuer = load_certificate(issued["certificate"]), load_certificate(pki.read_ca_certificate(mount_point=name))
     leaf.verify_directly_issued_by(issuer)
-    issuer.verify_directly_issued_by(certificate(pki.read_ca_certificate(mount_point=f"{name}-root")))
-    assert certificate(pki.read_ca_certificate_chain(mount_point=name)) == issuer
+    issuer.verify_directly_issued_by(load_certificate(pki.read_ca_certificate(mount_point=f"{name}-root")))
+    assert load_certificate(pki.read_ca_certificate_chain(mount_point=name)) == issuer
     serial = issued["serial_number"]
     assert pki.read_certificate(serial, mount_point=name)["data"]["certificate"] == issued["certificate"]
     assert serial in pki.list_certificates(mount_point=name)["data"]["keys"]
 
 
-def test_requests_are_signed(pki: Any, root: hvac.Client, name: str) -> None:
+def test_csrs_are_signed(pki: Any, root: hvac.Client, name: str) -> None:
     params = {"key_type": "ec", "alt_names": "c.example.com"}
     csr = pki.generate_intermediate("internal", "c.example.com", params, mount_point=name)["data"]["csr"]
     key = x509.load_pem_x509_csr(csr.encode()).public_key()
@@ -47,9 +47,9 @@ def test_requests_are_signed(pki: Any, root: hvac.Client, name: str) -> None:
         pki.sign_certificate("web", csr, "c.example.com", mount_point=name),
         pki.sign_verbatim(csr, "web", mount_point=name),
     ):
-        assert certificate(response["data"]["certificate"]).public_key() == key
+        assert load_certificate(response["data"]["certificate"]).public_key() == key
     root_pem = pki.read_ca_certificate(mount_point=f"{name}-root")
-    assert certificate(
+    assert load_certificate(
         pki.sign_self_issued(root_pem, mount_point=name)["data"]["certificate"]
     ).issuer.rfc4514_string() == ("CN=Int")
 
@@ -81,7 +81,7 @@ def test_settings_roles_and_issuers(pki: Any, name: str) -> None:
     pki.delete_root(mount_point=name)
 
 
-def test_an_authority_moves(pki: Any, name: str) -> None:
+def test_ca_is_exported_and_imported(pki: Any, name: str) -> None:
     exported = pki.generate_root("exported", "Mine", {"key_type": "ec", "ttl": "1000h"}, mount_point=name)["data"]
     bundle = f"{exported['private_key']}\n{exported['certificate']}"
     response = pki.submit_ca_information(bundle, mount_point=f"{name}-root")

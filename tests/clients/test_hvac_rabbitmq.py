@@ -30,14 +30,14 @@ def test_roles_and_users(root: hvac.Client, name: str, rabbitmq: RabbitMq) -> No
     credentials = engine.generate_credentials("r", **mount_args)
     assert credentials["lease_duration"] == 1800
     assert credentials["data"]["username"].startswith("token-")
-    assert rabbitmq.login(**_login(credentials))
+    assert rabbitmq.login(**_login_arguments(credentials))
     root.sys.revoke_lease(credentials["lease_id"])
     last = engine.generate_credentials("r", **mount_args)
     root.sys.disable_secrets_engine(name)  # This waits until all users have been removed from RabbitMQ.
-    assert not any(rabbitmq.login(**_login(response)) for response in (credentials, last))
+    assert not any(rabbitmq.login(**_login_arguments(response)) for response in (credentials, last))
 
 
-def _login(credentials: dict[str, dict[str, str]]) -> dict[str, str]:
+def _login_arguments(credentials: dict[str, dict[str, str]]) -> dict[str, str]:
     return {"user": credentials["data"]["username"], "password": credentials["data"]["password"]}
 
 

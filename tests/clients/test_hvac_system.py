@@ -10,7 +10,7 @@ import hvac
 import pytest
 from hvac.exceptions import Forbidden, InvalidPath, InvalidRequest, UnexpectedError, VaultError
 
-from ..peers import NOWHERE, Server
+from ..peers import REFUSING_ADDRESS, Server
 
 READ_ONLY = 'path "secret/data/app/*" { capabilities = ["read", "list"] }'
 
@@ -25,7 +25,7 @@ class TestPolicies:
         with pytest.raises(InvalidPath):
             root.sys.read_acl_policy(name)
 
-    def test_the_older_calls(self, root: hvac.Client, name: str) -> None:
+    def test_legacy_policy_endpoints(self, root: hvac.Client, name: str) -> None:
         assert root.sys.create_or_update_policy(name, READ_ONLY).status_code == 204
         data = root.sys.read_policy(name)["data"]
         assert (data["name"], data["rules"]) == (name, READ_ONLY)
@@ -45,7 +45,7 @@ class TestPolicies:
         root.sys.create_or_update_acl_policy(name.upper(), READ_ONLY)
         assert root.sys.read_acl_policy(name)["data"]["policy"] == READ_ONLY
 
-    def test_what_is_refused(self, root: hvac.Client, name: str) -> None:
+    def test_invalid_requests_are_rejected(self, root: hvac.Client, name: str) -> None:
         for text in ('path "x" { capabilities = ["fly"] }', 'path "x" {', 'path "x" { colour = "red" }', ""):
             with pytest.raises(InvalidRequest):
                 root.sys.create_or_update_acl_policy(name, text)
@@ -126,7 +126,7 @@ class TestMounts:
         with pytest.raises(InvalidPath):
             root.secrets.kv.v1.read_secret("a", mount_point=name)
 
-    def test_what_is_refused(self, root: hvac.Client, name: str) -> None:
+    def test_invalid_requests_are_rejected(self, root: hvac.Client, name: str) -> None:
         root.sys.enable_secrets_engine("kv", path=name)
         for path, kind in ((name, "kv"), (f"{name}/below", "kv"), ("sys/x", "kv"), (f"{name}-other", "no-such-engine")):
             with pytest.raises(InvalidRequest):
@@ -145,7 +145,7 @@ class TestMounts:
 
 
 class TestAuthMethods:
-    def test_the_token_method_is_there_and_stays(self, root: hvac.Client) -> None:
+    def test_token_auth_method_cannot_be_disabled(self, root: hvac.Client) -> None:
         method = root.sys.list_auth_methods()["data"]["token/"]
         assert method["type"] == "token"
         assert method["accessor"].startswith("auth_token_")
@@ -159,7 +159,7 @@ class TestAuthMethods:
         assert root.sys.read_auth_method_tuning("token")["data"]["description"] == "tuned by a test"
         root.sys.tune_auth_method("token", description="token based credentials")
 
-    def test_what_is_refused(self, root: hvac.Client, name: str) -> None:
+    def test_invalid_requests_are_rejected(self, root: hvac.Client, name: str) -> None:
         with pytest.raises(InvalidRequest):
             root.sys.enable_auth_method("no-such-method", path=name)
         with pytest.raises(InvalidRequest):
@@ -205,7 +205,7 @@ class TestCapabilities:
             assert {path: response["data"][path] for path in paths} == expected
         assert root.sys.get_capabilities(["anything"])["data"]["capabilities"] == ["root"]
 
-    def test_what_a_policy_allows_is_what_happens(self, root: hvac.Client, limited: hvac.Client, name: str) -> None:
+    def test_policy_is_enforced(self, root: hvac.Client, limited: hvac.Client, name: str) -> None:
         root.secrets.kv.v1.create_or_update_secret("read", {"v": "1"}, method="POST", mount_point=name)
         kv = limited.secrets.kv.v1
         assert kv.read_secret("read", mount_point=name)["data"] == {"v": "1"}
@@ -221,7 +221,7 @@ class TestCapabilities:
             with pytest.raises(Forbidden, match="permission denied"):
                 attempt()
 
-    def test_changing_a_policy_changes_living_tokens(self, root: hvac.Client, limited: hvac.Client, name: str) -> None:
+    def test_policy_change_affects_existing_tokens(self, root: hvac.Client, limited: hvac.Client, name: str) -> None:
         root.secrets.kv.v1.create_or_update_secret("read", {"v": "1"}, method="POST", mount_point=name)
         limited.secrets.kv.v1.read_secret("read", mount_point=name)
         root.sys.delete_policy(name)
@@ -255,7 +255,7 @@ class TestErrors:
             root.delete("sys/mounts")
 
     def test_an_address_without_a_server(self) -> None:
-        client = hvac.Client(url=f"http://{NOWHERE}", token="x")
+        client = hvac.Client(url=f"http://{REFUSING_ADDRESS}", token="x")
         with pytest.raises(OSError, match="Connection refused"):
             client.sys.read_seal_status()
         client.adapter.close()

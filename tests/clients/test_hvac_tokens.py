@@ -28,7 +28,7 @@ def login(dev_server: Server) -> Iterator[Callable[[str], hvac.Client]]:
 Login = Callable[[str], hvac.Client]
 
 
-def test_a_created_token_has_what_was_asked(root: hvac.Client, name: str) -> None:
+def test_created_token_has_the_requested_properties(root: hvac.Client, name: str) -> None:
     auth = root.auth.token.create(
         policies=["default"], meta={"team": "a"}, ttl="1h", display_name=name, explicit_max_ttl="2h", num_uses=7
     )["auth"]
@@ -65,7 +65,7 @@ def test_default_policy_can_be_left_out(root: hvac.Client, name: str) -> None:
     assert root.auth.token.create(policies=[name])["auth"]["policies"] == sorted(["default", name])
 
 
-def test_an_orphan_outlives_its_maker_and_a_child_does_not(root: hvac.Client, login: Login, name: str) -> None:
+def test_orphan_outlives_its_creator_and_child_does_not(root: hvac.Client, login: Login, name: str) -> None:
     root.sys.create_or_update_policy(name, 'path "auth/token/*" { capabilities = ["create", "update", "sudo"] }')
     parent = root.auth.token.create(policies=[name])["auth"]["client_token"]
     child = login(parent).auth.token.create(policies=["default"])["auth"]["client_token"]
@@ -101,7 +101,7 @@ def test_a_token_revokes_itself(root: hvac.Client, login: Login) -> None:
         client.auth.token.lookup_self()
 
 
-def test_logging_out_revokes_when_asked(root: hvac.Client, login: Login) -> None:
+def test_logout_can_revoke_the_token(root: hvac.Client, login: Login) -> None:
     token = root.auth.token.create(policies=["default"])["auth"]["client_token"]
     login(token).logout(revoke_token=True)
     assert not login(token).is_authenticated()
@@ -125,7 +125,7 @@ def test_a_token_that_is_not_renewable_or_has_no_ttl_is_not_renewed(root: hvac.C
         root.auth.token.renew_self()
 
 
-def test_accessors_stand_for_tokens_without_giving_them_away(root: hvac.Client, login: Login) -> None:
+def test_accessors_manage_tokens_without_revealing_them(root: hvac.Client, login: Login) -> None:
     auth = root.auth.token.create(policies=["default"], ttl="1h")["auth"]
     accessor = auth["accessor"]
     assert accessor in root.auth.token.list_accessors()["data"]["keys"]
@@ -144,7 +144,7 @@ def test_accessors_stand_for_tokens_without_giving_them_away(root: hvac.Client, 
         root.auth.token.lookup_accessor(accessor)
 
 
-def test_a_batch_token_is_a_value_and_nothing_else(root: hvac.Client, login: Login) -> None:
+def test_batch_token_cannot_be_renewed_or_revoked(root: hvac.Client, login: Login) -> None:
     auth = root.auth.token.create(policies=["default"], type="batch", ttl="1h")["auth"]
     assert (auth["token_type"], auth["accessor"], auth["renewable"]) == ("batch", "", False)
     assert login(auth["client_token"]).auth.token.lookup_self()["data"]["type"] == "batch"
@@ -170,7 +170,7 @@ def test_a_periodic_token_renews_to_its_period(root: hvac.Client, login: Login) 
     assert client.auth.token.renew_self(increment="99h")["auth"]["lease_duration"] == 1800
 
 
-def test_root_chooses_the_token_itself(root: hvac.Client, login: Login, name: str) -> None:
+def test_root_can_choose_a_token_id(root: hvac.Client, login: Login, name: str) -> None:
     chosen = f"chosen-{name}"
     assert root.auth.token.create(id=chosen, policies=["default"])["auth"]["client_token"] == chosen
     assert login(chosen).is_authenticated()
@@ -178,7 +178,7 @@ def test_root_chooses_the_token_itself(root: hvac.Client, login: Login, name: st
         root.auth.token.create(id=chosen, policies=["default"])
 
 
-def test_a_token_cannot_give_what_it_does_not_have(root: hvac.Client, login: Login, name: str) -> None:
+def test_token_cannot_escalate_privileges(root: hvac.Client, login: Login, name: str) -> None:
     root.sys.create_or_update_policy(name, 'path "auth/token/create" { capabilities = ["update"] }')
     client = login(root.auth.token.create(policies=[name])["auth"]["client_token"])
     with pytest.raises(InvalidRequest):
@@ -190,7 +190,7 @@ def test_a_token_cannot_give_what_it_does_not_have(root: hvac.Client, login: Log
     assert client.auth.token.create()["auth"]["policies"] == sorted(["default", name])
 
 
-def test_roles_decide_what_their_tokens_are(root: hvac.Client, name: str) -> None:
+def test_token_roles(root: hvac.Client, name: str) -> None:
     root.sys.create_or_update_policy(name, 'path "x" { capabilities = ["read"] }')
     assert (
         root.auth.token.create_or_update_role(
@@ -230,7 +230,7 @@ def test_tidy_runs_in_the_background(root: hvac.Client) -> None:
     assert root.auth.token.tidy().status_code == 202
 
 
-def test_unknown_tokens_are_refused_alike(root: hvac.Client, login: Login) -> None:
+def test_unknown_tokens_are_all_denied(root: hvac.Client, login: Login) -> None:
     for token in ("", "nonsense", "hvs." + "A" * 24, "s." + "A" * 24):
         client = login(token or "\t")
         client.token = token

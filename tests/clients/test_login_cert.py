@@ -63,7 +63,7 @@ def address(home):
 @pytest.mark.peer
 @pytest.mark.slow
 @pytest.mark.parametrize("program", ["bao", "caveau"])
-def test_the_certificate_is_the_login(home, address, program, tmp_path):
+def test_login_with_a_client_certificate(home, address, program, tmp_path):
     command = [bao_binary()] if program == "bao" else [sys.executable, "-m", "caveau"]
 
     def login(name: str) -> subprocess.CompletedProcess[str]:

@@ -20,7 +20,7 @@ from caveau.framework.totp import Totp
 
 from ..peers import Server, bao_binary, clean_environment
 
-PATIENCE = 60.0  # seconds
+TIMEOUT_SECONDS = 60.0  # seconds
 PROMPT = r":(\x1b\[0m)? "  # bao's is in colour
 
 
@@ -68,27 +68,29 @@ def environment(dev_server: Server, tmp_path: Path) -> dict[str, str]:
     return clean_environment(tmp_path) | {"VAULT_ADDR": dev_server.address, "BAO_ADDR": dev_server.address}
 
 
-def test_login_asks_for_the_code(command: list[str], environment: dict[str, str], user: User, tmp_path: Path) -> None:
+def test_login_prompts_for_the_code(
+    command: list[str], environment: dict[str, str], user: User, tmp_path: Path
+) -> None:
     controller, terminal = pty.openpty()
     arguments = ["login", "-method=userpass", f"-path={user.path}", "-field=token", "username=ann", "password=p"]
     with subprocess.Popen([*command, *arguments], stdin=terminal, stdout=terminal, stderr=terminal, env=environment,
                           cwd=tmp_path, start_new_session=True) as process:  # fmt: skip
         os.close(terminal)
         try:
-            assert "totp" in until(controller, PROMPT)
+            assert "totp" in read_until(controller, PROMPT)
             os.write(controller, user.code.encode() + b"\n")
-            assert re.search(r"(hvs|s)\.[\w-]{24}", until(controller, "\x04"))
-            assert process.wait(PATIENCE) == 0
+            assert re.search(r"(hvs|s)\.[\w-]{24}", read_until(controller, "\x04"))
+            assert process.wait(TIMEOUT_SECONDS) == 0
         finally:
             process.kill()
             os.close(controller)
 
 
-def until(terminal: int, end: str) -> str:
+def read_until(terminal: int, end: str) -> str:
     """Read from a terminal until the output ends with a match of ``end``, the terminal closes or the timeout
     expires.
     """
-    output, deadline = "", time.monotonic() + PATIENCE
+    output, deadline = "", time.monotonic() + TIMEOUT_SECONDS
     while not re.search(rf"{end}\Z", output) and time.monotonic() < deadline:
         if select.select([terminal], [], [], 0.1)[0]:
             try:

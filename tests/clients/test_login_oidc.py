@@ -42,7 +42,7 @@ def mount(root: hvac.Client, dev_server, name: str) -> tuple[str, hvac.Client]:
 
 @pytest.mark.parametrize("program", ["bao", "caveau"])
 @pytest.mark.parametrize("mode", ["query", "form_post"])
-def test_a_browser_comes_back_to_the_command(mount, root: hvac.Client, dev_server, mode, program, tmp_path: Path):
+def test_callback_to_the_command(mount, root: hvac.Client, dev_server, mode, program, tmp_path: Path):
     """In ``form_post`` mode the browser posts a form, which bao forwards to the server before it requests the token."""
     name, user = mount
     config = root.read(f"auth/{name}/config")["data"]
@@ -73,7 +73,7 @@ def test_a_browser_comes_back_to_the_command(mount, root: hvac.Client, dev_serve
 @pytest.mark.own_client
 @pytest.mark.not_vault  # Vault's server only redirects the browser.
 @pytest.mark.parametrize("allowed", ["the server", "the command too"])
-def test_a_browser_comes_back_to_the_server_if_the_role_wants_that(mount, root, dev_server, allowed, tmp_path: Path):
+def test_callback_to_the_server_in_direct_mode(mount, root, dev_server, allowed, tmp_path: Path):
     name, user = mount
     server_callback = f"{dev_server.address}/v1/auth/{name}/oidc/callback"
     uris = [server_callback] if allowed == "the server" else ["http://localhost:8250/oidc/callback", server_callback]

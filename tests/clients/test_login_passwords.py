@@ -63,7 +63,7 @@ def test_radius(root, name, radius, log_in):
         root.auth.radius.login("ann", "wrong", mount_point=name)
 
 
-def test_the_answers_are_those_of_openbao(dev_server, ldap, radius, tmp_path):
+def test_responses_match_openbao(dev_server, ldap, radius, tmp_path):
     if binary := os.environ.get("RECORD_BAO"):
         with radius_server(tmp_path, signed=False) as port:  # OpenBao's RADIUS client does not sign requests.
             recorded.record(binary, ldap_url=ldap.url, radius_port=str(port))
@@ -72,4 +72,4 @@ def test_the_answers_are_those_of_openbao(dev_server, ldap, radius, tmp_path):
     ldap.set_password(MANAGER, MANAGER_PASSWORD)
     report = Report(observed, recorded.ALL)
     assert report.table() == ""
-    assert not set(report.unused) & set(recorded.OWN)
+    assert not set(report.unused) & set(recorded.RECORDED_INTENDED)

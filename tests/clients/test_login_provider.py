@@ -44,7 +44,7 @@ def mount(root: hvac.Client, name: str, issuer: str, callback: str) -> str:
 
 
 @contextlib.contextmanager
-def logging_in(server, mount, home, **settings):
+def running_login(server, mount, home, **settings):
     """Run ``caveau login``. Yield its instructions to the user, and a list that holds the ``auth`` result after
     exit.
     """
@@ -73,7 +73,7 @@ def logging_in(server, mount, home, **settings):
 
 
 def sign_in(page):
-    page.sees("Sign-in")
+    page.wait_for_text("Sign-in")
     page.run("for (const name of ['login', 'password']) document.querySelector(`[name=${name}]`).value = 'ada'")
     page.click("Sign-in")
     page.click("Continue")
@@ -82,23 +82,23 @@ def sign_in(page):
 def test_the_browser_returns_to_the_command(dev_server, root, mount, callback, chromium, tmp_path):
     port = callback.split(":")[2].partition("/")[0]
     callback_settings = {"listenaddress": "127.0.0.1", "callbackhost": "127.0.0.1", "port": port}
-    with logging_in(dev_server, mount, tmp_path, **callback_settings) as (instructions, auth_results):
+    with running_login(dev_server, mount, tmp_path, **callback_settings) as (instructions, auth_results):
         chromium.open(re.search(r"http://\S+", instructions)[0])
         sign_in(chromium)
-        chromium.sees("Return to the terminal")
+        chromium.wait_for_text("Return to the terminal")
     assert auth_results[0]["token_policies"] == ["default", "p"]
     entity = root.secrets.identity.read_entity(auth_results[0]["entity_id"])["data"]
     assert entity["aliases"][0]["name"] == "ada@house.example"
 
 
-def test_a_browser_elsewhere(dev_server, mount, chromium, tmp_path):
-    with logging_in(dev_server, mount, tmp_path, role="tv", callbackmode="device") as (instructions, auth_results):
+def test_device_flow(dev_server, mount, chromium, tmp_path):
+    with running_login(dev_server, mount, tmp_path, role="tv", callbackmode="device") as (instructions, auth_results):
         url = re.search(r"http://\S+", instructions)[0]
         chromium.open(url)
         chromium.forget()  # Start a new session at the provider.
         chromium.open(url)
-        chromium.sees(re.search(r"type (\S+)", instructions)[1])
+        chromium.wait_for_text(re.search(r"type (\S+)", instructions)[1])
         chromium.click("Continue")
         sign_in(chromium)
-        chromium.sees("Sign-in Success")
+        chromium.wait_for_text("Sign-in Success")
     assert auth_results[0]["metadata"]["role"] == "tv"

@@ -12,7 +12,7 @@ from ..peers import Server, clean_environment
 
 @pytest.mark.slow
 @pytest.mark.same_process("node")
-def test_the_life_of_a_server(node: Path, new_server: Server, tmp_path: Path) -> None:
+def test_server_lifecycle(node: Path, new_server: Server, tmp_path: Path) -> None:
     result = subprocess.run(
         ["node", node / "session.js", new_server.address],
         env=clean_environment(tmp_path),

@@ -48,21 +48,21 @@ def metadata(root: hvac.Client, dev_server, name: str) -> dict[str, Any]:
     return document
 
 
-def register(root: hvac.Client, name: str, **params: Any) -> dict[str, Any]:
+def register_client(root: hvac.Client, name: str, **params: Any) -> dict[str, Any]:
     """Register an OIDC client and return its settings and credentials."""
     root.write(f"identity/oidc/client/{name}", redirect_uris=CALLBACK, assignments="allow_all", key=name, **params)
     client: dict[str, Any] = root.read(f"identity/oidc/client/{name}")["data"]
     return client
 
 
-def agree(user: hvac.Client, name: str, url: str) -> str:
+def authorize(user: hvac.Client, name: str, url: str) -> str:
     """Authorize the request in ``url`` as the web UI would, and return the redirect URL."""
     query = dict(urllib.parse.parse_qsl(urllib.parse.urlsplit(url).query))
     authorization = user.write_data(f"identity/oidc/provider/{name}/authorize", data=query)
     return f"{query['redirect_uri']}?{urllib.parse.urlencode(authorization)}"
 
 
-def verified(metadata: dict[str, Any], id_token: str, client_id: str) -> dict[str, Any]:
+def verify_id_token(metadata: dict[str, Any], id_token: str, client_id: str) -> dict[str, Any]:
     """Verify an ID token against the provider's published keys and return its claims."""
     key = jwt.PyJWKClient(metadata["jwks_uri"]).get_signing_key_from_jwt(id_token)
     return jwt.decode(id_token, key, algorithms=["ES256"], audience=client_id, issuer=metadata["issuer"])
@@ -70,7 +70,7 @@ def verified(metadata: dict[str, Any], id_token: str, client_id: str) -> dict[st
 
 @pytest.mark.parametrize("method", ["client_secret_basic", "client_secret_post", "none"])
 def test_the_code_flow_with_pkce(root, user, metadata, name, method):
-    client = register(root, name, client_type="public" if method == "none" else "confidential")
+    client = register_client(root, name, client_type="public" if method == "none" else "confidential")
     verifier = generate_token(48)
     with OAuth2Session(
         client["client_id"],
@@ -83,11 +83,11 @@ def test_the_code_flow_with_pkce(root, user, metadata, name, method):
         url, state = app.create_authorization_url(
             metadata["authorization_endpoint"], code_verifier=verifier, nonce="n-0S6"
         )
-        redirect_url = agree(user, name, url)
+        redirect_url = authorize(user, name, url)
         tokens = app.fetch_token(
             metadata["token_endpoint"], authorization_response=redirect_url, state=state, code_verifier=verifier
         )
-        claims = verified(metadata, tokens["id_token"], client["client_id"])
+        claims = verify_id_token(metadata, tokens["id_token"], client["client_id"])
         assert (claims["nonce"], claims["groups"]) == ("n-0S6", [name])
         info = app.get(metadata["userinfo_endpoint"]).json()
         assert info == {"sub": claims["sub"], "groups": [name]}
@@ -96,13 +96,13 @@ def test_the_code_flow_with_pkce(root, user, metadata, name, method):
 
 
 def test_a_stolen_code_is_worth_nothing_without_the_verifier(root, user, metadata, name):
-    client = register(root, name, client_type="public")
+    client = register_client(root, name, client_type="public")
     with OAuth2Session(
         client["client_id"], token_endpoint_auth_method="none", scope="openid", redirect_uri=CALLBACK,
         code_challenge_method="S256",
     ) as app:  # fmt: skip
         url, _ = app.create_authorization_url(metadata["authorization_endpoint"], code_verifier=generate_token(48))
-        redirect_url = agree(user, name, url)
+        redirect_url = authorize(user, name, url)
         with pytest.raises(OAuthError, match="invalid_grant"):
             app.fetch_token(
                 metadata["token_endpoint"], authorization_response=redirect_url, code_verifier=generate_token(48)
@@ -110,11 +110,11 @@ def test_a_stolen_code_is_worth_nothing_without_the_verifier(root, user, metadat
 
 
 def test_an_application_with_a_wrong_secret_gets_nothing(root, user, metadata, name):
-    client = register(root, name)
+    client = register_client(root, name)
     with OAuth2Session(client["client_id"], "wrong", scope="openid", redirect_uri=CALLBACK) as app:
         url, _ = app.create_authorization_url(metadata["authorization_endpoint"])
         with pytest.raises(OAuthError, match="invalid_client"):
-            app.fetch_token(metadata["token_endpoint"], authorization_response=agree(user, name, url))
+            app.fetch_token(metadata["token_endpoint"], authorization_response=authorize(user, name, url))
 
 
 def test_identity_tokens_with_hvac(root, user, dev_server, name):

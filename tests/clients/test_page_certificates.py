@@ -13,19 +13,19 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 pytestmark = [pytest.mark.slow, pytest.mark.same_process("node")]
 
 
-def offered(page: Browser, label: str) -> bytes:
+def download_content(page: Browser, label: str) -> bytes:
     """Return the content of the file that the download link with this text saves."""
     link = "[...document.querySelectorAll('a[download]')].find((each) => each.textContent === arguments[0])"
     return unquote(page.run(f"return {link}.href", label).partition(",")[2]).encode()
 
 
-def test_three_steps_lead_to_a_certificate_with_the_keyboard_of_a_phone(page, accessible, page_server):
+def test_certificate_is_issued_in_three_steps_on_a_phone(page, accessible, page_server):
     with page.as_phone():
         page.run("location.hash = '#/certificates'")
         page.fill("Domain of your network", "home.lan")
         accessible()
         page.press("Enter")
-        page.sees("Create a role")
+        page.wait_for_text("Create a role")
         accessible()
         page.fill("Lifetime", "90d")
         page.press("Enter")
@@ -33,11 +33,11 @@ def test_three_steps_lead_to_a_certificate_with_the_keyboard_of_a_phone(page, ac
         page.fill("Host name", "nas.home.lan")
         accessible()
         page.press("Enter")
-        page.sees("The certificate for nas.home.lan is ready.")
+        page.wait_for_text("The certificate for nas.home.lan is ready.")
         accessible()
         assert page.run("return document.documentElement.scrollWidth <= innerWidth")
-    certificate = x509.load_pem_x509_certificate(offered(page, "Download the certificate"))
-    key = load_pem_private_key(offered(page, "Download the key"), None)
+    certificate = x509.load_pem_x509_certificate(download_content(page, "Download the certificate"))
+    key = load_pem_private_key(download_content(page, "Download the key"), None)
     ca = x509.load_pem_x509_certificate(page.run("return await (await fetch('/v1/pki/ca/pem')).text()").encode())
     certificate.verify_directly_issued_by(ca)
     assert certificate.public_key() == key.public_key()
@@ -50,27 +50,28 @@ def test_three_steps_lead_to_a_certificate_with_the_keyboard_of_a_phone(page, ac
     page.click("Download the key")
     page.click("Done")
     page.click("Revoke")
-    page.sees("Revoke the certificate of nas.home.lan?")
+    page.wait_for_text("Revoke the certificate of nas.home.lan?")
     page.click("Revoke")
-    page.sees("The certificate of nas.home.lan is revoked.")
+    page.wait_for_text("The certificate of nas.home.lan is revoked.")
     page.click("New certificate")
     page.fill("Host name", "tv.home.lan")
     page.press("Enter")
-    page.sees("The certificate for tv.home.lan is ready.")
+    page.wait_for_text("The certificate for tv.home.lan is ready.")
     page.run("window.asked = []; window.confirm = (question) => { asked.push(question); return false; }")
     for times in (1, 2):
         page.press("Escape")
         until(lambda times=times: page.run("return asked.length") == times)
     page.click("Close")
     until(lambda: page.run("return asked.length") == 3)
-    assert load_pem_private_key(offered(page, "Download the key"), None)  # The key is not stored anywhere else.
+    # The key is not stored anywhere else.
+    assert load_pem_private_key(download_content(page, "Download the key"), None)
     page.click("Download the key")
     page.click("Close")
     until(lambda: page.run("return !document.querySelector('dialog')"))
     assert page.run("return asked.length") == 3
     with page.as_phone():  # A phone that does not trust the CA yet.
         page.run("location.hash = '#/trust/pki'")
-        page.sees("Certificate Trust Settings")
+        page.wait_for_text("Certificate Trust Settings")
         accessible()
         profile = page.run("return await (await fetch(document.querySelector('a.button').href)).text()")
         assert "<string>Home CA</string>" in profile
@@ -89,13 +90,13 @@ def test_roles_and_issuers_are_managed(page, accessible, page_server):
         """,
         root,
     )
-    page.sees("web")
+    page.wait_for_text("web")
     accessible()
     page.click("Change web")
     page.fill("Domains", "*.b.lan")
     accessible()
     page.click("Save")
-    page.sees("b.lan")
+    page.wait_for_text("b.lan")
     read = "return (await (await fetch('/v1/second/roles/web', { headers: arguments[0] })).json()).data"
     role = page.run(read, root)
     assert (role["allowed_domains"], role["allow_subdomains"], role["max_ttl"]) == (["b.lan"], False, 36 * 3600)
@@ -110,4 +111,4 @@ def test_roles_and_issuers_are_managed(page, accessible, page_server):
     page.fill("Name", "New CA")
     page.click("Create the authority")
     page.click("Let it sign")
-    page.sees("New CA signs new certificates from now on.")
+    page.wait_for_text("New CA signs new certificates from now on.")

@@ -31,11 +31,11 @@ def test_generated_policies_are_converted_and_a_reduction_is_shown(chromium, acc
 
     log_in(chromium, page_server)
     chromium.run("location.hash = arguments[0]", f"#/group/{group}")
-    chromium.sees("through the policy v2-family-reader")
-    chromium.sees("contains a wildcard")
+    chromium.wait_for_text("through the policy v2-family-reader")
+    chromium.wait_for_text("contains a wildcard")
     accessible()
     chromium.click("Convert policies to grants")
-    chromium.sees("The policy v2-reader was not converted")
+    chromium.wait_for_text("The policy v2-reader was not converted")
     assert grants() == {}
     chromium.click("Convert")
     until(lambda: "v2-family-reader" not in chromium.text)
@@ -45,9 +45,9 @@ def test_generated_policies_are_converted_and_a_reduction_is_shown(chromium, acc
     chromium.choose("only write", within="They may")
     chromium.choose("v2", within="In")
     chromium.fill("Only the folder or secret", "family/*")
-    chromium.sees("This reduces the access of group lodgers to v2/family/*/ from reader to writer.")
+    chromium.wait_for_text("This reduces the access of group lodgers to v2/family/*/ from reader to writer.")
     accessible()
     assert grants() == {"v2/family/": "reader"}
     chromium.click("Allow it")
-    chromium.sees("May only write this folder")
+    chromium.wait_for_text("May only write this folder")
     assert grants() == {"v2/family/": "reader", "v2/family/*/": "writer"}

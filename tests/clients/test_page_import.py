@@ -9,7 +9,7 @@ import pytest
 pytestmark = [pytest.mark.slow, pytest.mark.same_process("node")]
 
 
-def test_an_export_is_written_without_changing_what_is_there(page, accessible, tmp_path):
+def test_import_does_not_overwrite_existing_secrets(page, accessible, tmp_path):
     router = {"username": "admin", "password": "hunter2", "totp": "JBSWY3DPEHPK3PXP"}
     items = [
         {"type": 1, "folderId": "f", "name": "Router", "login": router},
@@ -24,36 +24,36 @@ def test_an_export_is_written_without_changing_what_is_there(page, accessible, t
     """)
     page.click("Secrets")
     page.click("Import")
-    page.sees("Choose the exported file")
+    page.wait_for_text("Choose the exported file")
     accessible()
     page.upload("File", export)
     page.fill("Folder", "old")
-    page.sees("secret/old/Home/Router")
+    page.wait_for_text("secret/old/Home/Router")
     accessible()
     page.click("Write 2 secrets")
-    page.sees("1 secret is written")
-    page.sees("The file has 3 entries")
-    page.sees("Without any content: 1")
-    page.sees("old/Empty")
-    page.sees("Left as they were, because they exist: 1")
+    page.wait_for_text("1 secret is written")
+    page.wait_for_text("The file has 3 entries")
+    page.wait_for_text("Without any content: 1")
+    page.wait_for_text("old/Empty")
+    page.wait_for_text("Left as they were, because they exist: 1")
     accessible()
     page.run("location.hash = '#/secrets/secret/old/Mail'")
     page.click("Show password")
-    page.sees("newer")
+    page.wait_for_text("newer")
     page.run("location.hash = '#/secrets/secret/old/Home/Router'")
     page.click("Show password")
-    page.sees("hunter2")
+    page.wait_for_text("hunter2")
     page.click("Copy totp")  # The UI offers the code, not the TOTP key.
     assert "JBSWY3DPEHPK3PXP" not in page.text
 
 
-def test_a_damaged_file_of_keepass_is_refused(page, tmp_path):
+def test_truncated_keepass_export_is_rejected(page, tmp_path):
     export = tmp_path / "keepass.xml"  # Browsers parse the part before the damage.
     entry = "<Entry><String><Key>Title</Key><Value>Mail</Value></String></Entry>"
     export.write_text(f"<KeePassFile><Root><Group><Name>Home</Name>{entry}<Entry><Str")
     page.run("location.hash = '#/import'")
     page.upload("File", export)
-    page.sees("no complete export of KeePass")
+    page.wait_for_text("no complete export of KeePass")
 
 
 def test_the_columns_of_any_table_can_be_assigned(page, accessible, tmp_path):
@@ -62,15 +62,15 @@ def test_the_columns_of_any_table_can_be_assigned(page, accessible, tmp_path):
     with page.as_phone():
         page.run("location.hash = '#/import'")
         page.upload("File", table)
-        page.sees("Müller")  # A preview of the columns, shown before anything can be written.
+        page.wait_for_text("Müller")  # A preview of the columns, shown before anything can be written.
         accessible()
         page.choose("Line 1", within="Names of the columns")
         page.choose("Name", within="Dienst")
         page.choose("Password", within="Kennwort")
         accessible()
-        page.sees("secret/Müller")
+        page.wait_for_text("secret/Müller")
         page.click("Write 1 secret")
         page.click("Show the secrets")
         page.click("Müller")
         page.click("Show password")
-        page.sees('geh"eim')
+        page.wait_for_text('geh"eim')

@@ -14,15 +14,15 @@ from caveau.tests.waiting import until
 pytestmark = [pytest.mark.slow, pytest.mark.same_process("node")]
 
 
-def test_the_server_saves_itself_every_day(page, accessible, tmp_path):
+def test_daily_snapshots_are_scheduled(page, accessible, tmp_path):
     page.click("Snapshots")
-    page.sees("No snapshots are taken yet")
+    page.wait_for_text("No snapshots are taken yet")
     accessible()
     page.click("New schedule")
     page.fill("Folder", str(tmp_path / "snapshots"))
     accessible()
     page.press("Enter")
-    page.sees("tested")
+    page.wait_for_text("tested")
     accessible()
     (first,) = (tmp_path / "snapshots").glob("*.snap")
     page.click("Take one now")
@@ -30,7 +30,7 @@ def test_the_server_saves_itself_every_day(page, accessible, tmp_path):
 
 
 def test_a_snapshot_is_downloaded_and_restored(page, accessible, tmp_path):
-    page.save_to(tmp_path)
+    page.set_download_directory(tmp_path)
     page.click("Snapshots")
     page.click("Take one and download it")
     until(lambda: list(tmp_path.glob("*.snap")), problem=lambda: f"{list(tmp_path.iterdir())}")
@@ -42,24 +42,24 @@ def test_a_snapshot_is_downloaded_and_restored(page, accessible, tmp_path):
     assert page.run(status, {"method": "POST", "body": '{"a": "b"}'}) == 204
     page.click("Restore a snapshot")
     page.upload("File", file)
-    page.sees("(just now) will be lost")
+    page.wait_for_text("(just now) will be lost")
     accessible()
     page.click("Replace all data")
-    page.sees("You may have to log in")
+    page.wait_for_text("You may have to log in")
     assert page.run(status, {}) == 404
     page.click("Continue")
-    page.sees("Restore a snapshot")
+    page.wait_for_text("Restore a snapshot")
 
 
 def test_the_audit_log_shows_who_has_read_a_secret(page, accessible, tmp_path):
     page.click("Audit log")
-    page.sees("Nothing is recorded")
+    page.wait_for_text("Nothing is recorded")
     accessible()
     page.click("New audit device")
     page.fill("File", str(tmp_path / "audit.log"))
     accessible()
     page.press("Enter")
-    page.sees("The log shows nothing like this.")
+    page.wait_for_text("The log shows nothing like this.")
     page.run("""
         const headers = { "X-Vault-Token": "root" };
         const body = JSON.stringify({ data: { password: "hunter2" } });
@@ -68,20 +68,20 @@ def test_the_audit_log_shows_who_has_read_a_secret(page, accessible, tmp_path):
         await fetch("/v1/secret/data/audited", { headers: { "X-Vault-Token": "wrong" } });
     """)
     page.choose("What was refused")
-    page.sees("Nobody known")
+    page.wait_for_text("Nobody known")
     page.choose("Who has read secrets")
-    page.sees("secret/data/audited")
+    page.wait_for_text("secret/data/audited")
     accessible()
     page.fill("Path", "secret/none")
     page.press("Enter")
-    page.sees("The log shows nothing like this.")
+    page.wait_for_text("The log shows nothing like this.")
     page.click("Disable")
-    page.sees("What it has recorded stays")
+    page.wait_for_text("What it has recorded stays")
     page.click("Disable")
-    page.sees("Nothing is recorded")
+    page.wait_for_text("Nothing is recorded")
 
 
-def test_the_start_page_says_how_the_server_differs_from_its_files(page):
+def test_start_page_shows_configuration_drift(page):
     state = """
         const answer = await fetch("/v1/sys/applied/status", { headers: { "X-Vault-Token": "root" } });
         return (await answer.json()).data.folders[0].state;
@@ -89,10 +89,10 @@ def test_the_start_page_says_how_the_server_differs_from_its_files(page):
     until(lambda: page.run(state) == "different")
     page.click("Secrets")
     page.click("Start")
-    page.sees("Not as in these files: sys/policies/acl/guests")
+    page.wait_for_text("Not as in these files: sys/policies/acl/guests")
 
 
-def test_the_start_page_says_first_what_will_be_deleted(page):
+def test_start_page_announces_pending_deletions(page):
     directory = page.run("""
         const headers = { "X-Vault-Token": "root" };
         await fetch("/v1/identity/group/name/old", { method: "POST", headers });
@@ -106,8 +106,8 @@ def test_the_start_page_says_first_what_will_be_deleted(page):
     until(lambda: page.run(state))
     page.click("Secrets")
     page.click("Start")
-    page.sees("In no file, and kept: ")
-    page.sees("identity/group/name/old until ")
+    page.wait_for_text("In no file, and kept: ")
+    page.wait_for_text("identity/group/name/old until ")
 
 
 def test_an_engine_is_enabled_and_used(page, accessible):
@@ -121,10 +121,10 @@ def test_an_engine_is_enabled_and_used(page, accessible):
     page.fill("URL", "otpauth://totp/site:ann?secret=JBSWY3DPEHPK3PXP&digits=8")
     accessible()
     page.click("Save")
-    page.sees("site is saved.")
+    page.wait_for_text("site is saved.")
     accessible()
     page.click("Code")
-    page.sees("Generate the current code.")
+    page.wait_for_text("Generate the current code.")
     page.press("Tab", "Tab", "Enter")
     page.click("Show code")
     app = Totp("JBSWY3DPEHPK3PXP", digits=8)
@@ -134,13 +134,13 @@ def test_an_engine_is_enabled_and_used(page, accessible):
 
 def test_the_server_is_sealed_in_an_emergency(page, accessible, page_data):
     page.click("Seal")
-    page.sees("This server is unsealed")
-    page.sees("can start or cancel generate-root and rekey without a token")
+    page.wait_for_text("This server is unsealed")
+    page.wait_for_text("can start or cancel generate-root and rekey without a token")
     accessible()
     page.click("Seal the server")
-    page.sees("Nobody can use it then")
+    page.wait_for_text("Nobody can use it then")
     page.click("Seal the server")
-    page.sees("This server is sealed")
+    page.wait_for_text("This server is sealed")
     page.fill("Key share", json.loads((page_data / "dev-keys.json").read_text())["unseal_key"])
     page.click("Unseal")
-    page.sees("Secrets")
+    page.wait_for_text("Secrets")

@@ -14,54 +14,54 @@ pytestmark = [pytest.mark.slow, pytest.mark.same_process("node")]
 def confirm(page, label: str) -> None:
     """Click a button, and then the button with the same label in the confirmation dialog."""
     page.click(label)
-    page.sees("Cancel")
+    page.wait_for_text("Cancel")
     page.click(label)
 
 
-def test_what_was_deleted_comes_back(page, client, accessible):
+def test_deleted_secrets_and_mounts_are_restored(page, client, accessible):
     client.sys.enable_secrets_engine("kv-v2", path="lost")
     client.write_data("lost/data/wifi", data={"data": {"username": "guests"}})
     client.write_data("lost/data/door", data={"data": {"username": "all", "pin": "1234"}})
     page.run("location.hash = '#/secrets/lost/wifi'")
     page.click("Delete")
-    page.sees("You can restore it for 30 days.")
+    page.wait_for_text("You can restore it for 30 days.")
     page.click("Delete")
-    page.sees("wifi is deleted.")
+    page.wait_for_text("wifi is deleted.")
     page.click("Undo")
-    page.sees("guests")
+    page.wait_for_text("guests")
     confirm(page, "Delete")
     page.click("Deleted secrets")
-    page.sees("Until")
+    page.wait_for_text("Until")
     accessible()
     page.click("Restore")
-    page.sees("guests")
+    page.wait_for_text("guests")
     page.run("location.hash = '#/secrets/lost/'")
     page.allow_copying()
     page.click("Copy the password of door")
-    page.sees("Copied pin of door.")
+    page.wait_for_text("Copied pin of door.")
     assert page.run("return await navigator.clipboard.readText()") == "1234"
     page.click("Choose several")
     page.run("document.querySelectorAll('input[type=checkbox]').forEach((each) => each.click())")
     accessible()
     page.click("Delete 2 secrets")
-    page.sees("Delete door, wifi?")
+    page.wait_for_text("Delete door, wifi?")
     page.click("Delete 2 secrets")
-    page.sees("2 secrets deleted.")
+    page.wait_for_text("2 secrets deleted.")
     page.click("Undo")
-    page.sees("door")
+    page.wait_for_text("door")
     page.run("location.hash = '#/engines/secret/lost/'")
     confirm(page, "Disable")
     page.click("Undo")
-    page.sees("Secrets engine of the type kv")
+    page.wait_for_text("Secrets engine of the type kv")
     confirm(page, "Disable")
-    page.sees("can be restored until")
+    page.wait_for_text("can be restored until")
     accessible()
     page.click("Restore")
     page.fill("Path", "found")
     page.press("Enter")
     page.click("Show what is in it")
     page.click("wifi")
-    page.sees("guests")
+    page.wait_for_text("guests")
     client.sys.disable_secrets_engine("found")
 
 
@@ -69,9 +69,9 @@ def test_an_old_link_to_a_deleted_secret_restores_it(page, client):
     client.write_data("secret/data/gone", data={"data": {"username": "guests"}})
     client.delete("secret/metadata/gone")
     page.run("location.hash = '#/secrets/secret/gone'")
-    page.sees("This secret was deleted")
+    page.wait_for_text("This secret was deleted")
     page.click("Restore")
-    page.sees("guests")
+    page.wait_for_text("guests")
     client.delete("secret/metadata/gone")
 
 
@@ -81,7 +81,7 @@ def test_a_secret_is_found_by_its_notes_and_expires(page, client, accessible):
     client.write_data("secret/metadata/shop/mail", data={"custom_metadata": notes})
     page.fill("Search", "postfix")
     page.press("Enter")
-    page.sees("2099-01-31")
+    page.wait_for_text("2099-01-31")
     page.click("Notes and expiry")
     page.fill("Text", "Dovecot")
     accessible()
@@ -95,12 +95,12 @@ def test_a_secret_is_found_by_its_notes_and_expires(page, client, accessible):
         soon,
     )
     page.click("Save")
-    page.sees("Expires in")
+    page.wait_for_text("Expires in")
     saved = client.read("secret/metadata/shop/mail")["data"]["custom_metadata"]
     assert saved == {"provider": "Dovecot", "expires": soon}
     page.click("Start")
     page.click("secret/shop/mail")
-    page.sees("Dovecot")
+    page.wait_for_text("Dovecot")
 
 
 def test_a_folder_is_renamed_and_a_secret_copied(page, client, accessible):
@@ -112,13 +112,13 @@ def test_a_folder_is_renamed_and_a_secret_copied(page, client, accessible):
     page.fill("New path", "secret/archive")
     accessible()
     page.press("Enter")
-    page.sees("Moved to secret/archive.")
+    page.wait_for_text("Moved to secret/archive.")
     page.click("web")
     page.click("Remove web from your favourites")  # The favourite has followed the move.
     page.click("Move, rename or copy web")
     page.fill("New path", "secret/work/")
     page.click("Copy instead")
-    page.sees("Copied to secret/work/web.")
+    page.wait_for_text("Copied to secret/work/web.")
     assert client.list("secret/metadata/work")["data"]["keys"] == ["web"]
     assert client.list("secret/metadata/archive")["data"]["keys"] == ["mail", "web"]
 
@@ -129,14 +129,14 @@ def test_who_can_read_a_secret(page, client):
     client.secrets.identity.create_or_update_entity("porter", policies=["doors"])
     page.run("location.hash = '#/secrets/secret/door'")
     page.click("Look at the policies")
-    page.sees("porter")
-    page.sees("doors")
+    page.wait_for_text("porter")
+    page.wait_for_text("doors")
 
 
-def test_a_value_without_text_is_not_shown_as_a_secret(page, client):
+def test_empty_value_is_not_masked(page, client):
     client.write_data("secret/data/letter", data={"data": {"password": ""}})
     page.run("location.hash = '#/secrets/secret/letter'")
-    page.sees("password\nempty")
+    page.wait_for_text("password\nempty")
     client.delete("secret/metadata/letter")
 
 
@@ -161,7 +161,7 @@ def test_large_text_on_a_phone_leaves_the_menu_in_reach(page, client, page_serve
         ):
             page.open(f"{page_server.address}/ui/#/{route}")
             page.click("More")
-            page.sees("Engines")
+            page.wait_for_text("Engines")
             page.click("More")
             until(lambda: "Loading…" not in page.text)
             assert page.run("return document.documentElement.scrollWidth <= screen.width"), route

@@ -30,7 +30,7 @@ def client(server):
 
 def scanned_code(page):
     """Return the current TOTP code for the key that the UI shows."""
-    page.sees("Scan this with")
+    page.wait_for_text("Scan this with")
     url = page.run("return document.querySelector('a[href^=otpauth]').href")
     app = Totp(parse_qs(urlsplit(url).query)["secret"][0])
     return app.code(app.counter(time.time()))
@@ -38,7 +38,7 @@ def scanned_code(page):
 
 def saved_codes(page):
     """Read the recovery codes that the UI shows, confirm that they are saved and return them."""
-    page.sees("They are shown only now")
+    page.wait_for_text("They are shown only now")
     codes = page.run("return document.querySelector('form pre').textContent").split()
     page.click("I have saved the codes")
     return codes
@@ -57,13 +57,13 @@ def test_an_administrator_turns_it_on_loses_the_phone_and_turns_it_off(chromium,
 
     enter_password()
     chromium.click("Turn on two-factor authentication")
-    chromium.sees("2FA off")
+    chromium.wait_for_text("2FA off")
     chromium.click("Set up an app")
     chromium.fill("Code that the app shows", scanned_code(chromium))
     accessible()
     chromium.click("Done")
     codes = saved_codes(chromium)
-    chromium.sees("You have 10 unused recovery codes")
+    chromium.wait_for_text("You have 10 unused recovery codes")
     accessible()
 
     enter_password()
@@ -71,7 +71,7 @@ def test_an_administrator_turns_it_on_loses_the_phone_and_turns_it_off(chromium,
     chromium.fill("Recovery code for authenticator", codes[0])
     chromium.click("Log in")
     chromium.click("People")
-    chromium.sees("2FA on")
+    chromium.wait_for_text("2FA on")
     accessible()
     chromium.run("location.hash = '#/account'")
     chromium.click("Replace the app")
@@ -82,7 +82,7 @@ def test_an_administrator_turns_it_on_loses_the_phone_and_turns_it_off(chromium,
     chromium.click("Turn off")
     chromium.fill("Code from your current app, or a recovery code", codes[0])
     chromium.click("Turn it off")
-    chromium.sees("2FA off")
+    chromium.wait_for_text("2FA off")
 
 
 def test_oidc_leaves_it_to_the_provider_until_an_administrator_requires_it(chromium, accessible, server, client, node):
@@ -99,21 +99,21 @@ def test_oidc_leaves_it_to_the_provider_until_an_administrator_requires_it(chrom
             chromium.click("Log in")
 
         go_to_provider()
-        chromium.sees("Sign-in")
+        chromium.wait_for_text("Sign-in")
         chromium.run("for (const name of ['login', 'password']) document.querySelector(`[name=${name}]`).value = 'ada'")
         chromium.click("Sign-in")
         chromium.click("Continue")
         chromium.click("oidc-ada")
-        chromium.sees("your identity provider is responsible for the second factor")
+        chromium.wait_for_text("your identity provider is responsible for the second factor")
 
         log_in(chromium, server)
         chromium.click("People")
-        chromium.sees("Require it for oidc/")
+        chromium.wait_for_text("Require it for oidc/")
         chromium.run(
             "[...document.querySelectorAll('label')].find((each) => /for oidc/.test(each.textContent)).click()"
         )
         until(lambda: client.read("identity/mfa/login-enforcement/two-factor-required"))
-        chromium.sees("2FA not set up")
+        chromium.wait_for_text("2FA not set up")
 
         go_to_provider()  # The user still has a session at the provider.
         chromium.fill("Code for authenticator", scanned_code(chromium))
@@ -121,5 +121,5 @@ def test_oidc_leaves_it_to_the_provider_until_an_administrator_requires_it(chrom
         chromium.click("Log in")
         assert len(saved_codes(chromium)) == 10
         chromium.click("oidc-ada")
-        chromium.sees("2FA on")
+        chromium.wait_for_text("2FA on")
         assert "Turn off" not in chromium.text

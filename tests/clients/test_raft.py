@@ -16,7 +16,7 @@ import hvac
 import pytest
 from caveau.tests.waiting import until
 
-from ..peers import CAVEAU, Server, _from_config, bao_binary, free_port
+from ..peers import CAVEAU, Server, _run_from_config, bao_binary, free_port
 from .conftest import run
 
 pytestmark = pytest.mark.slow
@@ -71,8 +71,8 @@ class Nodes:
 @pytest.fixture
 def nodes() -> Iterator[Nodes]:
     with (
-        _from_config(CAVEAU, CONFIG.replace("NODE", "first")) as first,
-        _from_config(CAVEAU, CONFIG.replace("NODE", "second")) as second,
+        _run_from_config(CAVEAU, CONFIG.replace("NODE", "first")) as first,
+        _run_from_config(CAVEAU, CONFIG.replace("NODE", "second")) as second,
     ):
         cluster = Nodes(first, second)
         try:
@@ -82,7 +82,7 @@ def nodes() -> Iterator[Nodes]:
 
 
 @pytest.mark.parametrize("program", ["caveau", pytest.param("bao", marks=pytest.mark.peer)])
-def test_a_cluster_is_made_looked_at_and_taken_apart_with_the_commands(nodes: Nodes, program: str) -> None:
+def test_cluster_is_built_inspected_and_shrunk_with_the_cli(nodes: Nodes, program: str) -> None:
     run = nodes.run
     assert run("operator raft autopilot set-config", "-server-stabilization-time=1s", program=program)[0] == 0
     config = json.loads(run("operator raft autopilot get-config", "-format=json", program=program)[1])

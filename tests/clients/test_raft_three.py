@@ -10,7 +10,7 @@ import pytest
 from caveau.tests.openbao import PRODUCTS
 from caveau.tests.waiting import until
 
-from ..three import Node, three
+from ..three import Node, three_node_cluster
 
 pytestmark = [pytest.mark.slow, pytest.mark.own_client]
 
@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.own_client]
 @pytest.mark.peer
 @pytest.mark.parametrize("product", PRODUCTS)
 def test_the_leader_itself_is_removed(product: str, tmp_path: Path) -> None:
-    with three(tmp_path, product) as cluster:
+    with three_node_cluster(tmp_path, product) as cluster:
         assert cluster.run("a", "operator raft remove-peer", "a") == (0, "Peer removed successfully!\n", "")
         second = cluster.leader("b", "c")
         assert cluster.voters(second) == {"b", "c"}
@@ -27,8 +27,8 @@ def test_the_leader_itself_is_removed(product: str, tmp_path: Path) -> None:
         assert sorted(line.split()[0] for line in out.splitlines()[2:]) == ["b", "c"]
 
 
-def test_a_removed_leader_says_so_until_it_joins_anew(tmp_path: Path) -> None:
-    with three(tmp_path) as cluster:
+def test_removed_leader_reports_its_removal_until_it_rejoins(tmp_path: Path) -> None:
+    with three_node_cluster(tmp_path) as cluster:
         a, message = cluster.nodes["a"], "node a was removed from the cluster"
         a.client.sys.enable_secrets_engine("kv", path="kv", options={"version": "1"})
         a.client.secrets.kv.v1.create_or_update_secret("x", {"v": "1"}, mount_point="kv")
@@ -37,12 +37,12 @@ def test_a_removed_leader_says_so_until_it_joins_anew(tmp_path: Path) -> None:
         assert result == (0, "Peer removed successfully!\n", ""), result[2]
         second = cluster.leader("b", "c")
         for _ in range(2):
-            until(lambda: a.ask("sys/health")[0] == 530)
-            until(lambda: a.ask("sys/seal-status")[1]["sealed"])
-            assert a.ask("sys/health")[1]["removed_from_cluster"] is True
-            assert a.ask("sys/health?removedcode=299")[0] == 299
-            assert a.ask("sys/seal-status")[1]["removed_from_cluster"] is True
-            status, response = a.ask("kv/x", cluster.token)
+            until(lambda: a.get("sys/health")[0] == 530)
+            until(lambda: a.get("sys/seal-status")[1]["sealed"])
+            assert a.get("sys/health")[1]["removed_from_cluster"] is True
+            assert a.get("sys/health?removedcode=299")[0] == 299
+            assert a.get("sys/seal-status")[1]["removed_from_cluster"] is True
+            status, response = a.get("kv/x", cluster.token)
             assert (status, message in response["errors"][0]) == (503, True)
             assert message in a.log
             for command in ("operator unseal " + cluster.key, "operator raft join " + cluster.nodes[second].address):
@@ -62,8 +62,8 @@ def test_a_removed_leader_says_so_until_it_joins_anew(tmp_path: Path) -> None:
         assert a.client.secrets.kv.v1.read_secret("x", mount_point="kv")["data"] == {"v": "1"}
 
 
-def test_the_last_node_of_three_says_what_is_missing(tmp_path: Path) -> None:
-    with three(tmp_path) as cluster:
+def test_last_node_of_three_reports_lost_quorum(tmp_path: Path) -> None:
+    with three_node_cluster(tmp_path) as cluster:
         for name in "bc":
             cluster.nodes[name].stop()
         message = "this node does not reach 2 of the 3 voters, which its log names"
@@ -72,7 +72,7 @@ def test_the_last_node_of_three_says_what_is_missing(tmp_path: Path) -> None:
 
 @pytest.mark.peer
 def test_the_commands_of_an_operator(tmp_path: Path) -> None:
-    with three(tmp_path) as cluster:
+    with three_node_cluster(tmp_path) as cluster:
         code, out, _ = cluster.run("a", "operator raft list-peers")
         assert (code, [line.split()[::2] for line in out.splitlines()[2:]]) == (
             0, [["a", "leader"], ["b", "follower"], ["c", "follower"]]
@@ -101,7 +101,7 @@ def test_the_commands_of_an_operator(tmp_path: Path) -> None:
         a.secrets.kv.v1.create_or_update_secret("x", {"v": "after"}, mount_point="kv")
         assert cluster.run("a", "operator raft snapshot restore", "a.snap")[0] == 0
         for node in cluster.nodes.values():
-            until(lambda node=node: _value(node) == "before")
+            until(lambda node=node: _read_value(node) == "before")
 
         assert cluster.run("a", "operator raft remove-peer", "c") == (0, "Peer removed successfully!\n", "")
         until(lambda: cluster.voters("a") == {"a", "b"})
@@ -113,11 +113,11 @@ def test_the_commands_of_an_operator(tmp_path: Path) -> None:
         assert (code, out.split()[-2:]) == (0, ["Joined", "true"])
         cluster.unseal("c")
         until(lambda: cluster.voters("a") == {"a", "b", "c"})
-        until(lambda: _value(cluster.nodes["c"]) == "before")
+        until(lambda: _read_value(cluster.nodes["c"]) == "before")
 
 
 def test_the_calls_of_hvac(tmp_path: Path) -> None:
-    with three(tmp_path) as cluster:
+    with three_node_cluster(tmp_path) as cluster:
         a, b, c = (cluster.nodes[name].client for name in "abc")
         config = b.sys.read_raft_config()["data"]["config"]
         assert {(server["node_id"], server["leader"], server["voter"]) for server in config["servers"]} == {
@@ -129,10 +129,10 @@ def test_the_calls_of_hvac(tmp_path: Path) -> None:
         a.secrets.kv.v1.create_or_update_secret("x", {"v": "after"}, mount_point="kv")
         a.sys.restore_raft_snapshot(content)
         for node in cluster.nodes.values():
-            until(lambda node=node: _value(node) == "before")
+            until(lambda node=node: _read_value(node) == "before")
         a.sys.force_restore_raft_snapshot(content)
         for node in cluster.nodes.values():
-            until(lambda node=node: _value(node) == "before")
+            until(lambda node=node: _read_value(node) == "before")
         a.sys.remove_raft_node("c")
         until(lambda: cluster.voters("a") == {"a", "b"})
         cluster.nodes["c"].stop()
@@ -142,9 +142,9 @@ def test_the_calls_of_hvac(tmp_path: Path) -> None:
         assert c.sys.join_raft_cluster(cluster.nodes["a"].address)["joined"] is True
         cluster.unseal("c")
         until(lambda: cluster.voters("b") == {"a", "b", "c"})
-        until(lambda: _value(cluster.nodes["c"]) == "before")
+        until(lambda: _read_value(cluster.nodes["c"]) == "before")
 
 
-def _value(node: Node) -> str:
-    status, response = node.ask("kv/x", str(node.client.token))
+def _read_value(node: Node) -> str:
+    status, response = node.get("kv/x", str(node.client.token))
     return str(response["data"]["v"]) if status == 200 else ""

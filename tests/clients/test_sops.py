@@ -46,7 +46,7 @@ class Sops:
     def uri(self) -> str:
         return f"{self.server.address}/v1/{self.mount}/keys/team"
 
-    def try_(self, *words: str, token: str | None = None) -> subprocess.CompletedProcess[str]:
+    def run(self, *words: str, token: str | None = None) -> subprocess.CompletedProcess[str]:
         vault = {"VAULT_ADDR": self.server.address, "VAULT_TOKEN": self.token if token is None else token}
         return subprocess.run(
             ["sops", *words],
@@ -54,15 +54,15 @@ class Sops:
             capture_output=True, text=True, timeout=60, check=False,
         )  # fmt: skip
 
-    def refusal(self, *words: str, token: str | None = None) -> str:
+    def run_expecting_failure(self, *words: str, token: str | None = None) -> str:
         """Run ``sops``, assert that it fails, and return its stderr without line breaks and borders."""
-        result = self.try_(*words, token=token)
+        result = self.run(*words, token=token)
         assert result.returncode != 0
         assert SECRET not in result.stdout
         return " ".join(result.stderr.replace("|", " ").split())
 
     def __call__(self, *words: str, token: str | None = None) -> str:
-        result = self.try_(*words, token=token)
+        result = self.run(*words, token=token)
         assert result.returncode == 0, (words, result.stderr)
         return result.stdout
 
@@ -73,7 +73,7 @@ class Sops:
     def read(self, name: str) -> str:
         return (self.folder / name).read_text()
 
-    def person(self, name: str, policy: str) -> str:
+    def create_token(self, name: str, policy: str) -> str:
         """Create a policy and return a token that has it."""
         self.client.sys.create_or_update_policy(f"{self.mount}-{name}", policy.format(mount=self.mount))
         token: str = self.client.auth.token.create(policies=[f"{self.mount}-{name}"], display_name=name)["auth"][
@@ -82,7 +82,7 @@ class Sops:
         return token
 
 
-def _on(server: Server, directory: Path, mount: str) -> Iterator[Sops]:
+def _set_up_sops(server: Server, directory: Path, mount: str) -> Iterator[Sops]:
     """Mount a transit engine with the key ``team`` and yield a ``sops`` runner for it."""
     client = hvac.Client(url=server.address, token=server.token)
     client.sys.enable_secrets_engine("transit", mount)
@@ -93,7 +93,7 @@ def _on(server: Server, directory: Path, mount: str) -> Iterator[Sops]:
 
 @pytest.fixture
 def sops(dev_server: Server, tmp_path: Path, name: str) -> Iterator[Sops]:
-    yield from _on(dev_server, tmp_path, f"sops-{name}")
+    yield from _set_up_sops(dev_server, tmp_path, f"sops-{name}")
 
 
 @pytest.fixture
@@ -152,10 +152,10 @@ def test_keys_are_rotated(sops: Sops) -> None:
     sops.client.secrets.transit.update_key_configuration("team", mount_point=sops.mount, min_decryption_version=2)
     assert sops("decrypt", "app.yaml") == FILES["app.yaml"]
     sops.write("app.yaml", before)
-    assert "disallowed by policy (too old)" in sops.refusal("decrypt", "app.yaml")
+    assert "disallowed by policy (too old)" in sops.run_expecting_failure("decrypt", "app.yaml")
 
 
-def test_rules_say_what_is_encrypted_and_for_whom(sops: Sops, age: tuple[str, Path]) -> None:
+def test_creation_rules_select_fields_and_recipients(sops: Sops, age: tuple[str, Path]) -> None:
     """Encrypt only the values of a Kubernetes secret, and encrypt one directory for an age recipient too."""
     recipient, identity = age
     rules = {
@@ -177,7 +177,7 @@ def test_rules_say_what_is_encrypted_and_for_whom(sops: Sops, age: tuple[str, Pa
     sops("encrypt", "-i", "shared/app.env")
     # Decrypted with transit, because no age identity is configured.
     assert sops("decrypt", "shared/app.env") == FILES["app.env"]
-    sops.refusal("decrypt", "shared/app.env", token="none")
+    sops.run_expecting_failure("decrypt", "shared/app.env", token="none")
     sops.settings["SOPS_AGE_KEY_FILE"] = str(identity)
     assert sops("decrypt", "shared/app.env", token="none") == FILES["app.env"]
 
@@ -194,7 +194,7 @@ def test_recipients_are_added_and_removed(sops: Sops, age: tuple[str, Path]) -> 
     assert "vault:v1:" in sops.read("app.yaml")
     sops.write(".sops.yaml", yaml.safe_dump({"creation_rules": [{"hc_vault_transit_uri": sops.uri}]}))
     sops("updatekeys", "--yes", "app.yaml")
-    sops.refusal("decrypt", "app.yaml", token="none")
+    sops.run_expecting_failure("decrypt", "app.yaml", token="none")
     del sops.settings["SOPS_AGE_KEY_FILE"]
     assert sops("decrypt", "app.yaml") == FILES["app.yaml"]
 
@@ -207,36 +207,36 @@ def test_two_of_two_groups(sops: Sops, age: tuple[str, Path]) -> None:
     sops.write(".sops.yaml", yaml.safe_dump(rules))
     sops.write("app.yaml", FILES["app.yaml"])
     sops("encrypt", "-i", "app.yaml")
-    sops.refusal("decrypt", "app.yaml")
+    sops.run_expecting_failure("decrypt", "app.yaml")
     sops.settings["SOPS_AGE_KEY_FILE"] = str(identity)
-    sops.refusal("decrypt", "app.yaml", token="none")
+    sops.run_expecting_failure("decrypt", "app.yaml", token="none")
     assert sops("decrypt", "app.yaml") == FILES["app.yaml"]
 
 
 def test_a_policy_decides_who_decrypts(sops: Sops) -> None:
     """One token may encrypt and decrypt, and another only encrypt. A revoked token can no longer decrypt."""
-    reader, writer = sops.person("reader", DECRYPTS), sops.person("writer", ENCRYPTS)
+    reader, writer = sops.create_token("reader", DECRYPTS), sops.create_token("writer", ENCRYPTS)
     sops.write("app.yaml", FILES["app.yaml"])
     sops("encrypt", "--hc-vault-transit", sops.uri, "--in-place", "app.yaml", token=writer)
-    assert "permission denied" in sops.refusal("decrypt", "app.yaml", token=writer)
+    assert "permission denied" in sops.run_expecting_failure("decrypt", "app.yaml", token=writer)
     assert sops("decrypt", "app.yaml", token=reader) == FILES["app.yaml"]
     sops.client.auth.token.revoke(reader)
-    assert "permission denied" in sops.refusal("decrypt", "app.yaml", token=reader)
-    assert sops("decrypt", "app.yaml", token=sops.person("next", DECRYPTS)) == FILES["app.yaml"]
+    assert "permission denied" in sops.run_expecting_failure("decrypt", "app.yaml", token=reader)
+    assert sops("decrypt", "app.yaml", token=sops.create_token("next", DECRYPTS)) == FILES["app.yaml"]
 
 
 def test_every_decryption_is_in_the_audit_log(tmp_path: Path) -> None:
     log = tmp_path / "audit.log"
     with caveau_server() as server:
-        for sops in _on(server, tmp_path, "sops"):
+        for sops in _set_up_sops(server, tmp_path, "sops"):
             sops.client.sys.enable_audit_device("file", options={"file_path": str(log)})
-            reader = sops.person("reader", DECRYPTS)
+            reader = sops.create_token("reader", DECRYPTS)
             sops.write("app.yaml", FILES["app.yaml"])
             sops("encrypt", "--hc-vault-transit", sops.uri, "--in-place", "app.yaml", token=reader)
             for _ in range(3):
                 sops("decrypt", "app.yaml", token=reader)
             sops.client.auth.token.revoke(reader)
-            sops.refusal("decrypt", "app.yaml", token=reader)
+            sops.run_expecting_failure("decrypt", "app.yaml", token=reader)
             entries = [json.loads(line) for line in log.read_text().splitlines()]
             requests = [e for e in entries if e["type"] == "request" and e["request"]["path"] == "sops/decrypt/team"]
             responses = [e for e in entries if e["type"] == "response" and e["request"]["path"] == "sops/decrypt/team"]

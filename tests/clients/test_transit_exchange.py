@@ -22,12 +22,12 @@ from cryptography.x509.oid import NameOID
 
 from ..peers import Server, bao_server, caveau_server
 from .conftest import EXCHANGED
-from .transit_exchange import MESSAGE, ROWS, VERSIONS, Row, outcome
+from .transit_exchange import KEY_CASES, MESSAGE, VERSIONS, KeyCase, summary_row
 
 pytestmark = [pytest.mark.peer, pytest.mark.slow, pytest.mark.same_process("transit-exchange")]
 
 
-class Side:
+class TransitClient:
     """A client for one server's transit engine. Calling it sends a request and returns the response's data."""
 
     def __init__(self, server: Server) -> None:
@@ -49,9 +49,9 @@ class Side:
 
 
 @pytest.fixture(scope="module")
-def sides() -> Iterator[dict[str, Side]]:
+def sides() -> Iterator[dict[str, TransitClient]]:
     with caveau_server() as ours, bao_server() as theirs:
-        both = {"Caveau": Side(ours), "OpenBao": Side(theirs)}
+        both = {"Caveau": TransitClient(ours), "OpenBao": TransitClient(theirs)}
         for side, other in ((both["Caveau"], both["OpenBao"]), (both["OpenBao"], both["Caveau"])):
             public = other("GET", "wrapping_key")["public_key"]
             side("POST", "keys/wrapping-key-of-the-other/import", type="rsa-4096", public_key=public)
@@ -60,14 +60,16 @@ def sides() -> Iterator[dict[str, Side]]:
             client.close()
 
 
-@pytest.mark.parametrize("row", ROWS, ids=str)
-def test_exchange(sides: dict[str, Side], row: Row, record_property: Callable[[str, object], None]) -> None:
+@pytest.mark.parametrize("row", KEY_CASES, ids=str)
+def test_exchange(
+    sides: dict[str, TransitClient], row: KeyCase, record_property: Callable[[str, object], None]
+) -> None:
     for first, second in (("Caveau", "OpenBao"), ("OpenBao", "Caveau")):
-        _exchanged(sides[first], sides[second], row, first.lower())
-    record_property(EXCHANGED, outcome(row))
+        _check_exchange(sides[first], sides[second], row, first.lower())
+    record_property(EXCHANGED, summary_row(row))
 
 
-def _exchanged(source: Side, target: Side, row: Row, origin: str) -> None:
+def _check_exchange(source: TransitClient, target: TransitClient, row: KeyCase, origin: str) -> None:
     """Create a key on ``source``, transfer it to ``target``, and check that each server accepts the other's output."""
     name = "-".join([row.type, *([] if row.imported else row.note.split()), origin])
     settings = {"type": row.type, "exportable": True, "allow_plaintext_backup": True, **row.settings}
@@ -85,16 +87,16 @@ def _exchanged(source: Side, target: Side, row: Row, origin: str) -> None:
         source("POST", "restore", backup=target("GET", f"backup/{name}")["backup"])
     else:
         target("POST", "restore", backup=source("GET", f"backup/{name}")["backup"])
-    assert _shape(source, name) == _shape(target, name)
-    assert _exported(source, row, name) == _exported(target, row, name)
+    assert _comparable_key_info(source, name) == _comparable_key_info(target, name)
+    assert _export_keys(source, row, name) == _export_keys(target, row, name)
     for producer, consumer in ((source, target), (target, source)):
         for version in VERSIONS:
-            _encrypted(producer, consumer, row, name, version)
-            _signed(producer, consumer, row, name, version)
-            _authenticated(producer, consumer, row, name, version)
+            _check_encryption(producer, consumer, row, name, version)
+            _check_signatures(producer, consumer, row, name, version)
+            _check_hmacs(producer, consumer, row, name, version)
 
 
-def _shape(side: Side, name: str) -> dict[str, Any]:
+def _comparable_key_info(side: TransitClient, name: str) -> dict[str, Any]:
     """Return a key's description without the fields that differ between servers, such as timestamps."""
     key_info = side("GET", f"keys/{name}")
     for field_name in ("backup_info", "restore_info"):
@@ -105,14 +107,14 @@ def _shape(side: Side, name: str) -> dict[str, Any]:
     return key_info
 
 
-def _exported(side: Side, row: Row, name: str) -> list[Any]:
+def _export_keys(side: TransitClient, row: KeyCase, name: str) -> list[Any]:
     """Return the exports of the key for every export type that applies to it."""
     kinds = {"encryption-key": row.encrypt, "signing-key": row.sign, "public-key": row.sign}
     exports = [side("GET", f"export/{kind}/{name}")["keys"] for kind, operations in kinds.items() if operations]
     return [*exports, side("GET", f"export/hmac-key/{name}")["keys"]]
 
 
-def _encrypted(producer: Side, consumer: Side, row: Row, name: str, version: int) -> None:
+def _check_encryption(producer: TransitClient, consumer: TransitClient, row: KeyCase, name: str, version: int) -> None:
     for options in row.encrypt:
         ciphertext = producer("POST", f"encrypt/{name}", plaintext=MESSAGE, key_version=version, **options)[
             "ciphertext"
@@ -136,23 +138,23 @@ def _encrypted(producer: Side, consumer: Side, row: Row, name: str, version: int
             assert producer("POST", f"decrypt/{name}", ciphertext=rewrapped, **options)["plaintext"] == MESSAGE
 
 
-def _signed(producer: Side, consumer: Side, row: Row, name: str, version: int) -> None:
+def _check_signatures(producer: TransitClient, consumer: TransitClient, row: KeyCase, name: str, version: int) -> None:
     for options in row.sign:
         params = {"input": MESSAGE, **options}
         signature = producer("POST", f"sign/{name}", key_version=version, **params)["signature"]
         assert signature.startswith(f"vault:v{version}:")
         assert consumer("POST", f"verify/{name}", signature=signature, **params)["valid"] is True, options
         assert consumer(
-            "POST", f"verify/{name}", signature=signature, **params | {"input": _other(params["input"])}
+            "POST", f"verify/{name}", signature=signature, **params | {"input": _invert_bytes(params["input"])}
         ) == {"valid": False}, options
 
 
-def _other(text: str) -> str:
+def _invert_bytes(text: str) -> str:
     """Return a different base64 input of the same length."""
     return base64.b64encode(bytes(255 - byte for byte in base64.b64decode(text))).decode()
 
 
-def _authenticated(producer: Side, consumer: Side, row: Row, name: str, version: int) -> None:
+def _check_hmacs(producer: TransitClient, consumer: TransitClient, row: KeyCase, name: str, version: int) -> None:
     for options in row.hmac:
         mac = producer("POST", f"hmac/{name}", input=MESSAGE, key_version=version, **options)["hmac"]
         assert consumer("POST", f"verify/{name}", input=MESSAGE, hmac=mac, **options)["valid"] is True
@@ -161,11 +163,11 @@ def _authenticated(producer: Side, consumer: Side, row: Row, name: str, version:
 
 @pytest.mark.parametrize("type_", ["ecdsa-p256", "rsa-2048"])
 @pytest.mark.parametrize("first", ["Caveau", "OpenBao"])
-def test_certificates_are_in_backups(sides: dict[str, Side], type_: str, first: str) -> None:
+def test_certificates_are_in_backups(sides: dict[str, TransitClient], type_: str, first: str) -> None:
     source, target = sides[first], sides[{"Caveau": "OpenBao", "OpenBao": "Caveau"}[first]]
     name = f"certified-{type_}-{first}".lower()
     source("POST", f"keys/{name}", type=type_, exportable=True, allow_plaintext_backup=True)
-    chain = _certified(load_pem_x509_csr(source("POST", f"keys/{name}/csr")["csr"].encode()))
+    chain = _issue_chain(load_pem_x509_csr(source("POST", f"keys/{name}/csr")["csr"].encode()))
     source("POST", f"keys/{name}/set-certificate", certificate_chain=chain)
     target("POST", "restore", backup=source("GET", f"backup/{name}")["backup"])
     for side in (source, target):
@@ -174,7 +176,7 @@ def test_certificates_are_in_backups(sides: dict[str, Side], type_: str, first: 
     assert target("POST", f"keys/{name}/csr")["csr"]
 
 
-def _certified(request: x509.CertificateSigningRequest) -> str:
+def _issue_chain(request: x509.CertificateSigningRequest) -> str:
     """Issue a certificate for the CSR from a new CA, and return both certificates in PEM."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "issuer")])

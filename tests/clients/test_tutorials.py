@@ -116,7 +116,7 @@ def test_an_application_logs_in(shell: Shell) -> None:
     assert "ripe" in output
 
 
-def test_secret_ids_of_ones_own_and_batch_tokens(shell: Shell) -> None:
+def test_custom_secret_ids_and_batch_tokens(shell: Shell) -> None:
     shell(ORCHARD)
     output = shell("""
         vault write auth/approle/role/press/role-id role_id=the-press
@@ -289,7 +289,7 @@ template {{
     assert (tmp_path / "password").read_text() == "ripe"
 
 
-def test_the_agent_starts_a_program(shell: Shell) -> None:
+def test_agent_runs_a_child_process(shell: Shell) -> None:
     output = shell("""
         vault kv put secret/orchard/press user=ada password=ripe
         echo 'env | grep ^PRESS_ | sort' >press.sh

@@ -16,17 +16,17 @@ from caveau.tests.peers import CAVEAU
 from caveau.tests.waiting import until
 
 from ..released import unpack
-from ..three import Three
+from ..three import ThreeNodeCluster
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]  # a busy machine needs minutes for two releases
 
 T = TypeVar("T")
 
-TRIED_AGAIN = (requests.ConnectionError, hvac.exceptions.VaultDown)
+RETRYABLE_ERRORS = (requests.ConnectionError, hvac.exceptions.VaultDown)
 """Errors that common clients retry on: a node is restarting, or the cluster has just lost its leader."""
-PAUSE = 0.01  # seconds between requests of the load
+PAUSE_SECONDS = 0.01  # seconds between requests of the load
 APP = 'path "+/*" { capabilities = ["create", "update", "read"] }'
-KINDS: dict[str, dict[str, Any]] = {
+TOKEN_KINDS: dict[str, dict[str, Any]] = {
     "service": {"ttl": "1h"},
     "batch": {"type": "batch", "ttl": "1h"},
     "periodic": {"period": "1h"},
@@ -36,11 +36,11 @@ KINDS: dict[str, dict[str, Any]] = {
 }
 
 
-class Upgraded(Three):
+class UpgradeCluster(ThreeNodeCluster):
     """A cluster that starts with the released version."""
 
-    def __init__(self, folder: Path, released: list[str]) -> None:
-        super().__init__(folder)
+    def __init__(self, directory: Path, released: list[str]) -> None:
+        super().__init__(directory)
         for node in self.nodes.values():
             node.argv = released
 
@@ -61,19 +61,19 @@ class Upgraded(Three):
         node.argv = argv
         node.start()
         self.unseal(name)
-        until(lambda: node.ask("sys/health")[0] in (200, 473), problem=lambda: node.log)
+        until(lambda: node.get("sys/health")[0] in (200, 473), problem=lambda: node.log)
 
-    def at(self, name: str, token: str = "") -> hvac.Client:
+    def client_for(self, name: str, token: str = "") -> hvac.Client:
         """Return an hvac client for a node, with the root token by default."""
         return hvac.Client(self.nodes[name].address, token or self.token, timeout=60)
 
 
-def answered(call: Callable[[], T]) -> T:
+def with_retries(call: Callable[[], T]) -> T:
     """Return the result of ``call``, retrying on the errors that common clients retry on."""
     results: list[T] = []
 
     def attempt() -> bool:
-        with contextlib.suppress(*TRIED_AGAIN):
+        with contextlib.suppress(*RETRYABLE_ERRORS):
             results.append(call())
         return bool(results)
 
@@ -81,43 +81,48 @@ def answered(call: Callable[[], T]) -> T:
     return results[0]
 
 
-def make(client: hvac.Client) -> dict[str, str]:
+def create_tokens(client: hvac.Client) -> dict[str, str]:
     """Create a token of every kind and return them, keyed by a description for failure messages."""
     responses = {
-        kind: answered(lambda o=o: client.auth.token.create(policies=["app"], **o)) for kind, o in KINDS.items()
+        kind: with_retries(lambda o=o: client.auth.token.create(policies=["app"], **o))
+        for kind, o in TOKEN_KINDS.items()
     }
-    responses["login"] = answered(lambda: client.auth.userpass.login("ann", "secret", use_token=False))
+    responses["login"] = with_retries(lambda: client.auth.userpass.login("ann", "secret", use_token=False))
     return {f"{kind} of {client.url}": response["auth"]["client_token"] for kind, response in responses.items()}
 
 
-def use(cluster: Upgraded, tokens: dict[str, str]) -> None:
+def use_tokens(cluster: UpgradeCluster, tokens: dict[str, str]) -> None:
     """Read, write and renew with each token on each node."""
     for (kind, token), name in itertools.product(tokens.items(), cluster.nodes):
-        client = cluster.at(name, token)
-        assert answered(lambda client=client: client.read("kv/x"))["data"] == {"v": "1"}, kind
-        answered(lambda client=client: client.write("kv/y", v="2"))
-        answered(lambda client=client: client.write_data("versions/data/y", data={"data": {"v": "2"}}))
-        for reader in [cluster.at(node_name, token) for node_name in cluster.nodes]:
-            assert answered(lambda reader=reader: reader.read("versions/data/y"))["data"]["data"] == {"v": "2"}, kind
+        client = cluster.client_for(name, token)
+        assert with_retries(lambda client=client: client.read("kv/x"))["data"] == {"v": "1"}, kind
+        with_retries(lambda client=client: client.write("kv/y", v="2"))
+        with_retries(lambda client=client: client.write_data("versions/data/y", data={"data": {"v": "2"}}))
+        for reader in [cluster.client_for(node_name, token) for node_name in cluster.nodes]:
+            assert with_retries(lambda reader=reader: reader.read("versions/data/y"))["data"]["data"] == {"v": "2"}, (
+                kind
+            )
         if "batch" not in kind:
-            answered(client.auth.token.renew_self)
+            with_retries(client.auth.token.renew_self)
 
 
-def exchange(cluster: Upgraded, one: str, other: str) -> dict[str, str]:
+def exchange_tokens(cluster: UpgradeCluster, one: str, other: str) -> dict[str, str]:
     """Create tokens of every kind on two nodes, use them on all nodes and return them.
 
     Each of the two nodes also unwraps a response that the other has wrapped.
     """
-    tokens = make(cluster.at(one)) | make(cluster.at(other))
-    use(cluster, tokens)
+    tokens = create_tokens(cluster.client_for(one)) | create_tokens(cluster.client_for(other))
+    use_tokens(cluster, tokens)
     for wrapping, unwrapping in ((one, other), (other, one)):
-        wrapped = answered(lambda at=wrapping: cluster.at(at).read("kv/x", wrap_ttl="1h"))["wrap_info"]["token"]
-        assert answered(cluster.at(unwrapping, wrapped).sys.unwrap)["data"] == {"v": "1"}
+        wrapped = with_retries(lambda at=wrapping: cluster.client_for(at).read("kv/x", wrap_ttl="1h"))["wrap_info"][
+            "token"
+        ]
+        assert with_retries(cluster.client_for(unwrapping, wrapped).sys.unwrap)["data"] == {"v": "1"}
     return tokens
 
 
 @contextlib.contextmanager
-def load(cluster: Upgraded) -> Iterator[None]:
+def background_load(cluster: UpgradeCluster) -> Iterator[None]:
     """Create tokens on each node and use them on the others in the background. On exit, assert that no request
     failed.
     """
@@ -126,13 +131,15 @@ def load(cluster: Upgraded) -> Iterator[None]:
     def work() -> None:
         nonlocal successes
         for creator, reader in itertools.cycle(itertools.permutations(cluster.nodes, 2)):
-            if stop.wait(PAUSE):
+            if stop.wait(PAUSE_SECONDS):
                 return
             try:
-                token = cluster.at(creator).auth.token.create(policies=["app"], ttl="1h")["auth"]["client_token"]
-                cluster.at(reader, token).read("kv/x")
+                token = cluster.client_for(creator).auth.token.create(policies=["app"], ttl="1h")["auth"][
+                    "client_token"
+                ]
+                cluster.client_for(reader, token).read("kv/x")
                 successes += 1
-            except TRIED_AGAIN:
+            except RETRYABLE_ERRORS:
                 pass
             except Exception as error:
                 failures.append(f"made at {creator}, used at {reader}: {error!r}")
@@ -148,23 +155,23 @@ def load(cluster: Upgraded) -> Iterator[None]:
     assert successes
 
 
-def test_nothing_is_refused_while_a_cluster_is_upgraded_and_back(tmp_path: Path) -> None:
+def test_no_request_fails_during_upgrade_and_rollback(tmp_path: Path) -> None:
     released = unpack(tmp_path / "released")
-    cluster = Upgraded(tmp_path / "cluster", released)
+    cluster = UpgradeCluster(tmp_path / "cluster", released)
     try:
         cluster.form()
-        with load(cluster):
+        with background_load(cluster):
             cluster.restart("b", CAVEAU)
-            tokens = exchange(cluster, "a", "b")  # The released version is the leader.
+            tokens = exchange_tokens(cluster, "a", "b")  # The released version is the leader.
             cluster.restart("c", CAVEAU)
             cluster.nodes["a"].client.sys.step_down()
             cluster.leader("b", "c")
-            tokens |= exchange(cluster, "a", "b")  # The released version is a follower.
+            tokens |= exchange_tokens(cluster, "a", "b")  # The released version is a follower.
             cluster.restart("a", CAVEAU)
-            use(cluster, tokens)
-            tokens |= make(cluster.at("a"))
+            use_tokens(cluster, tokens)
+            tokens |= create_tokens(cluster.client_for("a"))
             cluster.restart("a", released)
-            use(cluster, tokens)
+            use_tokens(cluster, tokens)
     finally:
         for node in cluster.nodes.values():
             node.close()

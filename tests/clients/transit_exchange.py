@@ -20,7 +20,7 @@ Options = dict[str, Any]
 
 
 @dataclass(frozen=True)
-class Row:
+class KeyCase:
     """A key type with its settings, and the request options for each operation, which are the same for both servers."""
 
     type: str
@@ -35,7 +35,7 @@ class Row:
         return f"{self.type}{', ' * bool(self.note)}{self.note}"
 
 
-def _signatures(**options: Any) -> list[Options]:
+def _signing_options(**options: Any) -> list[Options]:
     """Return signing options for messages and for prehashed digests, with every hash algorithm."""
     plain = [{"hash_algorithm": algorithm, **options} for algorithm in HASHES]
     digests = [
@@ -51,46 +51,54 @@ CONVERGENT = {"derived": True, "convergent_encryption": True}
 IN_CONTEXT: Options = {"context": CONTEXT}
 AUTHENTICATED: Options = {"associated_data": MESSAGE}
 # Options that do not depend on the key size are tested with only one size.
-ROWS = [
-    *(Row(key_type, encrypt=[{}, AUTHENTICATED]) for key_type in AEADS),
-    *(Row(key_type, "derived", DERIVED, encrypt=[IN_CONTEXT, IN_CONTEXT | AUTHENTICATED]) for key_type in AEADS),
-    *(Row(key_type, "convergent", CONVERGENT, encrypt=[IN_CONTEXT, IN_CONTEXT | AUTHENTICATED]) for key_type in AEADS),
-    *(Row(key_type, "imported", imported=True, encrypt=[{}]) for key_type in AEADS),
+KEY_CASES = [
+    *(KeyCase(key_type, encrypt=[{}, AUTHENTICATED]) for key_type in AEADS),
+    *(KeyCase(key_type, "derived", DERIVED, encrypt=[IN_CONTEXT, IN_CONTEXT | AUTHENTICATED]) for key_type in AEADS),
+    *(
+        KeyCase(key_type, "convergent", CONVERGENT, encrypt=[IN_CONTEXT, IN_CONTEXT | AUTHENTICATED])
+        for key_type in AEADS
+    ),
+    *(KeyCase(key_type, "imported", imported=True, encrypt=[{}]) for key_type in AEADS),
     # OpenBao cannot use an imported, derived aes128-gcm96 key: it derives 16 bytes to encrypt but expects 32 to
     # decrypt.
-    *(Row(key_type, "imported and derived", DERIVED, imported=True, encrypt=[IN_CONTEXT]) for key_type in AEADS[1:]),
-    Row("ed25519", sign=[{}]),
-    Row("ed25519", "derived", DERIVED, sign=[IN_CONTEXT]),
-    Row("ed25519", "imported", imported=True, sign=[{}]),
-    Row(CURVES[0], sign=_signatures(marshaling_algorithm="asn1") + _signatures(marshaling_algorithm="jws")),
-    *(Row(key_type, sign=[*_signatures(), {"marshaling_algorithm": "jws"}]) for key_type in CURVES[1:]),
-    *(Row(key_type, "imported", imported=True, sign=[{}]) for key_type in CURVES),
-    Row(
+    *(
+        KeyCase(key_type, "imported and derived", DERIVED, imported=True, encrypt=[IN_CONTEXT])
+        for key_type in AEADS[1:]
+    ),
+    KeyCase("ed25519", sign=[{}]),
+    KeyCase("ed25519", "derived", DERIVED, sign=[IN_CONTEXT]),
+    KeyCase("ed25519", "imported", imported=True, sign=[{}]),
+    KeyCase(
+        CURVES[0], sign=_signing_options(marshaling_algorithm="asn1") + _signing_options(marshaling_algorithm="jws")
+    ),
+    *(KeyCase(key_type, sign=[*_signing_options(), {"marshaling_algorithm": "jws"}]) for key_type in CURVES[1:]),
+    *(KeyCase(key_type, "imported", imported=True, sign=[{}]) for key_type in CURVES),
+    KeyCase(
         RSA[0],
         encrypt=[{}],
         sign=[
-            *_signatures(signature_algorithm="pss"),
-            *_signatures(signature_algorithm="pkcs1v15"),
+            *_signing_options(signature_algorithm="pss"),
+            *_signing_options(signature_algorithm="pkcs1v15"),
             {"signature_algorithm": "pkcs1v15", "hash_algorithm": "none", "prehashed": True},
             {"signature_algorithm": "pss", "salt_length": "hash"},
             {"signature_algorithm": "pss", "salt_length": "17"},
         ],
     ),
     *(
-        Row(key_type, encrypt=[{}], sign=[{"signature_algorithm": algorithm} for algorithm in ("pss", "pkcs1v15")])
+        KeyCase(key_type, encrypt=[{}], sign=[{"signature_algorithm": algorithm} for algorithm in ("pss", "pkcs1v15")])
         for key_type in RSA[1:]
     ),
-    *(Row(key_type, "imported", imported=True, encrypt=[{}], sign=[{}]) for key_type in RSA),
-    Row("hmac", hmac=HMACS),
-    Row("hmac", "imported", imported=True),
+    *(KeyCase(key_type, "imported", imported=True, encrypt=[{}], sign=[{}]) for key_type in RSA),
+    KeyCase("hmac", hmac=HMACS),
+    KeyCase("hmac", "imported", imported=True),
 ]
 
 
-HEAD = ("key", "ciphertexts", "signatures", "HMACs", "backup", "export")
-VERSIONS, WAYS = (1, 2), 4  # Output from either server, with a key from either server.
+SUMMARY_HEADER = ("key", "ciphertexts", "signatures", "HMACs", "backup", "export")
+VERSIONS, DIRECTIONS = (1, 2), 4  # Output from either server, with a key from either server.
 
 
-def outcome(row: Row) -> tuple[str, ...]:
+def summary_row(row: KeyCase) -> tuple[str, ...]:
     """Return the summary table's row for a key whose tests have all passed."""
-    counts = (len(options) * len(VERSIONS) * WAYS for options in (row.encrypt, row.sign, row.hmac))
+    counts = (len(options) * len(VERSIONS) * DIRECTIONS for options in (row.encrypt, row.sign, row.hmac))
     return (str(row), *(str(count or "–") for count in counts), "both ways", "both ways")

@@ -13,7 +13,7 @@ from caveau.tests.auth.loopback import only_loopback
 _PREFIXES = ("AWS_", "AZURE_", "CLOUDSDK_", "GCE_", "GOOGLE_", "IDENTITY_", "IMDS_", "MSI_")
 
 
-class Asked(HttpClient):
+class FakeHttpClient(HttpClient):
     """An HTTP client that returns canned responses and records the requests.
 
     ``responses`` is keyed by URL substring, and the longest match wins. A value of None simulates a timeout.
@@ -21,18 +21,18 @@ class Asked(HttpClient):
 
     def __init__(self, responses: dict[str, Any]) -> None:
         super().__init__()
-        self.answers, self.seen = responses, []
+        self.responses, self.seen = responses, []
 
     async def request(self, method, url, *, headers, body=None, **more):
         self.seen.append((method, url, headers))
-        response = self.answers[max((part for part in self.answers if part in url), key=len)]
+        response = self.responses[max((part for part in self.responses if part in url), key=len)]
         if response is None:
             raise TransportError("no answer in time")
         return Response(200, (response if isinstance(response, str) else json.dumps(response)).encode())
 
 
 @pytest.fixture(autouse=True)
-def _nobody(monkeypatch, tmp_path):
+def _isolate_from_clouds(monkeypatch, tmp_path):
     """Remove cloud credentials from the environment, and block connections to other machines."""
     for name in os.environ:
         if name.startswith(_PREFIXES):

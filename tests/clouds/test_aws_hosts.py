@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from botocore.session import Session
-from caveau.clouds.aws_hosts import PARTITIONS, is_host_of, partition, partition_of, regional_host
+from caveau.clouds.aws_hosts import PARTITIONS, get_partition, is_service_host, partition_of, regional_host
 from caveau.framework.errors import InvalidRequest
 
 
@@ -15,7 +15,7 @@ from caveau.framework.errors import InvalidRequest
     "vpce-0fe5b17a-29p5708s-us-east-1a.iam.us-east-1.vpce.amazonaws.com",
 ])  # fmt: skip
 def test_hosts_of_amazon(host):
-    assert is_host_of("sts|iam", host)
+    assert is_service_host("sts|iam", host)
 
 
 @pytest.mark.parametrize("host", [
@@ -25,7 +25,7 @@ def test_hosts_of_amazon(host):
     "vpce-x.sts.us-east-1.amazonaws.com", "",
 ])  # fmt: skip
 def test_hosts_of_others(host):
-    assert not is_host_of("sts|iam", host)
+    assert not is_service_host("sts|iam", host)
 
 
 def test_the_table_of_partitions_is_complete():
@@ -39,16 +39,16 @@ def test_the_table_of_partitions_is_complete():
 
 @pytest.mark.parametrize("name", PARTITIONS)
 def test_hosts_of_a_partition(name):
-    home = partition(name).home
-    for service, host in (("kms", regional_host("kms", home)), ("iam", partition(name).iam)):
+    home = get_partition(name).home
+    for service, host in (("kms", regional_host("kms", home)), ("iam", get_partition(name).iam)):
         client = Session().create_client(service, home, aws_access_key_id="a", aws_secret_access_key="b")
         assert client.meta.endpoint_url == f"https://{host}"
-        assert is_host_of(service, host)
+        assert is_service_host(service, host)
 
 
 @pytest.mark.parametrize("region", ["", "eu-west-1.example.com#", "s3-eu-west-1", "eu-west-1/x", "EU-WEST-1"])
-def test_what_is_no_region(region):
+def test_invalid_regions_are_rejected(region):
     with pytest.raises(InvalidRequest, match="is not a region of AWS"):
         regional_host("sts", region)
     with pytest.raises(InvalidRequest, match="is not a partition of AWS"):
-        partition(region)
+        get_partition(region)

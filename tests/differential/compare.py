@@ -65,7 +65,7 @@ _NOISE = (
     (re.compile(r"\b(v-\w+-\w+-)(?:[A-Za-z0-9]{20}-\d{10}|\d{10}-[a-z0-9]{24})\b"), r"\1<random>"),
 )
 # Fields whose values are random and have no format that a pattern could match.
-RANDOM = {
+RANDOM_FIELDS = {
     "backup",
     "otp",
     "encoded_token",
@@ -77,12 +77,12 @@ RANDOM = {
     "service_account_token",
 }
 _NAMESPACE_ID = re.compile(r"[A-Za-z0-9]{6}")
-_LATER = 60  # The time that may pass between the two servers' responses on a busy machine.
-_UNIX_TIMES = 1_500_000_000
+_MAX_SKEW_SECONDS = 60  # The time that may pass between the two servers' responses on a busy machine.
+_MIN_UNIX_TIME = 1_500_000_000
 
 
 @dataclass(frozen=True, slots=True)
-class Answer:
+class Response:
     """An HTTP response. A ``status`` of 0 means that the server dropped the connection."""
 
     status: int
@@ -107,19 +107,19 @@ class Difference:
     theirs: str
 
     @property
-    def of_value(self) -> bool:
+    def is_value_difference(self) -> bool:
         return self.aspect.startswith("value ")
 
 
 @lru_cache(1 << 14)  # Most inputs are the same headers, keys and errors.
-def even_out(text: str) -> str:
+def normalize(text: str) -> str:
     """Replace IDs, times, tokens and other variable parts of ``text`` with placeholders."""
     for pattern, name in _NOISE:
         text = pattern.sub(name, text)
     return text
 
 
-def _kind(value: Any) -> str:
+def _json_type(value: Any) -> str:
     match value:
         case None:
             return "null"
@@ -135,78 +135,85 @@ def _kind(value: Any) -> str:
             return "object"
 
 
-def same_number(ours: float, theirs: float) -> bool:
+def is_same_number(ours: float, theirs: float) -> bool:
     """Return whether two numbers are equal, or differ only because the servers were called at different times."""
-    return abs(ours - theirs) <= (min(_LATER, ours / 10) if ours > 30 else 0) or min(ours, theirs) > _UNIX_TIMES
+    return (
+        abs(ours - theirs) <= (min(_MAX_SKEW_SECONDS, ours / 10) if ours > 30 else 0)
+        or min(ours, theirs) > _MIN_UNIX_TIME
+    )
 
 
-def _json(ours: Any, theirs: Any, path: str, depth: int) -> list[Difference]:
+def _compare_json(ours: Any, theirs: Any, path: str, depth: int) -> list[Difference]:
     """Return the differences between two JSON values at ``path``, descending at most ``depth`` levels of objects."""
     label = path or "."
-    if _kind(ours) != _kind(theirs):
-        return [Difference(f"type {label}", _kind(ours), _kind(theirs))]
+    if _json_type(ours) != _json_type(theirs):
+        return [Difference(f"type {label}", _json_type(ours), _json_type(theirs))]
     if isinstance(ours, dict):
         if depth == 0:
             return []
-        mine, other = ({even_out(k): v for k, v in side.items()} for side in (ours, theirs))
+        mine, other = ({normalize(k): v for k, v in side.items()} for side in (ours, theirs))
         inner = f"{path}." if path else ""
         mismatches = [
             Difference(
                 f"keys {inner}{key}",
-                _kind(mine[key]) if key in mine else "absent",
-                _kind(other[key]) if key in other else "absent",
+                _json_type(mine[key]) if key in mine else "absent",
+                _json_type(other[key]) if key in other else "absent",
             )
             for key in sorted(mine.keys() ^ other.keys())
         ]
         for key in sorted(mine.keys() & other.keys()):
-            mismatches += _json(mine[key], other[key], inner + key, depth - 1)
+            mismatches += _compare_json(mine[key], other[key], inner + key, depth - 1)
         return mismatches
     if isinstance(ours, list):
         if path.endswith("errors"):
-            our_errors, their_errors = ("\n".join(even_out(str(e)) for e in side) for side in (ours, theirs))
+            our_errors, their_errors = ("\n".join(normalize(str(e)) for e in side) for side in (ours, theirs))
             return [Difference("error", our_errors, their_errors)] if our_errors != their_errors else []
         mismatches = []
         if len(ours) != len(theirs):
             mismatches.append(Difference(f"value {label}[]", f"{len(ours)} items", f"{len(theirs)} items"))
         for mine, other in zip(ours, theirs, strict=False):
-            mismatches += [d for d in _json(mine, other, f"{path}[]", depth) if d not in mismatches]
+            mismatches += [d for d in _compare_json(mine, other, f"{path}[]", depth) if d not in mismatches]
         return mismatches
     if isinstance(ours, str):
         last = path.rpartition(".")[2]
-        same = even_out(ours) == even_out(theirs) or last in RANDOM
+        same = normalize(ours) == normalize(theirs) or last in RANDOM_FIELDS
         same = same or (last == "id" and bool(_NAMESPACE_ID.fullmatch(ours) and _NAMESPACE_ID.fullmatch(theirs)))
     elif isinstance(ours, bool) or ours is None:
         same = ours == theirs
     else:
-        same = same_number(ours, theirs)
-    return [] if same else [Difference(f"value {label}", even_out(str(ours)), even_out(str(theirs)))]
+        same = is_same_number(ours, theirs)
+    return [] if same else [Difference(f"value {label}", normalize(str(ours)), normalize(str(theirs)))]
 
 
-def _bodies(ours: bytes, theirs: bytes, depth: int) -> list[Difference]:
+def _compare_bodies(ours: bytes, theirs: bytes, depth: int) -> list[Difference]:
     """Compare two bodies as JSON or, if either is not JSON, by their first 300 normalized characters."""
     try:
         mine, other = orjson.loads(ours), orjson.loads(theirs)
     except orjson.JSONDecodeError:
-        mine, other = (even_out(side.decode(errors="replace"))[:300] for side in (ours, theirs))
+        mine, other = (normalize(side.decode(errors="replace"))[:300] for side in (ours, theirs))
         return [Difference("body", mine, other)] if mine != other else []
     if isinstance(mine, dict) and isinstance(other, dict) and ("errors" in mine) != ("errors" in other):
-        return [Difference("error", *(even_out(str(s.get("errors", "no errors"))) for s in (mine, other)))]
-    return _json(mine, other, "", depth)
+        return [Difference("error", *(normalize(str(s.get("errors", "no errors"))) for s in (mine, other)))]
+    return _compare_json(mine, other, "", depth)
 
 
-def differences(ours: Answer, theirs: Answer, *, depth: int = 99, values: bool = True) -> list[Difference]:
+def differences(ours: Response, theirs: Response, *, depth: int = 99, values: bool = True) -> list[Difference]:
     """Return all differences between two responses. Differences in JSON values are omitted unless ``values`` is set."""
     mismatches = []
     if ours.status != theirs.status:
         mismatches.append(Difference("status", str(ours.status), str(theirs.status)))
     for name in HEADERS:
-        mine, other = (even_out(side.headers.get(name.lower(), "absent")) for side in (ours, theirs))
+        mine, other = (normalize(side.headers.get(name.lower(), "absent")) for side in (ours, theirs))
         if mine != other:
             mismatches.append(Difference(f"header {name}", mine, other))
-    mismatches += _bodies(ours.body, theirs.body, depth)
-    return [d for d in mismatches if (values or not d.of_value) and not (theirs.status == 500 and _wrapped(d))]
+    mismatches += _compare_bodies(ours.body, theirs.body, depth)
+    return [
+        d
+        for d in mismatches
+        if (values or not d.is_value_difference) and not (theirs.status == 500 and _is_multierror_wrapping(d))
+    ]
 
 
-def _wrapped(difference: Difference) -> bool:
+def _is_multierror_wrapping(difference: Difference) -> bool:
     """Return whether the errors differ only by the Go multierror format in which OpenBao reports unexpected errors."""
     return difference.aspect == "error" and difference.theirs == f"1 error occurred:\n\t* {difference.ours}\n\n"

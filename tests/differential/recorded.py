@@ -18,17 +18,17 @@ from typing import Any
 import orjson
 
 from ..peers import Server, bao_server
-from .compare import HEADERS, Answer, even_out
+from .compare import HEADERS, Response, normalize
 from .intended import INTENDED, Intended
-from .replay import Observation, Side, play, with_tokens
+from .replay import Observation, Side, create_test_tokens, play
 from .script import Case, Request, parse
 
-FOLDER = Path(__file__).parent / "recorded"
-ANSWERS = FOLDER / "answers.json"
-TEXT = "as text"
+DIRECTORY = Path(__file__).parent / "recorded"
+RESPONSES_FILE = DIRECTORY / "answers.json"
+TEXT_BODY_KEY = "as text"
 """The key under which a body that is not JSON is recorded."""
 
-OWN = (
+RECORDED_INTENDED = (
     Intended(
         "Vault has these settings; OpenBao 2.6.2 does not",
         request="GET (auth/)?ldap-.*/config",
@@ -153,30 +153,30 @@ OWN = (
     ),
 )
 """Caveau's intended differences from these recorded responses."""
-ALL = (*(row for row in INTENDED if row.request == ".*"), *OWN)
+ALL = (*(row for row in INTENDED if row.request == ".*"), *RECORDED_INTENDED)
 
 
-class Recorded:
+class RecordedServer:
     """Stands in for a server by returning its recorded responses in order."""
 
     def __init__(self, responses: Iterable[Any]) -> None:
         self.variables: dict[str, str] = {}
-        self._answers = iter(responses)
+        self._responses = iter(responses)
 
-    def ask(self, request: Request) -> Answer:
+    def send(self, request: Request) -> Response:
         self.variables |= {name: "recorded" for name, _ in request.capture}
         if request.setup:
-            return Answer(204, {}, b"")
-        line, status, headers, body = next(self._answers)
+            return Response(204, {}, b"")
+        line, status, headers, body = next(self._responses)
         assert line == request.line, "the transcripts have changed: record the answers again"
-        if isinstance(body, dict) and TEXT in body:
-            return Answer(status, headers, body[TEXT].encode())
-        return Answer(status, headers, b"" if body is None else orjson.dumps(body))
+        if isinstance(body, dict) and TEXT_BODY_KEY in body:
+            return Response(status, headers, body[TEXT_BODY_KEY].encode())
+        return Response(status, headers, b"" if body is None else orjson.dumps(body))
 
 
 def replay_recorded(server: Server, **variables: str) -> list[Observation]:
     """Replay the transcripts against a dev server and compare its responses with the recorded ones."""
-    side, recorded = with_tokens(Side(server)), Recorded(orjson.loads(ANSWERS.read_bytes()))
+    side, recorded = create_test_tokens(Side(server)), RecordedServer(orjson.loads(RESPONSES_FILE.read_bytes()))
     side.variables |= variables
     try:
         return [observation for name, case in _cases() for observation in play(case, name, side, recorded)]
@@ -188,42 +188,42 @@ def record(binary: str, **variables: str) -> None:
     """Run the transcripts against the OpenBao executable ``binary`` and save its responses."""
     responses = []
     with bao_server(binary=binary) as server:
-        side = with_tokens(Side(server))
+        side = create_test_tokens(Side(server))
         side.variables |= variables
         for name, case in _cases():
             side.variables["n"] = name
             for request in case.requests:
-                response = side.ask(request)
+                response = side.send(request)
                 if request.setup:
                     assert 200 <= response.status < 300, (request.line, response)
                 else:
-                    responses.append(as_recorded(request, response))
+                    responses.append(to_recording_entry(request, response))
         side.close()
     lines = ",\n".join(orjson.dumps(response_entry).decode() for response_entry in responses)
-    ANSWERS.write_text(f"[\n{lines}\n]\n")
+    RESPONSES_FILE.write_text(f"[\n{lines}\n]\n")
 
 
 def _cases() -> Iterator[tuple[str, Case]]:
     """Return each case with a unique name for ``$n``."""
     names = (f"recorded{number}" for number in itertools.count(1))
-    files = sorted(FOLDER.glob("*.txt"))
+    files = sorted(DIRECTORY.glob("*.txt"))
     return zip(names, (case for file in files for case in parse(file.read_text(), file.stem)), strict=False)
 
 
-def as_recorded(request: Request, response: Answer) -> list[Any]:
+def to_recording_entry(request: Request, response: Response) -> list[Any]:
     """Convert a response to the normalized entry that is stored in a recording."""
     headers = {key: response.headers[key] for key in map(str.lower, HEADERS) if key in response.headers}
     try:
-        body = _evened(response.json) if response.body else None
+        body = _normalize_json(response.json) if response.body else None
     except orjson.JSONDecodeError:
-        body = {TEXT: even_out(response.body.decode(errors="replace"))}
+        body = {TEXT_BODY_KEY: normalize(response.body.decode(errors="replace"))}
     return [request.line, response.status, headers, body]
 
 
-def _evened(value: Any) -> Any:
+def _normalize_json(value: Any) -> Any:
     """Normalize all strings in a JSON value, including keys."""
     if isinstance(value, dict):
-        return {even_out(key): _evened(item) for key, item in value.items()}
+        return {normalize(key): _normalize_json(item) for key, item in value.items()}
     if isinstance(value, list):
-        return [_evened(item) for item in value]
-    return even_out(value) if isinstance(value, str) else value
+        return [_normalize_json(item) for item in value]
+    return normalize(value) if isinstance(value, str) else value

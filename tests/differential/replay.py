@@ -15,9 +15,9 @@ import orjson
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
-from ..peers import NOWHERE, Server
-from .compare import Answer, Difference, differences
-from .script import Case, Request, fill
+from ..peers import REFUSING_ADDRESS, Server
+from .compare import Difference, Response, differences
+from .script import Case, Request, substitute_variables
 
 ServerFactory = Callable[[], AbstractContextManager[Server]]
 
@@ -34,11 +34,11 @@ MOUNTS: dict[str, tuple[str, dict[str, object]]] = {
     "pki": ("", {"type": "pki", "config": {"max_lease_ttl": "87600h"}}),
 }
 """The mounts that a case can request, each with its path prefix and the body of the mount request."""
-_PATIENCE = 60.0
-NOTHING = "nothing-captured"
+_READY_TIMEOUT_SECONDS = 60.0
+NOT_CAPTURED = "nothing-captured"
 
 # Bodies that would not fit on a line.
-BIG = {
+LARGE_BODIES = {
     "strings_1000": orjson.dumps({"a": ["x"] * 999}).decode(),
     "strings_1001": orjson.dumps({"a": ["x"] * 1000}).decode(),
     "deep_100": '{"a":' * 100 + "1" + "}" * 100,
@@ -65,7 +65,7 @@ class Respondent(Protocol):
 
     variables: dict[str, str]
 
-    def ask(self, request: Request) -> Answer: ...
+    def send(self, request: Request) -> Response: ...
 
 
 @dataclass(slots=True)
@@ -78,26 +78,26 @@ class Side:
 
     def __post_init__(self) -> None:
         self._connection = http.client.HTTPConnection(self.server.netloc, timeout=30)
-        self.variables |= {"root": self.server.token, "anon": "", "nowhere": NOWHERE} | BIG
+        self.variables |= {"root": self.server.token, "anon": "", "nowhere": REFUSING_ADDRESS} | LARGE_BODIES
         self.variables["address"] = self.server.address
         self.variables |= _ssh_key()
 
     def close(self) -> None:
         self._connection.close()
 
-    def ask(self, request: Request) -> Answer:
+    def send(self, request: Request) -> Response:
         """Substitute variables in ``request``, send it, and store the values that it captures from the response."""
-        path = fill(request.path, self.variables)
-        headers = {name: fill(value, self.variables) for name, value in request.headers}
+        path = substitute_variables(request.path, self.variables)
+        headers = {name: substitute_variables(value, self.variables) for name, value in request.headers}
         if token := self.variables.get(request.who, f"no-{request.who}"):
             headers.setdefault("X-Vault-Token", token)
-        body = fill(request.body, self.variables).encode()
-        response = self._send(request.verb, path if path.startswith("/") else f"/v1/{path}", body, headers)
+        body = substitute_variables(request.body, self.variables).encode()
+        response = self._send_raw(request.verb, path if path.startswith("/") else f"/v1/{path}", body, headers)
         for name, json_path in request.capture:
-            self.variables[name] = _pick(response, json_path)
+            self.variables[name] = _extract_value(response, json_path)
         return response
 
-    def _send(self, verb: str, path: str, body: bytes, headers: dict[str, str]) -> Answer:
+    def _send_raw(self, verb: str, path: str, body: bytes, headers: dict[str, str]) -> Response:
         """Send a raw request. A connection error is returned as a response with status 0."""
         connection = self._connection
         try:
@@ -111,20 +111,20 @@ class Side:
                 connection.endheaders(body or None)
             response = connection.getresponse()
             response_headers = {name.lower(): value for name, value in response.getheaders()}
-            return Answer(response.status, response_headers, response.read())
+            return Response(response.status, response_headers, response.read())
         except (OSError, http.client.HTTPException) as error:
             connection.close()
-            return Answer(0, {}, repr(error).encode())
+            return Response(0, {}, repr(error).encode())
 
 
-def _pick(response: Answer, json_path: str) -> str:
+def _extract_value(response: Response, json_path: str) -> str:
     """Return the value at a dotted JSON path in the response, or ``NOT_CAPTURED`` if there is none."""
     try:
         value: Any = response.json
         for step in json_path.split("."):
             value = value[int(step)] if isinstance(value, list) else value[step]
     except (ValueError, KeyError, IndexError, TypeError):
-        return NOTHING
+        return NOT_CAPTURED
     return str(value).replace("\n", "\\n")  # Escaped for use inside a JSON string.
 
 
@@ -141,7 +141,7 @@ class BrokenScript(AssertionError):
     """The transcript is wrong: a setup request failed on the reference server, or a captured value was missing."""
 
 
-def _prepared(case: Case, name: str) -> Iterator[Request]:
+def _requests_with_mounts(case: Case, name: str) -> Iterator[Request]:
     """Yield the case's requests, preceded by those that mount the engines it needs and followed by the unmounts."""
     mounts = sorted(case.needs & MOUNTS.keys())
     for mount in mounts:
@@ -156,30 +156,30 @@ def _prepared(case: Case, name: str) -> Iterator[Request]:
             # OpenBao briefly rejects requests while it initializes a new KV v2 mount.
             yield Request("wait for kv2", "GET", f"{mount}-{name}/config", setup=True, wait=True)
     yield from case.requests
-    yield from _unmounting(case, name)
+    yield from _unmount_requests(case, name)
 
 
-def _unmounting(case: Case, name: str) -> Iterator[Request]:
+def _unmount_requests(case: Case, name: str) -> Iterator[Request]:
     for mount in sorted(case.needs & MOUNTS.keys()):
         yield Request(f"unmount {mount}", "DELETE", f"sys/{MOUNTS[mount][0] or 'mounts/'}{mount}-{name}", setup=True)
 
 
-def dismount(case: Case, name: str, side: Side) -> None:
+def remove_mounts(case: Case, name: str, side: Side) -> None:
     """Remove the mounts of a case that was aborted."""
-    for request in _unmounting(case, name):
-        side.ask(request)
+    for request in _unmount_requests(case, name):
+        side.send(request)
 
 
-def play_alone(case: Case, name: str, side: Side) -> list[tuple[Request, Answer]]:
+def play_alone(case: Case, name: str, side: Side) -> list[tuple[Request, Response]]:
     """Send the requests of a case to one server, and return them with its responses. ``name``: the value of ``$n``."""
-    side.variables |= _names(case, name)
+    side.variables |= _case_variables(case, name)
     return [
-        (request, _until_ready(side, request) if request.wait else side.ask(request))
-        for request in _prepared(case, name)
+        (request, _send_until_ready(side, request) if request.wait else side.send(request))
+        for request in _requests_with_mounts(case, name)
     ]
 
 
-def _names(case: Case, name: str) -> dict[str, str]:
+def _case_variables(case: Case, name: str) -> dict[str, str]:
     """Return the variables of a case: its mount paths, and ``n``, its unique name."""
     return {mount: f"{MOUNTS[mount][0]}{mount}-{name}" for mount in case.needs & MOUNTS.keys()} | {"n": name}
 
@@ -190,11 +190,13 @@ def play(case: Case, name: str, ours: Side, theirs: Respondent) -> Iterator[Obse
     Raises BrokenScript if a setup request or a capture fails on ``theirs``.
     """
     for side in (ours, theirs):
-        side.variables |= _names(case, name)
-    for request in _prepared(case, name):
-        mine, other = (_until_ready(side, request) if request.wait else side.ask(request) for side in (ours, theirs))
+        side.variables |= _case_variables(case, name)
+    for request in _requests_with_mounts(case, name):
+        mine, other = (
+            _send_until_ready(side, request) if request.wait else side.send(request) for side in (ours, theirs)
+        )
         if (request.setup and not 200 <= other.status < 300) or any(
-            theirs.variables[name] == NOTHING for name, _ in request.capture
+            theirs.variables[name] == NOT_CAPTURED for name, _ in request.capture
         ):
             raise BrokenScript(f"{case.area}: {case.name}: {request.line}: {other.status} {other.body!r:.500}")
         if not request.setup:
@@ -205,17 +207,17 @@ def play(case: Case, name: str, ours: Side, theirs: Respondent) -> Iterator[Obse
             yield Observation(case, request, differences(mine, other, values=False))
 
 
-def _until_ready(side: Respondent, request: Request) -> Answer:
+def _send_until_ready(side: Respondent, request: Request) -> Response:
     """Retry a request until it succeeds or the timeout expires, and return the last response."""
-    deadline = time.monotonic() + _PATIENCE
+    deadline = time.monotonic() + _READY_TIMEOUT_SECONDS
     while True:
-        response = side.ask(request)
+        response = side.send(request)
         if response.status < 400 or time.monotonic() > deadline:
             return response
         time.sleep(0.02)
 
 
-def with_tokens(side: Side, *, scans: bool = True) -> Side:
+def create_test_tokens(side: Side, *, scans: bool = True) -> Side:
     """Create the tokens ``weak`` and ``nosudo`` that the transcripts use, and return ``side``.
 
     ``scans`` is whether the server supports the ``scan`` capability; Vault does not.
@@ -239,14 +241,14 @@ def with_tokens(side: Side, *, scans: bool = True) -> Side:
         ),
         Request("", "GET", "secret/config", wait=True),
     ):
-        response = _until_ready(side, request)
+        response = _send_until_ready(side, request)
         if response.status >= 400:
             raise AssertionError(f"{side.server.address}: {request.path}: {response.status} {response.body!r}")
     return side
 
 
 @contextlib.contextmanager
-def started(factory: ServerFactory) -> Iterator[Side]:
+def start_side(factory: ServerFactory) -> Iterator[Side]:
     """Start a server and yield a connection to it."""
     with factory() as server, contextlib.closing(Side(server)) as side:
         yield side
@@ -265,14 +267,14 @@ def replay(
     """
     observed: list[Observation] = []
     names = (f"c{number}" for number in itertools.count(1))
-    with started(ours[0]) as mine, started(theirs[0]) as other:
+    with start_side(ours[0]) as mine, start_side(theirs[0]) as other:
         dev_sides = mine, other
         for side in dev_sides:
-            with_tokens(side)
+            create_test_tokens(side)
             side.variables |= variables
         for case in cases:
             if case.sealed:
-                with started(ours[1]) as mine, started(theirs[1]) as other:
+                with start_side(ours[1]) as mine, start_side(theirs[1]) as other:
                     observed += play(case, next(names), mine, other)
             else:
                 observed += play(case, next(names), *dev_sides)

@@ -12,7 +12,7 @@ from .compare import Difference
 from .intended import INTENDED, Intended
 from .replay import Observation
 from .script import Case, Request
-from .sweep import ABSENT, mounted, operations
+from .sweep import ABSENT, operations, with_mount_variable
 
 
 @dataclass(slots=True)
@@ -49,10 +49,12 @@ class Report:
     @property
     def agreeing_outright(self) -> float:
         """The fraction of requests whose responses agree even without allowing for intended differences."""
-        return 1 - sum(any(not d.of_value for d in o.differences) for o in self.observed) / len(self.observed)
+        return 1 - sum(any(not d.is_value_difference for d in o.differences) for o in self.observed) / len(
+            self.observed
+        )
 
     def _disagreeing(self, *, values: bool) -> dict[int, Observation]:
-        return {id(o): o for o, d in self.unexplained if values or not d.of_value}
+        return {id(o): o for o, d in self.unexplained if values or not d.is_value_difference}
 
     @property
     def agreeing(self) -> float:
@@ -89,13 +91,13 @@ class Report:
             f"{len(observations):4} | {observations[0].case.area}: {observations[0].case.name}: "
             f"{observations[0].request.line[:120]}"
             f" | {difference.aspect} | ours: {difference.ours[:200]!r} | theirs: {difference.theirs[:200]!r}"
-            for difference, observations in sorted(rows.items(), key=lambda r: (r[0].of_value, -len(r[1])))
+            for difference, observations in sorted(rows.items(), key=lambda r: (r[0].is_value_difference, -len(r[1])))
         ]
         omitted = len(lines) - limit if limit is not None and len(lines) > limit else 0
         return "\n".join([*lines[:limit], *([f"... {omitted} more rows"] if omitted else [])])
 
 
-def never_asked(cases: Iterable[Case]) -> list[str]:
+def uncovered_operations(cases: Iterable[Case]) -> list[str]:
     """Return Caveau's operations (``VERB path``) that no compared request in ``cases`` exercises."""
     covered = {_operation(request) for case in cases for request in case.requests if not request.setup}
     by_verb: dict[str, str] = defaultdict(str)
@@ -119,14 +121,14 @@ def _operation(request: Request) -> tuple[str, str]:
 
 def _pattern(path: str) -> str:
     """Return a regular expression that matches lines with the paths that an OpenAPI path template covers."""
-    return "^" + re.sub(r"\\\{\w+\\\}", r"[^?\\n]+", re.escape(mounted(path))) + "$"
+    return "^" + re.sub(r"\\\{\w+\\\}", r"[^?\\n]+", re.escape(with_mount_variable(path))) + "$"
 
 
 def coverage(cases: Iterable[Case]) -> str:
     """Describe how many operations the cases cover, which they miss, and which Caveau does not implement."""
     cases = list(cases)
     total = sum(len(entry["operations"]) for paths in operations().values() for entry in paths.values())
-    missing = never_asked(cases)
+    missing = uncovered_operations(cases)
     lines = [f"{total - len(missing)} of {total} operations are asked"]
     lines += [f"  never asked: {operation}" for operation in missing]
     lines += [f"  absent: {path}*: {reason}" for path, reason in ABSENT.items()]

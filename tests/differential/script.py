@@ -65,7 +65,7 @@ class Case:
         return "sealed" in self.needs
 
 
-def fill(text: str, variables: dict[str, str]) -> str:
+def substitute_variables(text: str, variables: dict[str, str]) -> str:
     """Replace every ``$name`` in ``text`` with its value. Unknown names are left unchanged."""
     return _VARIABLE.sub(lambda m: variables.get(m[1], m[0]), text)
 

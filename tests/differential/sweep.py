@@ -116,7 +116,7 @@ def operations() -> dict[str, dict[str, Any]]:
     }
 
 
-def mounted(template: str) -> str:
+def with_mount_variable(template: str) -> str:
     """Rewrite an OpenAPI path to use the transcript variable for its mount."""
     for name, value in _MOUNTED.items():
         if template.startswith(name):
@@ -124,14 +124,14 @@ def mounted(template: str) -> str:
     return template.strip("/")
 
 
-def _path(template: str) -> str:
+def _concrete_path(template: str) -> str:
     """Return a concrete request path for an OpenAPI path template."""
     for name, value in _PLACEHOLDERS.items():
         template = template.replace(name, value)
-    return "/".join("zq-$n" if part.startswith("{") else part for part in mounted(template).split("/"))
+    return "/".join("zq-$n" if part.startswith("{") else part for part in with_mount_variable(template).split("/"))
 
 
-def _asked(path: str, verbs: set[str], *, unusual: bool) -> Iterator[tuple[str, str, str, str]]:
+def _request_variants(path: str, verbs: set[str], *, unusual: bool) -> Iterator[tuple[str, str, str, str]]:
     """Yield ``(who, verb, path, body)`` for each variant of a request to ``path``.
 
     ``unusual`` adds other verbs, unknown fields and trailing slashes.
@@ -175,9 +175,11 @@ def sweep(share: int = 1) -> Iterator[Case]:
         for number, (template, entry) in enumerate(paths.items()):
             if template.startswith(_NOT_SWEPT):
                 continue
-            path = _path(template)
+            path = _concrete_path(template)
             case = Case(f"sweep {area}", template, frozenset({area.replace("-v", "")} & MOUNTS.keys()))
-            for who, verb, target, body in _asked(path, set(entry["operations"]), unusual=number % share == 0):
+            for who, verb, target, body in _request_variants(
+                path, set(entry["operations"]), unusual=number % share == 0
+            ):
                 depth = (
                     1 if "?help" in target else next((d for start, d in _DEPTH.items() if path.startswith(start)), 99)
                 )

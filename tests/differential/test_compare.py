@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import orjson
 import pytest
-from caveau.tests.differential.compare import Answer, differences, even_out
+from caveau.tests.differential.compare import Response, differences, normalize
 
 
-def answer(body: object, status: int = 200, **headers: str) -> Answer:
-    return Answer(status, {k.replace("_", "-"): v for k, v in headers.items()}, orjson.dumps(body))
+def json_response(body: object, status: int = 200, **headers: str) -> Response:
+    return Response(status, {k.replace("_", "-"): v for k, v in headers.items()}, orjson.dumps(body))
 
 
 def aspects(ours: object, theirs: object) -> list[str]:
-    return [d.aspect for d in differences(answer(ours), answer(theirs))]
+    return [d.aspect for d in differences(json_response(ours), json_response(theirs))]
 
 
 @pytest.mark.parametrize(
@@ -44,21 +44,24 @@ def test_json_differences(ours: object, theirs: object, found: list[str]) -> Non
     assert aspects(ours, theirs) == found
 
 
-def test_what_is_refused_with_500_is_refused_in_the_form_of_a_multierror() -> None:
-    ours, theirs = answer({"errors": ["no"]}, 400), {"errors": ["1 error occurred:\n\t* no\n\n"]}
-    assert [d.aspect for d in differences(ours, answer(theirs, 500))] == ["status"]
-    assert [d.aspect for d in differences(ours, answer(theirs, 400))] == ["error"]
-    assert [d.aspect for d in differences(answer({"errors": ["yes"]}, 400), answer(theirs, 500))] == ["status", "error"]
+def test_multierror_format_is_ignored_only_for_status_500() -> None:
+    ours, theirs = json_response({"errors": ["no"]}, 400), {"errors": ["1 error occurred:\n\t* no\n\n"]}
+    assert [d.aspect for d in differences(ours, json_response(theirs, 500))] == ["status"]
+    assert [d.aspect for d in differences(ours, json_response(theirs, 400))] == ["error"]
+    assert [d.aspect for d in differences(json_response({"errors": ["yes"]}, 400), json_response(theirs, 500))] == [
+        "status",
+        "error",
+    ]
 
 
 def test_status_headers_and_plain_bodies_count() -> None:
-    ours = Answer(200, {"content-type": "text/html"}, b"one")
-    theirs = Answer(204, {"content-type": "application/json", "date": "now"}, b"two")
+    ours = Response(200, {"content-type": "text/html"}, b"one")
+    theirs = Response(204, {"content-type": "application/json", "date": "now"}, b"two")
     assert [d.aspect for d in differences(ours, theirs)] == ["status", "header Content-Type", "body"]
 
 
-def test_depth_and_shape_limit_what_is_looked_at() -> None:
-    ours, theirs = answer({"a": {"b": {"c": 1}}, "v": 1}), answer({"a": {"b": {"d": 1}}, "v": 2})
+def test_depth_and_shape_limit_the_comparison() -> None:
+    ours, theirs = json_response({"a": {"b": {"c": 1}}, "v": 1}), json_response({"a": {"b": {"d": 1}}, "v": 2})
     assert [d.aspect for d in differences(ours, theirs)] == ["keys a.b.c", "keys a.b.d", "value v"]
     assert [d.aspect for d in differences(ours, theirs, depth=2)] == ["value v"]
     assert [d.aspect for d in differences(ours, theirs, values=False)] == ["keys a.b.c", "keys a.b.d"]
@@ -82,5 +85,5 @@ def test_depth_and_shape_limit_what_is_looked_at() -> None:
         ("10.0.0.0/8",) * 2,
     ],
 )
-def test_noise_is_evened_out(text: str, even: str) -> None:
-    assert even_out(text) == even
+def test_noise_is_normalized(text: str, even: str) -> None:
+    assert normalize(text) == even

@@ -32,7 +32,7 @@ pytestmark = [pytest.mark.peer, pytest.mark.slow, pytest.mark.timeout(1800)]
 
 BAO = (bao_server_like_vault, bao_server_sealed)
 CAVEAU = (caveau_server, caveau_server_sealed)
-AT_LEAST = 0.97
+MIN_AGREEMENT = 0.97
 
 _areas = {area for area in os.environ.get("DIFFERENTIAL_AREAS", "").split(",") if area}
 
@@ -75,9 +75,9 @@ def test_caveau_agrees_with_bao(
     if path := os.environ.get("DIFFERENTIAL_REPORT"):
         Path(path).write_text(f"{summary}\n{report.table()}\n")
     clients = [f"{observation.request.line}: {difference}" for observation, difference in report.unexplained
-               if observation.case.area == "kubernetes_clients" and not difference.of_value]  # fmt: skip
+               if observation.case.area == "kubernetes_clients" and not difference.is_value_difference]  # fmt: skip
     assert clients == []
-    assert report.agreeing >= AT_LEAST
+    assert report.agreeing >= MIN_AGREEMENT
     assert _areas or not cluster or not report.unused
 
 

@@ -38,14 +38,14 @@ WITHOUT_AUDIT = {name for name in SHARED if not name.startswith("vault_audit_log
 OURS_ONLY = {"vault_sqlite_", "python_", "vault_token_count", "vault_identity_", "vault_quota_", "vault_audit_anomaly"}
 
 
-OF_VAULT = {
+VAULT_METRICS = {
     "vault_audit_log_request_failure", "vault_audit_log_response_failure", "vault_core_response_status_code",
     "vault_token_create", "vault_token_createAccessor", "vault_token_create_root", "vault_token_store",
 }  # fmt: skip
 """Metrics that Vault's dashboards and alerts use, and that OpenBao lacks or reports only after a failure."""
 
 
-def ask(server: Server, method: str, path: str, body: Any = None) -> bytes:
+def send_request(server: Server, method: str, path: str, body: Any = None) -> bytes:
     request = urllib.request.Request(
         f"{server.address}/v1/{path}",
         None if body is None else json.dumps(body).encode(),
@@ -57,60 +57,62 @@ def ask(server: Server, method: str, path: str, body: Any = None) -> bytes:
         return content
 
 
-def used(server: Server) -> dict[str, tuple[str, frozenset[str]]]:
+def exercise_and_read_metrics(server: Server) -> dict[str, tuple[str, frozenset[str]]]:
     """Send a variety of requests to the server, and return the type and label names of each of its metrics."""
-    ask(server, "POST", "secret/data/a", {"data": {"x": 1}})
-    ask(server, "GET", "secret/data/a")
-    ask(server, "DELETE", "secret/metadata/a")
-    ask(server, "GET", "sys/mounts")
-    ask(server, "POST", "sys/auth/userpass", {"type": "userpass"})
-    ask(server, "POST", "auth/userpass/users/u", {"password": "p"})
-    ask(server, "POST", "auth/userpass/login/u", {"password": "p"})
-    ask(server, "POST", "sys/policies/acl/p", {"policy": 'path "a" { capabilities = ["read"] }'})
-    ask(server, "GET", "sys/policies/acl/p")
-    ask(server, "LIST", "sys/policies/acl")
-    ask(server, "DELETE", "sys/policies/acl/p")
-    ask(server, "POST", "sys/namespaces/n", {})
-    ask(server, "GET", "sys/namespaces/n")
-    ask(server, "LIST", "sys/namespaces")
-    token = json.loads(ask(server, "POST", "auth/userpass/login/u", {"password": "p"}))["auth"]["client_token"]
-    ask(server, "POST", "auth/token/renew", {"token": token})
-    ask(server, "POST", "sys/leases/revoke-prefix/auth/userpass")
-    ask(server, "DELETE", "sys/namespaces/n")
+    send_request(server, "POST", "secret/data/a", {"data": {"x": 1}})
+    send_request(server, "GET", "secret/data/a")
+    send_request(server, "DELETE", "secret/metadata/a")
+    send_request(server, "GET", "sys/mounts")
+    send_request(server, "POST", "sys/auth/userpass", {"type": "userpass"})
+    send_request(server, "POST", "auth/userpass/users/u", {"password": "p"})
+    send_request(server, "POST", "auth/userpass/login/u", {"password": "p"})
+    send_request(server, "POST", "sys/policies/acl/p", {"policy": 'path "a" { capabilities = ["read"] }'})
+    send_request(server, "GET", "sys/policies/acl/p")
+    send_request(server, "LIST", "sys/policies/acl")
+    send_request(server, "DELETE", "sys/policies/acl/p")
+    send_request(server, "POST", "sys/namespaces/n", {})
+    send_request(server, "GET", "sys/namespaces/n")
+    send_request(server, "LIST", "sys/namespaces")
+    token = json.loads(send_request(server, "POST", "auth/userpass/login/u", {"password": "p"}))["auth"]["client_token"]
+    send_request(server, "POST", "auth/token/renew", {"token": token})
+    send_request(server, "POST", "sys/leases/revoke-prefix/auth/userpass")
+    send_request(server, "DELETE", "sys/namespaces/n")
     deadline = time.monotonic() + 120
     while True:
-        text = ask(server, "GET", "sys/metrics?format=prometheus").decode()
+        text = send_request(server, "GET", "sys/metrics?format=prometheus").decode()
         if all(name in text for name in WITHOUT_AUDIT) or time.monotonic() > deadline:
             break
         time.sleep(0.5)  # OpenBao updates its gauges every ten seconds, and not all at the same time.
-    return families(text)
+    return parse_metrics(text)
 
 
-def families(text: str) -> dict[str, tuple[str, frozenset[str]]]:
+def parse_metrics(text: str) -> dict[str, tuple[str, frozenset[str]]]:
     return {
         family.name: (family.type, frozenset(name for sample in family.samples for name in sample.labels))
         for family in text_string_to_metric_families(text)
     }
 
 
-def test_metrics_are_called_as_they_are_in_openbao() -> None:
+def test_metric_names_match_openbao() -> None:
     with bao_server() as bao, caveau_server() as caveau:
-        theirs, ours = used(bao), used(caveau)
+        theirs, ours = exercise_and_read_metrics(bao), exercise_and_read_metrics(caveau)
     assert WITHOUT_AUDIT - ours.keys() == set()
     assert SHARED - theirs.keys() == set()
     assert {name: ours[name] for name in SHARED & ours.keys()} == {name: theirs[name] for name in SHARED & ours.keys()}
-    unknown = {name for name in ours.keys() - theirs.keys() - OF_VAULT if not name.startswith(tuple(OURS_ONLY))}
+    unknown = {name for name in ours.keys() - theirs.keys() - VAULT_METRICS if not name.startswith(tuple(OURS_ONLY))}
     assert unknown <= {"vault_token_creation", "vault_token_lookup", "vault_core_pre_seal"}
 
 
 @pytest.mark.long
-def test_metrics_are_called_as_they_are_in_vault(tmp_path: Path) -> None:
+def test_metric_names_match_vault(tmp_path: Path) -> None:
     metrics = []
     with vault_server() as vault, caveau_server() as caveau:
         for server, log in (vault, "vault"), (caveau, "caveau"):
-            ask(server, "POST", "sys/audit/file", {"type": "file", "options": {"file_path": str(tmp_path / log)}})
-            ask(server, "POST", "auth/token/create", {})
-            by_name = families(ask(server, "GET", "sys/metrics?format=prometheus").decode())
-            metrics.append({name: by_name.get(name) for name in OF_VAULT})
+            send_request(
+                server, "POST", "sys/audit/file", {"type": "file", "options": {"file_path": str(tmp_path / log)}}
+            )
+            send_request(server, "POST", "auth/token/create", {})
+            by_name = parse_metrics(send_request(server, "GET", "sys/metrics?format=prometheus").decode())
+            metrics.append({name: by_name.get(name) for name in VAULT_METRICS})
     assert metrics[0] == metrics[1]
     assert None not in metrics[0].values()

@@ -18,7 +18,7 @@ from caveau.tests.server.harness import Server
 ROWS = [line.split(" | ") for line in Path(__file__).with_name("missing_fields.txt").read_text().splitlines()]
 
 
-def parameters(server: Server, path: str) -> type[Params]:
+def update_params_class(server: Server, path: str) -> type[Params]:
     """Return the parameter class of the update operation at ``path``, in which ``{}`` stands for any name."""
     mount, rest = server.tenant.router.match(path.removeprefix("/"))
     for route in mount.engine.routes:
@@ -46,7 +46,7 @@ async def server():
 async def test_no_restriction_is_ignored(server):
     for name, reason, paths in ROWS:
         for path in paths.split():
-            params = parameters(server, path)
+            params = update_params_class(server, path)
             if name in params.specs:  # Caveau has since implemented the field.
                 continue
             if reason == "refused":

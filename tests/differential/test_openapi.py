@@ -15,7 +15,7 @@ from caveau.tests.peers import Server, bao_server, caveau_server
 pytestmark = [pytest.mark.peer, pytest.mark.slow]
 
 # Declarations of OpenBao that Caveau omits: a regular expression for each, with the reason.
-_LEFT_OUT = {
+_OMITTED = {
     r"/auth/cert/certs/\{name\} post lease integer": "the name that ttl had before Vault 0.7",
     r"/auth/jwt/role/\{name\} post (cel_program object|message string)": "OpenBao mixes the fields of cel/role/ in, which are for its own language",  # noqa: E501
     r"/(secret/metadata/\{path\}|sys/raw(/\{path\})?|auth/approle/role/\{role_name\}/secret-id) (post|patch) (after|limit) \w+": "OpenBao declares the fields of a path for all its operations; these two are of LIST only",  # noqa: E501
@@ -25,20 +25,20 @@ _LEFT_OUT = {
 }
 
 
-def _served() -> set[str]:
+def _served_paths() -> set[str]:
     """Return the compared paths, as a dev server with its ``secret/`` mount declares them."""
     return {
         path.replace("/kv-v2/", "/secret/") for area, paths in operations().items() if area != "kv-v1" for path in paths
     }
 
 
-def _declared(document: dict[str, Any]) -> Iterator[tuple[str, ...]]:
+def _declarations(document: dict[str, Any]) -> Iterator[tuple[str, ...]]:
     """Yield the declarations in an OpenAPI document as tuples.
 
     Each is ``(path, flag)``, ``(path, verb)``, ``(path, verb, query argument)`` or ``(path, verb, field, type)``. List
     paths have a trailing slash in Vault's and Caveau's documents but not in OpenBao's, so it is ignored.
     """
-    schemas, served = document.get("components", {}).get("schemas", {}), _served()
+    schemas, served = document.get("components", {}).get("schemas", {}), _served_paths()
     for path, item in document["paths"].items():
         path = path if path in served else path.rstrip("/")
         if path not in served:
@@ -54,17 +54,17 @@ def _declared(document: dict[str, Any]) -> Iterator[tuple[str, ...]]:
                 schema = media.get("schema", {})
                 schema = schemas.get(schema.get("$ref", "").rpartition("/")[2], schema)
                 for name, field in schema.get("properties", {}).items():
-                    yield path, verb, name, _type(field)
+                    yield path, verb, name, _field_type(field)
 
 
-def _type(field: dict[str, Any]) -> str:
+def _field_type(field: dict[str, Any]) -> str:
     """Return a field's type. Durations are their own type, being strings in Vault and Caveau but integers in
     OpenBao.
     """
     return "duration" if field.get("format") in ("seconds", "duration") else str(field.get("type"))
 
 
-def _describe(server: Server) -> set[tuple[str, ...]]:
+def _fetch_declarations(server: Server) -> set[tuple[str, ...]]:
     """Mount the compared engines and auth methods at their default paths, and return the server's declarations."""
     for path in (
         "auth/approle",
@@ -89,15 +89,15 @@ def _describe(server: Server) -> set[tuple[str, ...]]:
         f"{server.address}/v1/sys/internal/specs/openapi", headers={"X-Vault-Token": server.token}
     )
     with urllib.request.urlopen(request, timeout=30) as response:
-        return set(_declared(json.load(response)))
+        return set(_declarations(json.load(response)))
 
 
 def test_caveau_declares_what_openbao_declares(record_property: Callable[[str, object], None]) -> None:
     with bao_server() as bao, caveau_server() as caveau:
-        theirs, ours = _describe(bao), _describe(caveau)
+        theirs, ours = _fetch_declarations(bao), _fetch_declarations(caveau)
     missing = [" ".join(fact) for fact in sorted(theirs - ours)]
-    unexplained = [fact for fact in missing if not any(re.fullmatch(row, fact) for row in _LEFT_OUT)]
-    unused_rows = [row for row in _LEFT_OUT if not any(re.fullmatch(row, fact) for fact in missing)]
+    unexplained = [fact for fact in missing if not any(re.fullmatch(row, fact) for row in _OMITTED)]
+    unused_rows = [row for row in _OMITTED if not any(re.fullmatch(row, fact) for fact in missing)]
     record_property(
         "differential",
         "\n".join([f"{len(theirs) - len(missing)} of the {len(theirs)} facts OpenBao declares; missing:", *missing]),
@@ -105,7 +105,7 @@ def test_caveau_declares_what_openbao_declares(record_property: Callable[[str, o
     assert (unexplained, unused_rows) == ([], [])
 
 
-def test_openbao_declares_the_operations_the_sweep_asks() -> None:
+def test_openbao_declares_the_operations_of_the_sweep() -> None:
     with bao_server() as bao:
-        declared_paths = {fact[0] for fact in _describe(bao)}
-    assert _served() <= declared_paths
+        declared_paths = {fact[0] for fact in _fetch_declarations(bao)}
+    assert _served_paths() <= declared_paths

@@ -5,14 +5,14 @@ from __future__ import annotations
 from caveau.tests.differential.compare import Difference
 from caveau.tests.differential.intended import Intended
 from caveau.tests.differential.replay import Observation
-from caveau.tests.differential.report import Report, never_asked
+from caveau.tests.differential.report import Report, uncovered_operations
 from caveau.tests.differential.script import Case, load, parse, parse_request
 from caveau.tests.differential.sweep import ABSENT, declared, operations, sweep
 
 CASE = Case("area", "name", frozenset())
 
 
-def test_a_line_holds_who_what_and_how() -> None:
+def test_request_line_is_parsed() -> None:
     request = parse_request('weak POST $kv1/a {"a | b": 1} | X-A: 1:2 | shape | depth=2 => t=data.0.x u=y')
     assert (request.who, request.verb, request.path, request.body) == ("weak", "POST", "$kv1/a", '{"a | b": 1}')
     assert request.headers == (("X-A", "1:2"),)
@@ -27,9 +27,9 @@ def test_cases_keep_their_needs_and_order() -> None:
     assert [r.path for r in second.requests] == ["b", "c"]
 
 
-def test_every_operation_is_asked() -> None:
-    assert never_asked([*load(), *sweep()]) == []
-    assert len(never_asked(load())) > 10, "the transcripts alone do not ask everything"
+def test_every_operation_is_covered() -> None:
+    assert uncovered_operations([*load(), *sweep()]) == []
+    assert len(uncovered_operations(load())) > 10, "the transcripts alone do not ask everything"
     paths = [path for area in declared().values() for path in area]
     assert len(paths) > sum(map(len, operations().values()))
     assert not [prefix for prefix in ABSENT if not any(path.startswith(prefix) for path in paths)]

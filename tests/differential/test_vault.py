@@ -25,7 +25,7 @@ from caveau.tests.postgresql import Cluster
 pytestmark = [pytest.mark.peer, pytest.mark.slow, pytest.mark.timeout(1800)]
 
 RECORDING = "VAULT_RECORD" in os.environ
-AT_LEAST = 0.99
+MIN_AGREEMENT = 0.99
 
 
 def _cases() -> list[Case]:
@@ -59,7 +59,7 @@ def test_caveau_agrees_with_vault(
     variables = postgresql_variables(postgresql) | api_variables(api)
     if RECORDING:
         share = 1
-    elif new := [f"{case.area}: {case.name}" for case in cases if vault.digest(case) not in recording.answers]:
+    elif new := [f"{case.area}: {case.name}" for case in cases if vault.digest(case) not in recording.responses]:
         pytest.fail(f"record Vault's answers, as tests/differential/vault.py says, to {new}")
     if share == 1:
         variables |= rabbitmq_variables(request.getfixturevalue("rabbitmq")) | cluster_variables(request)
@@ -69,5 +69,5 @@ def test_caveau_agrees_with_vault(
     report = _report(compared, recording, record_property, variables)
     if RECORDING:
         recording.save(cases)
-    assert report.agreeing_in_values >= AT_LEAST
+    assert report.agreeing_in_values >= MIN_AGREEMENT
     assert share > 1 or not report.unused

@@ -19,22 +19,22 @@ from typing import Any
 import orjson
 
 from ..peers import caveau_server, caveau_server_sealed, vault_server, vault_server_sealed
-from .compare import RANDOM, Answer, Difference
-from .recorded import FOLDER, TEXT, Recorded, as_recorded
-from .replay import BrokenScript, Observation, Respondent, Side, dismount, play, started, with_tokens
+from .compare import RANDOM_FIELDS, Difference, Response
+from .recorded import DIRECTORY, TEXT_BODY_KEY, RecordedServer, to_recording_entry
+from .replay import BrokenScript, Observation, Respondent, Side, create_test_tokens, play, remove_mounts, start_side
 from .script import Case, Request
 
-FILE = FOLDER / "vault.json.xz"
-_LACKING = re.compile("unsupported path|enterprise-only feature")
+RECORDING_FILE = DIRECTORY / "vault.json.xz"
+_UNSUPPORTED = re.compile("unsupported path|enterprise-only feature")
 """Vault's errors for operations that it does not implement, which are not compared."""
-_OF_ALL = re.compile(
+_GLOBAL_LISTINGS = re.compile(
     r"(LIST|GET) (sys/(mounts|auth|polic|internal/ui/mounts|leases/lookup)|auth/token/roles)"
     r"|LIST (identity|auth/token)|identity/.*list=true|identity/oidc/.well-known/keys"
 )
 """Requests that list objects created by any of the cases."""
-_DAYS = 1_000_000  # seconds
+_LONG_TTL_SECONDS = 1_000_000  # seconds
 
-Answers = list[Any] | None
+RecordedResponses = list[Any] | None
 """Vault's responses to the requests of a case, or None if Vault lacks a feature that the case needs."""
 
 
@@ -42,16 +42,16 @@ Answers = list[Any] | None
 class Recording:
     """Vault's recorded responses, keyed by case digest."""
 
-    answers: dict[str, Answers] = field(default_factory=dict)
+    responses: dict[str, RecordedResponses] = field(default_factory=dict)
 
     @classmethod
     def load(cls) -> Recording:
-        return cls(orjson.loads(lzma.decompress(FILE.read_bytes())) if FILE.exists() else {})
+        return cls(orjson.loads(lzma.decompress(RECORDING_FILE.read_bytes())) if RECORDING_FILE.exists() else {})
 
     def save(self, cases: Iterable[Case]) -> None:
         """Write the responses for these cases to the recording file, dropping all others."""
-        retained = {key: self.answers[key] for key in sorted(map(digest, cases))}
-        FILE.write_bytes(lzma.compress(orjson.dumps(retained), preset=9))
+        retained = {key: self.responses[key] for key in sorted(map(digest, cases))}
+        RECORDING_FILE.write_bytes(lzma.compress(orjson.dumps(retained), preset=9))
 
 
 def digest(case: Case) -> str:
@@ -66,24 +66,24 @@ class Recorder:
     def __init__(self, side: Side) -> None:
         self._side = side
         self.variables = side.variables
-        self.answers: list[Any] = []
+        self.responses: list[Any] = []
 
-    def ask(self, request: Request) -> Answer:
-        response = self._side.ask(request)
+    def send(self, request: Request) -> Response:
+        response = self._side.send(request)
         if not request.setup:
-            line, status, headers, body = as_recorded(request, response)
-            self.answers.append([line, status, headers, _compared(body, request, request.depth)])
+            line, status, headers, body = to_recording_entry(request, response)
+            self.responses.append([line, status, headers, _prune_body(body, request, request.depth)])
         return response
 
 
-def _compared(value: Any, request: Request, depth: int, name: str = "") -> Any:
+def _prune_body(value: Any, request: Request, depth: int, name: str = "") -> Any:
     """Reduce a recorded body to the parts that are compared. The rest would make up most of the file."""
     match value:
         case dict():
-            return {key: _compared(item, request, depth - 1, key) for key, item in value.items()} if depth else {}
+            return {key: _prune_body(item, request, depth - 1, key) for key, item in value.items()} if depth else {}
         case list():
-            return [_compared(item, request, depth, name) for item in value]
-        case str() if name not in ("errors", TEXT) and (request.shape_only or name in RANDOM):
+            return [_prune_body(item, request, depth, name) for item in value]
+        case str() if name not in ("errors", TEXT_BODY_KEY) and (request.shape_only or name in RANDOM_FIELDS):
             return ""
         case int() if request.shape_only and not isinstance(value, bool):
             return 0
@@ -95,54 +95,54 @@ def replay(cases: Iterable[Case], recording: Recording, **variables: str) -> Ite
     it.
     """
     with ExitStack() as stack:
-        dev_side = with_tokens(stack.enter_context(started(caveau_server)))
+        dev_side = create_test_tokens(stack.enter_context(start_side(caveau_server)))
         dev_side.variables |= variables
         vault: Side | None = None
         for case in cases:
             key = digest(case)
-            if key in recording.answers:
-                if (responses := recording.answers[key]) is not None:
-                    yield from _played(case, key, dev_side, Recorded(responses))
+            if key in recording.responses:
+                if (responses := recording.responses[key]) is not None:
+                    yield from _compare_case(case, key, dev_side, RecordedServer(responses))
                 continue
             if vault is None:
-                vault = with_tokens(stack.enter_context(started(vault_server)), scans=False)
+                vault = create_test_tokens(stack.enter_context(start_side(vault_server)), scans=False)
                 vault.variables |= variables
             with ExitStack() as case_stack:
-                recorder = Recorder(case_stack.enter_context(started(vault_server_sealed)) if case.sealed else vault)
+                recorder = Recorder(case_stack.enter_context(start_side(vault_server_sealed)) if case.sealed else vault)
                 try:
-                    observations = list(_played(case, key, dev_side, recorder))
+                    observations = list(_compare_case(case, key, dev_side, recorder))
                 except BrokenScript:
-                    recording.answers[key] = None
+                    recording.responses[key] = None
                     for side in (dev_side, vault):
-                        dismount(case, _name(key), side)
+                        remove_mounts(case, _case_name(key), side)
                 else:
-                    recording.answers[key] = recorder.answers
+                    recording.responses[key] = recorder.responses
                     yield from observations
 
 
-def _played(case: Case, key: str, dev_side: Side, theirs: Respondent) -> Iterator[Observation]:
+def _compare_case(case: Case, key: str, dev_side: Side, theirs: Respondent) -> Iterator[Observation]:
     """Run one case and yield its observations, omitting operations that Vault lacks and irrelevant differences."""
-    with started(caveau_server_sealed) if case.sealed else nullcontext(dev_side) as ours:
-        for observation in play(case, _name(key), ours, theirs):
-            if not any(_LACKING.search(difference.theirs) for difference in observation.differences):
+    with start_side(caveau_server_sealed) if case.sealed else nullcontext(dev_side) as ours:
+        for observation in play(case, _case_name(key), ours, theirs):
+            if not any(_UNSUPPORTED.search(difference.theirs) for difference in observation.differences):
                 relevant = [
-                    candidate for candidate in observation.differences if _counts(candidate, observation.request)
+                    candidate for candidate in observation.differences if _is_relevant(candidate, observation.request)
                 ]
                 yield replace(observation, differences=relevant)
 
 
-def _counts(difference: Difference, request: Request) -> bool:
+def _is_relevant(difference: Difference, request: Request) -> bool:
     """Return whether a difference is due to server behaviour, and not to uptime or to data that other cases left."""
     sides = difference.ours, difference.theirs
     if re.fullmatch(r"value .*(ttl|lease_duration)", difference.aspect) and all(map(str.isdigit, sides)):
-        return min(map(int, sides)) < _DAYS
-    if _OF_ALL.search(request.line) and re.search(r"\[\]|type keys|[ -]c[0-9a-f]{5}/", difference.aspect):
+        return min(map(int, sides)) < _LONG_TTL_SECONDS
+    if _GLOBAL_LISTINGS.search(request.line) and re.search(r"\[\]|type keys|[ -]c[0-9a-f]{5}/", difference.aspect):
         return False
     if "LIST identity/" in request.line and difference.aspect == "status":
         return False
     return not difference.aspect.endswith("error")  # Error messages differ between the servers.
 
 
-def _name(key: str) -> str:
+def _case_name(key: str) -> str:
     """Return the value of ``$n`` for the case with this digest."""
     return f"c{key[:5]}"

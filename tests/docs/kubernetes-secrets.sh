@@ -6,7 +6,7 @@ import time
 from pathlib import Path
 
 from caveau.tests.auth.kubernetes_api import kubernetes_api
-from caveau.tests.engines.kubernetes.conftest import CREATOR, furnished
+from caveau.tests.engines.kubernetes.conftest import CREATOR, populate as furnished
 
 with kubernetes_api() as api:
     everything = {"apiGroups": ["*"], "resources": ["*"], "verbs": ["*"]}

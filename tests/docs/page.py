@@ -34,15 +34,15 @@ from typing import Self
 
 from caveau.tests.forked import Forked
 
-SECONDS = 120
+TIMEOUT_SECONDS = 120
 DEV_STARTED = "Development mode should NOT"
-_MARK = "-- done"
-_PIECE = re.compile(
+_END_MARKER = "-- done"
+_DIRECTIVE_OR_BLOCK = re.compile(
     r"<!-- (?P<kind>file|exit|capture|run)(?:: (?P<value>.+?))? -->|^```(?P<language>\S*)\n(?P<body>.*?)^```$",
     re.S | re.M,
 )
 _SERVER = re.compile(r"caveau (server -dev [^\n;]+) >(\w\S*) 2>&1 &")
-_PASTED = re.compile(r"\b(\w+)=(?:hvs)?\.{3}(?!\S)")
+_PLACEHOLDER = re.compile(r"\b(\w+)=(?:hvs)?\.{3}(?!\S)")
 
 
 @dataclass(slots=True)
@@ -50,7 +50,7 @@ class Command:
     """A shell command from a page, with the output lines that the page shows and its expected exit status."""
 
     text: str
-    shown: list[str] = field(default_factory=list)
+    expected_output: list[str] = field(default_factory=list)
     status: int = 0
 
 
@@ -66,10 +66,10 @@ class Capture:
     pattern: str
 
 
-def steps(page: str) -> Iterator[Command | File | Capture]:
+def parse_steps(page: str) -> Iterator[Command | File | Capture]:
     """Yield the commands, files and captures of a page, in order."""
     file, script, status = "", False, 0
-    for match in _PIECE.finditer(page):
+    for match in _DIRECTIVE_OR_BLOCK.finditer(page):
         kind, value = match["kind"], match["value"]
         if kind == "capture":
             yield Capture(*value.split(" = ", 1))
@@ -88,12 +88,12 @@ def steps(page: str) -> Iterator[Command | File | Capture]:
             yield File(file, match["body"])
             file = ""
         elif match["language"] == "console":
-            commands = list(_commands(match["body"]))
+            commands = list(_parse_commands(match["body"]))
             commands[-1].status, status = status, 0
             yield from commands
 
 
-def _commands(block: str) -> Iterator[Command]:
+def _parse_commands(block: str) -> Iterator[Command]:
     command: Command | None = None
     for line in block.splitlines():
         if line.startswith("$ "):
@@ -102,10 +102,10 @@ def _commands(block: str) -> Iterator[Command]:
             command = Command(line[2:])
         elif command is None:
             raise ValueError(f"a console block begins with a command: {block}")
-        elif line.startswith("> ") and not command.shown:
+        elif line.startswith("> ") and not command.expected_output:
             command.text += "\n" + line[2:]
         else:
-            command.shown.append(line)
+            command.expected_output.append(line)
     if command:
         yield command
 
@@ -132,9 +132,9 @@ class Shell:
     ``replacements`` maps addresses and paths in the page to those that the test uses.
     """
 
-    def __init__(self, folder: Path, replacements: dict[str, str]) -> None:
-        self.folder = folder
-        self.places = replacements
+    def __init__(self, directory: Path, replacements: dict[str, str]) -> None:
+        self.directory = directory
+        self.replacements = replacements
         self._environment: dict[str, str]
         self._process: subprocess.Popen[bytes]
         self._servers: list[Forked] = []
@@ -142,11 +142,11 @@ class Shell:
     def __enter__(self) -> Self:
         inherited = {k: v for k, v in os.environ.items() if not k.startswith(("BAO_", "VAULT_", "CAVEAU_", "PYTHON"))}
         path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
-        home = self.folder / "home"  # HOME differs from the working directory, as it does for readers.
+        home = self.directory / "home"  # HOME differs from the working directory, as it does for readers.
         home.mkdir()
         self._environment = inherited | {"HOME": str(home), "PATH": path, "PS1": "", "TERM": "dumb"}
         self._process = subprocess.Popen(
-            ["/bin/sh"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, cwd=self.folder,
+            ["/bin/sh"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, cwd=self.directory,
             env=self._environment, start_new_session=True,
         )  # fmt: skip
         return self
@@ -163,24 +163,24 @@ class Shell:
             os.killpg(self._process.pid, signal.SIGKILL)
             self._process.communicate()
         for server in self._servers:
-            server.wait(SECONDS)
+            server.wait(TIMEOUT_SECONDS)
 
     def localize(self, text: str) -> str:
         """Replace the page's addresses and paths in ``text`` with the test's."""
-        for documented, actual in self.places.items():
+        for documented, actual in self.replacements.items():
             text = text.replace(documented, actual)
         return text
 
     def write(self, file: File) -> None:
-        path = self.folder / self.localize(file.name)
+        path = self.directory / self.localize(file.name)
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(self.localize(file.content))
 
     def start_server(self, arguments: str, log: str) -> None:
         """Start ``caveau server`` by forking, which is much faster than starting it from the shell."""
-        file = self.folder / log
+        file = self.directory / log
         words = shlex.split(self.localize(arguments))
-        self._servers.append(Forked(words, file, file, self.folder, self._environment))
+        self._servers.append(Forked(words, file, file, self.directory, self._environment))
         self._await_server(file, DEV_STARTED)
 
     def run(self, text: str) -> tuple[int, str]:
@@ -188,26 +188,26 @@ class Shell:
         assert self._process.stdin
         log = re.search(r">(\w\S*) 2>&1 &$", text)  # A background command is assumed to be a server.
         if log:
-            (self.folder / log[1]).unlink(missing_ok=True)
-        script = f"{{ {self.localize(text)}\n}} </dev/null\nprintf '\\n{_MARK} %s\\n' $?\n"
+            (self.directory / log[1]).unlink(missing_ok=True)
+        script = f"{{ {self.localize(text)}\n}} </dev/null\nprintf '\\n{_END_MARKER} %s\\n' $?\n"
         self._process.stdin.write(script.encode())
         self._process.stdin.flush()
         status, output = self._read()
         if log:
-            self._await_server(self.folder / log[1], DEV_STARTED if " -dev" in text else "started!")
-        for documented, actual in self.places.items():
+            self._await_server(self.directory / log[1], DEV_STARTED if " -dev" in text else "started!")
+        for documented, actual in self.replacements.items():
             output = output.replace(actual, documented)
         return status, output
 
     def _read(self) -> tuple[int, str]:
         """Read until the end-of-command marker, and return the exit status and the output."""
         assert self._process.stdout
-        output, deadline = b"", time.monotonic() + SECONDS
+        output, deadline = b"", time.monotonic() + TIMEOUT_SECONDS
         with selectors.DefaultSelector() as selector:
             selector.register(self._process.stdout, selectors.EVENT_READ)
-            while not (match := re.search(rb"\n" + _MARK.encode() + rb" (\d+)\n$", output)):
+            while not (match := re.search(rb"\n" + _END_MARKER.encode() + rb" (\d+)\n$", output)):
                 if not selector.select(max(0.0, deadline - time.monotonic())):
-                    raise TimeoutError(f"no end after {SECONDS} seconds: {output.decode()}")
+                    raise TimeoutError(f"no end after {TIMEOUT_SECONDS} seconds: {output.decode()}")
                 chunk = os.read(self._process.stdout.fileno(), 65536)
                 if not chunk:
                     raise EOFError(f"the shell has ended: {output.decode()}")
@@ -216,7 +216,7 @@ class Shell:
 
     def _await_server(self, log: Path, ready: str) -> None:
         """Wait until ``ready`` appears in the server's log."""
-        deadline = time.monotonic() + SECONDS
+        deadline = time.monotonic() + TIMEOUT_SECONDS
         while not log.exists() or ready not in log.read_text():
             if time.monotonic() > deadline:
                 raise TimeoutError(f"no {ready!r} in {log}:\n{log.read_text() if log.exists() else ''}")
@@ -228,7 +228,7 @@ def run(page: str, shell: Shell) -> list[str]:
     problems: list[str] = []
     captured: dict[str, str] = {}
     output = ""
-    for number, step in enumerate(steps(page)):
+    for number, step in enumerate(parse_steps(page)):
         if isinstance(step, File):
             shell.write(step)
         elif not number and "$!" not in page and (server := _SERVER.fullmatch(getattr(step, "text", ""))):
@@ -238,9 +238,11 @@ def run(page: str, shell: Shell) -> list[str]:
             assert match, f"{step.pattern!r} is not in:\n{output}"
             captured[step.name] = match[1]
         else:
-            status, output = shell.run(_PASTED.sub(lambda match: f"{match[1]}='{captured[match[1]]}'", step.text))
+            status, output = shell.run(_PLACEHOLDER.sub(lambda match: f"{match[1]}='{captured[match[1]]}'", step.text))
             if status != step.status:
                 problems.append(f"$ {step.text}\nends with {status}, not {step.status}:\n{output}")
-            elif not matches(step.shown, output):
-                problems.append(f"$ {step.text}\nthe page shows:\n" + "\n".join(step.shown) + f"\nbut it is:\n{output}")
+            elif not matches(step.expected_output, output):
+                problems.append(
+                    f"$ {step.text}\nthe page shows:\n" + "\n".join(step.expected_output) + f"\nbut it is:\n{output}"
+                )
     return problems

@@ -11,7 +11,7 @@ from typing import Any
 
 from caveau.server.config import listener, model
 from caveau.server.config.directives import directives
-from caveau.server.config.values import LONGEST, OCTAL, SECONDS
+from caveau.server.config.values import MAX_SECONDS, OCTAL, SECONDS
 
 BLOCKS = {
     "server": model.ServerConfig,
@@ -25,7 +25,7 @@ BLOCKS = {
 }
 
 
-def texts(cls: type[Any]) -> dict[str, str]:
+def field_docstrings(cls: type[Any]) -> dict[str, str]:
     """Return the docstring of each field of a class, by field name."""
     [definition] = ast.parse(inspect.getsource(cls)).body
     docstrings = {}
@@ -36,12 +36,12 @@ def texts(cls: type[Any]) -> dict[str, str]:
     return docstrings
 
 
-def default(item: Field[Any], kind: Any) -> str:
+def format_default(item: Field[Any], kind: Any) -> str:
     """Format a field's default value for the documentation."""
     value = item.default
     if kind is OCTAL:
         return f"`{value:04o}`"
-    if kind in (SECONDS, LONGEST):
+    if kind in (SECONDS, MAX_SECONDS):
         return "none" if not value else f"`{value / 3600:g}h`" if value >= 3600 else f"`{value:g}s`"
     if isinstance(value, bool):
         return f"`{str(value).lower()}`"
@@ -52,14 +52,14 @@ def default(item: Field[Any], kind: Any) -> str:
 
 def rows(cls: type[Any]) -> Iterator[tuple[str, str, str, str]]:
     """Yield the name, default, example and description of each directive."""
-    meanings = texts(cls)
+    meanings = field_docstrings(cls)
     for name, (field, kind) in directives(cls).items():
         assert field.name in meanings, f"{cls.__name__}.{field.name}: write what it means below it"
         meaning = meanings[field.name] + ". SIGHUP applies a change" * field.metadata["reloads"]
         example = f"`{field.metadata['example']}`" if field.metadata["example"] else ""
         if (first := (field.metadata["names"] or (name,))[0]) != name:
             meaning = f"another name for `{first}`"
-        yield f"`{name}`", default(field, kind), example, meaning
+        yield f"`{name}`", format_default(field, kind), example, meaning
 
 
 def table(cls: type[Any]) -> str:

@@ -17,7 +17,7 @@ from caveau.tests.differential.intended import INTENDED
 from caveau.tests.differential.intended_vault import VAULT
 from caveau.tests.differential.sweep import ABSENT
 from caveau.tests.docs.page import Shell, run
-from caveau.tests.docs.settings import BLOCKS, table, texts
+from caveau.tests.docs.settings import BLOCKS, field_docstrings, table
 from caveau.tests.peers import free_port
 from caveau.tests.tools import require_for_script
 
@@ -77,7 +77,7 @@ def anchors(page: Path) -> set[str]:
 
 
 @pytest.mark.parametrize("text", TEXTS, ids=lambda text: text.stem)
-def test_links_lead_somewhere(text):
+def test_links_resolve(text):
     for target, _, heading in re.findall(r"\]\(([^)#\s]*)(#([^)]+))?\)", text.read_text()):
         if "://" not in target:
             page = text.parent / target if target else text
@@ -85,7 +85,7 @@ def test_links_lead_somewhere(text):
             assert not heading or heading in anchors(page), f"{target}#{heading}"
 
 
-FOLDERS = ("framework", "storage", "engines", "auth", "server", "cli", "agent", "docs", "tests", "scripts",
+SOURCE_DIRECTORIES = ("framework", "storage", "engines", "auth", "server", "cli", "agent", "docs", "tests", "scripts",
            "benchmarks", "helm", "docker")  # fmt: skip
 
 
@@ -93,7 +93,7 @@ FOLDERS = ("framework", "storage", "engines", "auth", "server", "cli", "agent", 
 def test_files_that_are_named_exist(text):
     for name in re.findall(r"`([\w./-]+/[\w./-]*)`", text.read_text()):
         if (
-            name.split("/")[0] in FOLDERS
+            name.split("/")[0] in SOURCE_DIRECTORIES
             and (name.endswith("/") or Path(name).suffix)
             and not re.search(r"[A-Z]{3}", Path(name).stem)
         ):
@@ -103,11 +103,11 @@ def test_files_that_are_named_exist(text):
 # Settings
 
 UNUSED = "no effect yet"
-ALSO_NAMES_OF_ELSE = {"role", "local", "description", "options", "path"}
+AMBIGUOUS_NAMES = {"role", "local", "description", "options", "path"}
 
 
 @cache
-def names_acted_on() -> set[str]:
+def names_used_by_server() -> set[str]:
     """Return every name that the server's code uses, excluding code that only parses or displays the configuration."""
     used: set[str] = set()
     for file in (*(ROOT / "server").rglob("*.py"), *(ROOT / "framework").rglob("*.py")):
@@ -127,17 +127,17 @@ def names_acted_on() -> set[str]:
 
 
 @pytest.mark.parametrize("block", BLOCKS)
-def test_settings_that_nothing_acts_on_are_marked(block):
-    acted = names_acted_on()
-    for name, text in texts(BLOCKS[block]).items():
-        if name not in ALSO_NAMES_OF_ELSE:
+def test_unused_settings_are_marked(block):
+    acted = names_used_by_server()
+    for name, text in field_docstrings(BLOCKS[block]).items():
+        if name not in AMBIGUOUS_NAMES:
             assert (UNUSED in text) == (name not in acted), f"{name}: {text}"
 
 
 # Generated sections
 
 
-def generated(page: Path, name: str, content: str) -> None:
+def check_generated_section(page: Path, name: str, content: str) -> None:
     """Check a generated section of a page, or rewrite it if CAVEAU_UPDATE_DOCS is set."""
     text = page.read_text()
     begin, end = f"<!-- begin {name} -->\n", f"<!-- end {name} -->"
@@ -149,23 +149,25 @@ def generated(page: Path, name: str, content: str) -> None:
         assert old == content, f"{page.name} is behind: CAVEAU_UPDATE_DOCS=1 pytest tests/docs"
 
 
-def cell(pattern: str) -> str:
+def pattern_cell(pattern: str) -> str:
     """Format a regular expression as a Markdown table cell."""
     return "any" if pattern == ".*" else "`" + pattern.replace("|", "\\|") + "`"
 
 
 @pytest.mark.parametrize("block", BLOCKS)
-def test_the_tables_of_settings_are_in_step(block):
-    generated(ROOT / "docs" / "configuration.md", block, table(BLOCKS[block]))
+def test_settings_tables_are_up_to_date(block):
+    check_generated_section(ROOT / "docs" / "configuration.md", block, table(BLOCKS[block]))
 
 
 @pytest.mark.parametrize(("table", "name"), [(VAULT, "differences from Vault"), (INTENDED, "intended differences")])
-def test_the_table_of_intended_differences_is_in_step(table, name):
+def test_intended_differences_table_is_up_to_date(table, name):
     head = "| requests | what differs | why |\n|---|---|---|\n"
-    lines = (f"| {cell(row.request)} | {cell(row.aspect)} | {row.reason} |\n" for row in table)
-    generated(ROOT / "docs" / "compatibility.md", name, head + "".join(lines))
+    lines = (f"| {pattern_cell(row.request)} | {pattern_cell(row.aspect)} | {row.reason} |\n" for row in table)
+    check_generated_section(ROOT / "docs" / "compatibility.md", name, head + "".join(lines))
 
 
-def test_the_table_of_what_is_intended_to_be_absent_is_in_step():
+def test_absent_paths_table_is_up_to_date():
     lines = (f"| `{path.removeprefix('/')}{'*' * path.endswith('/')}` | {why} |\n" for path, why in ABSENT.items())
-    generated(ROOT / "docs" / "compatibility.md", "absent", "| path | why |\n|---|---|\n" + "".join(lines))
+    check_generated_section(
+        ROOT / "docs" / "compatibility.md", "absent", "| path | why |\n|---|---|\n" + "".join(lines)
+    )

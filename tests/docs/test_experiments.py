@@ -5,11 +5,11 @@ from __future__ import annotations
 import re
 
 import pytest
-from caveau.lab.experiments.language import read
+from caveau.lab.experiments.language import parse_experiment
 from caveau.lab.experiments.measures import MEASURES
+from caveau.lab.experiments.run_summary import describe_run, unmet_expectations
 from caveau.lab.experiments.statements import EXAMPLES
-from caveau.lab.experiments.story import disappointed, story
-from caveau.lab.simulation.world import simulated
+from caveau.lab.simulation.world import simulate_run
 from caveau.tests.docs.test_docs import ROOT
 
 PAGE = (ROOT / "docs" / "experiments.md").read_text()
@@ -17,17 +17,17 @@ EXPERIMENTS = re.findall(r"^```text\n(.*?)^```$", PAGE, re.S | re.M)
 
 
 @pytest.mark.parametrize("text", EXPERIMENTS, ids=lambda text: text.partition("\n")[0].removeprefix("title = "))
-def test_an_experiment_answers_its_question(text):
-    run = simulated(read(text), 1)
+def test_experiment_meets_its_expectations(text):
+    run = simulate_run(parse_experiment(text), 1)
     assert run.experiment.expectations
-    assert not disappointed(run), story(run)
-    assert run.wrong == []
+    assert not unmet_expectations(run), describe_run(run)
+    assert run.violations == []
 
 
-def test_the_page_has_every_statement_and_every_figure():
+def test_page_documents_every_statement_and_measure():
     for name, example in EXAMPLES.items():
         assert f"`{name}" in PAGE
-        read(f"nodes = 5\nat 1s: {example.partition(', or ')[0]}")
+        parse_experiment(f"nodes = 5\nat 1s: {example.partition(', or ')[0]}")
     for name, measure in MEASURES.items():
         assert f"`{name}`" in PAGE, measure.text
 
@@ -36,7 +36,7 @@ def test_the_election_happens_as_the_page_about_raft_shows_it():
     """Node names and times may differ from those on the page."""
     blocks = re.findall(r"^```.*?\n(.*?)^```$", (ROOT / "docs" / "raft.md").read_text(), re.S | re.M)
     text, _, documented = blocks[:3]
-    actual = "\n\n".join(story(simulated(read(text), 1)))
+    actual = "\n\n".join(describe_run(simulate_run(parse_experiment(text), 1)))
 
     def events(timeline: str) -> list[str]:
         return re.findall(r" s  (?:n\d )?(\w+)", timeline)

@@ -10,11 +10,12 @@ import caveau
 import jsonschema_rs
 import pytest
 import yaml
-from caveau.tests.kubernetes_schemas import problems, versions
+from caveau.tests.kubernetes_schemas import validation_errors as problems
+from caveau.tests.kubernetes_schemas import versions
 
 PAGES = sorted((Path(caveau.__file__).parent / "docs").glob("*.md"))
 CUSTOM = yaml.safe_load((Path(__file__).parent / "custom_resources.yaml").read_text())
-OBJECTS_OF_CSI = [{"objectName!": "string", "secretPath!": "string", "secretKey": "string", "method": "string"}]
+CSI_OBJECT_FIELDS = [{"objectName!": "string", "secretPath!": "string", "secretKey": "string", "method": "string"}]
 
 
 def blocks(language: str, page: Path) -> list[str]:
@@ -44,7 +45,7 @@ def schema(fields: Any) -> dict[str, Any]:
     }
 
 
-def wrong(value: Any, fields: Any) -> list[str]:
+def validation_errors(value: Any, fields: Any) -> list[str]:
     """Validate ``value`` against the short-form schema ``fields`` and return the errors."""
     errors = jsonschema_rs.validator_for(schema(fields)).iter_errors(value)
     return [f"{'.'.join(map(str, error.instance_path))}: {error.message}" for error in errors]
@@ -57,10 +58,10 @@ def test_manifests_are_valid(page):
         if fields is None:
             assert problems(manifest, versions()[-1]) == []
         elif manifest["kind"] == "ksops":
-            assert wrong({"files": manifest["files"]}, fields) == []
+            assert validation_errors({"files": manifest["files"]}, fields) == []
         else:
             assert set(manifest) == {"apiVersion", "kind", "metadata", "spec"}
-            assert wrong(manifest["spec"], fields) == []
+            assert validation_errors(manifest["spec"], fields) == []
 
 
 def test_every_client_in_kubernetes_has_a_manifest():
@@ -68,13 +69,13 @@ def test_every_client_in_kubernetes_has_a_manifest():
     kinds = {manifest["kind"] for manifest in manifests(page)}
     assert kinds >= {"Deployment", "VaultStaticSecret", "SecretProviderClass", "ExternalSecret", "Issuer"}
     (provider_class,) = [manifest for manifest in manifests(page) if manifest["kind"] == "SecretProviderClass"]
-    assert wrong(yaml.safe_load(provider_class["spec"]["parameters"]["objects"]), OBJECTS_OF_CSI) == []
+    assert validation_errors(yaml.safe_load(provider_class["spec"]["parameters"]["objects"]), CSI_OBJECT_FIELDS) == []
 
 
 def test_a_manifest_with_a_mistake_is_found():
     fields = CUSTOM["cert-manager.io/v1 Certificate"]
-    assert wrong({"secretName": "a", "issuerRef": {"name": "b"}}, fields) == []
-    assert len(wrong({"secretname": "a", "issuerRef": {}}, fields)) == 3
+    assert validation_errors({"secretName": "a", "issuerRef": {"name": "b"}}, fields) == []
+    assert len(validation_errors({"secretname": "a", "issuerRef": {}}, fields)) == 3
 
 
 ARGUMENTS = {  # required ones, and others that the documentation uses

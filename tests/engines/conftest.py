@@ -17,7 +17,7 @@ from caveau.storage.store import Store
 from caveau.tests.server.harness import Server
 
 
-class PlainText:
+class PlaintextBarrier:
     """A barrier that does not encrypt."""
 
     def encrypt_batch(self, writes):
@@ -42,7 +42,7 @@ class FakeClient:
 
 
 @dataclass
-class Answer:
+class ClientResponse:
     """A response as a client would see it."""
 
     status: int
@@ -58,7 +58,7 @@ class Mount:
     def __init__(self, factory: Callable[[Context], Engine], clock: FakeClock, **options: str) -> None:
         self.clock = clock
         self.factory = factory
-        self.store = Store(InmemStore(), PlainText())
+        self.store = Store(InmemStore(), PlaintextBarrier())
         self.client: FakeClient | None = FakeClient()
         self.engine = factory(Context(options=options, clock=clock))
         self.view = PrefixView(self.store, "m/")
@@ -68,7 +68,7 @@ class Mount:
         self.engine = factory(Context(options=options, clock=self.clock))
         await self.store.run(lambda txn: self.engine.setup(PrefixView(txn, "m/")))
 
-    async def __call__(self, op: str, path: str, data: Any = None, /, **fields: Any) -> Answer:
+    async def __call__(self, op: str, path: str, data: Any = None, /, **fields: Any) -> ClientResponse:
         body = {**(data or {}), **fields}
         route, captures = self.engine.match(op, path)
         params, warnings = self.engine.load(route, captures, body)
@@ -82,7 +82,7 @@ class Mount:
             result = Response(data=result)
         empty = result.data is None and result.body is None and not (warnings or result.warnings)
         value = None if result.data is None else loads(dumps(result.data))
-        return Answer(result.status or (204 if empty else 200), value, [*warnings, *result.warnings],
+        return ClientResponse(result.status or (204 if empty else 200), value, [*warnings, *result.warnings],
                       result.lease_duration, result.body)  # fmt: skip
 
     async def exists(self, path: str) -> bool:

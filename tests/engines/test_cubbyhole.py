@@ -10,7 +10,7 @@ def cubbyhole(mount):
     return mount(Cubbyhole)
 
 
-def _as(cubbyhole, area):
+def _switch_cubbyhole(cubbyhole, area):
     cubbyhole.client.cubbyhole = area
 
 
@@ -21,16 +21,16 @@ async def test_a_written_secret_can_be_read(cubbyhole):
     assert response.lease_duration == 0
 
 
-async def test_every_token_has_its_own(cubbyhole):
+async def test_every_token_has_its_own_cubbyhole(cubbyhole):
     await cubbyhole("update", "a", mine=1)
     for other in ("other", "are", "area2"):
-        _as(cubbyhole, other)
+        _switch_cubbyhole(cubbyhole, other)
         with pytest.raises(NotFound):
             await cubbyhole("read", "a")
         with pytest.raises(NotFound):
             await cubbyhole("list", "")
         await cubbyhole("update", "a", mine=2)
-    _as(cubbyhole, "area")
+    _switch_cubbyhole(cubbyhole, "area")
     assert (await cubbyhole("read", "a")).data == {"mine": 1}
 
 
@@ -57,7 +57,7 @@ async def test_listing(cubbyhole):
 
 
 @pytest.mark.parametrize("path", ["nothing", "d", "d/"])
-async def test_reading_what_is_not_there(cubbyhole, path):
+async def test_reading_a_missing_secret(cubbyhole, path):
     await cubbyhole("update", "d/x", x=1)
     with pytest.raises(NotFound):
         await cubbyhole("read", path)
@@ -65,9 +65,9 @@ async def test_reading_what_is_not_there(cubbyhole, path):
 
 @pytest.mark.parametrize("op", ["read", "list", "update", "delete"])
 @pytest.mark.parametrize("known", [True, False])
-async def test_batch_tokens_have_none(cubbyhole, op, known):
+async def test_batch_tokens_have_no_cubbyhole(cubbyhole, op, known):
     if known:
-        _as(cubbyhole, "")
+        _switch_cubbyhole(cubbyhole, "")
     else:
         cubbyhole.client = None
     with pytest.raises(InvalidRequest) as error:
@@ -84,7 +84,7 @@ async def test_batch_tokens_have_none(cubbyhole, op, known):
         ("update", "a/", {"x": 1}, 400, "cannot write to a path ending in '/'"),
     ],
 )
-async def test_bad_requests_answer_as_vault_does(cubbyhole, op, path, body, status, message):
+async def test_bad_requests_return_the_errors_of_vault(cubbyhole, op, path, body, status, message):
     with pytest.raises(CaveauError) as error:
         await cubbyhole(op, path, body)
     assert error.value.status == status
@@ -97,7 +97,7 @@ def test_unsupported_operations(cubbyhole, op):
         cubbyhole.engine.match(op, "a")
 
 
-async def test_existence_tells_create_from_update(cubbyhole):
+async def test_existence_check(cubbyhole):
     assert not await cubbyhole.exists("a")
     assert not await cubbyhole.exists("")
     await cubbyhole("update", "a", x=1)

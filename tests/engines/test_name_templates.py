@@ -86,6 +86,6 @@ def test_the_default_name_for_postgresql():
         ("x" * 5000, "more than 4096"),
     ],
 )
-def test_templates_that_are_refused(template, message):
+def test_invalid_templates_are_rejected(template, message):
     with pytest.raises(InvalidRequest, match=message):
         render(template, FIELDS, NOW)

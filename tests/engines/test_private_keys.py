@@ -27,6 +27,6 @@ def test_an_ed25519_key_in_both_versions(der):
     assert key.public_key().public_bytes_raw() == PUBLIC
 
 
-def test_another_text():
+def test_invalid_der_is_rejected():
     with pytest.raises(ValueError, match="deserialize"):
         load_private_key(b"0.\2\1\1")

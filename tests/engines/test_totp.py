@@ -35,7 +35,7 @@ async def test_codes_are_those_of_rfc_6238(totp, now, algorithm, length, code):
     assert (await totp("update", "code/a", code=code)).data == {"valid": True}
 
 
-async def test_an_app_that_reads_the_url_of_a_new_key_has_its_codes(totp):
+async def test_url_of_a_generated_key_yields_the_same_codes(totp):
     created = (await totp("update", "keys/a", GENERATED)).data
     assert base64.b64decode(created["barcode"]).startswith(b"\x89PNG")
     app = Totp(parse_url(created["url"])["secret"])
@@ -46,13 +46,13 @@ async def test_an_app_that_reads_the_url_of_a_new_key_has_its_codes(totp):
     assert (await totp("read", "keys/a")).data == (await totp("read", "keys/copy")).data == expected
 
 
-async def test_a_new_key_is_shown_only_as_far_as_asked_for(totp):
+async def test_generated_key_is_exported_only_as_requested(totp):
     assert (await totp("update", "keys/a", GENERATED, exported=False)).status == 204
     assert (await totp("update", "keys/a", GENERATED, qr_size=0)).data.keys() == {"url"}
     assert (await totp("update", "keys/a", GENERATED)).data.keys() == {"url", "barcode"}
 
 
-async def test_what_a_url_says_has_priority(totp):
+async def test_url_overrides_parameters(totp):
     url = f"otpauth://totp/Shop%20A:ann%40b?secret={SECRET}&digits=8&period=60"
     await totp("update", "keys/a", url=url, issuer="x", account_name="y", digits=6, period=90, algorithm="SHA256")
     assert (await totp("read", "keys/a")).data == {
@@ -171,7 +171,7 @@ async def test_a_key_whose_last_letter_does_not_fill_a_byte(totp):
     (GENERATED | {"qr_size": 2001}, "qr_size"),
     (GENERATED | {"issuer": "ü" * 2000}, "set qr_size to 0"),
 ])  # fmt: skip
-async def test_a_key_that_cannot_work_is_refused(totp, body, problem):
+async def test_invalid_key_is_rejected(totp, body, problem):
     with pytest.raises(InvalidRequest, match=problem):
         await totp("update", "keys/a", body)
     assert await totp.keys() == []

@@ -12,7 +12,7 @@ KEY = {
 
 async def test_codes_are_those_of_rfc_6238(server):
     report = await adopt_mount(server, "totp", {"key/ann": KEY, "key/other": KEY | {"algorithm": 9}})
-    assert [item.path for item in report.left] == ["totp/keys/other"]
+    assert [item.path for item in report.warnings] == ["totp/keys/other"]
     server.clock.now = 1_111_111_111.0
     assert (await server.call("read", "totp/code/ann")).data["code"] == "14050471"
     assert (await server.call("update", "totp/code/ann", {"code": "14050471"})).data == {"valid": True}

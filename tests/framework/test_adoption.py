@@ -6,7 +6,7 @@ import pytest
 from caveau.engines.totp import TotpKeys
 from caveau.engines.totp_adoption import adopt
 from caveau.framework import Engine
-from caveau.framework.adoption import NotAdopted, adoption_of
+from caveau.framework.adoption import NotAdopted, find_adopt_function
 
 
 class Extended(TotpKeys):
@@ -17,10 +17,10 @@ class Own(Engine):
     pass
 
 
-def test_an_engine_takes_over_data_as_the_one_that_it_extends():
-    assert adoption_of(Extended) is adopt
+def test_an_engine_inherits_the_migration_of_its_base():
+    assert find_adopt_function(Extended) is adopt
 
 
-def test_an_engine_may_take_over_nothing():
+def test_an_engine_without_a_migration_raises_not_adopted():
     with pytest.raises(NotAdopted):
-        adoption_of(Own)
+        find_adopt_function(Own)

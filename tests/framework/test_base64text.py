@@ -23,7 +23,7 @@ def test_line_ends_do_not_count(data, end):
 
 
 @pytest.mark.parametrize("text", ["YQ", "Y Q==", "YQ==YQ==", "Y*==", "é"])
-def test_invalid_base64_is_refused(text):
+def test_invalid_base64_is_rejected(text):
     with pytest.raises(InvalidRequest, match="illegal base64 data at input byte"):
         decode(text)
     with pytest.raises(InvalidRequest, match=r"^no key$"):

@@ -44,12 +44,12 @@ def test_nanoseconds_and_offsets_are_read(text, seconds):
 
 
 @pytest.mark.parametrize("text", ["", "now", "2025-13-01T00:00:00Z", "2025-06-15T15:06:40.Zx"])
-def test_invalid_times_are_refused(text):
+def test_invalid_times_are_rejected(text):
     with pytest.raises(ValueError, match=r"."):
         parse_rfc3339(text)
 
 
-def test_a_fake_clock_moves_when_told_to():
+def test_a_fake_clock_moves_only_when_advanced():
     clock = FakeClock(5)
     clock.advance(2.5)
     assert clock.time() == 7.5

@@ -49,7 +49,7 @@ def next_times(expression, start):
     schedule.check()
     moment, times = datetime.fromisoformat(f"2026-{start}Z").timestamp(), []
     for _ in range(3):
-        moment = schedule.following(moment)
+        moment = schedule.next_rotation(moment)
         times.append(datetime.fromtimestamp(moment, UTC).strftime("%m-%dT%H:%M"))
     return " ".join(times)
 

@@ -312,6 +312,6 @@ def test_a_handler_that_is_no_coroutine():
                 """F."""
 
 
-def test_a_plugin_can_ask_for_the_clients_own_certificate_alone():
+def test_peer_certificate_is_the_leaf_of_the_chain():
     assert Request("update", "login", None).peer_certificate is None
     assert Request("update", "login", None, peer_certificates=(b"its own", b"of a CA")).peer_certificate == b"its own"

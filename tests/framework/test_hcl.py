@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 
-def one(text: str) -> object:
+def parse_single_value(text: str) -> object:
     (item,) = parse(text).items
     return item.value
 
@@ -48,7 +48,7 @@ def one(text: str) -> object:
     ],
 )
 def test_values(text: str, value: object) -> None:
-    parsed = one(text)
+    parsed = parse_single_value(text)
     assert parsed == value
     assert type(parsed) is type(value)
 
@@ -103,13 +103,13 @@ def test_labels_and_nesting_are_the_same(text: str) -> None:
     assert parsed == [(("tcp",), 1), (("unix",), 2)]
 
 
-def test_a_label_too_many_stands_for_a_block() -> None:
+def test_an_extra_label_becomes_a_nested_block() -> None:
     ((labels, block, line),) = parse('\na "b" "c" { n = 1 }').blocks("a", 1)
     assert (labels, line) == (("b",), 2)
     assert [(item.key, type(item.value)) for item in block.items] == [("c", Block)]
 
 
-def test_blocks_refuses_what_is_no_block() -> None:
+def test_blocks_rejects_a_value_that_is_not_a_block() -> None:
     with pytest.raises(HclError, match=r'line 2: "listener" must be a block with a label'):
         list(parse("\nlistener = 3").blocks("listener", 1))
 
@@ -149,7 +149,7 @@ def test_blocks_refuses_what_is_no_block() -> None:
         ('{"a": {} // no comments here\n}', 1, "expected"),
     ],
 )
-def test_errors_tell_the_line(text: str, line: int, message: str) -> None:
+def test_errors_report_the_line(text: str, line: int, message: str) -> None:
     with pytest.raises(HclError) as caught:
         parse(text)
     assert caught.value.line == line

@@ -8,7 +8,7 @@ import threading
 
 import pytest
 from caveau.framework.http_client import HttpClient
-from caveau.tests.storage.seals.keepers import Refusal, serving
+from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json
 
 
 @pytest.fixture
@@ -47,7 +47,7 @@ async def test_cookies_are_not_sent_with_later_requests(service, monkeypatch):
 @pytest.fixture
 def authorized():
     """The URL of a service that echoes the Authorization headers that it receives."""
-    with serving(lambda request, body: request.headers.get_all("Authorization")) as address:
+    with serve_json(lambda request, body: request.headers.get_all("Authorization")) as address:
         yield f"http://{address}/"
 
 
@@ -71,14 +71,14 @@ def busy():
     def handle(request, body):
         bodies.append(body)
         if len(bodies) <= 2:
-            raise Refusal(429, {}, {"Retry-After": "0"})
+            raise ErrorResponse(429, {}, {"Retry-After": "0"})
         return {"bodies": len(bodies)}
 
-    with serving(handle) as address:
+    with serve_json(handle) as address:
         yield f"http://{address}/", bodies
 
 
-async def test_a_service_that_gets_too_many_requests_is_asked_again(busy):
+async def test_a_429_is_retried(busy):
     url, bodies = busy
     client = HttpClient()
     response = await client.request("POST", url, body=b"x")

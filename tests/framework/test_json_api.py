@@ -6,7 +6,7 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 from caveau.framework.http_client import HttpClient
-from caveau.framework.json_api import ApiError, ask
+from caveau.framework.json_api import ApiError, request_json
 
 
 @pytest.mark.parametrize(("status", "reason"), [(200, "no JSON object"), (403, "some text")])
@@ -19,5 +19,5 @@ async def test_only_error_responses_are_quoted(status, reason):
     client = HttpClient(proxies=False)
     async with RawTestServer(respond) as service:
         with pytest.raises(ApiError, match=f"^Service answered {status}: {reason}$"):
-            await ask(client, "Service", "GET", str(service.make_url("/")))
+            await request_json(client, "Service", "GET", str(service.make_url("/")))
     await client.close()

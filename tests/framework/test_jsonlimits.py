@@ -7,7 +7,7 @@ import pytest
 from caveau.framework import jsonlimits
 from caveau.framework.jsonlimits import MAX_DEPTH, LimitExceeded, Limits, Reader
 
-NONE = {
+NO_LIMITS = {
     "max_json_depth": -1,
     "max_json_string_value_length": -1,
     "max_json_object_entry_count": -1,
@@ -19,7 +19,7 @@ NONE = {
 
 
 def reader(**limits: int) -> Reader:
-    return Reader(Limits(**{**NONE, **limits}))
+    return Reader(Limits(**{**NO_LIMITS, **limits}))
 
 
 def nested(levels: int) -> str:
@@ -48,7 +48,7 @@ def nested(levels: int) -> str:
         ({"max_request_json_memory": 100}, '["' + "," * 60 + '"]', '["' + "," * 70 + '"]'),
     ],
 )
-def test_the_most_is_read_and_more_is_refused_by_the_name_of_the_limit(limits, most, over):
+def test_input_at_a_limit_is_accepted_and_the_error_above_it_names_the_limit(limits, most, over):
     assert reader(**limits).loads(most.encode()) == json.loads(most)
     ((name, value),) = limits.items()
     with pytest.raises(LimitExceeded, match=f"{name} is {value} "):
@@ -77,9 +77,9 @@ def test_counting_takes_linear_time(text):
     assert time.process_time() - start < 2
 
 
-def test_a_text_that_is_too_short_to_be_over_a_limit_is_not_looked_at(monkeypatch):
-    monkeypatch.setattr(Reader, "_suspicious", None)
-    monkeypatch.setattr(Reader, "_weigh", None)
+def test_input_too_short_to_exceed_a_limit_is_not_scanned(monkeypatch):
+    monkeypatch.setattr(Reader, "_may_exceed_limits", None)
+    monkeypatch.setattr(Reader, "_check_totals", None)
     assert reader(max_json_depth=100, max_request_json_strings=10).loads(b'{"data":{"a":"b"}}') == {"data": {"a": "b"}}
 
 

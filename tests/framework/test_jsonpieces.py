@@ -10,7 +10,7 @@ from caveau.tests.steps import no_garbage_collection
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-NONE = {
+NO_LIMITS = {
     "max_json_depth": -1,
     "max_json_string_value_length": -1,
     "max_json_object_entry_count": -1,
@@ -35,18 +35,18 @@ MB = 1_000_000
 def _tiny_pieces():
     """Cut short texts into many pieces."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(jsonpieces, "AT_ONCE", 12)
-        patch.setattr(jsonpieces, "_WINDOW", 7)
+        patch.setattr(jsonpieces, "MAX_PIECE_BYTES", 12)
+        patch.setattr(jsonpieces, "_WINDOW_BYTES", 7)
         yield
 
 
 def reader(**limits: int) -> Reader:
-    return Reader(Limits(**{**NONE, **limits}))
+    return Reader(Limits(**{**NO_LIMITS, **limits}))
 
 
 def parsed(raw: bytes, **limits: int) -> object:
     """Parse ``raw`` incrementally and return the value."""
-    parsing = jsonpieces._Parsing(raw, reader(**limits))
+    parsing = jsonpieces._IncrementalParser(raw, reader(**limits))
     for _ in parsing.steps():
         pass
     return parsing.value
@@ -61,14 +61,14 @@ values = st.recursive(
 
 
 @given(values, st.sampled_from([None, 1]), st.booleans())
-def test_any_value_is_the_same_as_if_it_were_parsed_at_once(value, indent, ensure_ascii):
+def test_incremental_parsing_returns_the_same_value(value, indent, ensure_ascii):
     raw = json.dumps(value, indent=indent, ensure_ascii=ensure_ascii).encode()
     assert parsed(raw) == jsontext.loads(raw)
 
 
 @given(values)
 @example([[], 1e-6])
-async def test_any_value_is_written_as_if_it_were_written_at_once(value):
+async def test_incremental_serialization_returns_the_same_bytes(value):
     assert await jsonpieces.dumps_as_sent(value) == jsontext.dumps_as_sent(value)
 
 
@@ -90,7 +90,7 @@ def almost_valid(draw: st.DrawFn) -> str:
 @example("[1,2,3,4,5,6,7,8,9,10,11,12}")
 @example("[1,2,3,4,5,6,7,8,9,10,11,12]]")
 @example('{"a":1,"b":2,"c":3,"d":4,"e":5,}')
-def test_any_text_is_valid_or_not_as_if_it_were_parsed_at_once(text):
+def test_incremental_parsing_accepts_the_same_inputs(text):
     raw = text.encode()
     try:
         whole = jsontext.loads(raw)
@@ -115,7 +115,7 @@ def test_any_text_is_valid_or_not_as_if_it_were_parsed_at_once(text):
         ({"max_request_json_memory": 100}, "[1,2,  3,  4]", "[1,2,  3,  4,  5]"),
     ],
 )
-def test_the_limits_are_the_same_as_if_it_were_parsed_at_once(limits, most, over):
+def test_incremental_parsing_enforces_the_same_limits(limits, most, over):
     assert parsed(most.encode(), **limits) == json.loads(most) == reader(**limits).loads(most.encode())
     ((name, value),) = limits.items()
     for parse in (reader(**limits).loads, lambda raw: parsed(raw, **limits)):
@@ -138,12 +138,12 @@ def large(size: int) -> dict[str, bytes]:
 @pytest.mark.parametrize("kind", large(0))
 def test_no_step_takes_long(kind, monkeypatch):
     """Parsing the whole input in one step would take hundreds of milliseconds."""
-    monkeypatch.setattr(jsonpieces, "AT_ONCE", 64 << 10)
-    monkeypatch.setattr(jsonpieces, "_WINDOW", 16 << 10)
+    monkeypatch.setattr(jsonpieces, "MAX_PIECE_BYTES", 64 << 10)
+    monkeypatch.setattr(jsonpieces, "_WINDOW_BYTES", 16 << 10)
     raw = large(18 * MB)[kind]
 
     def durations():
-        parsing = jsonpieces._Parsing(raw, reader(**DEFAULTS))  # or the last step would also free the result
+        parsing = jsonpieces._IncrementalParser(raw, reader(**DEFAULTS))  # or the last step would also free the result
         steps, timings = parsing.steps(), []
         running = True
         with no_garbage_collection():

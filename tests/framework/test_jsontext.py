@@ -59,7 +59,7 @@ def test_numbers_out_of_range(text):
         loads(text.encode())
 
 
-def test_a_number_that_is_too_long_is_named():
+def test_a_number_that_is_too_long_is_reported():
     with pytest.raises(ValueError, match="a number has 5000 digits, which is too long: send it as a string"):
         loads(b'{"n":%b}' % (b"9" * 5000))
 
@@ -119,7 +119,7 @@ def test_values_nested_too_deep_to_write():
             value = value.pop()
 
 
-def test_keys_are_sorted_unless_told_otherwise():
+def test_keys_are_sorted_by_default():
     value = {"b": 1, "a": {"d": 2**70, "c": 1}}
     assert dumps(value) == b'{"a":{"c":1,"d":%d},"b":1}' % 2**70
     assert dumps(value, sort_keys=False) == b'{"b":1,"a":{"d":%d,"c":1}}' % 2**70
@@ -133,6 +133,6 @@ def test_fragments_are_spliced_in():
 
 
 @pytest.mark.parametrize("value", [{1, 2}, object(), {"a": b"bytes"}, "\ud800"])
-def test_values_without_a_json_form_are_refused(value):
+def test_values_without_a_json_form_are_rejected(value):
     with pytest.raises((TypeError, ValueError)):
         dumps(value)

@@ -7,10 +7,10 @@ from caveau.framework import machine
 @pytest.mark.parametrize(
     ("quota", "expected"), [("50000 100000\n", 0.5), ("max 100000\n", 4), ("800000 100000\n", 4), (None, 4)]
 )
-def test_a_container_has_what_it_is_limited_to(quota, expected, tmp_path, monkeypatch):
+def test_the_cpu_count_honours_the_cgroup_quota(quota, expected, tmp_path, monkeypatch):
     file = tmp_path / "cpu.max"
     if quota is not None:
         file.write_text(quota)
-    monkeypatch.setattr(machine, "_QUOTA", file)
+    monkeypatch.setattr(machine, "_CGROUP_CPU_QUOTA", file)
     monkeypatch.setattr("os.sched_getaffinity", lambda _: {0, 1, 2, 3})
-    assert machine.processors() == expected
+    assert machine.available_cpus() == expected

@@ -52,28 +52,28 @@ def test_an_interval_has_only_what_happened_in_it(metrics):
     timing, counter = metrics.timing("t"), metrics.counter("c")
     timing.observe(5.0)
     counter.add(3)
-    metrics.turn(10.0)
+    metrics.end_interval(10.0)
     timing.observe(1.0)
     counter.add(1)
     assert (timing.last.count, timing.last.high, counter.last) == (1, 5.0, 3)
     assert (timing.current.count, timing.current.high, counter.current) == (1, 1.0, 1)
-    metrics.turn(20.0)
+    metrics.end_interval(20.0)
     assert (timing.last.count, timing.last.low, counter.last) == (1, 1.0, 1)
-    metrics.turn(30.0)
+    metrics.end_interval(30.0)
     assert (timing.last, counter.last) == (Summary(), 0)
     assert (timing.count, counter.value) == (2, 4)  # since the start
 
 
-def test_quantiles_forget_what_is_two_intervals_old(metrics):
+def test_quantiles_drop_values_after_two_intervals(metrics):
     timing = metrics.timing("t")
     timing.observe(5.0)
-    metrics.turn(10.0)
-    assert timing.lately == (5.0,)
-    metrics.turn(20.0)
-    assert timing.lately == ()
+    metrics.end_interval(10.0)
+    assert timing.recent_samples == (5.0,)
+    metrics.end_interval(20.0)
+    assert timing.recent_samples == ()
 
 
-def test_gauges_are_asked_when_somebody_asks(metrics):
+def test_gauges_are_evaluated_on_read(metrics):
     mounts = ["a"]
     metrics.gauge("mounts", lambda: len(mounts), type="auth")
     mounts.append("b")
@@ -82,10 +82,10 @@ def test_gauges_are_asked_when_somebody_asks(metrics):
     assert [gauge.value for gauge in metrics.all_gauges()] == [7.0]
 
 
-def test_counters_kept_elsewhere_are_read_when_somebody_asks(metrics):
+def test_external_counters_are_evaluated_on_read(metrics):
     hits = {"n": 5}
     metrics.counts("cache", lambda: [value("cache.hit", hits["n"])])
-    metrics.turn(10.0)
+    metrics.end_interval(10.0)
     hits["n"] = 7
     (counter,) = metrics.all_counters()
     assert (counter.value, counter.last, counter.current) == (7, 5, 2)
@@ -100,14 +100,14 @@ def test_dropped_gauges_are_gone(metrics):
 
 def _turn_for_a_day(metrics):
     for _ in range(round(86_400 / INTERVAL) + 1):
-        metrics.turn(0)
+        metrics.end_interval(0)
 
 
 def test_series_of_former_mounts_are_dropped_after_a_day_without_values(metrics):
     metrics.observe("route.read.former-", 0.1)
     metrics.count("token.creation", mount_point="auth/former/")
     used = metrics.timing("route.read.secret-"), metrics.counter("token.creation", mount_point="auth/token/")
-    metrics.turn(0)
+    metrics.end_interval(0)
     assert len(metrics.all_timings()) == len(metrics.all_counters()) == 2
     _turn_for_a_day(metrics)
     assert (*metrics.all_timings(), *metrics.all_counters()) == used
@@ -115,7 +115,7 @@ def test_series_of_former_mounts_are_dropped_after_a_day_without_values(metrics)
 
 def test_counters_that_are_kept_elsewhere_stay_without_changes(metrics):
     metrics.counts("cache", lambda: [value("cache.hit", 5)])
-    metrics.turn(0)
+    metrics.end_interval(0)
     _turn_for_a_day(metrics)
     (counter,) = metrics.all_counters()
     assert (counter.value, counter.last) == (5, 0)
@@ -125,18 +125,18 @@ def test_fold_adds_up_all_observations(metrics):
     timing = metrics.timing("barrier.put")
     timing.observe(1.0)
     timing.observe_equal(2.0, 3)
-    metrics.fold()
+    metrics.flush()
     assert (timing.count, timing.total) == (4, 7.0)
 
 
-def test_a_counter_that_begins_anew_never_goes_back(metrics):
+def test_a_counter_that_is_reset_never_goes_negative(metrics):
     hits = {"n": 5}
     metrics.counts("cache", lambda: [value("cache.hit", hits["n"])])
-    metrics.turn(10.0)
+    metrics.end_interval(10.0)
     hits["n"] = 2
     (counter,) = metrics.all_counters()
     assert counter.current == 2
-    metrics.turn(20.0)
+    metrics.end_interval(20.0)
     assert counter.last == 2
 
 

@@ -3,10 +3,10 @@ import os
 import threading
 
 import pytest
-from caveau.framework.offload import make, run_in_thread
+from caveau.framework.offload import run_in_thread, run_keygen
 
 
-async def test_results_and_errors_return_to_those_who_asked():
+async def test_results_and_errors_return_to_their_callers():
     def half(number):
         if number % 2:
             raise ValueError(number)
@@ -38,12 +38,12 @@ async def test_work_goes_on_after_a_request_was_cancelled():
 
 
 @pytest.mark.skipif((os.cpu_count() or 1) < 2, reason="there is one thread for each processor")
-async def test_slow_work_does_not_hold_up_what_was_asked_behind_it():
+async def test_slow_work_does_not_block_later_work():
     passed = threading.Event()
     assert await asyncio.gather(run_in_thread(passed.wait, 10), run_in_thread(passed.set)) == [True, None]
 
 
-async def test_an_error_that_futures_refuse():
+async def test_stop_iteration_becomes_a_runtime_error():
     """A future cannot hold StopIteration. If that were not handled, other callers would wait forever."""
 
     def stops():
@@ -54,13 +54,13 @@ async def test_an_error_that_futures_refuse():
     assert second == "second"
 
 
-async def test_keys_are_made_with_the_usual_priority():
+async def test_keys_are_generated_at_normal_priority():
     """Otherwise, clients would time out on a busy machine."""
 
     def priority():
         return os.getpriority(os.PRIO_PROCESS, threading.get_native_id())
 
-    assert await make(priority) == priority()
+    assert await run_keygen(priority) == priority()
 
 
 def test_each_event_loop_gets_its_own_results():

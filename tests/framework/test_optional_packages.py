@@ -6,7 +6,7 @@ import subprocess
 import sys
 
 PACKAGES = ("asn1crypto", "asyncpg", "botocore", "cassandra", "ldap3", "msal", "pymongo", "pymysql", "pyrad", "redis")
-PROGRAM = f"""
+SCRIPT = f"""
 import pkgutil, sys
 from importlib import import_module
 sys.modules.update(dict.fromkeys({PACKAGES}))  # so that nobody can import them
@@ -17,7 +17,7 @@ for kind in (caveau.auth, caveau.engines):
 """
 
 
-def test_all_engines_and_logins_can_be_loaded():
+def test_all_engines_and_auth_methods_can_be_loaded():
     """They report a missing package only when they need it."""
-    result = subprocess.run([sys.executable, "-c", PROGRAM], capture_output=True, text=True)
+    result = subprocess.run([sys.executable, "-c", SCRIPT], capture_output=True, text=True)
     assert result.returncode == 0, result.stderr

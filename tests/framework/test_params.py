@@ -48,7 +48,7 @@ def test_a_subclass_has_the_fields_of_its_base():
     assert (p.name, p.limit, p.kind) == ("n", 3, "ec")
 
 
-def test_null_is_the_zero_of_the_type_and_was_given():
+def test_null_is_the_zero_value_and_counts_as_given():
     p, _ = Restricted.load({"name": None, "limit": None, "tags": None, "exportable": None}, {})
     assert (p.name, p.limit, p.tags, p.exportable) == ("", 0, [], False)
     assert "limit" in p.given
@@ -148,7 +148,7 @@ json_values = st.recursive(
     lambda inner: st.lists(inner) | st.dictionaries(st.text(), inner),
     max_leaves=8,
 )
-names = st.sampled_from(sorted(Restricted._known)) | st.text()
+names = st.sampled_from(sorted(Restricted._specs_by_key)) | st.text()
 
 
 @pytest.mark.slow

@@ -15,12 +15,12 @@ from caveau.framework.errors import InvalidRequest
 from caveau.framework.postgresql_url import Url
 from caveau.framework.server_files import ServerFiles
 from caveau.framework.trust import client_context
-from caveau.storage.postgresql.database import rows
+from caveau.storage.postgresql.database import fetch_rows
 from caveau.storage.postgresql.store import PostgresqlStore
 from caveau.tests.postgresql import Cluster
-from caveau.tests.server.conftest import Authority
+from caveau.tests.server.conftest import CertificateAuthority
 
-GIVEN = {
+PARAMETERS = {
     "application_name": "mine",
     "channel_binding": "prefer",
     "client_encoding": "UTF8",
@@ -40,10 +40,10 @@ GIVEN = {
 }
 
 
-async def test_all_at_once(postgresql: Cluster, caplog: pytest.LogCaptureFixture) -> None:
+async def test_all_parameters_together(postgresql: Cluster, caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO)
-    database = await asyncio.to_thread(postgresql.database)
-    store = PostgresqlStore(f"{postgresql.url(database)}?{urlencode(GIVEN)}")
+    database = await asyncio.to_thread(postgresql.create_database)
+    store = PostgresqlStore(f"{postgresql.url(database)}?{urlencode(PARAMETERS)}")
     await store.open()
     assert store._writer is not None
     connection = await store._writer.connected()
@@ -51,7 +51,7 @@ async def test_all_at_once(postgresql: Cluster, caplog: pytest.LogCaptureFixture
         "application_name": "mine", "geqo": "off", "tcp_keepalives_idle": "60", "tcp_keepalives_interval": "20",
         "tcp_keepalives_count": "5", "tcp_user_timeout": "30000",
     }.items():  # fmt: skip
-        assert (setting, await rows(connection, f"SHOW {setting}")) == (setting, [(value,)])
+        assert (setting, await fetch_rows(connection, f"SHOW {setting}")) == (setting, [(value,)])
     await store.close()
     assert "load_balance_hosts in the connection_url has no effect" in caplog.text
 
@@ -69,7 +69,7 @@ async def test_all_at_once(postgresql: Cluster, caplog: pytest.LogCaptureFixture
         ("sslrootcert=/nowhere/ca.pem", "sslrootcert: /nowhere/ca.pem cannot be read: No such file"),
     ],
 )
-def test_invalid_parameters_are_refused_without_showing_the_password(parameters: str, message: str) -> None:
+def test_invalid_parameters_are_rejected_without_showing_the_password(parameters: str, message: str) -> None:
     with pytest.raises(InvalidRequest, match="connection_url: ") as caught:
         Url(f"postgres://me:hunter2@db/caveau?{parameters}")
     assert message in str(caught.value)
@@ -92,7 +92,7 @@ def test_parameters_are_passed_to_asyncpg(text: str, expected: str) -> None:
 @pytest.mark.parametrize(
     "parameter", ["sslrootcert=system", "sslmode=verify-full", "sslmode=require&channel_binding=require"]
 )
-def test_authorities_of_the_system(parameter: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_system_trust_store(parameter: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "ca.pem").touch()
     monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "ca.pem"))
     monkeypatch.setenv("HOME", str(tmp_path))
@@ -134,7 +134,7 @@ def test_a_mount_can_only_name_files_that_it_may_use(url: str, tmp_path: Path) -
 async def test_only_mounts_that_may_use_all_files_log_in_with_the_certificate_of_the_server(
     folder: str, given: bool, shown: str | None, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    ca = await asyncio.to_thread(Authority, tmp_path)
+    ca = await asyncio.to_thread(CertificateAuthority, tmp_path)
     pair, client_pair = [await asyncio.to_thread(ca.issue, name) for name in ("server", "client")]
     monkeypatch.setenv("PGSSLCERT", str(pair.cert))
     monkeypatch.setenv("PGSSLKEY", str(pair.key))
@@ -168,10 +168,10 @@ async def test_only_mounts_that_may_use_all_files_log_in_with_the_certificate_of
     assert names == [shown]
 
 
-def test_authorities_that_openssl_knows_only_as_a_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_known_ca_bundle_is_used_if_openssl_has_no_ca_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "bundle.pem").touch()
     monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "missing.pem"))
-    monkeypatch.setattr(postgresql_url, "_AUTHORITIES", (str(tmp_path / "no.pem"), str(tmp_path / "bundle.pem")))
+    monkeypatch.setattr(postgresql_url, "_SYSTEM_CA_BUNDLES", (str(tmp_path / "no.pem"), str(tmp_path / "bundle.pem")))
     assert Url("postgres://db/x?sslrootcert=system").sslrootcert == str(tmp_path / "bundle.pem")
 
 

@@ -22,7 +22,7 @@ def define(dataclass, **options):
     return Record
 
 
-def same(ours, theirs, operation) -> None:
+def assert_same_outcome(ours, theirs, operation) -> None:
     def outcome(cls):
         try:
             return operation(cls)
@@ -48,7 +48,7 @@ def test_they_behave_like_standard_dataclasses(options):
         lambda cls: hasattr(cls(name="a"), "__dict__"),
         lambda cls: cls(name="a", other=1),
     ):
-        same(ours, theirs, operation)
+        assert_same_outcome(ours, theirs, operation)
 
 
 def test_own_methods_stay():
@@ -65,7 +65,7 @@ def test_own_methods_stay():
     assert (repr(Own()), hash(Own()), Own() == Own()) == ("own", 7, True)
 
 
-def test_nobody_changes_a_frozen_record_in_tests():
+def test_frozen_is_enforced_in_tests():
     for record, name in ((define(dataclass, frozen=True)(name="a"), "name"), (TokenSettings(), "token_ttl")):
         with pytest.raises(dataclasses.FrozenInstanceError):
             setattr(record, name, 1)

@@ -9,7 +9,7 @@ import pytest
 from caveau.framework.retries import AwsRetries, Retries
 
 
-class Waiting(Retries):
+class FakeClockRetries(Retries):
     """A retry policy with a fake clock that advances by each delay."""
 
     time = 100.0
@@ -20,7 +20,7 @@ class Waiting(Retries):
     def all(self, *response):
         """Return all delays until the policy gives up, if every attempt gets the same response."""
         pauses = []
-        while (pause := self.pause(*response)) is not None:
+        while (pause := self.next_delay(*response)) is not None:
             pauses.append(pause)
             self.time += pause
         return pauses
@@ -35,27 +35,27 @@ class Waiting(Retries):
     ((429, "15"), []),  # exceeds the time limit
     ((429, "0"), [0] * 6),
 ])  # fmt: skip
-def test_the_service_says_when_to_come_back(response, pauses):
-    assert Waiting(15).all(*response) == pauses
+def test_retry_after_is_honoured(response, pauses):
+    assert FakeClockRetries(15).all(*response) == pauses
 
 
-def test_a_date_to_come_back():
-    (pause,) = Waiting(8).all(429, formatdate(time.time() + 6, usegmt=True))
+def test_retry_after_as_a_date():
+    (pause,) = FakeClockRetries(8).all(429, formatdate(time.time() + 6, usegmt=True))
     assert 4 < pause <= 6
 
 
 @pytest.mark.parametrize("retry_after", ["", "soon", "-1", "²"])
-def test_otherwise_the_pauses_grow(retry_after):
-    pauses = Waiting(60).all(429, retry_after)
+def test_exponential_backoff_without_a_valid_retry_after(retry_after):
+    pauses = FakeClockRetries(60).all(429, retry_after)
     assert len(pauses) == 6
     for pause, longest in zip(pauses, (0.25, 0.5, 1, 2, 4, 8), strict=True):
         assert longest / 2 <= pause <= longest
 
 
 def test_all_attempts_together_have_a_time_limit():
-    retries = Waiting(3)
+    retries = FakeClockRetries(3)
     assert sum(retries.all(429)) < 3
-    assert 0 < retries.left < 3
+    assert 0 < retries.remaining_seconds < 3
 
 
 @pytest.mark.parametrize(("status", "code", "is_retried"), [
@@ -69,6 +69,6 @@ def test_all_attempts_together_have_a_time_limit():
     (403, "AccessDenied", False),
     (200, "", False),
 ])  # fmt: skip
-def test_aws_says_in_its_answer_whether_it_is_worth_another_attempt(status, code, is_retried):
+def test_the_aws_error_code_decides_whether_to_retry(status, code, is_retried):
     response = f"<ErrorResponse><Error><Code>{code}</Code></Error></ErrorResponse>".encode()
-    assert (AwsRetries(15).pause(status, "", response) is not None) == is_retried
+    assert (AwsRetries(15).next_delay(status, "", response) is not None) == is_retried

@@ -23,7 +23,7 @@ PEM = "-----BEGIN CERTIFICATE-----\nMAo=\n-----END CERTIFICATE-----"
         ("/srv/shared", "ca.pem", False),
     ],
 )
-def test_only_files_below_the_folder_can_be_used(directory, path, allowed):
+def test_only_files_below_the_directory_can_be_used(directory, path, allowed):
     files = ServerFiles(directory)
     if allowed:
         assert files.path(path) == path
@@ -40,7 +40,7 @@ def test_a_setting_can_have_the_text_of_a_file(tmp_path):
         NO_FILES.certificates("-----BEGIN PRIVATE KEY-----")
 
 
-def test_files_are_read_as_people_save_them(tmp_path):
+def test_files_are_read_in_common_encodings(tmp_path):
     files = ServerFiles(str(tmp_path))
     for number, encoding in enumerate(("utf-8-sig", "utf-16", "latin-1")):
         path = tmp_path / str(number)

@@ -35,17 +35,17 @@ class ConfigParams(Name, fields_of=Config):
     verify: Annotated[bool, Field("Try it first.")] = True
 
 
-def sent(**body: object) -> ConfigParams:
+def load_params(**body: object) -> ConfigParams:
     return ConfigParams.load(body, {"name": "n"})[0]
 
 
 def test_a_write_changes_only_what_it_sends():
-    config = Config(ttl=5, rotated=1.5).changed(sent(address="ldap://a", groups="a,b"))
+    config = Config(ttl=5, rotated=1.5).changed(load_params(address="ldap://a", groups="a,b"))
     assert config == Config(url="ldap://a", groups=("a", "b"), ttl=5, rotated=1.5)
 
 
-def test_or_it_replaces_everything():
-    assert Config.given(sent(groups=["a"], password="p\n")) == Config(groups=("a",), password="p")
+def test_a_replacing_write_resets_omitted_fields():
+    assert Config.given(load_params(groups=["a"], password="p\n")) == Config(groups=("a",), password="p")
 
 
 def test_a_read_shows_neither_secrets_nor_what_is_internal():
@@ -63,13 +63,13 @@ def test_internal_fields_cannot_be_sent():
     assert "rotated" in warnings[0]
 
 
-def test_wrong_settings_are_refused():
+def test_invalid_settings_are_rejected():
     for write in (Config().changed, Config.given):
         with pytest.raises(InvalidRequest, match="url is not a URL"):
-            write(sent(url="x"))
+            write(load_params(url="x"))
 
 
-def test_a_secret_that_logs_could_show_is_refused():
+def test_a_sensitive_field_must_be_excluded_from_repr():
     @dataclass(frozen=True, slots=True)
     class Careless(Settings):
         password: Annotated[str, Field("Password.", sensitive=True)] = ""

@@ -15,8 +15,8 @@ import uvloop
 from caveau.framework.http_client import TransportError
 from caveau.framework.stdlib_http_client import StdlibHttpClient
 from caveau.framework.trust import client_context
-from caveau.tests.server.conftest import Authority
-from caveau.tests.storage.seals.keepers import Refusal, answering, http_answer, serving
+from caveau.tests.server.conftest import CertificateAuthority
+from caveau.tests.storage.seals.fake_kms import ErrorResponse, http_response, serve_fixed_response, serve_json
 
 
 def fetch(client, method, url, **options):
@@ -54,10 +54,10 @@ def proxy():
 @pytest.fixture
 def secure(tmp_path):
     """An HTTPS service that echoes each request. Yields its address and its CA certificate (PEM)."""
-    ca, context = Authority(tmp_path), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    ca, context = CertificateAuthority(tmp_path), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     pair = ca.issue("service", hosts=("*.vault-internal",))
     context.load_cert_chain(pair.cert, pair.key)
-    with serving(lambda request, body: [request.command, request.path, body.decode()], context) as address:
+    with serve_json(lambda request, body: [request.command, request.path, body.decode()], context) as address:
         yield address, ca.pem.read_text()
 
 
@@ -72,7 +72,7 @@ def test_through_a_proxy(secure, monkeypatch):
     assert "Proxy-Authorization: Basic YW5uOnMzY3JldA==" in heads[0].replace("proxy-a", "Proxy-A")
 
 
-def test_other_authorities_are_not_trusted(secure):
+def test_other_cas_are_not_trusted(secure):
     with pytest.raises(TransportError, match=r"self-signed certificate|unable to get local issuer"):
         fetch(StdlibHttpClient(), "GET", f"https://{secure[0]}/")
 
@@ -91,17 +91,17 @@ def test_a_pod_of_the_vault_chart_is_known_by_the_wildcard_of_its_service(secure
             runner.run(fetch_as("vault-0.vault"))
 
 
-def test_errors_and_redirects_are_answers():
+def test_errors_and_redirects_are_returned_as_responses():
     def handle(request, body):
-        raise Refusal(302 if request.path == "/moved" else 404, {"no": 1}, {"Location": "/elsewhere"})
+        raise ErrorResponse(302 if request.path == "/moved" else 404, {"no": 1}, {"Location": "/elsewhere"})
 
-    with serving(handle) as address:
+    with serve_json(handle) as address:
         assert fetch(StdlibHttpClient(), "GET", f"http://{address}/moved") == (302, b'{"no": 1}')
         assert fetch(StdlibHttpClient(), "GET", f"http://{address}/none") == (404, b'{"no": 1}')
 
 
-def test_an_answer_that_is_cut_short_is_none():
-    with answering(http_answer("200 OK", '{"a": ', missing=40)) as address:
+def test_a_truncated_response_is_an_error():
+    with serve_fixed_response(http_response("200 OK", '{"a": ', missing=40)) as address:
         with pytest.raises(TransportError, match="cut short"):
             fetch(StdlibHttpClient(), "GET", f"http://{address}/")
         assert fetch(StdlibHttpClient(), "GET", f"http://{address}/", max_body_bytes=3) == (200, b'{"a')
@@ -109,7 +109,7 @@ def test_an_answer_that_is_cut_short_is_none():
 
 def test_a_header_value_cannot_add_headers():
     received = []
-    with serving(lambda request, body: received.append(request.headers["X-Name"])) as address:
+    with serve_json(lambda request, body: received.append(request.headers["X-Name"])) as address:
         for value in ("a\r\nX-Injected: 1", "a\nX-Injected: 1", "a\rb", "a\r\n b", "a\0b"):
             with pytest.raises(TransportError, match="line break"):
                 fetch(StdlibHttpClient(), "GET", f"http://{address}/", headers={"X-Name": value})
@@ -119,7 +119,7 @@ def test_a_header_value_cannot_add_headers():
 
 @pytest.mark.parametrize("banner", [b"SSH-2.0-private\r\n", b"HTTP/private 200 OK\r\n\r\n"])
 def test_the_response_of_another_kind_of_service_is_not_quoted(banner):
-    with answering(banner) as address, pytest.raises(TransportError, match=r"^the response is not HTTP$"):
+    with serve_fixed_response(banner) as address, pytest.raises(TransportError, match=r"^the response is not HTTP$"):
         fetch(StdlibHttpClient(), "GET", f"http://{address}/")
 
 
@@ -133,7 +133,7 @@ def test_proxies_can_be_ignored(secure, monkeypatch):
 
 
 def test_header_values_are_sent_as_utf8():
-    with serving(lambda request, body: request.headers["X-Name"].encode("latin-1")) as address:
+    with serve_json(lambda request, body: request.headers["X-Name"].encode("latin-1")) as address:
         assert fetch(StdlibHttpClient(), "GET", f"http://{address}/", headers={"X-Name": "équipe/組"})[1] == (
             "équipe/組".encode()
         )

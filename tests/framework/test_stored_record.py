@@ -34,7 +34,7 @@ class LaterRequest(Request):
     region: Annotated[str, Field("A region.")] = later_field("")
 
 
-def moved(record: object, cls: Any) -> Any:
+def reload_as(record: object, cls: Any) -> Any:
     """Store ``record`` and read it back as the class ``cls``, as a server of another version would."""
     return from_stored(cls, json.loads(to_stored(record)))
 
@@ -43,11 +43,11 @@ def moved(record: object, cls: Any) -> Any:
     "record", [LaterRole("a"), LaterRole("a", 3, "eu"), LaterRole("a", created=5.0), LaterRole("a", 3, "eu", 5.0)]
 )
 def test_a_version_finds_all_that_it_has_stored(record: LaterRole) -> None:
-    assert moved(record, LaterRole) == record
+    assert reload_as(record, LaterRole) == record
 
 
 def test_a_later_version_reads_older_records() -> None:
-    assert moved(Role("a", 3), LaterRole) == LaterRole("a", 3)
+    assert reload_as(Role("a", 3), LaterRole) == LaterRole("a", 3)
 
 
 def test_an_older_version_reads_records_without_later_settings() -> None:
@@ -56,19 +56,19 @@ def test_an_older_version_reads_records_without_later_settings() -> None:
 
 
 def test_what_can_be_ignored_is_ignored() -> None:
-    assert moved(LaterRole("a", 3, created=5.0), Role) == Role("a", 3)
+    assert reload_as(LaterRole("a", 3, created=5.0), Role) == Role("a", 3)
 
 
-def test_a_record_with_an_unknown_setting_is_refused() -> None:
+def test_a_record_with_an_unknown_setting_is_rejected() -> None:
     with pytest.raises(StoredByNewer, match=r"settings that this one does not know \(region\): upgrade this server"):
-        moved(LaterRole("a", region="eu", created=5.0), Role)
+        reload_as(LaterRole("a", region="eu", created=5.0), Role)
 
 
 def test_stored_parameters_follow_the_same_rules() -> None:
-    assert moved(LaterRequest(url="a"), Request).url == "a"
-    assert moved(LaterRequest(url="a", region="eu"), LaterRequest).region == "eu"
+    assert reload_as(LaterRequest(url="a"), Request).url == "a"
+    assert reload_as(LaterRequest(url="a", region="eu"), LaterRequest).region == "eu"
     with pytest.raises(StoredByNewer):
-        moved(LaterRequest(url="a", region="eu"), Request)
+        reload_as(LaterRequest(url="a", region="eu"), Request)
 
 
 def test_a_list_can_end_with_later_settings() -> None:

@@ -57,11 +57,11 @@ def test_an_old_name_is_shown_until_the_new_one_is_used():
         {"token_ttl": -1},
     ],
 )
-def test_invalid_settings_are_refused(data):
+def test_invalid_settings_are_rejected(data):
     with pytest.raises(InvalidRequest):
         write(data)
 
 
-def test_a_conflict_with_what_is_stored_is_refused_too():
+def test_a_conflict_with_stored_settings_is_rejected():
     with pytest.raises(InvalidRequest, match="token_max_ttl"):
         write({"token_ttl": 100}, write({"token_max_ttl": 50}))

@@ -40,13 +40,13 @@ def test_invalid_codes_do_not_match(code):
     assert Totp(base64.b32encode(KEYS["SHA1"]).decode()).match(code, 0) is None
 
 
-def test_keys_are_random_and_as_long_as_asked_for():
+def test_keys_are_random_and_have_the_requested_length():
     keys = {Totp.new(10, period=30, digits=6, algorithm="SHA1", skew=1).key for _ in range(50)}
     assert len(keys) == 50
     assert {len(base64.b32decode(key + "=" * (-len(key) % 8))) for key in keys} == {10}
 
 
-def test_the_url_escapes_what_would_end_a_part_of_it():
+def test_the_url_escapes_delimiters():
     url = Totp("ABC", 60, 8, "SHA256").url("A & B/ü", "me:1")
     assert url == ("otpauth://totp/A%20%26%20B%2F%C3%BC:me%3A1?algorithm=SHA256&digits=8&issuer=A%20%26%20B%2F%C3%BC"
                    "&period=60&secret=ABC")  # fmt: skip

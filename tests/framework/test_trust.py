@@ -8,13 +8,13 @@ import ssl
 import pytest
 from caveau.framework.trust import (
     accept_short_wildcards,
-    certificates,
     certificates_in,
     client_context,
     public_keys,
+    read_certificates,
     without_certificate,
 )
-from caveau.tests.server.conftest import Authority
+from caveau.tests.server.conftest import CertificateAuthority
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -69,8 +69,8 @@ def shake_hands(directory, context: ssl.SSLContext, name: str = "localhost") -> 
 def test_a_certificate_is_trusted_by_its_ca_or_by_itself(secret):
     directory, ca = secret
     shake_hands(directory, client_context(ca))
-    shake_hands(directory, client_context(certificates(str(directory / "tls.crt"))))
-    shake_hands(directory, client_context(certificates(str(directory))))
+    shake_hands(directory, client_context(read_certificates(str(directory / "tls.crt"))))
+    shake_hands(directory, client_context(read_certificates(str(directory))))
     with pytest.raises(ssl.SSLCertVerificationError):
         shake_hands(directory, client_context())  # the system's CAs
     with pytest.raises(ssl.SSLCertVerificationError):
@@ -78,7 +78,7 @@ def test_a_certificate_is_trusted_by_its_ca_or_by_itself(secret):
 
 
 def test_a_wildcard_may_stand_directly_below_a_single_name(tmp_path):
-    ca = Authority(tmp_path)
+    ca = CertificateAuthority(tmp_path)
     ca.issue("tls", hosts=("*.vault-internal", "a.b.example"))
     context = client_context(ca.pem.read_text())
     with pytest.raises(ssl.SSLCertVerificationError):
@@ -122,12 +122,12 @@ def test_a_context_without_the_certificate_of_the_client_trusts_the_same(secret,
     shake_hands(tmp_path, without_certificate(trusting, str(tmp_path / "tls.crt")))
 
 
-def test_files_without_certificates_are_named(secret, tmp_path):
+def test_files_without_certificates_are_reported(secret, tmp_path):
     for path in (secret[0] / "tls.key", tmp_path):
         with pytest.raises(ValueError, match=f"no certificate in {path}"):
-            certificates(str(path))
+            read_certificates(str(path))
     with pytest.raises(FileNotFoundError):
-        certificates(str(tmp_path / "none"))
+        read_certificates(str(tmp_path / "none"))
 
 
 def test_comments_between_certificates_can_have_accents(secret):
@@ -141,7 +141,7 @@ def test_a_key_of_an_unknown_type_is_a_wrong_value():
         public_keys("-----BEGIN PUBLIC KEY-----\nMAwwBQYDKgMEAwMAqrs=\n-----END PUBLIC KEY-----\n")
 
 
-def test_beginnings_without_an_end_take_no_time(secret):
+def test_unterminated_pem_blocks_are_parsed_in_linear_time(secret):
     _, ca = secret
     text = "-----BEGIN CERTIFICATE-----\n" * 100_000  # would take minutes if each was searched for an end
     assert certificates_in(text + ca) == [ca.strip()]

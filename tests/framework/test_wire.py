@@ -30,7 +30,7 @@ def test_parsing_raises_nothing_but_value_error(raw):
 
 @few
 @given(anything | looks_right)
-def test_parsing_what_was_parsed_changes_nothing(raw):
+def test_parsing_is_idempotent(raw):
     for name in sorted(WIRES.keys() - {"ANY", "MAP", "LIST", "STRING", "STRINGS"}):
         note(name)
         try:
@@ -72,7 +72,7 @@ def test_durations(raw, seconds):
             float("inf"), "9300000000", "9" * 500, "1e3", "1.5d", "3000000h",
             "1" * 1_000_000 + "x"]
 )  # fmt: skip
-def test_invalid_durations_are_refused(raw):
+def test_invalid_durations_are_rejected(raw):
     with pytest.raises(ValueError, match=r"."):
         parse_duration(raw)
 
@@ -132,7 +132,7 @@ def test_values(name, raw, value):
         ("LIST", {}), ("LIST", "[x"),
     ],
 )  # fmt: skip
-def test_invalid_values_are_refused(name, raw):
+def test_invalid_values_are_rejected(name, raw):
     with pytest.raises(ValueError, match=r"."):
         WIRES[name].parse(raw)
 
@@ -143,7 +143,7 @@ def test_null_is_a_zero_that_parses(name):
     assert WIRES[name].parse(zero) == zero
 
 
-def test_a_refusal_does_not_repeat_what_is_inside_a_value():
+def test_an_error_does_not_quote_nested_values():
     with pytest.raises(ValueError, match=r".") as error:
         parse_bool({"password": "hunter2"})
     assert "hunter2" not in str(error.value)

@@ -9,7 +9,7 @@ from caveau.cli import dev_seed
 from caveau.cli.errors import CommandError
 from caveau.framework.yamltext import loads
 from caveau.server.apply.documents import parse
-from caveau.server.apply.entry import FolderError
+from caveau.server.apply.entry import ConfigFilesError
 
 
 @pytest.mark.parametrize(("text", "value"), [
@@ -20,7 +20,7 @@ from caveau.server.apply.entry import FolderError
     ("a: 1\n---\nb: [", {"a": 1}),
     ("# nothing", None),
 ])  # fmt: skip
-def test_what_users_write(text, value):
+def test_ordinary_yaml_is_parsed(text, value):
     assert loads(text) == value
 
 
@@ -43,7 +43,7 @@ def _doubled(form: str) -> str:
     ("a: 2020-13-45", "month must be"),
     ("\0", "not YAML"),
 ])  # fmt: skip
-def test_what_is_refused(text, problem):
+def test_dangerous_and_invalid_yaml_is_rejected(text, problem):
     with pytest.raises(ValueError, match=problem):
         loads(text)
 
@@ -54,7 +54,7 @@ def _of_a_file(text, tmp_path):
 
 def _of_a_dev_server(text, tmp_path):
     (tmp_path / "seed.yaml").write_text(text)
-    return dev_seed.read(str(tmp_path / "seed.yaml"))
+    return dev_seed.load_seed(str(tmp_path / "seed.yaml"))
 
 
 def _of_a_template(text, tmp_path):
@@ -67,14 +67,14 @@ def _of_a_template(text, tmp_path):
     "shop/db: &a [*a]", "shop/db: " + "[" * 50_000, "shop/db:\n " + "- " * 50_000, '{"shop/db": ' + "[" * 50_000,
     f"shop/a: &a {{b: {'x' * 1_000_000}}}\nshop/b: [{'*a, ' * 1000}]",
 ], ids=["aliases", "merges", "circle", "brackets", "dashes", "json", "long text"])  # fmt: skip
-def test_no_reader_of_yaml_ends_or_fills_the_process(read, text, tmp_path):
+def test_no_yaml_reader_crashes_or_exhausts_memory(read, text, tmp_path):
     """Some of these inputs expand to 2^60 values, and the others would crash the process."""
-    with pytest.raises((FolderError, CommandError, TemplateError)):
+    with pytest.raises((ConfigFilesError, CommandError, TemplateError)):
         read(text, tmp_path)
 
 
 @pytest.mark.parametrize("read", [_of_a_file, _of_a_dev_server, _of_a_template])
-def test_anchors_and_merges_of_people_work(read, tmp_path):
+def test_ordinary_anchors_and_merges_work(read, tmp_path):
     text = "shop/base: &base {user: app, hosts: [a, b]}\n" + "".join(
         f"shop/{number}: {{<<: *base, port: {number}}}\n" for number in range(500)
     )

@@ -39,7 +39,7 @@ def helm(*arguments: str, values: dict[str, Any]) -> str:
 
 
 @cache
-def _objects(values: str, name: str, upgrade: bool) -> str:
+def _render_yaml(values: str, name: str, upgrade: bool) -> str:
     return helm("template", name, "--namespace=secrets", *["--is-upgrade"] * upgrade, values=json.loads(values))
 
 
@@ -51,7 +51,7 @@ def lint(values: dict[str, Any]) -> list[str]:
 
 def render(values: dict[str, Any], name: str = "caveau", *, upgrade: bool = False) -> Objects:
     """Render the chart and return its objects, keyed by ``KIND/NAME``."""
-    objects = [manifest for manifest in yaml.safe_load_all(_objects(json.dumps(values), name, upgrade)) if manifest]
+    objects = [manifest for manifest in yaml.safe_load_all(_render_yaml(json.dumps(values), name, upgrade)) if manifest]
     by_name = {f"{manifest['kind']}/{manifest['metadata']['name']}": manifest for manifest in objects}
     assert len(by_name) == len(objects), "two objects have one name"
     return by_name

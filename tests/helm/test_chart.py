@@ -22,15 +22,15 @@ from caveau.tests.peers import caveau_server_sealed
 from caveau.version import RELEASE
 from cryptography import x509
 
-from ..kubernetes_schemas import problems, versions
+from ..kubernetes_schemas import validation_errors, versions
 from .rendered import CHART, ROOT, HelmError, Objects, config, environment, lint, notes, pod, render
 
 DATA, PORT = "/var/lib/caveau", 8200
 NONE: dict[str, Any] = {}
 TLS = {"tls": {"secretName": "caveau-tls"}}
-CLEAR = {"tls": {"enabled": False, "allowClearText": True}}
+CLEARTEXT = {"tls": {"enabled": False, "allowClearText": True}}
 THREE = TLS | {"replicas": 3}
-OPENS = TLS | {"seal": {"secretName": "caveau-seal"}}
+AUTO_UNSEAL = TLS | {"seal": {"secretName": "caveau-seal"}}
 FULL = {
     "tls": {"secretName": "caveau-tls", "caKey": "ca.crt", "serverName": "caveau.example.net"},
     "apiAddr": "https://caveau.example.net",
@@ -45,12 +45,12 @@ FULL = {
     "tolerations": [{"key": "k", "operator": "Exists"}], "affinity": {"nodeAffinity": {}},
     "imagePullSecrets": [{"name": "pull"}], "priorityClassName": "high", "resources": {},
 }  # fmt: skip
-VALUES = {"none": NONE, "tls": TLS, "clear": CLEAR, "three": THREE, "opens": OPENS, "full": FULL}
+VALUES = {"none": NONE, "tls": TLS, "clear": CLEARTEXT, "three": THREE, "opens": AUTO_UNSEAL, "full": FULL}
 every_values = pytest.mark.parametrize("values", VALUES.values(), ids=VALUES)
 
 
 @every_values
-def test_helm_finds_nothing_to_complain_about(values):
+def test_helm_lint_passes(values):
     assert lint(values) == []
 
 
@@ -61,16 +61,16 @@ def test_the_newest_versions_of_kubernetes_accept_the_objects(values):
         problem
         for version in versions()
         for manifest in render(values).values()
-        for problem in problems(manifest, version)
+        for problem in validation_errors(manifest, version)
     }
     assert errors == set()
 
 
-def test_the_schemas_refuse_what_kubernetes_does_not_know():
+def test_schemas_reject_unknown_fields_and_versions():
     service = json.loads(json.dumps(render(TLS)["Service/caveau"]))
     service["spec"]["ports"][0]["targetport"] = 1
-    assert "targetport" in problems(service, versions()[-1])[0]
-    assert "has no v1beta1 Service" in problems(service | {"apiVersion": "v1beta1"}, versions()[-1])[0]
+    assert "targetport" in validation_errors(service, versions()[-1])[0]
+    assert "has no v1beta1 Service" in validation_errors(service | {"apiVersion": "v1beta1"}, versions()[-1])[0]
 
 
 @every_values
@@ -106,7 +106,7 @@ def test_the_nodes_of_the_chart_find_each_other(tmp_path):
     text = objects["ConfigMap/caveau"]["data"]["caveau.hcl"].replace("/etc/caveau-tls", str(tmp_path))
     certificate = "-----BEGIN CERTIFICATE-----\nMIIB\n-----END CERTIFICATE-----"
     (tmp_path / "tls.crt").write_text(certificate)  # `kubectl create secret tls` makes no ca.crt
-    (target,) = Settings.of(config(text, tmp_path).storage.options).retry_join
+    (target,) = Settings.from_options(config(text, tmp_path).storage.options).retry_join
     workload = objects["StatefulSet/caveau"]["spec"]
     internal = f"{workload['serviceName']}.secrets.svc"
     assert (target.auto_join, target.auto_join_port, target.auto_join_scheme) == (internal, PORT, "https")
@@ -121,7 +121,7 @@ def test_the_nodes_of_the_chart_find_each_other(tmp_path):
     assert workload["podManagementPolicy"] == "Parallel"
 
 
-def test_an_upgrade_changes_nothing_that_kubernetes_does_not_let_it_change():
+def test_immutable_statefulset_fields_are_unchanged():
     """These StatefulSet fields are immutable, so they must match the first version of the chart."""
     workload = render(TLS)["StatefulSet/caveau"]["spec"]
     assert workload["serviceName"] == "caveau-internal"
@@ -135,7 +135,7 @@ def test_an_upgrade_changes_nothing_that_kubernetes_does_not_let_it_change():
     }]  # fmt: skip
 
 
-def test_one_node_of_three_may_be_taken_away_at_a_time():
+def test_disruption_budget_allows_one_node_of_three():
     objects = render(THREE)
     budget = objects["PodDisruptionBudget/caveau"]["spec"]
     workload = objects["StatefulSet/caveau"]["spec"]
@@ -146,7 +146,7 @@ def test_one_node_of_three_may_be_taken_away_at_a_time():
     assert "PodDisruptionBudget/caveau" not in render(TLS)  # It would prevent draining the Kubernetes node.
 
 
-def rights(objects: Objects) -> list[Any]:
+def rbac_permissions(objects: Objects) -> list[Any]:
     """Return the RBAC rules of the chart's role bindings, or the role's name if the chart does not define the role."""
     rules = []
     for manifest in objects.values():
@@ -157,7 +157,7 @@ def rights(objects: Objects) -> list[Any]:
 
 
 @every_values
-def test_the_pod_has_few_rights(values):
+def test_pod_has_minimal_privileges(values):
     objects = render(values)
     spec = objects["StatefulSet/caveau"]["spec"]
     settings, container = pod(objects)
@@ -173,18 +173,18 @@ def test_the_pod_has_few_rights(values):
     assert security["capabilities"] == {"drop": ["ALL"]}
     pod_names = [f"caveau-{number}" for number in range(spec["replicas"])]
     labels = {"apiGroups": [""], "resources": ["pods"], "verbs": ["get", "patch"], "resourceNames": pod_names}
-    assert sorted(rights(objects), key=str) == ["system:auth-delegator", labels]
+    assert sorted(rbac_permissions(objects), key=str) == ["system:auth-delegator", labels]
 
 
-def test_without_rights_the_pod_has_no_token():
+def test_pod_without_permissions_has_no_token():
     no = {"enabled": False}
     objects = render(TLS | {"server": {"authDelegator": no, "serviceAccount": {"serviceDiscovery": no}}})
     assert pod(objects)[0]["automountServiceAccountToken"] is False
-    assert rights(objects) == []
+    assert rbac_permissions(objects) == []
 
 
 @every_values
-def test_names_and_labels_meet(values):
+def test_names_and_labels_are_consistent(values):
     objects = render(values)
     workload = objects["StatefulSet/caveau"]["spec"]
     labels = workload["template"]["metadata"]["labels"]
@@ -225,10 +225,10 @@ def test_a_long_name_leaves_room_for_the_label_that_kubernetes_adds():
     assert len(revision) <= 63
 
 
-def test_names_that_yaml_takes_for_other_values_stay_text():
+def test_names_that_look_like_yaml_numbers_or_booleans_stay_strings():
     values = {"global": {"namespace": "2026"}, "injector": {"enabled": True}, "csi": {"enabled": True}}
     for manifest in render(values, "on").values():
-        assert problems(manifest, versions()[-1]) == []
+        assert validation_errors(manifest, versions()[-1]) == []
 
 
 def test_two_injectors_of_one_name_have_webhooks_of_their_own():
@@ -244,12 +244,12 @@ def test_two_injectors_of_one_name_have_webhooks_of_their_own():
     ('{"storage": {"postgresql": {"connection_url": "postgres://db/x"}}}', 0),
     ('storage "file" {\n path = "/vault/data"\n}', 1),
 ])  # fmt: skip
-def test_only_a_store_on_a_disk_gets_a_volume(config, claims):
+def test_only_disk_storage_gets_a_volume(config, claims):
     workload = render({"server": {"standalone": {"config": config}}})["StatefulSet/caveau"]["spec"]
     assert len(workload.get("volumeClaimTemplates", ())) == claims
 
 
-def test_helm_test_asks_the_first_node_as_clients_do():
+def test_helm_test_connects_to_the_first_node_like_a_client():
     objects = render(TLS)
     tests = objects["Pod/caveau-test"]
     assert tests["metadata"]["annotations"]["helm.sh/hook"] == "test"
@@ -268,26 +268,26 @@ def test_helm_test_asks_the_first_node_as_clients_do():
     {"server": {"httproute": {"enabled": True}}},
     {"server": {"extraVolumes": [{"name": "x"}]}},
 ])  # fmt: skip
-def test_values_that_would_not_work_are_refused(values):
+def test_invalid_values_are_rejected(values):
     with pytest.raises(HelmError):
         render(values)
 
 
-def test_a_chart_that_opens_by_itself_starts_as_the_compose_file_does(tmp_path):
-    objects = render(OPENS)
+def test_auto_unseal_configuration_matches_the_compose_file(tmp_path):
+    objects = render(AUTO_UNSEAL)
     rendered = config(objects["ConfigMap/caveau"]["data"]["caveau.hcl"], tmp_path)
     composed = config((ROOT / "docker" / "caveau.hcl").read_text(), tmp_path)
     assert rendered.seals[0].options["current_key"] == composed.seals[0].options["current_key"]
     assert rendered.first_requests == composed.first_requests[:3]
     (secret,) = [volume for volume in pod(objects)[0]["volumes"] if volume["name"] == "seal"]
     assert secret["secret"]["secretName"] == "caveau-seal"
-    several = render(OPENS | {"replicas": 3, "seal": {"secretName": "caveau-seal", "peer": True}})
+    several = render(AUTO_UNSEAL | {"replicas": 3, "seal": {"secretName": "caveau-seal", "peer": True}})
     rendered = config(several["ConfigMap/caveau"]["data"]["caveau.hcl"], tmp_path)
     assert [seal.type for seal in rendered.seals] == ["static", "peer"]
     assert not rendered.first_requests
 
 
-def test_the_chart_creates_the_secrets_that_nobody_names():
+def test_chart_generates_secrets_that_are_not_supplied():
     objects = render(NONE)
     keys, tls = objects["Secret/caveau-keys"], objects["Secret/caveau-tls"]
     assert re.fullmatch(rb"[0-9a-f]{64}", base64.b64decode(keys["data"]["unseal.key"]))
@@ -304,8 +304,8 @@ def test_the_chart_creates_the_secrets_that_nobody_names():
 
 @pytest.mark.parametrize(("values", "created"), [
     (TLS, set()),  # As in earlier releases, operators unseal with key shares.
-    (CLEAR, set()),
-    (OPENS, set()),
+    (CLEARTEXT, set()),
+    (AUTO_UNSEAL, set()),
     (TLS | {"seal": {"generate": True}}, {"caveau-keys"}),
     ({"seal": {"generate": False}}, {"caveau-tls"}),
     ({"seal": {"secretName": "mine"}}, {"caveau-tls"}),
@@ -324,7 +324,7 @@ def test_an_upgrade_does_not_change_the_seal(tmp_path):
 
 @pytest.mark.peer
 def test_probes_leave_a_sealed_pod_alone_and_send_it_no_requests():
-    _, container = pod(render(CLEAR))
+    _, container = pod(render(CLEARTEXT))
 
     def status(probe: str) -> int:
         url = server.address + container[probe]["httpGet"]["path"]
@@ -354,7 +354,7 @@ def initialize(address: str) -> tuple[str, str]:
     return response["keys_base64"][0], response["root_token"]
 
 
-def test_the_chart_is_of_this_version():
+def test_chart_app_version_matches_the_release():
     chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
     assert chart["appVersion"] == RELEASE
 

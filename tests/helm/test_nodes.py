@@ -27,14 +27,14 @@ from .rendered import Objects, pod, render
 pytestmark = pytest.mark.slow
 
 # The image's entry point, patched to read the pod's service account files from another directory.
-PROGRAM = """
+ENTRY_POINT = """
 import sys
 from pathlib import Path
 from caveau.cli.main import main
 from caveau.framework import pod
 from caveau.server.process import registration
-pod.FOLDER = Path(sys.argv.pop(1))
-registration._NOTICE_SECONDS = 60.0
+pod.SERVICE_ACCOUNT_DIRECTORY = Path(sys.argv.pop(1))
+registration._PROPAGATION_SECONDS = 60.0
 sys.exit(main(sys.argv[1:]))
 """
 
@@ -42,8 +42,8 @@ sys.exit(main(sys.argv[1:]))
 class Cluster:
     """The nodes of one Helm release. ``api`` is the Kubernetes API server that holds their pods."""
 
-    def __init__(self, folder: Path, api: Api, stack: contextlib.ExitStack) -> None:
-        self.folder, self.api, self.stack = folder, api, stack
+    def __init__(self, directory: Path, api: Api, stack: contextlib.ExitStack) -> None:
+        self.directory, self.api, self.stack = directory, api, stack
         self.ports: list[int] = []
         self.connections: dict[int, http.client.HTTPSConnection] = {}
         self.processes: list[subprocess.Popen[bytes]] = []
@@ -66,7 +66,7 @@ class Cluster:
 
     def start(self, objects: Objects, number: int) -> None:
         """Start one pod as a process, with its volumes, addresses and service account mapped to local ones."""
-        name, home, port = f"caveau-{number}", self.folder / str(number), self.ports[number]
+        name, home, port = f"caveau-{number}", self.directory / str(number), self.ports[number]
         spec, container = pod(objects)
         local_paths = {}  # Local paths, by mount path in the pod.
         for mount in container["volumeMounts"]:
@@ -101,7 +101,7 @@ class Cluster:
         self.api.pods[f"secrets/{name}"] = {}
         with (home / "log").open("wb") as log:
             process = subprocess.Popen(
-                [sys.executable, "-c", PROGRAM, str(account), *map(localize, container["args"])],
+                [sys.executable, "-c", ENTRY_POINT, str(account), *map(localize, container["args"])],
                 env=clean_environment(home) | variables, cwd=home, stdout=log, stderr=log, stdin=subprocess.DEVNULL,
             )  # fmt: skip
         self.processes.append(process)
@@ -126,7 +126,7 @@ class Cluster:
         deadline = time.monotonic() + 180
         while not condition():
             if time.monotonic() > deadline or any(process.poll() is not None for process in self.processes):
-                pytest.fail("\n".join(path.read_text() for path in self.folder.glob("*/log")))
+                pytest.fail("\n".join(path.read_text() for path in self.directory.glob("*/log")))
             time.sleep(0.2)
 
     def labels(self, name: str) -> list[str]:
@@ -160,7 +160,7 @@ def test_a_server_without_any_values_grows_to_three_and_five_nodes(cluster):
         responses.append(cluster.ask(port, "PUT", "auth/userpass/login/admin", {"password": password}))
         return responses[-1][0] == 200
 
-    cluster.until(logged_in)
+    cluster.request_with_retries(logged_in)
     token = responses[-1][1]["auth"]["client_token"]
     assert cluster.ask(port, "POST", "sys/mounts/kv", {"type": "kv"}, token)[0] == 204
     assert cluster.ask(port, "POST", "kv/a", {"x": "y"}, token)[0] == 204
@@ -170,7 +170,7 @@ def test_a_server_without_any_values_grows_to_three_and_five_nodes(cluster):
     for replicas in (3, 5):
         cluster.install(render({"replicas": replicas}))
         for port in cluster.ports:
-            cluster.until(lambda port=port: cluster.ask(port, "GET", "kv/a", token=token)[0] == 200)
+            cluster.request_with_retries(lambda port=port: cluster.ask(port, "GET", "kv/a", token=token)[0] == 200)
             assert cluster.ask(port, "GET", "kv/a", token=token)[1]["data"] == {"x": "y"}
 
     def labels_are_correct() -> bool:  # the first pod still has its old configuration
@@ -178,19 +178,19 @@ def test_a_server_without_any_values_grows_to_three_and_five_nodes(cluster):
         active = ["true" if leader else "false" for leader in is_leader]
         return cluster.labels("vault-sealed")[1:] == ["false"] * 4 and cluster.labels("vault-active")[1:] == active
 
-    cluster.until(labels_are_correct)
+    cluster.request_with_retries(labels_are_correct)
 
     def voters() -> int:
         listed = cluster.ask(cluster.ports[0], "GET", "sys/storage/raft/configuration", token=token)[1]
         return [server["voter"] for server in listed["data"]["config"]["servers"]].count(True)
 
-    cluster.until(lambda: voters() == 5)
+    cluster.request_with_retries(lambda: voters() == 5)
     if "true" not in cluster.labels("vault-active"):
         assert cluster.ask(cluster.ports[0], "PUT", "sys/step-down", token=token)[0] == 204
-    cluster.until(lambda: "true" in cluster.labels("vault-active") and labels_are_correct())
+    cluster.request_with_retries(lambda: "true" in cluster.labels("vault-active") and labels_are_correct())
     terminating = cluster.labels("vault-active").index("true")
     cluster.processes[terminating].terminate()
-    cluster.until(
+    cluster.request_with_retries(
         lambda: (
             "true" in cluster.labels("vault-active")[:terminating] + cluster.labels("vault-active")[terminating + 1 :]
         )

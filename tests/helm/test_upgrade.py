@@ -6,7 +6,7 @@ import os
 import subprocess
 
 import pytest
-from caveau.tests.kube_apiserver import _ADMIN, kube_apiserver
+from caveau.tests.kube_apiserver import _ADMIN_TOKEN, kube_apiserver
 
 from .rendered import CHART, config
 
@@ -17,9 +17,12 @@ def test_an_upgrade_neither_opens_nor_closes_key_share_operations(tmp_path):
     with kube_apiserver() as cluster:
         (tmp_path / "ca.pem").write_text(cluster.ca)
         environment = {
-            "HELM_KUBEAPISERVER": cluster.address, "HELM_KUBETOKEN": _ADMIN, "HELM_KUBECAFILE": f"{tmp_path}/ca.pem",
-            "HOME": str(tmp_path), "PATH": os.environ["PATH"],
-        }  # fmt: skip
+            "HELM_KUBEAPISERVER": cluster.address,
+            "HELM_KUBETOKEN": _ADMIN_TOKEN,
+            "HELM_KUBECAFILE": f"{tmp_path}/ca.pem",
+            "HOME": str(tmp_path),
+            "PATH": os.environ["PATH"],
+        }
 
         def setting_after(command, *values):
             argv = ["helm", command, "caveau", CHART, "--namespace=test", "--set=tls.secretName=own", *values]

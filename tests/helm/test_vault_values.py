@@ -11,10 +11,10 @@ import yaml
 from caveau.agent.load import load
 from caveau.server.cluster.settings import Settings
 
-from ..kubernetes_schemas import problems, versions
+from ..kubernetes_schemas import validation_errors, versions
 from .rendered import CHART, HelmError, config, environment, lint, notes, pod, render
 
-OWN_KINDS = ("monitoring.coreos.com/v1", "gateway.networking.k8s.io/v1", "route.openshift.io/v1")
+CUSTOM_API_VERSIONS = ("monitoring.coreos.com/v1", "gateway.networking.k8s.io/v1", "route.openshift.io/v1")
 
 # Three nodes with TLS, whose addresses are in the file. Some of its values have no effect in Vault's chart either.
 CLUSTER = r"""
@@ -152,25 +152,27 @@ csi:
 FILES = {"csi": CSI, "cluster": CLUSTER, "standalone": STANDALONE, "everything": EVERYTHING}
 
 
-def given(text: str) -> dict[str, Any]:
+def parse_values(text: str) -> dict[str, Any]:
     values: dict[str, Any] = yaml.safe_load(text)
     return values
 
 
 @pytest.mark.parametrize("text", FILES.values(), ids=FILES)
 def test_a_file_for_vault_renders_what_kubernetes_accepts(text):
-    objects = render(given(text), "vault")
-    checked = [item for item in objects.values() if item["apiVersion"] not in OWN_KINDS]
-    assert {problem for version in versions() for item in checked for problem in problems(item, version)} == set()
+    objects = render(parse_values(text), "vault")
+    checked = [item for item in objects.values() if item["apiVersion"] not in CUSTOM_API_VERSIONS]
+    assert {
+        problem for version in versions() for item in checked for problem in validation_errors(item, version)
+    } == set()
     assert {item["metadata"].get("namespace", "") for item in checked} <= {"", "secrets", "vault"}
-    assert lint(given(text)) == []
+    assert lint(parse_values(text)) == []
 
 
 def test_a_cluster_keeps_its_names_configuration_and_volumes(tmp_path):
-    objects = render(given(CLUSTER), "vault")
+    objects = render(parse_values(CLUSTER), "vault")
     (tmp_path / "ca.crt").touch()
     served = config(objects["ConfigMap/vault"]["data"]["caveau.hcl"], tmp_path)
-    first, second = Settings.of(served.storage.options).retry_join
+    first, second = Settings.from_options(served.storage.options).retry_join
     workload = objects["StatefulSet/vault"]["spec"]
     assert first.leader_api_addr == f"https://vault-0.{workload['serviceName']}:8200"
     assert (second.auto_join, second.auto_join_scheme) == ("vault-internal.secrets.svc", "https")
@@ -198,11 +200,11 @@ def test_a_cluster_keeps_its_names_configuration_and_volumes(tmp_path):
     assert term["labelSelector"]["matchLabels"].items() <= workload["template"]["metadata"]["labels"].items()
     assert workload["template"]["metadata"]["annotations"] == {"example.net/of": "vault"}
     assert (spec["priorityClassName"], spec["terminationGracePeriodSeconds"]) == ("critical", 40)
-    assert "These values have no effect: global.resources" in notes(given(CLUSTER), "vault")
+    assert "These values have no effect: global.resources" in notes(parse_values(CLUSTER), "vault")
 
 
 def test_a_single_node_with_a_file_store(tmp_path):
-    objects = render(given(STANDALONE) | {"nameOverride": "vault"}, "vault")
+    objects = render(parse_values(STANDALONE) | {"nameOverride": "vault"}, "vault")
     served = config(objects["ConfigMap/vault"]["data"]["caveau.hcl"], tmp_path)
     assert (served.storage.type, served.listeners[0].scheme) == ("file", "http")
     _, container = pod(objects, "vault")
@@ -222,7 +224,7 @@ def test_a_configuration_may_be_yaml(tmp_path):
 
 
 def test_each_value_arrives_where_it_belongs():
-    objects = render(given(EVERYTHING), "caveau")
+    objects = render(parse_values(EVERYTHING), "caveau")
     assert {item["metadata"]["namespace"] for item in objects.values() if "Cluster" not in item["kind"]
             and "Webhook" not in item["kind"]} == {"vault"}  # fmt: skip
     spec, _ = pod(objects)
@@ -268,7 +270,7 @@ def test_a_development_server(tmp_path):
     {"injector": {"externalVaultAddr": "https://vault.example.net"}},
     {"global": {"externalVaultAddr": "https://vault.example.net"}, "injector": {"enabled": True}},
 ])  # fmt: skip
-def test_with_a_server_elsewhere_only_the_injector_is_installed(values):
+def test_external_server_installs_only_the_injector(values):
     objects = render(values)
     assert not any(name.startswith("StatefulSet/") for name in objects)
     reviewer = objects["ClusterRoleBinding/secrets-caveau-tokenreview"]["subjects"][0]["name"]
@@ -290,7 +292,7 @@ def test_the_injector_uses_the_certificate_and_the_image_of_the_server():
     assert environment(container)["AGENT_INJECT_VAULT_IMAGE"] == "hashicorp/vault:1.20.1"
 
 
-def test_the_csi_provider_asks_through_an_agent_that_trusts_the_server(tmp_path):
+def test_csi_provider_connects_through_an_agent_that_trusts_the_server(tmp_path):
     objects = render({"csi": {"enabled": True}})
     spec = objects["DaemonSet/caveau-csi-provider"]["spec"]["template"]["spec"]
     provider, agent = spec["containers"]
@@ -307,9 +309,9 @@ def test_the_csi_provider_asks_through_an_agent_that_trusts_the_server(tmp_path)
     assert [item["key"] for item in ca["items"]] == ["ca.crt"]  # and not the private key of the server
 
 
-def test_places_in_a_configuration_are_filled_in_when_the_pod_starts(tmp_path):
+def test_configuration_placeholders_are_replaced_when_the_pod_starts(tmp_path):
     """Run the container's command with a stub in place of the server."""
-    values = given(STANDALONE)
+    values = parse_values(STANDALONE)
     _, container = pod(render(values, "vault"), "vault-caveau")
     (tmp_path / "etc").mkdir()
     (tmp_path / "etc" / "caveau.hcl").write_text('a = "http://HOSTNAME:8200"\nb = "POD_IP"\nc = "API_ADDR"\n')
@@ -323,13 +325,13 @@ def test_places_in_a_configuration_are_filled_in_when_the_pod_starts(tmp_path):
     assert (tmp_path / "made.hcl").read_text() == 'a = "http://vault-0:8200"\nb = "10.0.0.1"\nc = "API_ADDR"\n'
 
 
-def test_a_store_that_caveau_does_not_have_is_refused_before_anything_is_installed():
+def test_unsupported_storage_is_rejected_before_installation():
     values = {"server": {"ha": {"enabled": True, "config": 'storage "consul" {\n  path = "vault"\n}'}}}
     with pytest.raises(HelmError, match=r"consul.* is not part of Caveau"):
         render(values)
 
 
-def test_values_without_effect_are_all_that_the_notes_name():
+def test_notes_list_only_values_without_effect():
     """The notes have a hard-coded list of values, which must match those documented in values.yaml."""
     defaults = yaml.safe_load((CHART / "values.yaml").read_text())
     expected = {name: dict.fromkeys(defaults[name]) | {"unknown": 1} for name in ("server", "global")}

@@ -11,7 +11,7 @@ import sys
 
 import pytest
 from caveau.cli.main import main
-from caveau.tests.cli.stub import Answer, serving
+from caveau.tests.cli.stub import StubResponse, serving
 from caveau.tests.tools import require
 from caveau.tests.waiting import until
 
@@ -21,7 +21,7 @@ COMMIT = TIMES | {"index": 1, "size": 300, "followers": {"b": {"round_trip": 0.0
 
 @pytest.mark.slow
 def test_a_running_cluster(capsys, tmp_path):
-    with serving(Answer(200, {"data": {"commits": [COMMIT] * 3}})) as stub:
+    with serving(StubResponse(200, {"data": {"commits": [COMMIT] * 3}})) as stub:
         code = main(["lab", "-running", f"-address={stub.address}", f"-pictures={tmp_path}"])
     output = capsys.readouterr().out
     assert code == 0
@@ -29,20 +29,20 @@ def test_a_running_cluster(capsys, tmp_path):
     assert "a network that is twice as fast 2.0 ms at most." in output
     assert "the last 3 commits" in output
     assert "A commit takes" in (tmp_path / "commit.svg").read_text()
-    assert stub.asked[0].path == "/v1/sys/storage/raft/commits"
+    assert stub.requests[0].path == "/v1/sys/storage/raft/commits"
 
 
 @pytest.mark.slow
-def test_the_figures_as_json(capsys, tmp_path):
-    with serving(Answer(200, {"data": {"commits": [COMMIT]}})) as stub:
+def test_json_output(capsys, tmp_path):
+    with serving(StubResponse(200, {"data": {"commits": [COMMIT]}})) as stub:
         assert main(["lab", "-running", "-format=json", f"-address={stub.address}", f"-pictures={tmp_path}"]) == 0
     assert json.loads(capsys.readouterr().out) == [COMMIT]
     assert (tmp_path / "index.html").exists()
 
 
-def test_the_figures_for_a_spreadsheet(tmp_path):
+def test_csv_output(tmp_path):
     path = tmp_path / "commits.csv"
-    with serving(Answer(200, {"data": {"commits": [COMMIT] * 3}})) as stub:
+    with serving(StubResponse(200, {"data": {"commits": [COMMIT] * 3}})) as stub:
         assert main(["lab", "-running", f"-csv={path}", f"-address={stub.address}"]) == 0
     with path.open(newline="") as file:
         rows = [{name: float(text) for name, text in row.items()} for row in csv.DictReader(file)]
@@ -51,21 +51,21 @@ def test_the_figures_for_a_spreadsheet(tmp_path):
     assert sum(rows[0][f"{part}_ms"] for part in ("network", "disk", "program", "waiting")) == pytest.approx(5.1)
 
 
-def test_a_standby_has_led_no_commits(capsys):
-    with serving(Answer(200, {"data": {"commits": []}})) as stub:
+def test_a_standby_has_no_commit_traces(capsys):
+    with serving(StubResponse(200, {"data": {"commits": []}})) as stub:
         assert main(["lab", "-running", f"-address={stub.address}"]) == 2
     assert "Ask the active node" in capsys.readouterr().err
 
 
 def test_a_server_without_a_cluster(capsys):
-    with serving(Answer(404, {"errors": ["unsupported path"]})) as stub:
+    with serving(StubResponse(404, {"errors": ["unsupported path"]})) as stub:
         assert main(["lab", "-running", f"-address={stub.address}"]) == 2
     assert 'it does not use storage "raft"' in capsys.readouterr().err
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
-def test_nothing_is_left_when_it_is_stopped(tmp_path, number):
+def test_files_are_removed_on_a_signal(tmp_path, number):
     command = [sys.executable, "-m", "caveau", "lab", "-quick", f"-disk={tmp_path}"]
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as lab:
         assert lab.stderr is not None
@@ -96,7 +96,7 @@ def test_ctrl_c(tmp_path):
     ["-nodes=0", "-nodes=10", "-loss=x", "-loss=nan", "-loss=50%", "-rtt=2s", "-jitter=2ms", "-disk-delay=-1s",
      "-size=0", "-disk=/does/not/exist"],
 )  # fmt: skip
-def test_values_that_cannot_be_studied(capsys, flag):
+def test_invalid_flag_values_are_rejected(capsys, flag):
     assert main(["lab", flag]) == 1
     assert flag.partition("=")[0] in capsys.readouterr().err
 
@@ -124,13 +124,13 @@ def test_a_simulated_experiment(capsys, failover, tmp_path):
         assert min(float(row["latency_ms"]) for row in csv.DictReader(file)) > 20
 
 
-def test_an_expectation_that_is_wrong(capsys, failover):
+def test_a_failed_expectation(capsys, failover):
     failover.write_text(FAILOVER.format(0))
     assert main(["lab", "-seed=1", str(failover)]) == 1
     assert "expect elections = 0: no, it is 1" in capsys.readouterr().out
 
 
-def test_files_that_windows_saved(capsys, tmp_path):
+def test_files_with_windows_encodings(capsys, tmp_path):
     text, report = tmp_path / "a.txt", tmp_path / "a.json"
     for encoding in ("utf-8-sig", "utf-16"):
         text.write_bytes("title = A node in Zürich\r\nat 100ms: end\r\n".encode(encoding))
@@ -141,7 +141,7 @@ def test_files_that_windows_saved(capsys, tmp_path):
         assert "median of" in capsys.readouterr().out
 
 
-def test_many_seeds_and_what_is_different(capsys, failover, tmp_path):
+def test_comparing_reports_of_many_seeds(capsys, failover, tmp_path):
     failover.write_text(FAILOVER.partition("expect")[0])
     reports = []
     for name, rtt in (("near", "1ms"), ("far", "50ms")):
@@ -178,13 +178,13 @@ def test_no_node_is_left_when_the_lab_is_killed(failover, tmp_path):
     failover.write_text("nodes = 1\nat 0s: pause n1\nat 60s: end\n")
     command = [sys.executable, "-m", "caveau", "lab", f"-disk={tmp_path}", str(failover)]
     with subprocess.Popen(command, stderr=subprocess.DEVNULL) as lab:
-        until(lambda: "T" in states("--ppid", lab.pid).values())
-        (node,) = (pid for pid, state in states("--ppid", lab.pid).items() if state == "T")
+        until(lambda: "T" in process_states("--ppid", lab.pid).values())
+        (node,) = (pid for pid, state in process_states("--ppid", lab.pid).items() if state == "T")
         lab.kill()
-    until(lambda: states("-p", node).get(node, "Z") == "Z")
+    until(lambda: process_states("-p", node).get(node, "Z") == "Z")
 
 
-def states(*selectors: object) -> dict[int, str]:
+def process_states(*selectors: object) -> dict[int, str]:
     """Return the states of the processes that the ``ps`` options select, keyed by PID."""
     command = ["ps", "-o", "pid=,stat=", *map(str, selectors)]
     output = subprocess.run(command, capture_output=True, text=True).stdout
@@ -212,7 +212,7 @@ def states(*selectors: object) -> dict[int, str]:
         (["fine.txt", "fine.txt"], "one experiment at a time"),
     ],
 )
-def test_what_is_no_experiment(capsys, tmp_path, monkeypatch, arguments, cause):
+def test_invalid_experiment_arguments_are_rejected(capsys, tmp_path, monkeypatch, arguments, cause):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "failover.txt").write_text("nodes = 3\nhello\n")
     (tmp_path / "fine.txt").write_text("")

@@ -9,14 +9,14 @@ import sys
 
 import pytest
 from caveau.lab import namespaces
-from caveau.lab.links import Shim, network
-from caveau.lab.namespaces import Namespaces, missing
+from caveau.lab.links import RelayNetwork, network
+from caveau.lab.namespaces import Namespaces, unsupported_reason
 from caveau.lab.shape import Link
 
-DIAL = "import socket, sys; socket.create_connection((sys.argv[1], int(sys.argv[2])), 5).sendall(b'here')"
+DIAL_SCRIPT = "import socket, sys; socket.create_connection((sys.argv[1], int(sys.argv[2])), 5).sendall(b'here')"
 
 
-def test_only_what_goes_to_other_nodes_is_held_back():
+def test_only_traffic_between_nodes_is_delayed():
     commands = [" ".join(command) for command in Namespaces(3, Link(0.0025, 0.0005, 0.01)).commands()]
     netem_commands = [command for command in commands if "netem" in command]
     assert len(netem_commands) == 3
@@ -30,66 +30,69 @@ def test_loss_without_delay():
     assert "delay" not in netem_commands[0]
 
 
-def test_who_asks_for_relays_gets_them():
-    assert isinstance(network(3, Link(0.001), ("raft",), shim=True), Shim)
+def test_relays_are_used_on_request():
+    assert isinstance(network(3, Link(0.001), ("raft",), shim=True), RelayNetwork)
 
 
 async def test_the_kernel_shapes_all_links_alike():
     with pytest.raises(RuntimeError, match="all links are alike"):
-        await Namespaces(2, Link()).change({(0, 1): Link(0.01), (1, 0): Link(0.02, cut=True)})
+        await Namespaces(2, Link()).set_links({(0, 1): Link(0.01), (1, 0): Link(0.02, cut=True)})
 
 
 @pytest.mark.parametrize("policy", ["ACCEPT", "DROP"])
-def test_a_firewall_over_bridges_leaves_relays(tmp_path, monkeypatch, policy):
+def test_a_firewall_on_bridges_forces_relays(tmp_path, monkeypatch, policy):
     (tmp_path / "bridged").write_text("1\n")
     for tool, output in (("iptables", f"-P FORWARD {policy}"), ("ip", ""), ("tc", "")):
         (tmp_path / tool).write_text(f"#!/bin/sh\necho '{output}'\n")
         (tmp_path / tool).chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
     monkeypatch.setattr(namespaces, "_BRIDGED", tmp_path / "bridged")
-    assert ("firewall" in missing(Link())) is (policy == "DROP")
+    assert ("firewall" in unsupported_reason(Link())) is (policy == "DROP")
 
 
 @pytest.mark.slow
 @pytest.mark.same_process("node")  # with the browser, whose requests fail when the machine gets another address
 async def test_nodes_reach_each_other_and_nothing_is_left():
-    if missing(Link()):
-        assert isinstance(network(2, Link(), ("raft",), shim=False), Shim)
+    if unsupported_reason(Link()):
+        assert isinstance(network(2, Link(), ("raft",), shim=False), RelayNetwork)
         return
     net = Namespaces(2, Link())
     try:
         await net.start()
-        assert left()
-        for get_address in (net.listen, net.direct):
+        assert leftovers()
+        for get_address in (net.listen_address, net.direct_address):
             host, port = get_address(1, "raft")
             listen = f"import socket; s = socket.create_server(({host!r}, {port})); print('up', flush=True); " \
                      "print(s.accept()[0].recv(9))"  # fmt: skip
             server = await asyncio.create_subprocess_exec(
-                *net.inside(1), sys.executable, "-c", listen, stdout=asyncio.subprocess.PIPE
+                *net.command_prefix(1), sys.executable, "-c", listen, stdout=asyncio.subprocess.PIPE
             )
             assert server.stdout is not None
             assert await server.stdout.readline() == b"up\n"
-            dial = [sys.executable, "-c", DIAL, host, str(port)]
-            command = [*net.inside(0), *dial] if get_address == net.listen else dial
+            dial = [sys.executable, "-c", DIAL_SCRIPT, host, str(port)]
+            command = [*net.command_prefix(0), *dial] if get_address == net.listen_address else dial
             assert (await (await asyncio.create_subprocess_exec(*command)).wait()) == 0
             assert await server.stdout.read() == b"b'here'\n"
             await server.wait()
         for cut in ([], [(0, 1)], [(1, 0)], []):
-            await net.change({pair: Link(cut=pair in cut) for pair in ((0, 1), (1, 0))})
-            assert [await arrives(net, 0, 1), await arrives(net, 1, 0)] == [(0, 1) not in cut, (1, 0) not in cut]
+            await net.set_links({pair: Link(cut=pair in cut) for pair in ((0, 1), (1, 0))})
+            assert [await is_reachable(net, 0, 1), await is_reachable(net, 1, 0)] == [
+                (0, 1) not in cut,
+                (1, 0) not in cut,
+            ]
     finally:
         await net.stop()
-    assert not left()
+    assert not leftovers()
 
 
-async def arrives(net: Namespaces, source: int, target: int) -> bool:
+async def is_reachable(net: Namespaces, source: int, target: int) -> bool:
     """Return whether a datagram from node ``source`` reaches node ``target``."""
-    host, port = net.listen(target, "raft")
+    host, port = net.listen_address(target, "raft")
     listen = f"import socket, sys; s = socket.socket(type=socket.SOCK_DGRAM); s.bind(({host!r}, {port})); " \
              "print('up', flush=True); sys.stdin.read(); s.settimeout(2); print(s.recv(9))"  # fmt: skip
     send = "import socket, sys; socket.socket(type=socket.SOCK_DGRAM).sendto(b'x', (sys.argv[1], int(sys.argv[2])))"
     server = await asyncio.create_subprocess_exec(
-        *net.inside(target),
+        *net.command_prefix(target),
         sys.executable,
         "-c",
         listen,
@@ -100,13 +103,13 @@ async def arrives(net: Namespaces, source: int, target: int) -> bool:
     assert server.stdout is not None
     assert await server.stdout.readline() == b"up\n"
     sent = await asyncio.create_subprocess_exec(
-        *net.inside(source), sys.executable, "-c", send, host, str(port), stderr=asyncio.subprocess.PIPE
+        *net.command_prefix(source), sys.executable, "-c", send, host, str(port), stderr=asyncio.subprocess.PIPE
     )
     await sent.communicate()
     return (await server.communicate(b""))[0] == b"b'x'\n"  # It waits for EOF, since sending takes time.
 
 
-def left() -> list[str]:
+def leftovers() -> list[str]:
     """Return the network namespaces and links of this process. Other processes create some too."""
     listed = [["ip", "netns"], ["ip", "-br", "link"]]
     lines = [line for command in listed for line in subprocess.check_output(command, text=True).splitlines()]

@@ -11,7 +11,7 @@ import pytest
 from caveau.lab.sockets import Receiver
 
 
-class Noting(Receiver):
+class RecordingReceiver(Receiver):
     def __init__(self):
         super().__init__()
         self.seen = asyncio.Queue()
@@ -25,7 +25,7 @@ async def test_the_time_counts_from_when_data_was_sent_and_not_from_when_it_is_r
     loop = asyncio.get_running_loop()
     with socket.create_server(("127.0.0.1", 0)) as listening:
         listening.setblocking(False)
-        transport, receiver = await loop.create_connection(Noting, *listening.getsockname())
+        transport, receiver = await loop.create_connection(RecordingReceiver, *listening.getsockname())
         sender, _ = await loop.sock_accept(listening)
     waited = 0.0
     with sender:

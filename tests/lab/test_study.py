@@ -3,20 +3,22 @@
 from __future__ import annotations
 
 import pytest
-from caveau.lab.commit import shares, typical
-from caveau.lab.experiments.language import read
+from caveau.lab.commit import latency_breakdown, typical_commit
+from caveau.lab.experiments.language import parse_experiment
 from caveau.lab.prediction import quantile
 from caveau.lab.study import QUICK, Effort, study
-from caveau.lab.table import studied
+from caveau.lab.table import study_rows
 
 
 @pytest.mark.slow
 async def test_three_nodes_behind_links(tmp_path):
     steps: list[str] = []
-    findings = await study(read("rtt = 20ms\ndisk-delay = 10ms"), tmp_path, steps.append, Effort(0.5, 10, 1))
+    findings = await study(
+        parse_experiment("rtt = 20ms\ndisk-delay = 10ms"), tmp_path, steps.append, Effort(0.5, 10, 1)
+    )
     alone = findings.loads[0]
     assert min(alone.latencies) >= 0.02
-    parts = shares(typical(alone.commits), findings.ping, alone=True)
+    parts = latency_breakdown(typical_commit(alone.commits), findings.ping, single_writer=True)
     assert parts.network + parts.disk >= 0.03  # a busy machine blurs the boundary between them
     assert min(parts.network, parts.disk) >= 0.008
     assert [forecast.loss for forecast in findings.forecasts] == [0.0, 0.01]
@@ -27,7 +29,7 @@ async def test_three_nodes_behind_links(tmp_path):
     assert findings.waits["the leader dies"] > 0.1  # the minimum time that followers wait
     assert set(findings.slow) == {"follower", "leader"}
     assert findings.loads[-1].shared > 8 > findings.loads[0].shared
-    rows = list(studied(findings))
+    rows = list(study_rows(findings))
     assert {(row["writers"], row["slow_disk"]) for row in rows} == {
         (1, ""), (8, ""), (64, ""), (1, "leader"), (1, "follower"),
     }  # fmt: skip
@@ -35,8 +37,8 @@ async def test_three_nodes_behind_links(tmp_path):
     assert list(tmp_path.iterdir()) == []
 
 
-async def test_what_cannot_be_measured_leaves_nothing_behind(tmp_path, monkeypatch):
-    monkeypatch.setattr("caveau.lab.hosts.python", lambda *_: ["false"])
+async def test_a_failed_study_leaves_no_files(tmp_path, monkeypatch):
+    monkeypatch.setattr("caveau.lab.hosts.python_command", lambda *_: ["false"])
     with pytest.raises((RuntimeError, OSError)):
-        await study(read("nodes = 1"), tmp_path, lambda _: None, QUICK)
+        await study(parse_experiment("nodes = 1"), tmp_path, lambda _: None, QUICK)
     assert list(tmp_path.iterdir()) == []

@@ -55,7 +55,7 @@ TARGETS = {
     ),
     "grants": Target(["server/policy/kv_grants.py"], ["server/policy/test_kv_grants.py"]),
     "authorization": Target(
-        ["server/pipeline/authorization.py", "server/requests/further.py"],
+        ["server/pipeline/authorization.py", "server/requests/subrequests.py"],
         ["server/pipeline/test_authorization.py", "server/requests/test_further.py"],
     ),
 }

@@ -26,7 +26,7 @@ def specs():
 async def server(specs):
     server = await Server().start()
     pool = ProcessPool()
-    server.core.own_engines |= {name: engine_factory(spec, pool) for name, spec in specs.items()}
+    server.core.core_engines |= {name: engine_factory(spec, pool) for name, spec in specs.items()}
     entry = MountEntry.new("rooms/", "rooms").tuned(
         passthrough_request_headers=("Authorization", "X-Vault-Token", "X-Other"),
         allowed_response_headers=("Location",),

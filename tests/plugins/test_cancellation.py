@@ -26,7 +26,7 @@ def specs():
 @pytest_asyncio.fixture(loop_scope="module", scope="module")
 async def server(specs):
     server = await Server().start()
-    server.core.own_engines |= {name: engine_factory(spec, ProcessPool()) for name, spec in specs.items()}
+    server.core.core_engines |= {name: engine_factory(spec, ProcessPool()) for name, spec in specs.items()}
     await enable(server.tenant, MountEntry.new("guests/", "guests", "auth"))
     await enable(server.tenant, MountEntry.new("rooms/", "rooms"))
     yield server

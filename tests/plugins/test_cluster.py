@@ -26,7 +26,7 @@ async def test_the_plugin_moves_to_the_new_active_node(spec, monkeypatch):
         pools = []
         for node in nodes.nodes:
             pools.append(ProcessPool())
-            node.core.own_engines["rooms"] = engine_factory(spec, pools[-1])
+            node.core.core_engines["rooms"] = engine_factory(spec, pools[-1])
         first = nodes.nodes[0]
         await enable(first.tenant, MountEntry.new("rooms/", "rooms"))
         for node in nodes.nodes:
@@ -35,8 +35,8 @@ async def test_the_plugin_moves_to_the_new_active_node(spec, monkeypatch):
             assert (await node.ask("GET", "rooms/open/door", token="")).status == 200
             assert "Manage the rooms" in (await node.ask("GET", "rooms/room/attic?help=1")).json["help"]
         assert [len(pool) for pool in pools] == [1, 0]
-        nodes.lead(1)
-        await nodes.settled()
+        nodes.set_leader(1)
+        await nodes.wait_until_settled()
         assert (await first.ask("GET", "rooms/room/attic")).json["data"]["floor"] == 3
         assert [len(pool) for pool in pools] == [0, 1]
 
@@ -50,14 +50,14 @@ async def test_only_the_active_node_needs_the_binary(spec, tmp_path):
         data = {"command": "rooms", "sha256": spec.sha256}
         assert (await second.ask("POST", "sys/plugins/catalog/secret/rooms", data)).status == 204
         assert (await second.ask("POST", "sys/mounts/rooms", {"type": "rooms"})).status == 204
-        await nodes.settled()
+        await nodes.wait_until_settled()
         for node in (first, second):
             assert (await node.ask("POST", "rooms/room/attic", {"floor": 3})).status == 204
             assert (await node.ask("GET", "rooms/room/attic")).json["data"]["floor"] == 3
             assert "Manage the rooms" in (await node.ask("GET", "rooms/room/attic?help=1")).json["help"]
             assert (await node.ask("GET", "sys/mounts/rooms")).json["data"]["type"] == "rooms"
-        nodes.lead(1)
-        await nodes.settled()
+        nodes.set_leader(1)
+        await nodes.wait_until_settled()
         missing = await first.ask("GET", "rooms/room/attic")
         assert (missing.status, "plugin directory is not configured" in missing.errors[0]) == (503, True)
         assert (await first.ask("GET", "kv-v2/config")).status == 200

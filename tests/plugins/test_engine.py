@@ -30,7 +30,7 @@ def spec():
 @pytest_asyncio.fixture(loop_scope="module", scope="module")
 async def server(spec):
     server = await Server().start()
-    server.core.own_engines["rooms"] = engine_factory(spec, ProcessPool())
+    server.core.core_engines["rooms"] = engine_factory(spec, ProcessPool())
     await enable(server.tenant, MountEntry.new("rooms/", "rooms"))
     yield server
     await server.seal()
@@ -211,7 +211,7 @@ async def test_subscribers_get_the_events_of_a_plugin(server):
     events, subscriber = server.core.namespaces.events, Subscriber()
     events.subscriptions.add(subscriber)
     await server.call("update", "rooms/ring/attic")
-    await events.distributed()
+    await events.wait_until_distributed()
     events.subscriptions.discard(subscriber)
     (event,) = subscriber.events
     assert (event.type, event.path) == ("rooms/ring", "rooms/room/attic")

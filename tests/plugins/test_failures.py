@@ -51,7 +51,7 @@ def script(tmp_path):
 async def server(spec, monkeypatch):
     monkeypatch.setattr(engines, "_UNSEAL_WAIT_SECONDS", 60.0)  # a busy machine takes long to start a plugin
     server = await Server().start()
-    server.core.own_engines["rooms"] = engine_factory(spec, ProcessPool())
+    server.core.core_engines["rooms"] = engine_factory(spec, ProcessPool())
     await enable(server.tenant, MountEntry.new("rooms/", "rooms"))
     yield server
     await server.seal()
@@ -202,7 +202,7 @@ async def test_a_request_in_progress_completes_although_its_plugin_is_reloaded(s
 async def test_sealing_does_not_wait_for_a_plugin_that_is_starting(server, script, monkeypatch):
     monkeypatch.setattr(engines, "_UNSEAL_WAIT_SECONDS", 0.01)
     await server.seal()
-    server.core.own_engines["rooms"] = engine_factory(await script("sleep 99"), ProcessPool())
+    server.core.core_engines["rooms"] = engine_factory(await script("sleep 99"), ProcessPool())
     await server.unseal()
     with pytest.raises(CaveauError, match="is starting; try again") as raised:
         await server.call("read", "rooms/open/door")
@@ -213,7 +213,7 @@ async def test_sealing_does_not_wait_for_a_plugin_that_is_starting(server, scrip
 
 async def test_a_missing_binary_does_not_prevent_an_unseal(server, spec, monkeypatch):
     await server.seal()
-    server.core.own_engines["rooms"] = engine_factory(replace(spec, path="/nowhere"), ProcessPool())
+    server.core.core_engines["rooms"] = engine_factory(replace(spec, path="/nowhere"), ProcessPool())
     await server.unseal()
     with pytest.raises(CaveauError, match="cannot be read: No such file") as raised:
         await server.call("read", "rooms/open/door")
@@ -301,7 +301,7 @@ class RecordingStore(InmemStore):
 
 async def test_a_server_that_is_killed_at_any_step_has_a_wal_entry_or_a_lease_for_each_key(spec):
     server = await Server(RecordingStore()).start()
-    server.core.own_engines["rooms"] = engine_factory(spec, ProcessPool())
+    server.core.core_engines["rooms"] = engine_factory(spec, ProcessPool())
     await enable(server.tenant, MountEntry.new("rooms/", "rooms"))
     server.store.states.clear()
     await server.call("read", "rooms/key/attic")
@@ -335,7 +335,7 @@ async def test_a_secret_that_is_not_stored_is_revoked(server, monkeypatch):
         raise StoreError("the disk is full")
 
     with monkeypatch.context() as context:
-        context.setattr(Leases, "give", fail)
+        context.setattr(Leases, "issue", fail)
         with pytest.raises(StoreError):
             await server.call("read", "rooms/key/attic")
     await server.reap()

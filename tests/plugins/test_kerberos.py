@@ -95,7 +95,7 @@ def keytab(kerberos):
 
 async def test_a_user_logs_in_with_a_ticket(spec, binaries, kerberos, keytab, ldap):
     server = await Server().start()
-    server.core.own_engines["kerberos"] = engine_factory(spec, ProcessPool())
+    server.core.core_engines["kerberos"] = engine_factory(spec, ProcessPool())
     entry = MountEntry.new("kerberos/", "kerberos", "auth")
     entry = entry.tuned(passthrough_request_headers=("Authorization",), allowed_response_headers=("www-authenticate",))
     await enable(server.tenant, entry)
@@ -108,13 +108,18 @@ async def test_a_user_logs_in_with_a_ticket(spec, binaries, kerberos, keytab, ld
     await server.call("update", "auth/kerberos/config/ldap", groups)
     await server.call("update", "auth/kerberos/groups/Dev", {"policies": "developer"})
     async with serving(server) as client:
-        challenge = await client.ask("GET", "/v1/auth/kerberos/login", token="")
+        challenge = await client.request("GET", "/v1/auth/kerberos/login", token="")
         assert (challenge.status, challenge.headers["www-authenticate"]) == (401, "Negotiate")
         process = await asyncio.create_subprocess_exec(
-            binaries / "login-kerb", "-username=ann", "-service=HTTP/localhost", f"-realm={REALM}",
-            f"-keytab_path={kerberos}/user", f"-krb5conf_path={kerberos}/krb5.conf", f"-vault_addr=http://{client.listener.address}",
+            binaries / "login-kerb",
+            "-username=ann",
+            "-service=HTTP/localhost",
+            f"-realm={REALM}",
+            f"-keytab_path={kerberos}/user",
+            f"-krb5conf_path={kerberos}/krb5.conf",
+            f"-vault_addr=http://{client.listener.address}",
             stdout=asyncio.subprocess.PIPE,
-        )  # fmt: skip
+        )
         output, _ = await process.communicate()
     token = await server.lookup(output.decode().split()[-1])
     assert token["policies"] == ("default", "developer")

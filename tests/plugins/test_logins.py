@@ -23,7 +23,7 @@ def specs():
 async def server(specs):
     server = await Server().start()
     pool = ProcessPool()
-    server.core.own_engines |= {name: engine_factory(spec, pool) for name, spec in specs.items()}
+    server.core.core_engines |= {name: engine_factory(spec, pool) for name, spec in specs.items()}
     await enable(server.tenant, MountEntry.new("rooms/", "rooms"))
     await enable(server.tenant, MountEntry.new("guests/", "guests", "auth"))
     yield server

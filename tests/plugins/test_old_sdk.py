@@ -28,7 +28,7 @@ def spec():
 @pytest_asyncio.fixture(loop_scope="module", scope="module")
 async def server(spec):
     server = await Server().start()
-    server.core.own_engines["old"] = engine_factory(spec, ProcessPool())
+    server.core.core_engines["old"] = engine_factory(spec, ProcessPool())
     await enable(server.tenant, MountEntry.new("old/", "old"))
     yield server
     await server.seal()

@@ -21,7 +21,7 @@ import jwt
 import ldap3
 import pytest
 from caveau.tests.auth.directory import BASE, MANAGER, MANAGER_PASSWORD, directory
-from caveau.tests.differential.compare import Answer, differences
+from caveau.tests.differential.compare import Response, differences
 from caveau.tests.peers import VAULT, caveau_server, vault_server
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -61,16 +61,16 @@ def addresses(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[str]]:
         yield [ours.address, theirs.address]
 
 
-def send(address: str, method: str, path: str, body: Any = None, token: str = "root") -> Answer:
+def send(address: str, method: str, path: str, body: Any = None, token: str = "root") -> Response:
     data = None if body is None else json.dumps(body).encode()
     request = urllib.request.Request(f"{address}/v1/{path}", data, {"X-Vault-Token": token}, method=method)
     try:
         with urllib.request.urlopen(request, timeout=60) as response:
-            return Answer(
+            return Response(
                 response.status, {name.lower(): text for name, text in response.headers.items()}, response.read()
             )
     except urllib.error.HTTPError as error:
-        return Answer(error.code, {name.lower(): text for name, text in error.headers.items()}, error.read())
+        return Response(error.code, {name.lower(): text for name, text in error.headers.items()}, error.read())
 
 
 class BothServers:

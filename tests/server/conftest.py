@@ -18,13 +18,13 @@ from cryptography.x509.oid import NameOID
 
 
 @dataclass(frozen=True)
-class Pair:
+class CertificateFiles:
     cert: Path
     key: Path
     serial: int
 
 
-class Authority:
+class CertificateAuthority:
     """A test CA that writes its certificate, and the certificates and keys it issues, to ``folder`` as PEM files."""
 
     def __init__(self, folder: Path, name: str = "ca") -> None:
@@ -61,7 +61,7 @@ class Authority:
             .sign(self.key, hashes.SHA256())
         )
 
-    def issue(self, name: str, *, password: bytes | None = None, hosts: tuple[str, ...] = ()) -> Pair:
+    def issue(self, name: str, *, password: bytes | None = None, hosts: tuple[str, ...] = ()) -> CertificateFiles:
         """Issue a certificate for localhost, 127.0.0.1 and ``hosts``. The key is encrypted if ``password`` is set."""
         key = ec.generate_private_key(ec.SECP256R1())
         cert = self._sign(x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)]), key, ca=False, hosts=hosts)
@@ -71,17 +71,17 @@ class Authority:
         key_file.write_bytes(
             key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, encryption)
         )
-        return Pair(cert_file, key_file, cert.serial_number)
+        return CertificateFiles(cert_file, key_file, cert.serial_number)
 
 
 @pytest.fixture
-def authority(tmp_path) -> Authority:
-    return Authority(tmp_path)
+def authority(tmp_path) -> CertificateAuthority:
+    return CertificateAuthority(tmp_path)
 
 
 @pytest.fixture
-def other_authority(tmp_path) -> Authority:
-    return Authority(tmp_path, "other-ca")
+def other_authority(tmp_path) -> CertificateAuthority:
+    return CertificateAuthority(tmp_path, "other-ca")
 
 
 @pytest.fixture
@@ -97,7 +97,7 @@ async def db() -> AsyncIterator[Server]:
     """A server with an engine that issues leases mounted at ``db/``. The engine is available as ``db.users``."""
     server, users = await serve()
     server.users = users  # type: ignore[attr-defined]
-    server.tenant.revocations.luck = lambda: 0.5
+    server.tenant.revocations.jitter = lambda: 0.5
     server.tenant.namespaces.reaper.task.cancel()  # Tests trigger expiration explicitly.
     await server.policy("all", 'path "*" { capabilities = ["create", "read", "update", "delete", "list", "sudo"] }')
     yield server

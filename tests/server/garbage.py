@@ -21,10 +21,10 @@ from typing import Any
 
 from caveau.tests.waiting import until
 
-PROGRAM = [sys.executable, __file__]
+COMMAND = [sys.executable, __file__]
 
 
-def left_behind(file: Path, pid: int) -> list[list[str]]:
+def collect_cycles(file: Path, pid: int) -> list[list[str]]:
     """Return the reference cycles that requests created in a process since the last call, as lists of object names."""
     report = Path(f"{file}.{pid}")
     report.unlink(missing_ok=True)
@@ -39,19 +39,25 @@ def main(file: str, *arguments: str) -> int:
     from caveau.cli.main import main
     from caveau.server.runtime import memory
 
-    memory.settle = lambda serves: None  # The real function would enable the collector.
+    memory.tune_gc = lambda serves: None  # The real function would enable the collector.
     gc.disable()
-    signal.signal(signal.SIGUSR1, lambda *_: threading.Thread(target=_write, args=(f"{file}.{os.getpid()}",)).start())
+    signal.signal(
+        signal.SIGUSR1, lambda *_: threading.Thread(target=_write_report, args=(f"{file}.{os.getpid()}",)).start()
+    )
     sys.argv = ["caveau", *arguments]
     return main()
 
 
-def _write(file: str) -> None:
+def _write_report(file: str) -> None:
     """Collect garbage and atomically write the request-related cycles to ``file`` as JSON."""
     gc.set_debug(gc.DEBUG_SAVEALL)
     gc.collect()
     gc.set_debug(0)
-    cycles = [sorted({_name(obj) for obj in cycle}) for cycle in _circles(gc.garbage) if _is_of_requests(cycle)]
+    cycles = [
+        sorted({_describe_object(obj) for obj in cycle})
+        for cycle in _find_cycles(gc.garbage)
+        if _is_request_cycle(cycle)
+    ]
     gc.garbage.clear()
     gc.collect()
     gc.freeze()  # Makes the next collection faster.
@@ -59,7 +65,7 @@ def _write(file: str) -> None:
     Path(f"{file}.part").rename(file)
 
 
-def _circles(objects: Sequence[Any]) -> Iterator[list[Any]]:
+def _find_cycles(objects: Sequence[Any]) -> Iterator[list[Any]]:
     """Yield the strongly connected components of the reference graph that contain a cycle (Tarjan's algorithm)."""
     index_by_id = {id(item): index for index, item in enumerate(objects)}
     referents = [
@@ -99,7 +105,7 @@ def _circles(objects: Sequence[Any]) -> Iterator[list[Any]]:
                         yield [objects[item] for item in cycle]
 
 
-def _is_of_requests(cycle: Sequence[Any]) -> bool:
+def _is_request_cycle(cycle: Sequence[Any]) -> bool:
     """Return whether a cycle was created by request handling.
 
     Cycles that contain a class are excluded, because they are left over from the first import of a module.
@@ -114,7 +120,7 @@ def _is_of_requests(cycle: Sequence[Any]) -> bool:
     )
 
 
-def _name(obj: Any) -> str:
+def _describe_object(obj: Any) -> str:
     """Describe an object well enough to find it in the code, without including its contents."""
     if isinstance(obj, FrameType):
         return f"frame of {obj.f_code.co_qualname}, line {obj.f_lineno}"

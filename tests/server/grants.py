@@ -6,7 +6,7 @@ from caveau.framework.errors import NotFound, PermissionDenied
 from caveau.tests.server.harness import Server
 
 
-class Sharing(Server):
+class GrantsServer(Server):
     async def start(self):
         await super().start()
         for version in "12":

@@ -16,7 +16,7 @@ from caveau.server.core import Core
 from caveau.server.mounts import plugins
 from caveau.server.mounts.mounts import Mount, MountEntry
 from caveau.server.namespaces.tenant import Tenant
-from caveau.server.requests.request import Incoming
+from caveau.server.requests.request import LogicalRequest
 from caveau.server.seal.init import initialize
 from caveau.storage.inmem import InmemStore
 from caveau.storage.seals.shamir import ShamirSeal
@@ -111,7 +111,7 @@ class Server:
         if op in ("list", "scan") and not path.endswith("/"):
             path += "/"
         return await self.core.handle(
-            Incoming(
+            LogicalRequest(
                 f"request-{next(self._ids)}",
                 op,
                 path,

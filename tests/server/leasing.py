@@ -12,14 +12,14 @@ from caveau.server.namespaces.tenant import Tenant
 from caveau.tests.server.harness import Server, enable
 
 
-class Name(Params):
+class RoleParams(Params):
     name: Annotated[str, Field("Name of the role.")]
     ttl: Annotated[int, Field("Seconds a lease of it is to last.")] = 0
     max_ttl: Annotated[int, Field("Seconds it may last at most.")] = 0
     renewable: Annotated[bool, Field("Whether it can be renewed.")] = True
 
 
-class Users(Engine):
+class UsersEngine(Engine):
     """Issues dynamic users of a fake in-memory database."""
 
     def __init__(self, context: Any) -> None:
@@ -30,29 +30,29 @@ class Users(Engine):
         self.renewals: list[int] = []
         self.made = 0
 
-    def _lease(self, kind: str, p: Name) -> tuple[str, Lease]:
+    def _lease(self, kind: str, p: RoleParams) -> tuple[str, Lease]:
         self.made += 1
         user = f"u{self.made}"
         self.present.add(user)
         return user, Lease(kind, p.ttl, p.max_ttl, p.renewable, {"user": user})
 
     @read("creds/{name}", writes=True, external=True)
-    async def creds(self, req: Request, p: Name) -> Response:
+    async def creds(self, req: Request, p: RoleParams) -> Response:
         """Create a user in the external system."""
         user, lease = self._lease("user", p)
         return Response(data={"user": user}, lease=lease)
 
     @read("clash/{name}", writes=True, external=True)
-    async def clash(self, req: Request, p: Name) -> Response:
+    async def clash(self, req: Request, p: RoleParams) -> Response:
         """Create a user, then write a key that a concurrent request may conflict with."""
         user, lease = self._lease("user", p)
         await req.storage.get("clash")
-        await self.meddle()
+        await self.mid_request_hook()
         req.storage.put("clash", b"mine")
         return Response(data={"user": user}, lease=lease)
 
     @update("inner/{name}", writes=True)
-    async def inner(self, req: Request, p: Name) -> Response:
+    async def inner(self, req: Request, p: RoleParams) -> Response:
         """Create a user that exists only in storage."""
         user, lease = self._lease("inner", p)
         req.storage.put(f"inner/{user}", b"x")
@@ -61,20 +61,20 @@ class Users(Engine):
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:
         return ("user", {"user": internal["username"]}) if secret_type == "creds" else None
 
-    async def meddle(self) -> None:
+    async def mid_request_hook(self) -> None:
         """Do nothing. Tests replace this hook to run code in the middle of a request."""
 
     @renew("user")
     async def extend(self, req: Request, lease: Lease, increment: int) -> Lease:
         assert self.context.system is not None
         self.renewals.append(self.context.system.lease_ttl(lease, increment))
-        await self.meddle()
+        await self.mid_request_hook()
         return lease
 
     @renew("inner")
     async def extend_inner(self, req: Request, lease: Lease, increment: int) -> Lease:
         self.renewals.append(increment)
-        await self.meddle()
+        await self.mid_request_hook()
         return lease
 
     @revoke("user", external=True)
@@ -91,7 +91,7 @@ class Users(Engine):
         self.present.discard(lease.internal["user"])
 
 
-class Codes(Engine):
+class CodesEngine(Engine):
     """Issues numbers that exist only in storage and are deleted with their lease. Revoking the number ``broken``
     fails.
     """
@@ -99,7 +99,7 @@ class Codes(Engine):
     broken = ""
 
     @update("code/{name}", writes=True)
-    async def code(self, req: Request, p: Name) -> Response:
+    async def code(self, req: Request, p: RoleParams) -> Response:
         """Issue the next number."""
         number = str(len(await req.storage.list("code/")) + 1)
         req.storage.put(f"code/{number}", b"x")
@@ -116,7 +116,7 @@ class Codes(Engine):
             raise RuntimeError("it cannot end")
 
 
-async def serve(store: Any = None, **config: Any) -> tuple[Server, Users]:
+async def serve(store: Any = None, **config: Any) -> tuple[Server, UsersEngine]:
     """Start a server with the engine at ``db/``. The default lease TTL is 1 hour, and the maximum is 10 hours."""
     server = await Server(store).start()
     return server, await mount(server, **config)
@@ -124,16 +124,16 @@ async def serve(store: Any = None, **config: Any) -> tuple[Server, Users]:
 
 async def mount(
     server: Server, path: str = "db/", default: int = 3600, maximum: int = 36000, tenant: Tenant | None = None
-) -> Users:
+) -> UsersEngine:
     """Mount the engine, by default in the root namespace."""
-    server.core.own_engines["users"] = Users
+    server.core.core_engines["users"] = UsersEngine
     entry = MountEntry.new(path, "users", config=MountConfig(default_lease_ttl=default, max_lease_ttl=maximum))
     mounted = await enable(tenant or server.tenant, entry)
-    assert isinstance(mounted.engine, Users)
+    assert isinstance(mounted.engine, UsersEngine)
     return mounted.engine
 
 
-async def give(db: Server, path: str = "db/creds/web", token: str | None = None, **params: Any) -> str:
+async def issue_lease(db: Server, path: str = "db/creds/web", token: str | None = None, **params: Any) -> str:
     """Request a secret and return its lease ID."""
     return (await db.call("read", path, params, token)).lease_id
 

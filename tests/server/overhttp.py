@@ -10,14 +10,14 @@ from typing import Any
 
 import orjson
 from caveau.server.config import ListenerConfig
-from caveau.server.edge.access_log import handler
+from caveau.server.edge.access_log import build_handler
 from caveau.server.edge.edge import Edge
 from caveau.server.http.listeners import Listener
 from caveau.tests.server.harness import Server
 
 
 @dataclass(frozen=True)
-class Answer:
+class RawResponse:
     status: int
     headers: Mapping[str, str]  # names in lower case
     body: bytes
@@ -41,9 +41,9 @@ class Client:
     _reader: asyncio.StreamReader | None = field(default=None, repr=False)
     _writer: asyncio.StreamWriter | None = field(default=None, repr=False)
 
-    async def ask(
+    async def request(
         self, verb: str, path: str, body: Any = None, token: str | None = None, **headers: str | None
-    ) -> Answer:
+    ) -> RawResponse:
         """Send a request, by default with the root token, and return the response.
 
         A keyword argument ``x_y`` sets the header ``x-y``, and None omits it. A ``body`` of bytes is sent unchanged,
@@ -60,7 +60,7 @@ class Client:
         lines = [f"{verb} {path} HTTP/1.1", *(f"{name}: {value}" for name, value in all_headers.items() if value)]
         return await self.send("\r\n".join([*lines, "", ""]).encode() + raw, head=verb == "HEAD")
 
-    async def send(self, data: bytes, *, head: bool = False) -> Answer:
+    async def send(self, data: bytes, *, head: bool = False) -> RawResponse:
         """Send raw bytes and read one response. ``head`` means that the response has no body."""
         if self._writer is None or self._reader is None:
             host, port = self.listener.address.rsplit(":", 1)
@@ -72,14 +72,14 @@ class Client:
             await self.close()
         return response
 
-    async def _read(self, reader: asyncio.StreamReader, head: bool) -> tuple[Answer, bool]:
+    async def _read(self, reader: asyncio.StreamReader, head: bool) -> tuple[RawResponse, bool]:
         """Read a response, and return it with a flag for whether the server closes the connection afterwards."""
         status_line, *lines = (await reader.readuntil(b"\r\n\r\n")).decode().split("\r\n")[:-2]
         pairs = (line.partition(": ") for line in lines)
         headers = {name.lower(): value for name, _, value in pairs}
         body = b"" if head else await reader.readexactly(int(headers.get("content-length", 0)))
         closing = status_line.startswith("HTTP/1.0") or headers.get("connection") == "close"
-        return Answer(int(status_line.split()[1]), headers, body), closing
+        return RawResponse(int(status_line.split()[1]), headers, body), closing
 
     async def close(self) -> None:
         if self._writer is not None:
@@ -94,7 +94,7 @@ async def serving(server: Server, **config: Any) -> AsyncIterator[Client]:
     """Serve ``server`` over HTTP and yield a client for it. ``config`` holds the listener settings."""
     listener = Listener(ListenerConfig(address="127.0.0.1:0", tls_disable=True, **config))
     await asyncio.to_thread(listener.bind)
-    await listener.serve(handler(Edge(server.core, listener.config), listener.config, server.core.config))
+    await listener.serve(build_handler(Edge(server.core, listener.config), listener.config, server.core.config))
     client = Client(server, listener)
     try:
         yield client

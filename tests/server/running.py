@@ -15,7 +15,7 @@ from caveau.tests.forked import Forked
 STARTED = "==> Caveau server started!"
 
 
-class Run:
+class ServerProcess:
     """A server process. ``out`` and ``log`` are its standard output and standard error.
 
     By default the server is forked from a running process, which is much faster. With ``whole``, it starts in a new
@@ -65,7 +65,7 @@ class Run:
             assert self.process.poll() is None, f"ended with {self.process.returncode}:\n{self.out}\n{self.log}"
             time.sleep(0.01)
 
-    def started(self) -> Run:
+    def started(self) -> ServerProcess:
         """Wait until the server has started, and return ``self``."""
         self.wait_for(lambda: STARTED in self.out)
         return self
@@ -76,7 +76,7 @@ class Run:
         return self.process.wait(120)
 
 
-def port_of(run: Run) -> int:
+def port_of(run: ServerProcess) -> int:
     """Return the listener port from the server's startup output."""
     match = re.search(r'addr: "127\.0\.0\.1:(\d+)"', run.out)
     assert match, run.out

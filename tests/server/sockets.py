@@ -11,15 +11,15 @@ import ssl
 import pytest
 import uvloop
 from caveau.server.config import ListenerConfig
-from caveau.server.http.answer import Answer
 from caveau.server.http.http_request import HttpRequest
 from caveau.server.http.listeners import Listener
+from caveau.server.http.response import HttpResponse
 
 GET = b"GET /x HTTP/1.1\r\nHost: h\r\n\r\n"
 
 
-async def hello(request: HttpRequest) -> Answer:
-    return Answer(200, b"hello " + await request.content.read())
+async def hello(request: HttpRequest) -> HttpResponse:
+    return HttpResponse(200, b"hello " + await request.content.read())
 
 
 def both_loops(test):
@@ -81,6 +81,6 @@ async def exchange(listener: Listener, data: bytes, context: ssl.SSLContext | No
             await writer.wait_closed()
 
 
-async def ask(listener: Listener, context: ssl.SSLContext | None = None) -> bytes:
+async def send_get(listener: Listener, context: ssl.SSLContext | None = None) -> bytes:
     """Send a GET request on a new connection and return the raw response."""
     return await exchange(listener, b"GET /x HTTP/1.1\r\nHost: h\r\nConnection: close\r\n\r\n", context)

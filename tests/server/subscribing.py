@@ -27,7 +27,7 @@ class Subscriber:
         """Return the types of the next ``count`` events."""
         return [(await self.next())["data"]["event_type"] for _ in range(count)]
 
-    async def told(self, count: int) -> list[tuple[str, dict[str, str]]]:
+    async def types_and_metadata(self, count: int) -> list[tuple[str, dict[str, str]]]:
         """Return the type and metadata of the next ``count`` events."""
         events = [(await self.next())["data"] for _ in range(count)]
         return [(event["event_type"], event["event"]["metadata"]) for event in events]

@@ -10,7 +10,7 @@ from pathlib import Path
 from caveau.framework.clock import FakeClock
 from caveau.server.config import ServerConfig
 from caveau.server.core import Core
-from caveau.server.requests.request import Incoming
+from caveau.server.requests.request import LogicalRequest
 from caveau.server.seal.init import initialize
 from caveau.storage.seals.shamir import ShamirSeal
 from caveau.storage.sqlite import SqliteStore
@@ -18,7 +18,7 @@ from caveau.storage.sqlite import SqliteStore
 PLANTED = "planted-secret-value-0123456789"
 
 
-async def fill(directory: Path) -> list[bytes]:
+async def plant_secrets(directory: Path) -> list[bytes]:
     """Run a server in ``directory``, write a secret everywhere a client can, and return the values that must not be on
     disk.
     """
@@ -30,7 +30,7 @@ async def fill(directory: Path) -> list[bytes]:
     root: str = init_result["root_token"]
 
     async def call(op: str, path: str, data: dict[str, object] | None = None, wrap: float | None = None) -> object:
-        response = await core.handle(Incoming("r", op, path, root, data or {}, {}, wrap))
+        response = await core.handle(LogicalRequest("r", op, path, root, data or {}, {}, wrap))
         return response.auth or response.wrap_info or response.data
 
     await call("update", "sys/mounts/v1", {"type": "kv", "description": PLANTED})
@@ -60,7 +60,7 @@ async def fill(directory: Path) -> list[bytes]:
 
 def test_nothing_but_ciphertext_is_on_disk(tmp_path: Path) -> None:
     directory = tmp_path / "data"
-    secrets = asyncio.run(fill(directory))
+    secrets = asyncio.run(plant_secrets(directory))
     files = [path for path in directory.rglob("*") if path.is_file()]
     assert files
     for path in files:

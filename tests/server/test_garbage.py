@@ -21,16 +21,16 @@ from pathlib import Path
 
 import aiohttp
 import pytest
-from caveau.tests.differential.replay import Side, play_alone, with_tokens
+from caveau.tests.differential.replay import Side, create_test_tokens, play_alone
 from caveau.tests.differential.script import Case, load, parse
 from caveau.tests.peers import Server, caveau_server, free_port
-from caveau.tests.server.conftest import Authority
-from caveau.tests.server.garbage import PROGRAM, left_behind
-from caveau.tests.three import Three
+from caveau.tests.server.conftest import CertificateAuthority
+from caveau.tests.server.garbage import COMMAND, collect_cycles
+from caveau.tests.three import ThreeNodeCluster
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 
-WHOLE = "caveau.server.namespaces.tenant.Tenant"
+TENANT_CLASS = "caveau.server.namespaces.tenant.Tenant"
 """The parts of a namespace refer to each other. When it is deleted, the collector may take its time to find them."""
 READS_AND_WRITES = parse(
     """
@@ -52,7 +52,7 @@ nobody GET $kv2/data/a
 
 
 @dataclass
-class Watched:
+class CycleChecker:
     """Checks processes that run without garbage collection. ``problems`` lists their cycles and the requests that
     caused them.
     """
@@ -64,13 +64,13 @@ class Watched:
         """Record the new cycles in each process, labelled with ``requests``."""
         for pid in pids:
             with suppress(ProcessLookupError):  # The worker may have been replaced.
-                for cycle in left_behind(self.file, pid):
-                    if WHOLE not in cycle:
+                for cycle in collect_cycles(self.file, pid):
+                    if TENANT_CLASS not in cycle:
                         self.problems.append("\n  ".join([f"{requests}:", *cycle]))
 
     def play(self, server: Server, cases: Iterable[Case]) -> None:
         """Replay transcript cases, and check for cycles after each area."""
-        with closing(with_tokens(Side(server))) as side:
+        with closing(create_test_tokens(Side(server))) as side:
             for area, area_cases in groupby(enumerate(cases), lambda item: item[1].area):
                 for number, case in area_cases:
                     play_alone(case, f"g{number}", side)
@@ -78,23 +78,23 @@ class Watched:
 
 
 @pytest.fixture
-def watched(tmp_path: Path) -> Iterator[Watched]:
-    checker = Watched(tmp_path / "garbage")
+def watched(tmp_path: Path) -> Iterator[CycleChecker]:
+    checker = CycleChecker(tmp_path / "garbage")
     yield checker
     assert not checker.problems, "\n\n".join(checker.problems)
 
 
 @pytest.fixture
-def server(watched: Watched) -> Iterator[Server]:
-    with caveau_server(program=[*PROGRAM, str(watched.file)]) as server:
+def server(watched: CycleChecker) -> Iterator[Server]:
+    with caveau_server(program=[*COMMAND, str(watched.file)]) as server:
         yield server
 
 
-def test_requests_of_every_kind(watched: Watched, server: Server) -> None:
+def test_requests_of_every_kind(watched: CycleChecker, server: Server) -> None:
     watched.play(server, [case for case in load() if not case.sealed])
 
 
-def test_requests_that_are_recorded(watched: Watched, server: Server, tmp_path: Path) -> None:
+def test_audited_requests(watched: CycleChecker, server: Server, tmp_path: Path) -> None:
     log = tmp_path / "audit.log"
     enabling = f'case a device\n- POST sys/audit/file {{"type": "file", "options": {{"file_path": "{log}"}}}}'
     areas = {"kv_v1", "kv_v2", "leases", "parsing", "wrapping"}
@@ -102,7 +102,7 @@ def test_requests_that_are_recorded(watched: Watched, server: Server, tmp_path: 
     assert log.stat().st_size
 
 
-def test_connections(watched: Watched, server: Server) -> None:
+def test_connections(watched: CycleChecker, server: Server) -> None:
     """Covers connections that the client closes, whatever it has sent before."""
     host, port = server.netloc.split(":")
     head = b"/v1/%b HTTP/1.1\r\nHost: a\r\nX-Vault-Token: root\r\n"
@@ -122,12 +122,12 @@ def test_connections(watched: Watched, server: Server) -> None:
         watched.play(server, READS_AND_WRITES)
 
 
-def test_connections_with_tls(watched: Watched, authority: Authority, tmp_path: Path) -> None:
+def test_connections_with_tls(watched: CycleChecker, authority: CertificateAuthority, tmp_path: Path) -> None:
     pair, port, config = authority.issue("server"), free_port(), tmp_path / "tls.hcl"
     files = f'tls_cert_file = "{pair.cert}"\n  tls_key_file = "{pair.key}"'
     config.write_text(f'listener "tcp" {{\n  address = "127.0.0.1:{port}"\n  {files}\n}}\n')
     context = ssl.create_default_context(cafile=str(authority.pem))
-    with caveau_server(f"-config={config}", program=[*PROGRAM, str(watched.file)]) as server:
+    with caveau_server(f"-config={config}", program=[*COMMAND, str(watched.file)]) as server:
         for path, status in (("sys/health", 200), ("secret/data/none", 404), ("secret/data/a", 403)):
             with closing(http.client.HTTPSConnection("127.0.0.1", port, timeout=60, context=context)) as client:
                 client.request("GET", f"/v1/{path}", headers={"X-Vault-Token": "" if status == 403 else "root"})
@@ -138,7 +138,7 @@ def test_connections_with_tls(watched: Watched, authority: Authority, tmp_path: 
         watched.play(server, READS_AND_WRITES)
 
 
-async def test_events(watched: Watched, server: Server) -> None:
+async def test_events(watched: CycleChecker, server: Server) -> None:
     url, token = f"{server.address}/v1/sys/events/subscribe/kv*?json=true", {"X-Vault-Token": "root"}
     async with aiohttp.ClientSession(headers=token) as session, session.ws_connect(url) as events:
         await session.post(f"{server.address}/v1/secret/data/a", json={"data": {"a": 1}})
@@ -146,12 +146,12 @@ async def test_events(watched: Watched, server: Server) -> None:
     await asyncio.to_thread(watched.play, server, READS_AND_WRITES)
 
 
-def test_nodes_and_workers_that_pass_requests_on(watched: Watched, tmp_path: Path) -> None:
-    three = Three(tmp_path)
+def test_nodes_and_workers_that_forward_requests(watched: CycleChecker, tmp_path: Path) -> None:
+    three = ThreeNodeCluster(tmp_path)
     with ExitStack() as stack:
         for node in three.nodes.values():
             stack.callback(node.close)
-            node.argv = [*PROGRAM, str(watched.file)]
+            node.argv = [*COMMAND, str(watched.file)]
             with (node.home / "server.hcl").open("a") as config:
                 config.write("worker_processes = 1\n")
         three.form()
@@ -163,7 +163,7 @@ def test_nodes_and_workers_that_pass_requests_on(watched: Watched, tmp_path: Pat
                 *(int(pid) for node_pids in workers for pid in node_pids),
             ]
 
-        Watched(watched.file).check("the start", pids())
+        CycleChecker(watched.file).check("the start", pids())
         for name, node in three.nodes.items():
             for number in range(4):  # Each connection may reach a different process.
                 with closing(Side(node.server, {"root": three.token})) as side:

@@ -15,14 +15,14 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from caveau.tests.server.running import Run, port_of
+from caveau.tests.server.running import ServerProcess, port_of
 
 ROUNDS = int(os.environ.get("CAVEAU_KILL_ROUNDS", "5"))
 WRITERS = 5
 MOUNTS = 2
 
 
-class Gone(Exception):
+class ServerKilled(Exception):
     """The server was killed, so it is unknown whether it applied the request."""
 
 
@@ -31,7 +31,7 @@ class Client:
         self.connection = http.client.HTTPConnection("127.0.0.1", port, timeout=20)
         self.token = token
 
-    def ask(self, verb: str, path: str, body: Any = None, token: str | None = None) -> tuple[int, Any]:
+    def request(self, verb: str, path: str, body: Any = None, token: str | None = None) -> tuple[int, Any]:
         """Send a request and return the status and parsed body. Raises ServerKilled if the connection fails."""
         headers = {"X-Vault-Token": self.token if token is None else token}
         try:
@@ -39,7 +39,7 @@ class Client:
             response = self.connection.getresponse()
             text = response.read()
         except (OSError, http.client.HTTPException):
-            raise Gone from None
+            raise ServerKilled from None
         return response.status, json.loads(text) if text else None
 
 
@@ -63,24 +63,24 @@ class Writer:
         """Write the next version."""
         new = self.version + 1
         data = {"version": new, "padding": padding(self.number, new)}
-        status, response = client.ask("POST", self.path, {"options": {"cas": self.version}, "data": data})
+        status, response = client.request("POST", self.path, {"options": {"cas": self.version}, "data": data})
         assert status == 200, response
         assert response["data"]["version"] == new
         self.version = new
 
     def check(self, client: Client) -> None:
         """Assert that the acknowledged versions are intact, and continue from the server's current version."""
-        status, response = client.ask("GET", self.path)
+        status, response = client.request("GET", self.path)
         if status == 404 and self.version == 0:
             return
         assert status == 200, f"{self.path}: version {self.version} was acknowledged, {response} is there"
         current = response["data"]["metadata"]["version"]
         assert current - self.version in (0, 1), f"{self.path}: {self.version} was acknowledged, {current} is there"
         for version in range(max(1, current - 9), current + 1):
-            status, response = client.ask("GET", f"{self.path}?version={version}")
+            status, response = client.request("GET", f"{self.path}?version={version}")
             assert status == 200, f"{self.path}: version {version} of {current} is missing: {response}"
             assert response["data"]["data"] == {"version": version, "padding": padding(self.number, version)}
-        status, response = client.ask("GET", f"kv/metadata/folder/{self.number}")
+        status, response = client.request("GET", f"kv/metadata/folder/{self.number}")
         assert (status, response["data"]["current_version"]) == (200, current)
         assert response["data"]["versions"].keys() == {
             str(number) for number in range(max(1, current - 9), current + 1)
@@ -94,32 +94,32 @@ class Tokens:
 
     alive: list[str] = field(default_factory=list)
     dead: list[str] = field(default_factory=list)
-    doomed: str = ""  # A token whose revocation was requested but not acknowledged.
-    made: int = 0
+    pending_revocation: str = ""  # A token whose revocation was requested but not acknowledged.
+    created: int = 0
 
     def load(self, client: Client) -> None:
         """Create a token, and revoke it if it is a third one."""
-        status, response = client.ask("POST", "auth/token/create", {"policies": ["default"], "ttl": "5h"})
+        status, response = client.request("POST", "auth/token/create", {"policies": ["default"], "ttl": "5h"})
         assert status == 200, response
         token = response["auth"]["client_token"]
         self.alive.append(token)
-        self.made += 1
-        if self.made % 3 == 0:
-            self.doomed = self.alive.pop()
-            status, response = client.ask("POST", "auth/token/revoke", {"token": self.doomed})
+        self.created += 1
+        if self.created % 3 == 0:
+            self.pending_revocation = self.alive.pop()
+            status, response = client.request("POST", "auth/token/revoke", {"token": self.pending_revocation})
             assert status == 204, response
-            self.dead.append(self.doomed)
-            self.doomed = ""
+            self.dead.append(self.pending_revocation)
+            self.pending_revocation = ""
 
     def check(self, client: Client) -> None:
         """Assert that acknowledged tokens are valid and that revoked ones are denied."""
-        self.doomed = ""
+        self.pending_revocation = ""
         for token in self.alive:
-            status, response = client.ask("GET", "auth/token/lookup-self", token=token)
+            status, response = client.request("GET", "auth/token/lookup-self", token=token)
             assert status == 200, f"a token that was given is refused: {response}"
-            assert client.ask("POST", "cubbyhole/own", {"a": "b"}, token)[0] == 204
+            assert client.request("POST", "cubbyhole/own", {"a": "b"}, token)[0] == 204
         for token in self.dead:
-            assert client.ask("GET", "auth/token/lookup-self", token=token)[0] == 403, "a revoked token is good"
+            assert client.request("GET", "auth/token/lookup-self", token=token)[0] == 403, "a revoked token is good"
         del self.alive[:-50], self.dead[:-50]
 
 
@@ -141,7 +141,7 @@ class Mounts:
             ("POST", f"{self.path}/a", {"step": self.steps}),
             ("DELETE", f"sys/mounts/{self.path}", None),
         ][self.steps % 3]
-        status, response = client.ask(verb, path, body)
+        status, response = client.request(verb, path, body)
         if self.steps % 3 == 0 and status == 400 and "already in use" in str(response):
             time.sleep(0.01)  # Wait for the purge of the previous mount, which resumes after an unseal.
             return
@@ -150,8 +150,8 @@ class Mounts:
 
     def check(self, client: Client) -> None:
         """Assert that the server is at the last acknowledged step or the next one, and continue from there."""
-        mounted = f"{self.path}/" in client.ask("GET", "sys/mounts")[1]["data"]
-        status, response = client.ask("GET", f"{self.path}/a")
+        mounted = f"{self.path}/" in client.request("GET", "sys/mounts")[1]["data"]
+        status, response = client.request("GET", f"{self.path}/a")
         step = self.steps % 3  # 0: not mounted, 1: mounted and empty, 2: mounted and written to
         if step == 0:
             assert not mounted or status == 404, f"{self.path} is gone and still answers {response}"
@@ -169,19 +169,19 @@ class Mounts:
             self.steps += 1
 
 
-def keep_on(work: Callable[[Client], None], client: Client, failures: list[BaseException]) -> None:
+def run_until_killed(work: Callable[[Client], None], client: Client, failures: list[BaseException]) -> None:
     """Call ``work`` repeatedly until the server is killed. Any other error is appended to ``failures``."""
     with contextlib.closing(client.connection):
         try:
             while True:
                 work(client)
-        except Gone:
+        except ServerKilled:
             return
         except BaseException as error:
             failures.append(error)
 
 
-def start(directory: Path, number: int) -> Run:
+def start(directory: Path, number: int) -> ServerProcess:
     """Start a server that stores its data in ``directory``. ``number`` identifies the run."""
     (directory / "server.hcl").write_text(
         f'storage "sqlite" {{ path = "{directory}/caveau.db" }}\n'
@@ -189,16 +189,16 @@ def start(directory: Path, number: int) -> Run:
     )
     home = directory / f"run{number}"
     home.mkdir()
-    return Run(home, f"-config={directory}/server.hcl").started()
+    return ServerProcess(home, f"-config={directory}/server.hcl").started()
 
 
 def unseal(client: Client, key: str, root: str) -> tuple[str, str]:
     """Unseal the server, initialising it first if ``key`` is empty. Return the unseal key and the root token."""
     if not key:
-        init_result = client.ask("PUT", "sys/init", {"secret_shares": 1, "secret_threshold": 1})[1]
+        init_result = client.request("PUT", "sys/init", {"secret_shares": 1, "secret_threshold": 1})[1]
         key, root = init_result["keys"][0], init_result["root_token"]
     client.token = root
-    status, response = client.ask("PUT", "sys/unseal", {"key": key})
+    status, response = client.request("PUT", "sys/unseal", {"key": key})
     assert (status, response["sealed"]) == (200, False)
     return key, root
 
@@ -217,14 +217,14 @@ def test_killed_under_load(tmp_path: Path) -> None:
         try:
             key, root = unseal(client, key, root)
             if not number:
-                assert client.ask("POST", "sys/mounts/kv", {"type": "kv", "options": {"version": "2"}})[0] == 204
+                assert client.request("POST", "sys/mounts/kv", {"type": "kv", "options": {"version": "2"}})[0] == 204
             for load in loads:
                 load.check(client)
             if number == ROUNDS:
                 break
             failures: list[BaseException] = []
             threads = [
-                threading.Thread(target=keep_on, args=(load.load, Client(port_of(run), root), failures))
+                threading.Thread(target=run_until_killed, args=(load.load, Client(port_of(run), root), failures))
                 for load in loads
             ]
             for thread in threads:
@@ -240,26 +240,28 @@ def test_killed_under_load(tmp_path: Path) -> None:
             run.process.kill()
             run.process.wait()
     print(
-        f"{ROUNDS} kills; {sum(workload.version for workload in writers)} versions, {tokens.made} tokens and "
+        f"{ROUNDS} kills; {sum(workload.version for workload in writers)} versions, {tokens.created} tokens and "
         f"{sum(workload.steps for workload in mounts)} steps of mounts acknowledged"
     )
 
 
 @pytest.mark.slow
-def test_killed_while_the_children_of_a_token_end(tmp_path: Path) -> None:
+def test_killed_while_revoking_the_children_of_a_token(tmp_path: Path) -> None:
     run = start(tmp_path, 0)
     client, revoker = Client(port_of(run)), Client(port_of(run))
     try:
         key, root = unseal(client, "", "")
         revoker.token = root
-        parent = client.ask("POST", "auth/token/create", {})[1]["auth"]["client_token"]
-        children = [client.ask("POST", "auth/token/create", {}, parent)[1]["auth"]["client_token"] for _ in range(1000)]
+        parent = client.request("POST", "auth/token/create", {})[1]["auth"]["client_token"]
+        children = [
+            client.request("POST", "auth/token/create", {}, parent)[1]["auth"]["client_token"] for _ in range(1000)
+        ]
         thread = threading.Thread(
-            target=keep_on,
+            target=run_until_killed,
             args=(lambda caller: caller.ask("POST", "auth/token/revoke", {"token": parent}), revoker, []),
         )
         thread.start()
-        while client.ask("GET", "auth/token/lookup-self", token=parent)[0] == 200:
+        while client.request("GET", "auth/token/lookup-self", token=parent)[0] == 200:
             pass
         run.process.kill()
         thread.join()
@@ -268,8 +270,10 @@ def test_killed_while_the_children_of_a_token_end(tmp_path: Path) -> None:
         run = start(tmp_path, 1)
         client = Client(port_of(run))
         unseal(client, key, root)
-        assert {client.ask("GET", "auth/token/lookup-self", token=child)[0] for child in reversed(children)} == {403}
-        run.wait_for(lambda: len(client.ask("LIST", "auth/token/accessors")[1]["data"]["keys"]) == 1)
+        assert {client.request("GET", "auth/token/lookup-self", token=child)[0] for child in reversed(children)} == {
+            403
+        }
+        run.wait_for(lambda: len(client.request("LIST", "auth/token/accessors")[1]["data"]["keys"]) == 1)
     finally:
         client.connection.close()
         run.process.kill()

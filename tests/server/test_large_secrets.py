@@ -15,10 +15,10 @@ import pytest
 from caveau.tests.peers import CAVEAU, server_at
 from caveau.tests.waiting import until
 
-SECRETS = int(os.environ.get("CAVEAU_LARGE_SECRETS", "120"))
-SIZE = 1_000_000  # bytes
-LIMIT = 180 << 10  # KiB of writable memory
-LIMITED = ["sh", "-c", f'ulimit -d {LIMIT} && exec "$@"', "sh", *CAVEAU]
+SECRET_COUNT = int(os.environ.get("CAVEAU_LARGE_SECRETS", "120"))
+SECRET_SIZE_BYTES = 1_000_000  # bytes
+MEMORY_LIMIT_KIB = 180 << 10  # KiB of writable memory
+LIMITED = ["sh", "-c", f'ulimit -d {MEMORY_LIMIT_KIB} && exec "$@"', "sh", *CAVEAU]
 CONFIG = """
 listener "tcp" {
   address = "127.0.0.1:$PORT"
@@ -39,7 +39,7 @@ STORES = {
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(7200 if SECRETS > 1000 else 900)
+@pytest.mark.timeout(7200 if SECRET_COUNT > 1000 else 900)
 @pytest.mark.parametrize("store", STORES)
 def test_many_large_secrets_fit_into_little_memory(tmp_path: Path, store: str) -> None:
     with (
@@ -58,10 +58,10 @@ def test_many_large_secrets_fit_into_little_memory(tmp_path: Path, store: str) -
         send("PUT", "sys/unseal", json.dumps({"key": init_result["keys"][0]}))
         until(lambda: send("GET", "sys/health")[0] == 200)
         assert send("POST", "sys/mounts/kv", '{"type": "kv-v2"}')[0] == 204
-        for number in range(SECRETS):
-            text = f"{number:010}" * (SIZE // 10)
+        for number in range(SECRET_COUNT):
+            text = f"{number:010}" * (SECRET_SIZE_BYTES // 10)
             status, response = send("POST", f"kv/data/{number}", f'{{"data": {{"text": "{text}"}}}}')
             assert status == 200, (number, response, server.log.read_text()[-2000:])
-        assert json.loads(send("GET", f"kv/data/{SECRETS - 1}")[1])["data"]["data"] == {"text": text}
+        assert json.loads(send("GET", f"kv/data/{SECRET_COUNT - 1}")[1])["data"]["data"] == {"text": text}
         used = dict(line.split(":", 1) for line in Path(f"/proc/{server.pid}/status").read_text().splitlines())
-        assert int(used["VmHWM"].split()[0]) < LIMIT
+        assert int(used["VmHWM"].split()[0]) < MEMORY_LIMIT_KIB

@@ -46,7 +46,7 @@ async def test_names_follow_the_identity(server):
             await issue(server, name, token)
 
 
-async def test_a_revoked_lease_revokes_its_certificate_and_one_that_ends_does_not(server):
+async def test_a_revoked_lease_revokes_its_certificate_and_an_expired_one_does_not(server):
     await role(server, allow_any_name=True, generate_lease=True)
     responses = [await server.call("update", "pki/issue/r", {"common_name": "a.example.com"}) for _ in range(2)]
     await server.call("update", "sys/leases/revoke", {"lease_id": responses[0].lease_id})

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.server.settings import Setting, declared
+from caveau.server.settings import Setting, declared_settings
 from caveau.storage.inmem import InmemStore
 
 
@@ -20,16 +20,16 @@ async def test_a_setting_is_loaded_and_sealing_discards_it():
     store, server, other = InmemStore(), Server(), Server()
     await store.commit({"core/colour": b"red", "core/name": b"ann"})
     for _ in range(2):
-        for setting in declared(Server):
+        for setting in declared_settings(Server):
             await setting.load(server, store)
     assert (server.colours, server.name) == ([b"red", b"red"], b"ann")
     assert (other.colours, other.name) == ([], "none")
-    for setting in declared(Server):
+    for setting in declared_settings(Server):
         setting.discard(server)
     assert (server.colours, server.name) == ([], b"ann")
 
 
-def test_standbys_would_not_hear_of_other_keys():
-    assert declared(Server)[0].places == {"core/colour", "core/colours"}
+def test_a_setting_must_be_stored_under_core():
+    assert declared_settings(Server)[0].prefixes == {"core/colour", "core/colours"}
     with pytest.raises(ValueError, match="not below core/"):
         Setting(list, load, "namespaces/root/sys/colour")

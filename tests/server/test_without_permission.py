@@ -8,19 +8,19 @@ import re
 
 import pytest
 from caveau.framework.errors import CaveauError, PermissionDenied
-from caveau.framework.secret_keeper import nothing
+from caveau.framework.kv_backend import noop_handler
 from caveau.server.mounts import plugins
-from caveau.server.requests.request import Within
+from caveau.server.requests.request import ParentRequest
 from caveau.tests.server.harness import Server
 
 ENGINES = tuple(name for name in plugins.installed("secret") if name != "cubbyhole")  # reads files
-LOGINS = tuple(plugins.installed("auth"))
+AUTH_METHODS = tuple(plugins.installed("auth"))
 
 
 @pytest.fixture
 async def server():
     server = await Server().start(ENGINES)
-    for kind in LOGINS:
+    for kind in AUTH_METHODS:
         await server.call("update", f"sys/auth/{kind}", {"type": kind})
     yield server
     await server.core.stop()
@@ -52,7 +52,7 @@ NOT_ONLY_IN_PATHS = {
 """Optional parts of paths that requests can also have in their body."""
 
 
-async def test_a_body_names_nothing_whose_path_a_policy_could_deny(server):
+async def test_a_body_cannot_select_an_object_whose_path_a_policy_could_deny(server):
     """Otherwise, a caller with access to ``mfa/method/totp`` could delete ``mfa/method/totp/ID``."""
     checked = 0
     for mount in server.tenant.router:
@@ -69,7 +69,7 @@ async def test_a_body_names_nothing_whose_path_a_policy_could_deny(server):
     assert checked > 20
 
 
-def some_rules(rng: random.Random, paths: list[str]) -> str:
+def random_policy(rng: random.Random, paths: list[str]) -> str:
     """Return a random policy whose rules match some of the paths, partly with wildcards."""
     rules = {}
     for path in rng.sample(paths, 100):
@@ -92,7 +92,7 @@ async def test_a_token_can_do_what_its_capabilities_say(server, seed):
             without_rules = not route.auth or route.any_token or path.startswith("sys/wrapping/")
             if not without_rules and not path.startswith("sys/raw"):  # disabled, so its existence check fails
                 routes[route.op, path + "/" * (route.op in ("list", "scan"))] = route
-    await server.policy("some", some_rules(random.Random(seed), sorted({path for _, path in routes})))
+    await server.policy("some", random_policy(random.Random(seed), sorted({path for _, path in routes})))
     token = await server.token(["some"])
     capabilities = (
         await server.call("update", "sys/capabilities-self", {"paths": [path for _, path in routes]}, token)
@@ -100,7 +100,7 @@ async def test_a_token_can_do_what_its_capabilities_say(server, seed):
     for (op, path), route in routes.items():
         allowed = True
         try:
-            await server.call(op, path, token=token, within=Within(server.tenant.store, None, nothing))
+            await server.call(op, path, token=token, within=ParentRequest(server.tenant.store, None, noop_handler))
         except PermissionDenied:
             allowed = False
         except CaveauError:  # a parameter is missing

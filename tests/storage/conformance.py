@@ -11,7 +11,7 @@ import random
 import pytest
 from caveau.framework.errors import StoreError
 from caveau.framework.storage import ListsKeys, Physical
-from caveau.storage import clearing
+from caveau.storage import prefix_deletion
 from caveau.storage.store import Store
 
 from .store.held import ReversingCipher
@@ -19,7 +19,7 @@ from .store.held import ReversingCipher
 NAMES = ["a", "b", "a-", "a0", "ab", "é", "é0", "日本", "\U0001f600", "~", " ", "a b", "%", "A", "nul\0"]
 
 
-def listing(model: dict[str, bytes], prefix: str, after: str, limit: int) -> list[str]:
+def expected_listing(model: dict[str, bytes], prefix: str, after: str, limit: int) -> list[str]:
     """Return what ``list`` must return for the contents of ``model``."""
     relative_keys = [key[len(prefix) :] for key in model if key.startswith(prefix) and key != prefix]
     names = {head + slash for head, slash, _ in (key.partition("/") for key in relative_keys)}
@@ -89,7 +89,7 @@ class Conformance:
         await store.commit(dict.fromkeys(["p/a", "p/a-", "p/a/1", "p/a/2", "p/a0", "p/b", "o", "q"], b""))
         assert await store.list("p/", after, limit) == expected
 
-    async def test_listing_steps_over_a_crowded_folder(self, store: Physical) -> None:
+    async def test_listing_skips_over_a_large_folder(self, store: Physical) -> None:
         await store.commit({f"p/crowd/{i}": b"" for i in range(3000)} | {"p/zoo": b""})
         assert await store.list("p/") == ["crowd/", "zoo"]
 
@@ -98,12 +98,12 @@ class Conformance:
         assert await store.list("p/") == [f"{i:04}/" for i in range(1500)]
 
     async def test_a_folder_is_cleared_in_steps(self, store: Physical, monkeypatch: pytest.MonkeyPatch) -> None:
-        monkeypatch.setattr(clearing, "STEP", 3)
+        monkeypatch.setattr(prefix_deletion, "DELETE_BATCH_SIZE", 3)
         kept = {"a": b"1", "a-/1": b"1", "a0": b"1", "b/a/1": b"1"}
         await store.commit(kept | {f"a/{number % 4}/{number}": b"1" for number in range(20)} | {"a/b": b"1"})
         cleared = Store(store, ReversingCipher())
-        assert not await clearing.clear(cleared, "a/", 5)
-        assert await clearing.clear(cleared, "a/")
+        assert not await prefix_deletion.delete_prefix(cleared, "a/", 5)
+        assert await prefix_deletion.delete_prefix(cleared, "a/")
         assert await store.list("") == ["a", "a-/", "a0", "b/"]
         assert await store.list("b/a/") == ["1"]
 
@@ -113,7 +113,7 @@ class Conformance:
         assert await store.get("k") == b"199"
         assert await store.list("") == ["k", "k199"]
 
-    async def test_done_in_order(self, store: Physical) -> None:
+    async def test_commits_complete_in_order(self, store: Physical) -> None:
         order: list[int] = []
 
         async def write(i: int) -> None:
@@ -134,7 +134,7 @@ class Conformance:
         await store.commit({"other": b""})
         assert await store.get("k") == b"abandoned"
 
-    async def test_close_finishes_what_was_given(self, store: Physical) -> None:
+    async def test_close_finishes_pending_commits(self, store: Physical) -> None:
         commits = [asyncio.ensure_future(store.commit({f"k{i}": b""})) for i in range(20)]
         await store.close()
         assert all(commit.done() and commit.exception() is None for commit in commits)
@@ -162,7 +162,7 @@ class Conformance:
             assert await store.get(probe) == model.get(probe)
             prefix = rng.choice(["", key() + "/"])
             after, limit = rng.choice(["", rng.choice(NAMES), key()]), rng.choice([0, 0, 1, 2, 5])
-            assert await store.list(prefix, after, limit) == listing(model, prefix, after, limit)
+            assert await store.list(prefix, after, limit) == expected_listing(model, prefix, after, limit)
             after, limit = rng.choice(["", probe, prefix + probe]), rng.choice([1, 3, 1000])
             assert isinstance(store, ListsKeys)
             expected = sorted(k for k in model if k.startswith(prefix) and k > after)

@@ -62,7 +62,7 @@ async def test_large_entries_round_trip(barrier: Barrier, size: int) -> None:
         await barrier.encrypt_large("a/b", plaintext)
 
 
-async def test_every_changed_byte_is_noticed(barrier: Barrier) -> None:
+async def test_every_changed_byte_is_detected(barrier: Barrier) -> None:
     entry = barrier.encrypt("a/b", b"hello")
     for index in range(len(entry)):
         for flip in (0x01, 0x80, 0xFF):
@@ -81,12 +81,12 @@ async def test_header_of_another_term_is_noticed_even_with_its_key(barrier: Barr
 
 
 @pytest.mark.parametrize("size", [0, 3, 4, 5, 16, 17, 32])
-async def test_cut_entries_are_noticed(barrier: Barrier, size: int) -> None:
+async def test_truncated_entries_are_detected(barrier: Barrier, size: int) -> None:
     with pytest.raises(CorruptEntry):
         barrier.decrypt("a", barrier.encrypt("a", b"")[:size])
 
 
-async def test_moved_entry_is_noticed(barrier: Barrier) -> None:
+async def test_moved_entry_is_detected(barrier: Barrier) -> None:
     entry = barrier.encrypt("a/b", b"hello")
     for other in ("a/c", "a", "a/b/", ""):
         with pytest.raises(CorruptEntry):
@@ -100,7 +100,7 @@ async def test_round_trip(key: str, plaintext: bytes) -> None:
     assert barrier.decrypt(key, barrier.encrypt(key, plaintext)) == plaintext
 
 
-async def test_sealed_refuses_and_unseal_opens(store: InmemStore, barrier: Barrier) -> None:
+async def test_a_sealed_barrier_rejects_operations_until_unsealed(store: InmemStore, barrier: Barrier) -> None:
     entry = barrier.encrypt("a", b"x")
     barrier.seal()
     assert barrier.sealed
@@ -131,7 +131,7 @@ async def test_unseal_of_an_empty_store() -> None:
         await barrier.unseal(ROOT_KEY)
 
 
-async def test_swapped_keyring_and_root_entries_do_not_open(store: InmemStore, barrier: Barrier) -> None:
+async def test_swapped_keyring_and_root_entries_do_not_unseal(store: InmemStore, barrier: Barrier) -> None:
     keyring, root = await store.get(KEYRING), await store.get(ROOT)
     await store.commit({KEYRING: root, ROOT: keyring})
     with pytest.raises(WrongRootKey):
@@ -176,7 +176,7 @@ async def test_a_term_that_could_not_be_stored_is_not_used() -> None:
     assert barrier.encrypt("a", b"")[:4] == b"\0\0\0\x01"
 
 
-async def test_counting(store: InmemStore, barrier: Barrier) -> None:
+async def test_encryptions_are_counted(store: InmemStore, barrier: Barrier) -> None:
     for _ in range(5):
         barrier.encrypt("a", b"")
     assert barrier.encryptions == 5
@@ -191,7 +191,7 @@ async def test_counting(store: InmemStore, barrier: Barrier) -> None:
     assert restarted.keyring.terms[1].encryptions == 6
 
 
-async def test_store_encryptions_writes_only_news(store: InmemStore, barrier: Barrier) -> None:
+async def test_store_encryptions_skips_an_unchanged_count(store: InmemStore, barrier: Barrier) -> None:
     before = await store.get(KEYRING)
     await barrier.store_encryptions()
     assert await store.get(KEYRING) == before
@@ -223,7 +223,7 @@ async def test_standby_follows_rotations_and_a_rekey(store: InmemStore, barrier:
     assert standby.decrypt("a", barrier.encrypt("a", b"3")) == b"3"
 
 
-async def test_standby_that_missed_too_much_says_so(store: InmemStore, barrier: Barrier) -> None:
+async def test_standby_that_missed_a_rotation_and_a_rekey_fails_to_reload(store: InmemStore, barrier: Barrier) -> None:
     standby = Barrier(store)
     await standby.unseal(ROOT_KEY)
     await barrier.rotate(NOW)
@@ -343,7 +343,7 @@ async def test_encryptions_during_a_change_are_counted(slow: tuple[SlowStore, Ba
     assert barrier.encryptions == 2
 
 
-async def test_standby_takes_over_the_count(store: InmemStore, barrier: Barrier) -> None:
+async def test_standby_reloads_the_encryption_count(store: InmemStore, barrier: Barrier) -> None:
     standby = Barrier(store)
     await standby.unseal(ROOT_KEY)
     for _ in range(5):
@@ -353,7 +353,7 @@ async def test_standby_takes_over_the_count(store: InmemStore, barrier: Barrier)
     assert standby.encryptions == 5
 
 
-async def test_entry_of_another_version_is_refused(barrier: Barrier) -> None:
+async def test_entry_of_another_version_is_rejected(barrier: Barrier) -> None:
     """Other format versions are rejected even if the entry was encrypted with the right key."""
     aead = AESGCM(barrier.keyring.active_term.key)
     entry = encrypt_entries(aead, b"\0\0\0\x01\x02", {"a": b"x"})["a"]

@@ -10,12 +10,12 @@ import pytest
 from caveau.storage.barrier import KEYRING, ROOT, Barrier
 from caveau.storage.inmem import InmemStore
 from caveau.storage.store import Store
-from caveau.storage.transaction import LARGE
+from caveau.storage.transaction import LARGE_VALUE_BYTES
 from Crypto.Cipher import AES
 
 ROOT_KEY = bytes(range(32))
 NOW = 1_750_000_000.0
-SMALL_VALUE, LARGE_VALUE = b"a secret", b"s" * (LARGE + 1)
+SMALL_VALUE, LARGE_VALUE = b"a secret", b"s" * (LARGE_VALUE_BYTES + 1)
 COMMITS = {
     "single": {"kv/é": SMALL_VALUE},
     "batch": {"a": SMALL_VALUE, "deleted": None, "b": SMALL_VALUE, "empty": b""},

@@ -6,7 +6,7 @@ import tracemalloc
 from caveau.storage.cache import MISSING, Cache
 
 
-def test_absence_is_not_ignorance() -> None:
+def test_a_cached_absence_differs_from_a_miss() -> None:
     cache = Cache(1 << 20)
     assert cache.get("a") is MISSING
     cache.put("a", None)
@@ -59,7 +59,7 @@ def test_full_of_hot_entries_still_takes_new_ones() -> None:
     assert cache.size <= 100_000
 
 
-def test_outsized_value_is_not_kept_nor_the_one_it_replaces() -> None:
+def test_an_oversized_value_is_not_cached_and_evicts_the_old_one() -> None:
     cache = Cache(100_000)
     cache.put("a", b"old")
     cache.put("b", b"other")
@@ -82,7 +82,7 @@ def test_clear() -> None:
     assert cache.size == 0
 
 
-def test_counts_the_memory_it_takes() -> None:
+def test_size_approximates_memory_use() -> None:
     """For typical entries, the estimated size is within about 20% of the memory actually allocated."""
     cache = Cache(1 << 30)
     tracemalloc.start()

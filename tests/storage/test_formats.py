@@ -51,7 +51,7 @@ def member(stored: Path, folder: Path, _: pytest.FixtureRequest) -> Options:
 
 def postgresql(stored: Path, folder: Path, request: pytest.FixtureRequest) -> Options:
     database: Cluster = request.getfixturevalue("postgresql")
-    name = database.database()
+    name = database.create_database()
     database.load(name, gzip.decompress((stored / "postgresql.sql.gz").read_bytes()).decode())
     return {"connection_url": database.url(name)}
 
@@ -63,13 +63,13 @@ def stored(request: pytest.FixtureRequest) -> Path:
 
 
 @pytest.fixture
-def made(stored: Path) -> dict[str, dict[str, str]]:
+def generated_values(stored: Path) -> dict[str, dict[str, str]]:
     """The values needed to unseal each store and verify its contents."""
     values: dict[str, dict[str, str]] = json.loads((stored / "made.json").read_text())
     return values
 
 
-async def check(server: Server, generated: dict[str, str]) -> None:
+async def verify_server(server: Server, generated: dict[str, str]) -> None:
     """Unseal ``server`` and verify all the sample data."""
     server.keys, server.root = [generated["key"]], generated["root"]
     server.clock.now = float(generated["time"]) + 1
@@ -77,7 +77,7 @@ async def check(server: Server, generated: dict[str, str]) -> None:
     async with serving(server) as http:
 
         async def send(verb: str, path: str, body: object, headers: dict[str, str]) -> tuple[int, Any]:
-            response = await http.ask(verb, path, body, headers.pop("x-vault-token"), **headers)
+            response = await http.request(verb, path, body, headers.pop("x-vault-token"), **headers)
             return response.status, response.json if response.body else None
 
         client = Client(send, server.root, server.clock.time, generated)
@@ -86,10 +86,10 @@ async def check(server: Server, generated: dict[str, str]) -> None:
 
 
 @pytest.mark.parametrize("kind", [sqlite, raft, member, postgresql])
-def test_a_store_opens_whole(
+def test_an_old_store_is_fully_readable(
     kind: Callable[..., Options],
     stored: Path,
-    made: dict[str, dict[str, str]],
+    generated_values: dict[str, dict[str, str]],
     tmp_path: Path,
     request: pytest.FixtureRequest,
 ) -> None:
@@ -100,7 +100,7 @@ def test_a_store_opens_whole(
         await physical.open()
         server = Server(physical)
         try:
-            await check(server, made[kind.__name__])
+            await verify_server(server, generated_values[kind.__name__])
         finally:
             await server.core.stop()
             await physical.close()
@@ -108,8 +108,10 @@ def test_a_store_opens_whole(
     asyncio.run(run())
 
 
-async def test_a_snapshot_is_restored_whole(stored: Path, made: dict[str, dict[str, str]], tmp_path: Path) -> None:
+async def test_an_old_snapshot_is_fully_restored(
+    stored: Path, generated_values: dict[str, dict[str, str]], tmp_path: Path
+) -> None:
     content = await asyncio.to_thread((stored / "snapshot.snap").read_bytes)
     async with on_disk("sqlite", tmp_path, start=False) as server:
         await restore(server, content, force=True, token="")
-        await check(server, made["sqlite"])
+        await verify_server(server, generated_values["sqlite"])

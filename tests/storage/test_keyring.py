@@ -12,12 +12,12 @@ from hypothesis import strategies as st
 ROOT = bytes(range(32))
 
 
-def counting(n: int) -> bytes:
+def fake_random_bytes(n: int) -> bytes:
     return b"\x07" * n
 
 
 def test_generate_and_rotate() -> None:
-    first = Keyring.generate(ROOT, 100.0, counting)
+    first = Keyring.generate(ROOT, 100.0, fake_random_bytes)
     assert first.active == 1
     assert first.active_term == Term(b"\x07" * 32, 100.0)
     second = first.with_encryptions(9).rotate(200.0)
@@ -31,8 +31,8 @@ def test_generate_and_rotate() -> None:
 
 
 def test_secrets_stay_out_of_repr() -> None:
-    assert "\\x07" not in repr(Keyring.generate(ROOT, 0.0, counting))
-    assert "\\x1f" not in repr(Keyring.generate(ROOT, 0.0, counting))
+    assert "\\x07" not in repr(Keyring.generate(ROOT, 0.0, fake_random_bytes))
+    assert "\\x1f" not in repr(Keyring.generate(ROOT, 0.0, fake_random_bytes))
 
 
 terms = st.dictionaries(
@@ -82,7 +82,7 @@ def test_stored_form_of_version_1() -> None:
     assert orjson.loads(keyring.dump()) == stored
 
 
-def test_a_newer_version_is_refused() -> None:
+def test_a_newer_version_is_rejected() -> None:
     with pytest.raises(StoreError, match="newer Caveau"):
         Keyring.load(b'{"version":2}')
 

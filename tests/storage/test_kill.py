@@ -9,26 +9,28 @@ from pathlib import Path
 
 import pytest
 from caveau.tests.forked import forked
-from caveau.tests.storage.writing import KEYS, opened, padding, write
+from caveau.tests.storage.writing import KEYS_PER_BATCH, open_store, padding, write
 
 ROUNDS = int(os.environ.get("CAVEAU_KILL_ROUNDS", "25"))
 WRITERS = 8
 
 
-async def check(kind: str, path: Path, acknowledged: dict[int, int]) -> None:
+async def verify_store(kind: str, path: Path, acknowledged: dict[int, int]) -> None:
     """Assert that each writer's last batch is complete and not older than its acknowledged one.
 
     Updates ``acknowledged`` with the batch numbers that are stored.
     """
-    store = await opened(kind, path)
+    store = await open_store(kind, path)
     try:
         for w in range(WRITERS):
-            stored = [await store.get(f"{k}/w{w}") for k in range(KEYS)]
+            stored = [await store.get(f"{k}/w{w}") for k in range(KEYS_PER_BATCH)]
             numbers = {-1 if value is None else int(value.rstrip(b".")) for value in stored}
             assert len(numbers) == 1, f"writer {w}: a batch is half there: {numbers}"
             (number,) = numbers
             assert number >= acknowledged[w], f"writer {w}: {acknowledged[w]} was acknowledged, {number} is there"
-            assert stored == [None if number < 0 else b"%d%b" % (number, padding(number, k)) for k in range(KEYS)]
+            assert stored == [
+                None if number < 0 else b"%d%b" % (number, padding(number, k)) for k in range(KEYS_PER_BATCH)
+            ]
             assert await store.list(f"fresh/w{w}/") == ([] if number < 0 else [str(number)])
             acknowledged[w] = number
     finally:
@@ -58,5 +60,5 @@ def test_killed_at_any_moment(tmp_path: Path, kind: str) -> None:
                     acknowledged[w] = number
                     total += 1
         child.join()
-        asyncio.run(check(kind, tmp_path / "data", acknowledged))
+        asyncio.run(verify_store(kind, tmp_path / "data", acknowledged))
     print(f"{ROUNDS} kills, {total} batches acknowledged")

@@ -81,7 +81,7 @@ def test_parse_keys_keeps_the_order() -> None:
         ("A" * (1 << 20) + "AAAA", "larger than 1 MiB"),
     ],
 )
-def test_invalid_keys_are_refused(text: str, error: str) -> None:
+def test_invalid_keys_are_rejected(text: str, error: str) -> None:
     with pytest.raises(InvalidRequest, match=error) as caught:
         PgpKey(text)
     assert "\n" not in str(caught.value)

@@ -22,7 +22,7 @@ from .conformance import Conformance
 
 @pytest.fixture(scope="module")
 def database(postgresql: Cluster) -> str:
-    return postgresql.database()
+    return postgresql.create_database()
 
 
 @pytest.fixture
@@ -55,7 +55,7 @@ def psql(postgresql: Cluster, database: str) -> Psql:
 
 
 @contextlib.asynccontextmanager
-async def opened(url: str, **options: Any) -> AsyncIterator[PostgresqlStore]:
+async def open_store(url: str, **options: Any) -> AsyncIterator[PostgresqlStore]:
     store = PostgresqlStore(url, **options)
     await store.open()
     try:
@@ -65,19 +65,19 @@ async def opened(url: str, **options: Any) -> AsyncIterator[PostgresqlStore]:
 
 
 # Other tests of the same process may have connections to other databases of the server.
-OPEN = "FROM pg_stat_activity WHERE application_name = 'caveau' AND datname = current_database()"
-KILL = f"SELECT count(pg_terminate_backend(pid)) {OPEN}"
+OUR_CONNECTIONS = "FROM pg_stat_activity WHERE application_name = 'caveau' AND datname = current_database()"
+KILL = f"SELECT count(pg_terminate_backend(pid)) {OUR_CONNECTIONS}"
 
 
 # One server at a time
 
 
-async def test_a_second_server_is_refused_until_the_first_is_done(store: PostgresqlStore, url: str) -> None:
+async def test_a_second_server_is_rejected_until_the_first_closes(store: PostgresqlStore, url: str) -> None:
     with pytest.raises(StoreInUse, match="another server"):
         await PostgresqlStore(url).open()
     await store.commit({"k": b"v"})
     await store.close()
-    async with opened(url) as second:
+    async with open_store(url) as second:
         assert await second.get("k") == b"v"
 
 
@@ -95,7 +95,7 @@ async def test_a_second_server_waits_and_takes_over(store: PostgresqlStore, url:
 async def test_waits_at_the_start_for_a_database_that_starts_too(
     url: str, postgresql: Cluster, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr(store_module, "_WAIT_SECONDS", 0.01)
+    monkeypatch.setattr(store_module, "_OPEN_RETRY_SECONDS", 0.01)
     caplog.set_level("INFO")
     await asyncio.to_thread(postgresql.stop, "fast")
     try:
@@ -113,7 +113,7 @@ async def test_waits_at_the_start_for_a_database_that_starts_too(
 
 
 async def test_two_stores_can_share_a_database(store: PostgresqlStore, url: str) -> None:
-    async with opened(url, table="other", leader_table='the "other" lead\'er') as other:
+    async with open_store(url, table="other", leader_table='the "other" lead\'er') as other:
         await other.commit({"k": b"theirs"})
         assert await store.get("k") is None
 
@@ -147,7 +147,7 @@ async def test_a_server_stops_if_the_database_lacks_its_commits(store: Postgresq
 
 
 async def test_a_server_with_standbys_stops_if_it_cannot_reach_the_database(url: str, postgresql: Cluster) -> None:
-    async with opened(url, waits=True, patience=0.2) as store:
+    async with open_store(url, waits=True, patience=0.2) as store:
         await asyncio.to_thread(postgresql.stop)
         try:
             assert "could not reach the database for 0.2 seconds" in str(await store.deposed())
@@ -158,7 +158,7 @@ async def test_a_server_with_standbys_stops_if_it_cannot_reach_the_database(url:
 # Broken connections
 
 
-async def test_connections_are_made_again(store: PostgresqlStore, psql: Psql) -> None:
+async def test_connections_are_reestablished(store: PostgresqlStore, psql: Psql) -> None:
     await asyncio.gather(*(store.get(str(i)) for i in range(8)))
     for i in range(5):
         await store.commit({"k": str(i).encode(), f"k{i}": b""})
@@ -169,7 +169,7 @@ async def test_connections_are_made_again(store: PostgresqlStore, psql: Psql) ->
 
 @pytest.mark.parametrize("breaks", [True, False])
 async def test_no_connection_outlives_the_store(url: str, psql: Psql, breaks: bool) -> None:
-    async with opened(url) as store:
+    async with open_store(url) as store:
         await store.commit({"k": b"v"})
         reads = [asyncio.ensure_future(store.get("k")) for _ in range(64)]
         if breaks:
@@ -181,7 +181,7 @@ async def test_no_connection_outlives_the_store(url: str, psql: Psql, breaks: bo
     for error in await asyncio.gather(*reads, return_exceptions=True):
         assert error == b"v" or isinstance(error, StoreError)
     gc.collect()  # A leaked connection warns, which fails the test.
-    while await psql(f"SELECT count(*) {OPEN}") != "0":
+    while await psql(f"SELECT count(*) {OUR_CONNECTIONS}") != "0":
         pass
 
 
@@ -197,7 +197,7 @@ async def test_a_restart_of_the_database_is_only_a_delay(url: str, postgresql: C
     """No commit fails, is lost or is partially applied, because the store determines its outcome on reconnect."""
     acknowledged: dict[str, int] = {}
     stop = asyncio.Event()
-    async with opened(url, patience=60) as store:  # Recovery is slow on a busy machine.
+    async with open_store(url, patience=60) as store:  # Recovery is slow on a busy machine.
         async with asyncio.TaskGroup() as tasks:
             for i in range(8):
                 tasks.create_task(write(store, str(i), acknowledged, stop))
@@ -221,7 +221,7 @@ async def test_the_outcome_of_a_commit_is_found_out_after_a_lost_connection(
     store: PostgresqlStore, psql: Psql, monkeypatch: pytest.MonkeyPatch, written: bool
 ) -> None:
     await store.commit({"k": b"before"})
-    real_rows, failures_left = writer.rows, [1]
+    real_rows, failures_left = writer.fetch_rows, [1]
 
     async def rows(connection: Any, statement: str, *values: object) -> Sequence[Any]:
         if "fence" not in statement or not failures_left:
@@ -232,7 +232,7 @@ async def test_the_outcome_of_a_commit_is_found_out_after_a_lost_connection(
         raise ConnectionResetError("cut")
 
     before = int(await psql("SELECT commits FROM caveau_leader"))
-    monkeypatch.setattr(writer, "rows", rows)
+    monkeypatch.setattr(writer, "fetch_rows", rows)
     await store.commit({"k": b"after"})
     assert await store.get("k") == b"after"
     assert int(await psql("SELECT commits FROM caveau_leader")) == before + 1
@@ -241,7 +241,7 @@ async def test_the_outcome_of_a_commit_is_found_out_after_a_lost_connection(
 
 
 async def test_a_commit_with_an_unknown_outcome_raises_an_error(url: str, postgresql: Cluster, database: str) -> None:
-    async with opened(url, patience=0.2) as store:
+    async with open_store(url, patience=0.2) as store:
         await store.commit({"k": b"before"})
         lock = "BEGIN; LOCK TABLE caveau_store IN EXCLUSIVE MODE; SELECT pg_sleep(60)"
         holding = asyncio.create_task(asyncio.to_thread(postgresql.psql, lock, database))
@@ -287,10 +287,10 @@ async def test_a_commit_with_an_unknown_outcome_raises_an_error(url: str, postgr
     ],
     ids=["empty", "read-only"],
 )
-async def test_connects_again_once_the_database_is_mended(
+async def test_reconnects_once_the_database_is_fixed(
     url: str, psql: Psql, database: str, caplog: pytest.LogCaptureFixture, ends: str, mended: str, message: str
 ) -> None:
-    async with opened(url, patience=0.2) as store:
+    async with open_store(url, patience=0.2) as store:
         await psql(ends.format(database))
         await psql(KILL)
         while message not in caplog.text:  # noqa: ASYNC110
@@ -335,12 +335,12 @@ async def test_commits_that_wait_are_written_together(store: PostgresqlStore, ps
     assert await store.get("shared") == bytes([63])
 
 
-async def test_reads_some_ahead(store: PostgresqlStore) -> None:
+async def test_read_ahead(store: PostgresqlStore) -> None:
     await store.commit({"k": b"1", "日本": b"2", "other": b"x"})
     assert await store.read_ahead(["k", "日本", "none"]) == {"k": b"1", "日本": b"2"}
 
 
-async def test_a_key_too_long_for_the_index_is_the_requests_mistake(store: PostgresqlStore) -> None:
+async def test_a_key_too_long_for_the_index_is_an_invalid_request(store: PostgresqlStore) -> None:
     front = Store(store, PlainCipher())
     longest = bytes(range(1, 256)).decode("latin-1")[:200] * 20
     txn = front.begin()
@@ -355,13 +355,13 @@ async def test_a_key_too_long_for_the_index_is_the_requests_mistake(store: Postg
     assert await store.get(longest) == b"v"
 
 
-async def test_durability_turned_off_for_the_user_is_on_for_us(url: str, psql: Psql, database: str) -> None:
+async def test_synchronous_commit_is_forced_on(url: str, psql: Psql, database: str) -> None:
     await psql(f"ALTER DATABASE {database} SET synchronous_commit = off")
     try:
-        async with opened(url) as store:
+        async with open_store(url) as store:
             assert store._writer is not None
             connection = await store._writer.connected()
-            assert (await writer.rows(connection, "SHOW synchronous_commit"))[0][0] == "on"
+            assert (await writer.fetch_rows(connection, "SHOW synchronous_commit"))[0][0] == "on"
     finally:
         await psql(f"ALTER DATABASE {database} RESET synchronous_commit")
 
@@ -372,18 +372,18 @@ async def test_tables_of_others_are_left_alone(url: str, psql: Psql) -> None:
         await PostgresqlStore(url).open()
 
 
-async def test_a_newer_schema_is_refused(store: PostgresqlStore, url: str, psql: Psql) -> None:
+async def test_a_newer_schema_is_rejected(store: PostgresqlStore, url: str, psql: Psql) -> None:
     await store.close()
     await psql("UPDATE caveau_leader SET schema = 2")
     with pytest.raises(StoreError, match="newer Caveau"):
         await PostgresqlStore(url).open()
 
 
-async def test_tables_are_not_made_where_they_must_not_be(url: str, psql: Psql) -> None:
+async def test_tables_are_not_created_if_disabled(url: str, psql: Psql) -> None:
     with pytest.raises(StoreError, match="is missing"):
         await PostgresqlStore(url, create=False).open()
     await psql("; ".join(PostgresqlStore(url).statements))
-    async with opened(url, create=False) as store:
+    async with open_store(url, create=False) as store:
         await store.commit({"k": b""})
 
 
@@ -412,7 +412,7 @@ async def test_a_user_that_may_not_make_tables(url: str, psql: Psql, postgresql:
         await psql("DROP ROLE weak")
 
 
-async def test_a_store_that_is_not_open_says_so(url: str) -> None:
+async def test_an_unopened_store_raises_an_error(url: str) -> None:
     store = PostgresqlStore(url)
     for operation in (store.get("k"), store.list(""), store.read_ahead(["k"]), store.commit({})):
         with pytest.raises(StoreError, match="not open"):
@@ -441,7 +441,7 @@ def test_settings() -> None:
     })  # fmt: skip
 
 
-def test_the_tables_that_the_documentation_shows_are_these() -> None:
+def test_the_documented_schema_matches() -> None:
     text = (Path(caveau.__file__).parent / "docs" / "storage.md").read_text()
     documented = text.split("```sql\n")[1].split("```")[0]
     statements = PostgresqlStore("postgres://db/x").statements

@@ -43,7 +43,7 @@ def old(tmp_path: Path) -> Path:
     return path
 
 
-def numbers(path: Path) -> tuple[int, int]:
+def count_large_values(path: Path) -> tuple[int, int]:
     """Return the number of keys whose value is stored separately, and the number of rows in ``large``."""
     with closing(sqlite3.connect(path)) as reader:
         ((references,),) = reader.execute("SELECT count(*) FROM kv WHERE typeof(v) = 'integer'")
@@ -60,7 +60,7 @@ async def test_a_long_value_leaves_nothing_behind(tmp_path: Path) -> None:
             await store.commit(values)
             for key, value in values.items():
                 assert await store.get(key) == value
-        assert numbers(tmp_path / "x.db") == (1, 1)
+        assert count_large_values(tmp_path / "x.db") == (1, 1)
         assert await store.read_ahead(["a", "b", "c"]) == {"b": b"short", "c": long}
     finally:
         await store.close()
@@ -90,7 +90,7 @@ async def test_an_old_store_is_converted_when_it_is_opened(old: Path) -> None:
         assert await store.list("b/long/") == ["1", "2"]
     finally:
         await store.close()
-    assert numbers(old) == (2, 2)
+    assert count_large_values(old) == (2, 2)
 
 
 @pytest.mark.slow
@@ -119,7 +119,7 @@ convert(connection)
         assert version(reader) == FORMAT
         assert dict(reader.execute("SELECT k, v FROM entries")) == OLD
         assert reader.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
-    assert numbers(old) == (3, 3)
+    assert count_large_values(old) == (3, 3)
 
 
 def test_a_converted_store_is_not_converted_again(old: Path) -> None:

@@ -64,7 +64,7 @@ def test_share_of_a_known_polynomial() -> None:
         (b"s", 2, 1, "threshold must be at least 2"),
     ],
 )
-def test_split_refuses(secret: bytes, shares: int, threshold: int, text: str) -> None:
+def test_split_rejects_invalid_arguments(secret: bytes, shares: int, threshold: int, text: str) -> None:
     with pytest.raises(InvalidRequest, match=text):
         split(secret, shares, threshold)
 
@@ -80,7 +80,7 @@ def test_split_refuses(secret: bytes, shares: int, threshold: int, text: str) ->
         ([b"a\0", b"bc"], "x coordinate 0"),
     ],
 )
-def test_combine_refuses(parts: list[bytes], text: str) -> None:
+def test_combine_rejects_invalid_shares(parts: list[bytes], text: str) -> None:
     with pytest.raises(InvalidRequest, match=text):
         combine(parts)
 

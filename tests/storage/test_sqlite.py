@@ -21,7 +21,7 @@ from .full_disk import file_size_limit
 
 
 @asynccontextmanager
-async def opened(path: Path) -> AsyncIterator[SqliteStore]:
+async def open_store(path: Path) -> AsyncIterator[SqliteStore]:
     store = SqliteStore(path)
     await store.open()
     try:
@@ -32,7 +32,7 @@ async def opened(path: Path) -> AsyncIterator[SqliteStore]:
 
 @pytest.fixture
 async def store(tmp_path: Path) -> AsyncIterator[SqliteStore]:
-    async with opened(tmp_path / "data") as store:
+    async with open_store(tmp_path / "data") as store:
         yield store
 
 
@@ -49,7 +49,7 @@ class TestConformance(Conformance):
 async def test_survives_reopening(tmp_path: Path) -> None:
     path = tmp_path / "vault.db"
     for i in range(3):
-        async with opened(path) as store:
+        async with open_store(path) as store:
             assert await store.list("") == [f"k{n}" for n in range(i)]
             await store.commit({f"k{i}": b""})
     assert sorted(await asyncio.to_thread(os.listdir, tmp_path)) == ["vault.db", "vault.db.lock"]
@@ -58,7 +58,7 @@ async def test_survives_reopening(tmp_path: Path) -> None:
 async def test_only_the_owner_can_read_the_files(tmp_path: Path) -> None:
     previous = os.umask(0)
     try:
-        async with opened(tmp_path / "data") as store:
+        async with open_store(tmp_path / "data") as store:
             await store.commit({"k": b""})
             modes = await asyncio.to_thread(
                 lambda: {p.name: stat.S_IMODE(p.stat().st_mode) for p in tmp_path.rglob("*")}
@@ -70,14 +70,14 @@ async def test_only_the_owner_can_read_the_files(tmp_path: Path) -> None:
         os.umask(previous)
 
 
-async def test_a_second_opener_is_refused(store: SqliteStore, tmp_path: Path) -> None:
+async def test_a_second_open_is_rejected(store: SqliteStore, tmp_path: Path) -> None:
     with pytest.raises(StoreError, match="in use by another process"):
         await SqliteStore(tmp_path / "data").open()
     await store.commit({"k": b""})
     assert await store.get("k") == b""
 
 
-def test_another_process_is_refused_until_the_first_is_done(tmp_path: Path) -> None:
+def test_another_process_is_rejected_until_the_first_closes(tmp_path: Path) -> None:
     script = (
         "import asyncio, sys\nfrom caveau.storage.sqlite import SqliteStore\n"
         "async def main():\n"
@@ -104,7 +104,7 @@ def test_another_process_is_refused_until_the_first_is_done(tmp_path: Path) -> N
         assert third.communicate("\n")[0] == "open\n"
 
 
-async def test_reads_some_ahead(store: SqliteStore) -> None:
+async def test_read_ahead(store: SqliteStore) -> None:
     keys = ["k", "a/b", "%2F\"'", "日本"]
     await store.commit({key: key.encode() for key in keys} | {"other": b"x"})
     assert await store.read_ahead([*keys, "none"]) == {key: key.encode() for key in keys}
@@ -113,7 +113,7 @@ async def test_reads_some_ahead(store: SqliteStore) -> None:
 
 
 async def test_reading_ahead_of_a_closed_store_is_an_error(tmp_path: Path) -> None:
-    async with opened(tmp_path) as store:
+    async with open_store(tmp_path) as store:
         pass
     with pytest.raises(StoreError, match="not open"):
         await store.read_ahead(["k"])
@@ -160,12 +160,12 @@ async def test_page_limit_reads_as_a_full_disk(store: SqliteStore) -> None:
     assert await store.get("k") == b"small"
 
 
-async def test_a_start_on_a_full_disk_does_not_blame_the_disk(tmp_path: Path) -> None:
+async def test_a_full_disk_at_startup_is_not_reported_as_an_io_error(tmp_path: Path) -> None:
     """SQLite reports this as an I/O error, which would suggest a hardware fault."""
-    async with opened(tmp_path) as store:
+    async with open_store(tmp_path) as store:
         await store.commit({"k": b"v"})
     with file_size_limit(20_000), pytest.raises(StoreError, match="the disk is full"):
-        async with opened(tmp_path):
+        async with open_store(tmp_path):
             pass
 
 
@@ -184,7 +184,7 @@ async def test_read_only_file(store: SqliteStore) -> None:
     await store.commit({"k": b""})
 
 
-async def test_file_of_noise(tmp_path: Path) -> None:
+async def test_a_file_of_garbage_is_reported_as_damaged(tmp_path: Path) -> None:
     await asyncio.to_thread((tmp_path / "x.db").write_bytes, b"noise" * 1000)
     with pytest.raises(StoreError, match=r"x\.db: the file is damaged"):
         await SqliteStore(tmp_path / "x.db").open()
@@ -192,7 +192,7 @@ async def test_file_of_noise(tmp_path: Path) -> None:
 
 async def test_damaged_page_is_reported_not_misread(tmp_path: Path) -> None:
     path = tmp_path / "x.db"
-    async with opened(path) as store:
+    async with open_store(path) as store:
         await store.commit({f"k{i:04}": bytes(500) for i in range(1000)})
 
     def damage() -> None:
@@ -202,7 +202,7 @@ async def test_damaged_page_is_reported_not_misread(tmp_path: Path) -> None:
 
     await asyncio.to_thread(damage)
     with pytest.raises(StoreError, match="damaged"):
-        async with opened(path) as store:
+        async with open_store(path) as store:
             await store.get("k0001")
 
 
@@ -220,8 +220,8 @@ async def test_database_of_another_program_is_left_alone(tmp_path: Path) -> None
     assert await asyncio.to_thread(path.read_bytes) == content
 
 
-async def test_newer_schema_is_refused(tmp_path: Path) -> None:
-    async with opened(tmp_path / "x.db") as store:
+async def test_newer_schema_is_rejected(tmp_path: Path) -> None:
+    async with open_store(tmp_path / "x.db") as store:
         pass
     with closing(sqlite3.connect(tmp_path / "x.db")) as newer:
         newer.execute(f"PRAGMA user_version = {FORMAT + 1}")
@@ -248,7 +248,7 @@ async def test_interrupted_listing_does_not_pin_a_snapshot(store: SqliteStore, t
     assert await wal_size(tmp_path) < 12 << 20
 
 
-async def test_million_key_folder_costs_a_step(store: SqliteStore) -> None:
+async def test_listing_skips_a_large_folder_cheaply(store: SqliteStore) -> None:
     """The cost is measured in SQLite VM steps, not in seconds."""
     await store.commit({f"p/crowd/{i:06}": b"" for i in range(20_000)} | {"p/z": b""})
     steps = 0
@@ -279,15 +279,15 @@ async def test_concurrent_commits_share_syncs(store: SqliteStore) -> None:
 
 async def test_values_are_synced_before_the_commit_is_done(tmp_path: Path) -> None:
     """A copy of the files, taken right after the acknowledgement without closing the store, has the data."""
-    async with opened(tmp_path / "a.db") as store:
+    async with open_store(tmp_path / "a.db") as store:
         await store.commit({"k": b"v"})
         for suffix in ("", "-wal"):
             await asyncio.to_thread(shutil.copy, tmp_path / f"a.db{suffix}", tmp_path / f"b.db{suffix}")
-    async with opened(tmp_path / "b.db") as copy:
+    async with open_store(tmp_path / "b.db") as copy:
         assert await copy.get("k") == b"v"
 
 
-async def test_reads_and_commits_before_open_say_so(tmp_path: Path) -> None:
+async def test_reads_and_commits_before_open_raise_errors(tmp_path: Path) -> None:
     store = SqliteStore(tmp_path)
     with pytest.raises(StoreError, match="not open"):
         await store.get("k")

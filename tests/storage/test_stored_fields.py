@@ -16,7 +16,7 @@ import caveau
 from caveau.engines.kv.records import Secret
 from caveau.framework import Params
 from caveau.framework.stored_record import LATER
-from caveau.server.identity.mfa.records import KINDS as METHODS
+from caveau.server.identity.mfa.records import METHOD_TYPES as METHODS
 from caveau.server.requests.control_group import Approval, Factor
 from caveau.server.requests.quotas import KINDS as QUOTAS
 from caveau.tests.released import unpack
@@ -27,7 +27,7 @@ BY_KIND = {Secret, Approval, Factor, *METHODS.values(), *QUOTAS.values()}
 """Record classes that are looked up by kind, so their names do not appear in ``from_stored`` calls."""
 
 
-def modules() -> Iterator[tuple[ModuleType, ast.Module]]:
+def record_modules() -> Iterator[tuple[ModuleType, ast.Module]]:
     """Yield each module that reads records, with its AST. All others are imported too, to load their subclasses."""
     for folder in FOLDERS:
         for file in (ROOT / folder).rglob("*.py"):
@@ -37,7 +37,7 @@ def modules() -> Iterator[tuple[ModuleType, ast.Module]]:
                 yield module, ast.parse(source)
 
 
-def named(module: ModuleType, tree: ast.Module) -> Iterator[Any]:
+def record_classes_in(module: ModuleType, tree: ast.Module) -> Iterator[Any]:
     """Yield the classes that a module passes to ``from_stored``."""
     for outer in tree.body:
         for node in ast.walk(outer):
@@ -55,7 +55,7 @@ def subclasses(record: Any) -> set[Any]:
 @cache
 def stored_records() -> set[Any]:
     """Return the classes of all records that Caveau stores."""
-    read = {cls for module in [*modules()] for cls in named(*module)}
+    read = {cls for module in [*record_modules()] for cls in record_classes_in(*module)}
     records = set().union(*map(subclasses, read | BY_KIND))
     return {cls for cls in records if cls.__module__.partition(".")[2].startswith(FOLDERS)}
 

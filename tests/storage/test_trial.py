@@ -9,10 +9,10 @@ from pathlib import Path
 from unittest.mock import MagicMock
 
 from caveau.framework.errors import StoreError
-from caveau.storage.snapshots import trial
+from caveau.storage.snapshots import verification
 
 
-async def test_process_that_ends_as_its_trial_is_cancelled_is_no_error(monkeypatch, tmp_path: Path) -> None:
+async def test_a_process_that_exits_on_cancellation_logs_no_error(monkeypatch, tmp_path: Path) -> None:
     loop = asyncio.get_running_loop()
     begun, stopped, errors = asyncio.Event(), threading.Event(), []
     loop.set_exception_handler(lambda _, problem: errors.append(problem))
@@ -24,9 +24,9 @@ async def test_process_that_ends_as_its_trial_is_cancelled_is_no_error(monkeypat
 
     process = MagicMock()
     process.kill = stopped.set
-    monkeypatch.setattr(trial, "_start", lambda: process)
-    monkeypatch.setattr(trial, "_follow", follow)
-    task = asyncio.create_task(trial.tried(tmp_path / "file", tmp_path))
+    monkeypatch.setattr(verification, "_start_subprocess", lambda: process)
+    monkeypatch.setattr(verification, "_drive_subprocess", follow)
+    task = asyncio.create_task(verification.verify_snapshot(tmp_path / "file", tmp_path))
     await begun.wait()
     task.cancel()
     await asyncio.wait([task])
@@ -37,14 +37,14 @@ async def test_process_that_ends_as_its_trial_is_cancelled_is_no_error(monkeypat
 
 
 async def test_no_pipe_stays_open_when_a_trial_is_cancelled_while_its_process_starts(monkeypatch, tmp_path) -> None:
-    start, started = trial._start, []
+    start, started = verification._start_subprocess, []
 
     def recording_start() -> object:
         started.append(start())
         return started[0]
 
-    monkeypatch.setattr(trial, "_start", recording_start)
-    task = asyncio.create_task(trial.tried(tmp_path / "file", tmp_path))
+    monkeypatch.setattr(verification, "_start_subprocess", recording_start)
+    task = asyncio.create_task(verification.verify_snapshot(tmp_path / "file", tmp_path))
     await asyncio.sleep(0)
     task.cancel()
     await asyncio.wait([task])

@@ -13,10 +13,10 @@ from caveau.storage.raft.driver import Driver
 from caveau.storage.raft.store import RaftStore
 from caveau.storage.sqlite import SqliteStore
 
-KEYS = 4  # per batch, each in a different folder so that they are on different pages
+KEYS_PER_BATCH = 4  # per batch, each in a different folder so that they are on different pages
 
 
-async def opened(kind: str, path: Path) -> Physical:
+async def open_store(kind: str, path: Path) -> Physical:
     if kind == "sqlite":
         store: Physical = SqliteStore(path)
     else:
@@ -44,7 +44,7 @@ def write(kind: str, path: Path, starts: list[int], pipe: Path) -> None:
         while True:
             stamp = b"%d" % number
             # Overwrites, growing values, a fresh key, and a delete of the one before.
-            batch: dict[str, bytes | None] = {f"{k}/w{w}": stamp + padding(number, k) for k in range(KEYS)}
+            batch: dict[str, bytes | None] = {f"{k}/w{w}": stamp + padding(number, k) for k in range(KEYS_PER_BATCH)}
             batch[f"fresh/w{w}/{number}"] = stamp
             batch[f"fresh/w{w}/{number - 1}"] = None
             await store.commit(batch)
@@ -52,7 +52,7 @@ def write(kind: str, path: Path, starts: list[int], pipe: Path) -> None:
             number += 1
 
     async def main() -> None:
-        store = await opened(kind, path)
+        store = await open_store(kind, path)
         os.write(out, b"open\n")
         await asyncio.gather(*(writer(store, w, number) for w, number in enumerate(starts)))
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import caveau
 import pytest
-from caveau.tests.docs.page import File, steps
+from caveau.tests.docs.page import File, parse_steps
 
 PAGE = Path(caveau.__file__).parent / "docs" / "testing.md"
 
@@ -27,7 +27,7 @@ def example(tmp_path):
     """A function that runs an example from the page with the given seeded password, and returns its status and
     output.
     """
-    for step in steps(PAGE.read_text()):
+    for step in parse_steps(PAGE.read_text()):
         if isinstance(step, File):
             (tmp_path / step.name).write_text(step.content)
 
@@ -60,7 +60,7 @@ def test_an_example_passes_only_with_the_right_secret(example, command, password
 
 @pytest.mark.slow
 @pytest.mark.parametrize("command", [JAVA, GO], ids=["java", "go"])
-def test_an_example_without_its_seed_ends_with_the_reason(example, command):
+def test_example_reports_a_missing_seed_file(example, command):
     status, output = example(command, "")
     assert status
     assert "seed.yaml: no such file" in output
@@ -69,7 +69,7 @@ def test_an_example_without_its_seed_ends_with_the_reason(example, command):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("command", [NODE, JAVA, GO], ids=["node", "java", "go"])
-def test_an_example_without_the_program_names_it(example, command, monkeypatch):
+def test_example_reports_a_missing_binary(example, command, monkeypatch):
     directories = os.environ["PATH"].split(":")
     monkeypatch.setenv(
         "PATH", ":".join(directory for directory in directories if not Path(directory, "caveau").exists())

@@ -27,7 +27,7 @@ def client(caveau):
 
 
 @pytest.mark.parametrize("run", range(2))
-def test_nothing_is_left_of_the_test_before(caveau, client, run):
+def test_state_is_reset_between_tests(caveau, client, run):
     """The second run must see nothing that the first run created."""
     assert client.sys.list_mounted_secrets_engines()["data"].keys() == {"secret/", "cubbyhole/", "identity/", "sys/"}
     with pytest.raises(hvac.exceptions.InvalidPath):
@@ -100,12 +100,12 @@ def test_paths_of_failures_as_people_write_them(caveau, client, path):
         client.secrets.kv.v2.read_secret("my app", raise_on_deleted_version=False)
 
 
-def test_a_failure_with_a_misspelt_name_is_refused(caveau):
+def test_failure_with_an_unknown_field_is_rejected(caveau):
     with pytest.raises(RuntimeError, match="there is no code, only path, status, delay and times"):
         caveau.write("sys/dev/fail", {"code": 503})
 
 
-def test_a_reset_cancels_what_key_holders_have_begun(caveau, client):
+def test_reset_cancels_rekey_and_root_generation(caveau, client):
     caveau.write("sys/generate-root/attempt", {})
     caveau.write("sys/rekey/init", {"secret_shares": 1, "secret_threshold": 1})
     caveau.reset()
@@ -113,7 +113,7 @@ def test_a_reset_cancels_what_key_holders_have_begun(caveau, client):
     assert not client.sys.read_rekey_progress()["started"]
 
 
-def test_several_faults_at_once(caveau, client):
+def test_nested_faults(caveau, client):
     start = time.perf_counter()
     with caveau.slow(0.2), caveau.failing(503, "secret/*"):
         with caveau.failing(500), pytest.raises(hvac.exceptions.InternalServerError):
@@ -136,7 +136,7 @@ def test_only_the_first_requests_fail(caveau, client):
             client.secrets.kv.v2.list_secrets("")
 
 
-def test_what_was_asked(caveau, client):
+def test_requests_are_recorded(caveau, client):
     caveau.seed({"secret/app": SECRET})
     caveau.reset()
     with caveau.failing(404), pytest.raises(hvac.exceptions.InvalidPath):
@@ -180,14 +180,14 @@ def test_the_log(caveau):
     assert "server started" in caveau.log
 
 
-def test_slow_answers(caveau, client):
+def test_slow_responses(caveau, client):
     with caveau.slow(0.2):
         start = time.perf_counter()
         client.sys.read_health_status()
         assert time.perf_counter() - start >= 0.199  # timers count whole milliseconds
 
 
-def test_a_failure_that_is_asked_for_in_one_packet(caveau, client):
+def test_failure_request_sent_in_one_packet(caveau, client):
     """The second request's head is already cached, so no HTTP parser sees its body."""
     host = caveau.address.removeprefix("http://")
     fail = (
@@ -245,14 +245,14 @@ def test_a_project_with_a_seed(tmp_path):
     assert "1 passed" in result.stdout, result.stdout
 
 
-def test_a_server_without_the_input_that_keeps_it_running_says_so():
+def test_server_reports_that_closed_stdin_stopped_it():
     flags = ["-dev-control", "-dev-no-store-token", "-dev-listen-address=127.0.0.1:0"]
     command = [sys.executable, "-m", "caveau", "server", "-dev", *flags]
     result = subprocess.run(command, input="", capture_output=True, text=True)
     assert "Standard input was closed, which ends a server with -dev-control" in result.stdout
 
 
-def test_the_server_ends_with_the_program_that_started_it(tmp_path):
+def test_server_exits_with_its_parent_process(tmp_path):
     """The server also removes its temporary files."""
     code = "import time, caveau.testing as t\ns = t.Server()\nprint(s._process.pid, flush=True)\ntime.sleep(60)"
     environment = os.environ | {"TMPDIR": str(tmp_path)}

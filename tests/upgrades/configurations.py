@@ -15,8 +15,12 @@ import caveau
 from caveau.agent import config as agent
 from caveau.agent.load import load as load_agent
 from caveau.server import config as server
-from caveau.server.config import known
 from caveau.server.config.blocks import directives  # the releases define it in different modules
+
+try:
+    from caveau.server.config import ignored_directives
+except ImportError:  # the module's name in earlier releases
+    from caveau.server.config import known as ignored_directives
 
 _LISTENER = 'listener "tcp" {\n address = "127.0.0.1:8200"\n tls_disable = true\n %s\n}\n'
 _TLS_LISTENER = 'listener "tcp" {\n tls_cert_file = "cert.pem"\n tls_key_file = "key.pem"\n %s\n}\n'
@@ -28,12 +32,12 @@ _AGENT = _AUTO_AUTH % ("", _SINK % "") + _LISTENER % ""
 _TEMPLATE = 'template {\n contents = "x"\n destination = "file"\n %s\n}'
 
 PLACES = {
-    "server": (_SERVER + "%s", "ServerConfig", known.SERVER),
-    "server listener": (_STORAGE + _TLS_LISTENER, "ListenerConfig", known.LISTENER),
-    "server telemetry": (_SERVER + "telemetry {\n %s\n}", "TelemetryConfig", known.TELEMETRY),
+    "server": (_SERVER + "%s", "ServerConfig", ignored_directives.SERVER),
+    "server listener": (_STORAGE + _TLS_LISTENER, "ListenerConfig", ignored_directives.LISTENER),
+    "server telemetry": (_SERVER + "telemetry {\n %s\n}", "TelemetryConfig", ignored_directives.TELEMETRY),
     "agent": (_AGENT + "%s", "AgentConfig", {}),
-    "agent listener": (_LISTENER, "ListenerConfig", known.LISTENER),
-    "agent telemetry": (_AGENT + "telemetry {\n %s\n}", "TelemetryConfig", known.TELEMETRY),
+    "agent listener": (_LISTENER, "ListenerConfig", ignored_directives.LISTENER),
+    "agent telemetry": (_AGENT + "telemetry {\n %s\n}", "TelemetryConfig", ignored_directives.TELEMETRY),
     "agent vault": (_AGENT + "vault {\n %s\n}", "VaultConfig", {}),
     "agent cache": (_AGENT + "cache {\n %s\n}", "CacheConfig", {}),
     "agent api_proxy": (_AGENT + "api_proxy {\n %s\n}", "ProxyConfig", {}),

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from typing import Any
 
 import orjson
-from caveau.tests.differential.compare import Answer, even_out
-from caveau.tests.differential.replay import play_alone, started, with_tokens
+from caveau.tests.differential.compare import Response, normalize
+from caveau.tests.differential.replay import create_test_tokens, play_alone, start_side
 from caveau.tests.differential.script import Case
 from caveau.tests.peers import caveau_server, caveau_server_sealed
 
@@ -34,11 +34,11 @@ class Result:
 def replay(cases: Iterable[Case], program: Sequence[str], variables: dict[str, str]) -> list[Result]:
     """Send the requests of all cases to servers that ``program`` starts."""
     results = []
-    with started(lambda: caveau_server(program=program)) as shared:
-        with_tokens(shared).variables |= variables
+    with start_side(lambda: caveau_server(program=program)) as shared:
+        create_test_tokens(shared).variables |= variables
         for number, case in enumerate(cases):
             if case.sealed:
-                with started(lambda: caveau_server_sealed(program=program)) as side:
+                with start_side(lambda: caveau_server_sealed(program=program)) as side:
                     exchanges = play_alone(case, f"c{number}", side)
             else:
                 exchanges = play_alone(case, f"c{number}", shared)
@@ -46,7 +46,7 @@ def replay(cases: Iterable[Case], program: Sequence[str], variables: dict[str, s
     return results
 
 
-def result(request: str, response: Answer) -> Result:
+def result(request: str, response: Response) -> Result:
     """Summarize a response as its status and either its field paths or its error text."""
     if not 200 <= response.status < 400:
         return Result(request, response.status, frozenset(), response.body[:200].decode(errors="replace").strip())
@@ -68,7 +68,7 @@ def _fields(value: Any, parent: str) -> Iterator[str]:
             yield from _fields(item, f"{parent}[]")
     elif isinstance(value, dict):
         for key, item in value.items():
-            name = _RANDOM_KEY.sub("<id>", even_out(key))
+            name = _RANDOM_KEY.sub("<id>", normalize(key))
             path = f"{parent}.{name}" if parent else name
             yield path
             yield from _fields(item, path)

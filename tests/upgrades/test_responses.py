@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from caveau.tests.auth.kubernetes_api import kubernetes_api
-from caveau.tests.differential.compare import Answer
+from caveau.tests.differential.compare import Response
 from caveau.tests.differential.script import load
 from caveau.tests.differential.services import api_variables, needs_slow_service, postgresql_variables
 from caveau.tests.differential.sweep import sweep
@@ -18,7 +18,7 @@ from .responses import regressions, replay, result
 _MAIN = """
 import runpy
 from caveau.auth import userpass
-userpass._COST = 5
+userpass._COST = userpass._BCRYPT_COST = 5  # the name in earlier releases, and the current one
 runpy.run_module("caveau", run_name="__main__")
 """
 
@@ -65,7 +65,7 @@ def test_requests_that_worked_with_a_release_still_work(releases, postgresql):
     ],
 )
 def test_the_comparison_finds_regressions(old, new, expected):
-    released, current = ([result("r", Answer(status, {}, body))] for status, body in (old, new))
+    released, current = ([result("r", Response(status, {}, body))] for status, body in (old, new))
     assert list(regressions(released, current)) == expected
 
 

@@ -9,20 +9,20 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import orjson
 
-from ....clouds.azure.identity import assertion
-from ....clouds.own_credentials import check_recipients
+from ....clouds.azure.identity import client_assertion
+from ....clouds.server_credentials import check_recipients
 from ....framework import Field
 from ....framework.clock import Clock
 from ....framework.errors import InvalidRequest
 from ....framework.server_files import ServerFiles
 from ..claims import Claims, omits_groups
-from .product import Product, Settings, with_groups
+from .base import ProviderHandler, Settings, with_groups
 
 if TYPE_CHECKING:
     from ..config import Config
     from ..roles import Role
 
-_GRAPH = "graph.microsoft.com"
+_GRAPH_HOST = "graph.microsoft.com"
 _HOST = re.compile(r"[a-z0-9.-]+(:\d+)?", re.ASCII)
 
 
@@ -32,21 +32,21 @@ class AzureSettings(Settings):
     ] = False
 
 
-class Azure(Product):
+class Azure(ProviderHandler):
     settings = AzureSettings
 
-    def __init__(self, config: Config, trusted: str, clock: Clock, files: ServerFiles) -> None:
-        super().__init__(config, trusted, clock, files)
-        if self.given.use_workload_identity and (config.oidc_client_secret or not config.oidc_client_id):
+    def __init__(self, config: Config, ca_pem: str, clock: Clock, files: ServerFiles) -> None:
+        super().__init__(config, ca_pem, clock, files)
+        if self.options.use_workload_identity and (config.oidc_client_secret or not config.oidc_client_id):
             raise InvalidRequest("use_workload_identity needs oidc_client_id, and no oidc_client_secret")
 
     async def credentials(self, url: str) -> Mapping[str, str]:
-        if not self.given.use_workload_identity:
+        if not self.options.use_workload_identity:
             return {}
         check_recipients("Azure", url, allowed=self.server_credentials)
-        return await asyncio.to_thread(assertion)
+        return await asyncio.to_thread(client_assertion)
 
-    async def complete(self, claims: Claims, role: Role, access_token: str, document: Mapping[str, Any]) -> Claims:
+    async def enrich_claims(self, claims: Claims, role: Role, access_token: str, document: Mapping[str, Any]) -> Claims:
         """Fetch the groups from Microsoft Graph if they are a distributed claim (OpenID Connect Core 5.6.2).
 
         The endpoint named in the token is not used, because it would receive the user's access token.
@@ -56,12 +56,12 @@ class Azure(Product):
             return claims
         if not access_token:
             raise InvalidRequest("the user is in too many groups for the token, and there is no access token for Graph")
-        host = document.get("msgraph_host", _GRAPH)  # The national clouds use other hosts.
+        host = document.get("msgraph_host", _GRAPH_HOST)  # The national clouds use other hosts.
         if not isinstance(host, str) or not _HOST.fullmatch(host):
             raise InvalidRequest("the discovery document has an invalid msgraph_host")
         body = orjson.dumps({"securityEnabledOnly": False})
         url = f"https://{host}/v1.0/me/getMemberObjects"
-        groups = (await self.ask("POST", url, access_token, body, "application/json")).get("value")
+        groups = (await self.request_json("POST", url, access_token, body, "application/json")).get("value")
         if not isinstance(groups, list):
             raise InvalidRequest("Graph has answered without groups")
         return with_groups(claims, role, [str(group) for group in groups])

@@ -12,23 +12,23 @@ from urllib.parse import quote, urlencode
 from ....framework import Field
 from ....framework.clock import Clock
 from ....framework.errors import InvalidRequest
-from ....framework.server_files import ServerFiles, unusable
-from ..claims import Claims, user
-from .product import Product, Settings, with_groups
+from ....framework.server_files import ServerFiles, unusable_file_error
+from ..claims import Claims, get_user
+from .base import ProviderHandler, Settings, with_groups
 
 if TYPE_CHECKING:
     from ..config import Config
     from ..roles import Role
 
-_API = "https://admin.googleapis.com/admin/directory/v1"
-_TOKENS = "https://oauth2.googleapis.com/token"
+_DIRECTORY_URL = "https://admin.googleapis.com/admin/directory/v1"
+_TOKEN_URL = "https://oauth2.googleapis.com/token"
 _SCOPE = "https://www.googleapis.com/auth/admin.directory"
 _GRANT = "urn:ietf:params:oauth:grant-type:jwt-bearer"
-_LIFETIME = 3600
-_EARLY = 300  # An access token is replaced this long before it expires.
-_PAGES = 20  # Per member, when listing groups.
-_MOST_GROUPS = 1000  # Limits the recursive lookup of nested groups.
-_KEY = "gsuite_service_account"
+_TOKEN_TTL_SECONDS = 3600
+_REFRESH_MARGIN_SECONDS = 300  # An access token is replaced this long before it expires.
+_MAX_PAGES = 20  # Per member, when listing groups.
+_MAX_GROUPS = 1000  # Limits the recursive lookup of nested groups.
+_KEY_SETTING = "gsuite_service_account"
 
 
 class GsuiteSettings(Settings):
@@ -45,12 +45,12 @@ class GsuiteSettings(Settings):
     domain: Annotated[str, Field("Only groups in this domain count.")] = ""
 
 
-class Gsuite(Product):
+class Gsuite(ProviderHandler):
     settings = GsuiteSettings
 
-    def __init__(self, config: Config, trusted: str, clock: Clock, files: ServerFiles) -> None:
-        super().__init__(config, trusted, clock, files)
-        options = self.given
+    def __init__(self, config: Config, ca_pem: str, clock: Clock, files: ServerFiles) -> None:
+        super().__init__(config, ca_pem, clock, files)
+        options = self.options
         if not (options.gsuite_service_account and options.gsuite_admin_impersonate):
             raise InvalidRequest(
                 "invalid provider_config: gsuite needs gsuite_service_account and gsuite_admin_impersonate"
@@ -58,62 +58,62 @@ class Gsuite(Product):
         try:
             files.check(options.gsuite_service_account)
         except PermissionError as error:
-            raise unusable(_KEY, error) from None
+            raise unusable_file_error(_KEY_SETTING, error) from None
         if options.fetch_user_info and not options.user_custom_schemas:
             raise InvalidRequest("invalid provider_config: fetch_user_info needs user_custom_schemas")
-        self._token, self._ends = "", 0.0
+        self._token, self._refresh_at = "", 0.0
 
-    async def complete(self, claims: Claims, role: Role, access_token: str, document: Mapping[str, Any]) -> Claims:
-        options = self.given
-        member = user(claims, role.user_claim, pointer=role.user_claim_json_pointer)
+    async def enrich_claims(self, claims: Claims, role: Role, access_token: str, document: Mapping[str, Any]) -> Claims:
+        options = self.options
+        member = get_user(claims, role.user_claim, pointer=role.user_claim_json_pointer)
         if options.fetch_user_info:
             query = urlencode({"projection": "custom", "customFieldMask": ",".join(options.user_custom_schemas)})
-            profile = await self._directory(f"users/{quote(member, safe='')}?{query}")
+            profile = await self._query_directory(f"users/{quote(member, safe='')}?{query}")
             claims = {**(profile.get("customSchemas") or {}), **claims}
         if options.fetch_groups and role.groups_claim:
-            claims = with_groups(claims, role, await self._groups(member))
+            claims = with_groups(claims, role, await self._fetch_groups(member))
         return claims
 
-    async def _groups(self, member: str) -> list[str]:
+    async def _fetch_groups(self, member: str) -> list[str]:
         """Return the email addresses of a user's groups, including nested groups up to the configured depth."""
         groups: set[str] = set()
         members = [member]
-        for _ in range(max(self.given.groups_recurse_max_depth, 0) + 1):
-            levels = await asyncio.gather(*map(self._direct_groups, members))
+        for _ in range(max(self.options.groups_recurse_max_depth, 0) + 1):
+            levels = await asyncio.gather(*map(self._fetch_direct_groups, members))
             members = sorted({group for level in levels for group in level} - groups)
             groups.update(members)
             if not members:
                 break
-            if len(groups) > _MOST_GROUPS:
-                raise InvalidRequest(f"the user is in more than {_MOST_GROUPS} groups")
+            if len(groups) > _MAX_GROUPS:
+                raise InvalidRequest(f"the user is in more than {_MAX_GROUPS} groups")
         return sorted(groups)
 
-    async def _direct_groups(self, member: str) -> list[str]:
+    async def _fetch_direct_groups(self, member: str) -> list[str]:
         """Return the email addresses of the groups that a user or group is a direct member of."""
-        query = {"userKey": member} | ({"domain": self.given.domain} if self.given.domain else {})
+        query = {"userKey": member} | ({"domain": self.options.domain} if self.options.domain else {})
         groups: list[str] = []
-        for _ in range(_PAGES):
-            page = await self._directory(f"groups?{urlencode(query)}")
+        for _ in range(_MAX_PAGES):
+            page = await self._query_directory(f"groups?{urlencode(query)}")
             groups += [str(group["email"]) for group in page.get("groups") or () if "email" in group]
             if not (next_page := page.get("nextPageToken")):
                 return groups
             query["pageToken"] = str(next_page)
         raise InvalidRequest("the user is in too many groups")
 
-    async def _directory(self, path: str) -> dict[str, Any]:
+    async def _query_directory(self, path: str) -> dict[str, Any]:
         """Send a GET request to the Directory API, first refreshing the access token if it has expired."""
-        if self._ends <= self.clock.time():
-            await self._log_in()
-        return await self.ask("GET", f"{_API}/{path}", self._token)
+        if self._refresh_at <= self.clock.time():
+            await self._refresh_token()
+        return await self.request_json("GET", f"{_DIRECTORY_URL}/{path}", self._token)
 
-    async def _log_in(self) -> None:
+    async def _refresh_token(self) -> None:
         """Obtain an access token for the service account, impersonating the administrator (RFC 7523)."""
         now = int(self.clock.time())
-        key = await asyncio.to_thread(_service_account, self.given.gsuite_service_account, self.files)
-        token_url = str(key.get("token_uri") or _TOKENS)
+        key = await asyncio.to_thread(_load_service_account_key, self.options.gsuite_service_account, self.files)
+        token_url = str(key.get("token_uri") or _TOKEN_URL)
         claims = {
-            "iss": key["client_email"], "sub": self.given.gsuite_admin_impersonate, "aud": token_url, "iat": now,
-            "exp": now + _LIFETIME, "scope": f"{_SCOPE}.group.readonly {_SCOPE}.user.readonly",
+            "iss": key["client_email"], "sub": self.options.gsuite_admin_impersonate, "aud": token_url, "iat": now,
+            "exp": now + _TOKEN_TTL_SECONDS, "scope": f"{_SCOPE}.group.readonly {_SCOPE}.user.readonly",
         }  # fmt: skip
         import jwt  # Slow to import.
 
@@ -123,16 +123,19 @@ class Gsuite(Product):
         except (jwt.PyJWTError, TypeError, ValueError):
             raise InvalidRequest("gsuite_service_account has no private key in PEM") from None
         body = urlencode({"grant_type": _GRANT, "assertion": assertion}).encode()
-        response = await self.ask("POST", token_url, "", body, "application/x-www-form-urlencoded")
-        self._token, self._ends = str(response.get("access_token")), now + _LIFETIME - _EARLY
+        response = await self.request_json("POST", token_url, "", body, "application/x-www-form-urlencoded")
+        self._token, self._refresh_at = (
+            str(response.get("access_token")),
+            now + _TOKEN_TTL_SECONDS - _REFRESH_MARGIN_SECONDS,
+        )
 
 
-def _service_account(json_or_path: str, files: ServerFiles) -> dict[str, Any]:
+def _load_service_account_key(json_or_path: str, files: ServerFiles) -> dict[str, Any]:
     """Parse a service account key given as JSON or as a file path. Raises InvalidRequest if it is unusable."""
     try:
         key = json.loads(files.text(json_or_path))
         if not all(isinstance(key.get(name), str) for name in ("client_email", "private_key")):
             raise ValueError("it has no client_email or no private_key")
     except (OSError, ValueError, AttributeError) as error:
-        raise unusable(_KEY, error) from None
+        raise unusable_file_error(_KEY_SETTING, error) from None
     return dict(key)

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from ....framework.http_client import HttpClient, Response, TransportError
-from ....framework.pod import FOLDER, may_send_pod_token, pod_file
-from .product import DOCUMENTS, Product
+from ....framework.pod import SERVICE_ACCOUNT_DIRECTORY, may_send_pod_token, pod_file
+from .base import ACCEPTED_MEDIA_TYPES, ProviderHandler
 
 
-class Kubernetes(Product):
+class Kubernetes(ProviderHandler):
     async def fetch(self, client: HttpClient, url: str) -> Response:
         """Fetch the discovery document or JWKS from the API server, using the CA certificate and token of Caveau's
         pod.
@@ -18,11 +18,11 @@ class Kubernetes(Product):
             raise TransportError("outside the root namespace, use https://kubernetes.default.svc as oidc_discovery_url")
         ca_pem, token = await pod_file("ca.crt"), await pod_file("token")
         if not (ca_pem and token):
-            raise TransportError(f"{FOLDER} cannot be read")
+            raise TransportError(f"{SERVICE_ACCOUNT_DIRECTORY} cannot be read")
         pod_client = HttpClient(ca_pem)
         try:
             return await pod_client.request(
-                "GET", url, headers={"Accept": DOCUMENTS, "Authorization": f"Bearer {token.strip()}"}
+                "GET", url, headers={"Accept": ACCEPTED_MEDIA_TYPES, "Authorization": f"Bearer {token.strip()}"}
             )
         finally:
             await pod_client.close()

@@ -12,10 +12,10 @@ from ....framework.errors import InvalidRequest
 from ....framework.regex import Regex, RegexError, compile_legacy
 from ....framework.server_files import ServerFiles
 from ....framework.wire import LINE
-from ...okta.api import ApiError, Refused
+from ...okta.api import ApiError, CredentialsRejected
 from ...okta.api import Okta as Api
-from ..claims import Claims, find, user
-from .product import Product, Settings, with_groups
+from ..claims import Claims, find_claim, get_user
+from .base import ProviderHandler, Settings, with_groups
 
 if TYPE_CHECKING:
     from ..config import Config
@@ -33,12 +33,12 @@ class OktaSettings(Settings):
     groups_filter: Annotated[str, Field("Regular expression: only groups whose names match it count.")] = ""
 
 
-class Okta(Product):
+class Okta(ProviderHandler):
     settings = OktaSettings
 
-    def __init__(self, config: Config, trusted: str, clock: Clock, files: ServerFiles) -> None:
-        super().__init__(config, trusted, clock, files)
-        options = self.given
+    def __init__(self, config: Config, ca_pem: str, clock: Clock, files: ServerFiles) -> None:
+        super().__init__(config, ca_pem, clock, files)
+        options = self.options
         org_url = urlsplit(options.org_url or config.oidc_discovery_url)
         if options.fetch_groups and not options.api_token:
             raise InvalidRequest("invalid provider_config: fetch_groups needs api_token")
@@ -66,23 +66,23 @@ class Okta(Product):
         if self._filter_problem:
             raise InvalidRequest(self._filter_problem)
 
-    async def complete(self, claims: Claims, role: Role, access_token: str, document: Mapping[str, Any]) -> Claims:
+    async def enrich_claims(self, claims: Claims, role: Role, access_token: str, document: Mapping[str, Any]) -> Claims:
         if not role.groups_claim:
             return claims
-        groups = find(claims, role.groups_claim)
-        complete = isinstance(groups, list) and len(groups) < self.given.groups_cap
-        if self.given.fetch_groups and not complete:
-            groups = await self._groups(claims, role)
-        elif not (self.given.groups_filter and isinstance(groups, list)):
+        groups = find_claim(claims, role.groups_claim)
+        complete = isinstance(groups, list) and len(groups) < self.options.groups_cap
+        if self.options.fetch_groups and not complete:
+            groups = await self._fetch_groups(claims, role)
+        elif not (self.options.groups_filter and isinstance(groups, list)):
             return claims
         groups = [group for group in groups if not isinstance(group, str) or self._group_matches(group)]
         return with_groups(claims, role, groups)
 
-    async def _groups(self, claims: Claims, role: Role) -> list[str]:
+    async def _fetch_groups(self, claims: Claims, role: Role) -> list[str]:
         """Fetch the names of all of the user's groups from Okta. Raises InvalidRequest on failure."""
-        name = self.given.user_id_claim
-        member = user(claims, name or role.user_claim, pointer=role.user_claim_json_pointer and not name)
+        name = self.options.user_id_claim
+        member = get_user(claims, name or role.user_claim, pointer=role.user_claim_json_pointer and not name)
         try:
             return await self._api.groups(member)
-        except (ApiError, Refused) as error:
+        except (ApiError, CredentialsRejected) as error:
             raise InvalidRequest(f"failed to fetch groups: {error}") from None

@@ -20,14 +20,14 @@ from ....framework.server_files import NO_FILES, ServerFiles
 from ... import accounts
 
 
-class DatabaseFailed(accounts.AccountFailed):
+class DatabaseFailed(accounts.AccountError):
     """A database operation failed with an unknown outcome, for example because the connection was lost.
 
     The statement may still take effect, so a new password must be kept. The message never contains a password.
     """
 
 
-class Refused(DatabaseFailed, accounts.Refused):
+class Refused(DatabaseFailed, accounts.ChangeRejected):
     """The database has definitely rejected a statement, and would reject it again on a retry.
 
     A pending password is discarded after this error, so raise it only for conclusive failures such as syntax errors.
@@ -35,7 +35,7 @@ class Refused(DatabaseFailed, accounts.Refused):
     """
 
 
-class Undone(DatabaseFailed):
+class PluginRolledBack(DatabaseFailed):
     """An external plugin returned an error, and has rolled back its partial work."""
 
 
@@ -74,22 +74,22 @@ class DatabaseServer(ABC):
     """
     username_template: ClassVar[str]
     """The template for names of new users, unless the connection has its own. See ``templates``."""
-    longest_name: ClassVar[int] = 0
+    max_username_bytes: ClassVar[int] = 0
     """The length in bytes to which the database silently truncates usernames, or 0 if it does not."""
     creation_statements: ClassVar[tuple[str, ...]] = ()
     """The default creation statements. If there are none, the role must provide its own."""
-    names_users: ClassVar[bool] = False
+    generates_usernames: ClassVar[bool] = False
     """Whether the plugin chooses the names of new users. If so, ``create_with_generated_name`` replaces ``create``."""
 
     warnings: Sequence[str] = ()
     """Warnings for the client that writes these settings. They are set by ``__init__`` and ``verify``."""
-    problem: str = ""
+    config_error: str = ""
     """An error that rejects a write of these settings because a security option in them cannot be enforced. Connections
     that are already stored keep working.
     """
     version: str = ""
     """The version of the external plugin, or empty for a built-in one."""
-    stored: Mapping[str, Any] | None = None
+    details_to_store: Mapping[str, Any] | None = None
     """Settings to store instead of those in the request, if any. They are set by ``check`` and ``verify``."""
 
     @abstractmethod
@@ -111,14 +111,14 @@ class DatabaseServer(ABC):
         """Return whether the user exists. Raises Refused if the root user lacks the permission to check."""
 
     @abstractmethod
-    async def accepts(self, username: str, secret: str) -> bool:
+    async def can_log_in(self, username: str, secret: str) -> bool:
         """Return whether the user can log in with this password, or with this private key in PEM."""
 
     @abstractmethod
     async def create(self, statements: Sequence[str], username: str, credential: Credential, expiration: float) -> None:
         """Create a user that is valid until ``expiration``, in seconds since the epoch."""
 
-    async def create_for(
+    async def create_with_generated_name(
         self, statements: Sequence[str], display_name: str, role: str, credential: Credential, expiration: float
     ) -> str:
         """Create a user with a name that the plugin chooses, and return that name.
@@ -147,7 +147,7 @@ class DatabaseServer(ABC):
 
 
 @cache
-def _plugin(name: str) -> type[DatabaseServer]:
+def _load_plugin_class(name: str) -> type[DatabaseServer]:
     """Load the built-in plugin class ``name`` from its entry point. Raises InvalidRequest if there is none."""
     for entry_point in entry_points(group="caveau.databases", name=name):
         plugin_class: type[DatabaseServer] = entry_point.load()
@@ -160,4 +160,4 @@ def open_server(plugin: str, details: Mapping[str, Any], files: ServerFiles) -> 
 
     The settings can refer to ``files``, which this reads, so do not call it on the event loop.
     """
-    return _plugin(plugin)(details, files)
+    return _load_plugin_class(plugin)(details, files)

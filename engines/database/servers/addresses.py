@@ -17,7 +17,7 @@ def check_address(settings: Params, *required: str) -> None:
         raise InvalidRequest("port must be between 1 and 65535")
 
 
-def host_and_port(text: str, port: int) -> tuple[str, int]:
+def parse_host_port(text: str, port: int) -> tuple[str, int]:
     """Parse ``HOST`` or ``HOST:PORT``, with ``port`` as the default. Raises InvalidRequest if the port is out of
     range.
     """

@@ -16,15 +16,15 @@ from .root_user import RootSettings, RootUser, change_password
 _log = logging.getLogger(__name__)
 
 _Result = TypeVar("_Result")
-_CONNECTIONS, _MOST_CONNECTIONS = 4, 100  # The default applies if max_open_connections is not set.
+_DEFAULT_CONNECTIONS, _MAX_CONNECTIONS = 4, 100  # The default applies if max_open_connections is not set.
 
 
 class BlockingServer(DatabaseServer):
     """Base class of plugins with a blocking driver. The ``__init__`` of a subclass must call ``prepare``."""
 
-    failures: ClassVar[tuple[type[Exception], ...]]
+    driver_errors: ClassVar[tuple[type[Exception], ...]]
     """The exception types that the driver raises."""
-    set_password: tuple[str, ...]
+    rotation_statements: tuple[str, ...]
     """The default statements that change a password."""
 
     def prepare(self, settings: RootSettings, user: str, password: str) -> None:
@@ -36,16 +36,16 @@ class BlockingServer(DatabaseServer):
         self.root = RootUser(placeholders.get(user, user), placeholders.get(password, password))
         if not self.root.name:
             raise InvalidRequest("username cannot be empty")
-        size = settings.max_open_connections if settings.max_open_connections > 0 else _CONNECTIONS
+        size = settings.max_open_connections if settings.max_open_connections > 0 else _DEFAULT_CONNECTIONS
         # A dedicated pool, so that an unresponsive database cannot exhaust the server's shared threads.
-        self.threads = ThreadPoolExecutor(min(size, _MOST_CONNECTIONS), "database")
+        self.threads = ThreadPoolExecutor(min(size, _MAX_CONNECTIONS), "database")
 
     @abstractmethod
     async def log_in(self, username: str, password: str) -> None:
         """Test the credentials by logging in. Raises the driver's exceptions."""
 
     @abstractmethod
-    async def fill(
+    async def run_statements(
         self,
         statements: Sequence[str],
         username: str,
@@ -55,39 +55,39 @@ class BlockingServer(DatabaseServer):
         """Fill in the placeholders of statements, and run them as the root user."""
 
     @abstractmethod
-    def login_refused(self, error: Exception) -> bool:
+    def is_login_rejected(self, error: Exception) -> bool:
         """Return whether ``error`` means that the database rejected the login."""
 
     @abstractmethod
-    def refused(self, error: Exception) -> bool:
+    def is_statement_rejected(self, error: Exception) -> bool:
         """Return whether ``error`` means that the database definitely rejected a statement (see ``Refused``)."""
 
     @abstractmethod
-    def explain(self, error: Exception, secret: str = "") -> str:
+    def format_error(self, error: Exception, secret: str = "") -> str:
         """Return the message for a driver error, with ``secret`` redacted."""
 
-    async def as_root(self, operation: Callable[[str, str], Awaitable[_Result]], secret: str = "") -> _Result:
+    async def run_as_root(self, operation: Callable[[str, str], Awaitable[_Result]], secret: str = "") -> _Result:
         """Call ``operation`` with the root user's name and password, and return its result.
 
         Driver errors are converted to Refused or DatabaseFailed, with ``secret`` redacted from the message.
         """
         try:
-            return await self.root.run(operation, self.login_refused)
-        except self.failures as error:
-            error_type = Refused if self.refused(error) else DatabaseFailed
-            raise error_type(self.explain(error, secret)) from None
+            return await self.root.run(operation, self.is_login_rejected)
+        except self.driver_errors as error:
+            error_type = Refused if self.is_statement_rejected(error) else DatabaseFailed
+            raise error_type(self.format_error(error, secret)) from None
 
-    async def accepts(self, username: str, secret: str) -> bool:
+    async def can_log_in(self, username: str, secret: str) -> bool:
         try:
             await self.log_in(username, secret)
-        except self.failures as error:
-            if self.login_refused(error):
+        except self.driver_errors as error:
+            if self.is_login_rejected(error):
                 return False
-            raise DatabaseFailed(self.explain(error)) from None
+            raise DatabaseFailed(self.format_error(error)) from None
         return True
 
     async def create(self, statements: Sequence[str], username: str, credential: Credential, expiration: float) -> None:
-        await self.fill(statements, username, credential, expiration)
+        await self.run_statements(statements, username, credential, expiration)
 
     async def extend(self, statements: Sequence[str], username: str, expiration: float) -> None:
         """Run the renew statements, if there are any. By default users do not expire, so there is nothing to extend.
@@ -96,14 +96,14 @@ class BlockingServer(DatabaseServer):
         """
         try:
             if statements:
-                await self.fill(statements, username, expiration=expiration)
+                await self.run_statements(statements, username, expiration=expiration)
         except Refused as error:
             _log.warning("the lease of %s is renewed, but its renew_statements have failed: %s", username, error)
 
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
         root = self.root.name, self.root.password
-        change = partial(self.fill, statements or self.set_password, username)
-        async with self.root.changing(username, credential.password):
+        change = partial(self.run_statements, statements or self.rotation_statements, username)
+        async with self.root.track_rotation(username, credential.password):
             await change_password(self, root, username, credential, change)
 
     async def close(self) -> None:

@@ -19,9 +19,17 @@ from ....framework.optional_packages import extra
 from ....framework.server_files import NO_FILES, ServerFiles
 from ....framework.wire import SECONDS
 from . import NO_CREDENTIAL, Credential, DatabaseFailed, DatabaseServer, Refused
-from .addresses import check_address, host_and_port
+from .addresses import check_address, parse_host_port
 from .root_user import Password, change_password
-from .statements import CQL, decoded, fill, hidden, placeholders, quoted, split
+from .statements import (
+    CQL,
+    decode_statements,
+    fill_placeholders,
+    placeholder_values,
+    redact_secret,
+    split_statements,
+    sql_quote,
+)
 from .tls import BundleSettings, bundle_context, bundle_warnings
 
 with extra("cassandra", "the database plugin for Cassandra"):
@@ -40,13 +48,13 @@ with extra("cassandra", "the database plugin for Cassandra"):
     from cassandra.protocol import RequestValidationException as RequestValidationMessage
     from cassandra.query import SimpleStatement
 
-_FAILURES = (DriverException, ErrorMessage, NoHostAvailable, OSError, ValueError)
-_REFUSALS = (RequestValidationException, RequestValidationMessage)
+_DRIVER_ERRORS = (DriverException, ErrorMessage, NoHostAvailable, OSError, ValueError)
+_REJECTION_ERRORS = (RequestValidationException, RequestValidationMessage)
 _Result = TypeVar("_Result")
 _THREADS = 4
-_ANSWER_SECONDS = 20
+_REQUEST_TIMEOUT_SECONDS = 20
 
-_WEAK = {"", "ANY", "ONE", "LOCAL_ONE"}
+_WEAK_CONSISTENCY_LEVELS = {"", "ANY", "ONE", "LOCAL_ONE"}
 """Consistency levels at which a stale replica can report that an existing user does not exist."""
 _SET_PASSWORD = ("ALTER USER '{{username}}' WITH PASSWORD '{{password}}'",)
 _DROP = ("DROP USER '{{username}}'",)
@@ -85,9 +93,9 @@ class Cassandra(DatabaseServer):
         self._root = settings.username, settings.password
         self.warnings = bundle_warnings(settings)
         self._name = f"Cassandra at {','.join(settings.hosts)}"
-        self._checked = not settings.skip_verification
+        self._verify_with_query = not settings.skip_verification
         self._options: dict[str, Any] = {
-            "contact_points": [host_and_port(host, settings.port) for host in settings.hosts], "port": settings.port,
+            "contact_points": [parse_host_port(host, settings.port) for host in settings.hosts], "port": settings.port,
             "ssl_context": bundle_context(settings),
             "connect_timeout": settings.connect_timeout, "control_connection_timeout": settings.connect_timeout,
             "monitor_reporting_enabled": False, "schema_metadata_enabled": False, "token_metadata_enabled": False,
@@ -104,67 +112,67 @@ class Cassandra(DatabaseServer):
         datacenter = settings.local_datacenter
         self._policy = partial(DCAwareRoundRobinPolicy, datacenter) if datacenter else RoundRobinPolicy
         self._level = ConsistencyLevel.name_to_value.get(level, ConsistencyLevel.LOCAL_ONE)
-        self._level_of_users = ConsistencyLevel.QUORUM if level in _WEAK else self._level
+        self._user_lookup_level = ConsistencyLevel.QUORUM if level in _WEAK_CONSISTENCY_LEVELS else self._level
         # A dedicated pool, so that an unresponsive database cannot exhaust the server's shared threads.
         self._threads = ThreadPoolExecutor(_THREADS, "cassandra")
         self._lock = threading.Lock()
         self._session: Any = None
-        self._uses: Counter[Any] = Counter()  # The reference count of each session.
+        self._ref_counts: Counter[Any] = Counter()  # The reference count of each session.
 
     async def verify(self) -> None:
         with suppress(Refused):  # The login has worked, and the root user does not need to read this table.
-            await self._run(["SELECT role FROM system_auth.roles LIMIT 1"] if self._checked else [])
+            await self._run(["SELECT role FROM system_auth.roles LIMIT 1"] if self._verify_with_query else [])
 
     async def exists(self, username: str) -> bool:
         _check_name(username)
-        name = quoted(username, "'")
+        name = sql_quote(username, "'")
         query = f"SELECT role FROM system_auth.roles WHERE role = {name}"  # noqa: S608
         try:
-            return bool(await self._run([SimpleStatement(query, consistency_level=self._level_of_users)]))
+            return bool(await self._run([SimpleStatement(query, consistency_level=self._user_lookup_level)]))
         except Refused:  # The permissions that Vault's documentation lists do not allow this query.
-            return await self._is_known(name)
+            return await self._exists_unprivileged(name)
 
-    async def _is_known(self, name: str) -> bool:
+    async def _exists_unprivileged(self, name: str) -> bool:
         """Return whether the user with the quoted ``name`` exists, without needing any permissions.
 
         This works because Cassandra looks up the user before it checks authorization.
         """
         try:
-            await self._call(lambda: self._work([f"LIST ROLES OF {name}"]))
+            await self._run_in_thread(lambda: self._execute_blocking([f"LIST ROLES OF {name}"]))
         except Unauthorized:
             return True
         except InvalidStatement:
             return False
-        except _FAILURES as error:
-            raise DatabaseFailed(self._explain(error)) from None
+        except _DRIVER_ERRORS as error:
+            raise DatabaseFailed(self._format_error(error)) from None
         return True
 
-    async def accepts(self, username: str, secret: str) -> bool:
+    async def can_log_in(self, username: str, secret: str) -> bool:
         try:
-            await self._call(lambda: self._open(username, secret).cluster.shutdown())
+            await self._run_in_thread(lambda: self._open_session(username, secret).cluster.shutdown())
         except NoHostAvailable as error:
             if any(isinstance(host_error, AuthenticationFailed) for host_error in error.errors.values()):
                 return False
-            raise DatabaseFailed(self._explain(error)) from None
-        except _FAILURES as error:
-            raise DatabaseFailed(self._explain(error)) from None
+            raise DatabaseFailed(self._format_error(error)) from None
+        except _DRIVER_ERRORS as error:
+            raise DatabaseFailed(self._format_error(error)) from None
         return True
 
     async def create(self, statements: Sequence[str], username: str, credential: Credential, expiration: float) -> None:
-        await self._fill(statements, username, credential)
+        await self._fill_and_run(statements, username, credential)
 
     async def extend(self, statements: Sequence[str], username: str, expiration: float) -> None:
         """Do nothing: users do not expire."""
 
     async def drop(self, statements: Sequence[str], username: str) -> None:
         try:
-            await self._fill(statements or _DROP, username)
+            await self._fill_and_run(statements or _DROP, username)
         except Refused:  # Cassandra checks only one replica for the user's existence.
             if await self.exists(username):
                 raise
 
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
-        change = partial(self._fill, statements or _SET_PASSWORD, username)
+        change = partial(self._fill_and_run, statements or _SET_PASSWORD, username)
         if statements:
             await change_password(self, self._root, username, credential, change)
         # The default statement needs no test login, which could fail because some replicas get the password later.
@@ -175,36 +183,42 @@ class Cassandra(DatabaseServer):
             await self.close()  # the next statement logs in again
 
     async def close(self) -> None:
-        await self._call(self._close)
+        await self._run_in_thread(self._close_session)
 
-    async def _fill(self, statements: Sequence[str], username: str, credential: Credential = NO_CREDENTIAL) -> None:
+    async def _fill_and_run(
+        self, statements: Sequence[str], username: str, credential: Credential = NO_CREDENTIAL
+    ) -> None:
         """Split the statements, fill in their placeholders, and run them as the root user."""
         _check_name(username)
-        values = placeholders(username, credential)
-        single_statements = [part for statement in decoded(statements) for part in split(statement, CQL)]
-        await self._run([fill(statement, values, CQL) for statement in single_statements], credential.password)
+        values = placeholder_values(username, credential)
+        single_statements = [
+            part for statement in decode_statements(statements) for part in split_statements(statement, CQL)
+        ]
+        await self._run(
+            [fill_placeholders(statement, values, CQL) for statement in single_statements], credential.password
+        )
 
     async def _run(self, statements: Sequence[str | SimpleStatement], secret: str = "") -> Sequence[Any]:
         """Run statements as the root user, and return the rows of the last one. ``secret`` is redacted from errors."""
         try:
-            return await self._call(lambda: self._work(statements))
-        except _FAILURES as error:
-            error_type = Refused if isinstance(error, _REFUSALS) else DatabaseFailed
-            raise error_type(hidden(self._explain(error), secret)) from None
+            return await self._run_in_thread(lambda: self._execute_blocking(statements))
+        except _DRIVER_ERRORS as error:
+            error_type = Refused if isinstance(error, _REJECTION_ERRORS) else DatabaseFailed
+            raise error_type(redact_secret(self._format_error(error), secret)) from None
 
-    async def _call(self, function: Callable[[], _Result]) -> _Result:
+    async def _run_in_thread(self, function: Callable[[], _Result]) -> _Result:
         """Run a blocking function in the plugin's thread pool, and return its result."""
         return await asyncio.get_running_loop().run_in_executor(self._threads, function)
 
-    def _work(self, statements: Sequence[str | SimpleStatement]) -> Sequence[Any]:
+    def _execute_blocking(self, statements: Sequence[str | SimpleStatement]) -> Sequence[Any]:
         """Execute statements on the shared root session, opening it if needed, and return the last one's rows.
         Blocks.
         """
         with self._lock:
             if self._session is None:
-                self._session = self._open(*self._root)
+                self._session = self._open_session(*self._root)
             session = self._session
-            self._uses[session] += 1
+            self._ref_counts[session] += 1
         rows: Sequence[Any] = ()
         try:
             for statement in statements:
@@ -213,9 +227,11 @@ class Cassandra(DatabaseServer):
             self._release(session)
         return rows
 
-    def _open(self, username: str, password: str) -> Any:
+    def _open_session(self, username: str, password: str) -> Any:
         """Log in and return a new session. Its driver threads run until its cluster is shut down."""
-        profile = ExecutionProfile(self._policy(), consistency_level=self._level, request_timeout=_ANSWER_SECONDS)
+        profile = ExecutionProfile(
+            self._policy(), consistency_level=self._level, request_timeout=_REQUEST_TIMEOUT_SECONDS
+        )
         cluster = Cluster(
             auth_provider=PlainTextAuthProvider(username, password), execution_profiles={EXEC_PROFILE_DEFAULT: profile},
             **self._options,
@@ -226,26 +242,26 @@ class Cassandra(DatabaseServer):
             cluster.shutdown()
             raise
 
-    def _close(self) -> None:
+    def _close_session(self) -> None:
         """Detach the shared session, so that it is shut down once no request uses it."""
         with self._lock:
             session, self._session = self._session, None
             if session is None:
                 return
-            self._uses[session] += 1
+            self._ref_counts[session] += 1
         self._release(session)
 
     def _release(self, session: Any) -> None:
         """Release a reference to a session, and shut the session down if it is detached and no longer in use."""
         with self._lock:
-            self._uses[session] -= 1
-            unused = session is not self._session and not self._uses[session]
+            self._ref_counts[session] -= 1
+            unused = session is not self._session and not self._ref_counts[session]
             if unused:
-                del self._uses[session]
+                del self._ref_counts[session]
         if unused:
             session.cluster.shutdown()
 
-    def _explain(self, error: Exception) -> str:
+    def _format_error(self, error: Exception) -> str:
         """Return a one-line message for a driver error, without any quoted statement text."""
         if isinstance(error, NoHostAvailable) and error.errors:
             error = next(iter(error.errors.values()))

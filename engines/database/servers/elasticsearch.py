@@ -15,14 +15,14 @@ from ....framework import Field, Params
 from ....framework.errors import InvalidRequest
 from ....framework.records import dataclass
 from ....framework.retries import Retries
-from ....framework.server_files import NO_FILES, ServerFiles, unusable
+from ....framework.server_files import NO_FILES, ServerFiles, unusable_file_error
 from ...client_tls import tls_context
 from . import Credential, DatabaseFailed, DatabaseServer, Refused
 from .addresses import check_address
-from .documents import document
-from .http import HttpApi, login_refused
+from .http import HttpApi, is_login_rejected
+from .json_statements import parse_json_statement
 from .root_user import Password, RootUser
-from .statements import hidden
+from .statements import redact_secret
 
 _OK, _FORBIDDEN, _NOT_FOUND, _CONFLICT, _INTERNAL_ERROR = 200, 403, 404, 409, 500
 _EXAMPLE = '{"elasticsearch_roles": ["reader"]}'
@@ -42,24 +42,24 @@ class Settings(Params):
 
 
 @dataclass(frozen=True, slots=True)
-class Paths:
+class SecurityPaths:
     """The security API paths of one product. ``roles_field`` is the field of a user that lists its roles."""
 
     users: str
     roles: str
-    me: str
-    assigned: str = "roles"
+    current_user: str
+    roles_field: str = "roles"
 
 
-_ELASTICSEARCH = Paths("/_security/user/", "/_security/role/", "/_security/_authenticate")
-_OLD = Paths("/_xpack/security/user/", "/_xpack/security/role/", "/_xpack/security/_authenticate")
-_OPENSEARCH = Paths(
+_ELASTICSEARCH = SecurityPaths("/_security/user/", "/_security/role/", "/_security/_authenticate")
+_LEGACY_XPACK = SecurityPaths("/_xpack/security/user/", "/_xpack/security/role/", "/_xpack/security/_authenticate")
+_OPENSEARCH = SecurityPaths(
     "/_plugins/_security/api/internalusers/", "/_plugins/_security/api/roles/", "/_plugins/_security/authinfo",
     "opendistro_security_roles",
 )  # fmt: skip
 
 
-class Conflicts(Retries):
+class ConflictRetries(Retries):
     """A retry policy that also retries OpenSearch version conflicts.
 
     OpenSearch stores all users in one document and rejects a concurrent change, expecting the client to retry. Older
@@ -92,8 +92,8 @@ class Elasticsearch(DatabaseServer):
         settings, _ = Settings.load(details, {})
         check_address(settings, "url", "username", "password")
         self._root = RootUser(settings.username, settings.password)
-        self._old = settings.use_old_xpack
-        self._known: Paths | None = None
+        self._use_old_xpack = settings.use_old_xpack
+        self._detected_paths: SecurityPaths | None = None
         try:
             parts = urlsplit(settings.url)
             host, port = parts.hostname or "", parts.port or {"http": 80, "https": 443}[parts.scheme]
@@ -101,12 +101,12 @@ class Elasticsearch(DatabaseServer):
             host, port = "", 0
         if not host or parts.username is not None:
             raise InvalidRequest("url must have the form https://HOST:9200")
-        tls = _tls(settings, files) if parts.scheme == "https" else None
+        tls = _build_tls_context(settings, files) if parts.scheme == "https" else None
         self._api = HttpApi(
             "Elasticsearch", tls, host, port, parts.path.rstrip("/"), server_name=settings.tls_server_name,
-            retries=Conflicts,
+            retries=ConflictRetries,
         )  # fmt: skip
-        self._opensearch_change = asyncio.Lock()
+        self._opensearch_lock = asyncio.Lock()
 
     async def verify(self) -> None:
         await self.exists(self._root.name)
@@ -115,41 +115,43 @@ class Elasticsearch(DatabaseServer):
         """Return whether a user or a role with this name exists, because revocation would delete both."""
         if username in (".", ".."):
             raise InvalidRequest("the name of a user cannot be . or .., because it is a part of a path")
-        paths = await self._paths()
+        paths = await self._security_paths()
         results = [await self._run("GET", path + quote(username, safe="")) for path in (paths.users, paths.roles)]
         return any(results)
 
-    async def accepts(self, username: str, secret: str) -> bool:
+    async def can_log_in(self, username: str, secret: str) -> bool:
         if username == self._root.name:  # Product detection would log in with the root user's old password.
-            return await self._api.accepts((username, secret), "GET", "/")
-        return await self._api.accepts((username, secret), "GET", (await self._paths()).me)
+            return await self._api.accepts_credentials((username, secret), "GET", "/")
+        return await self._api.accepts_credentials(
+            (username, secret), "GET", (await self._security_paths()).current_user
+        )
 
     async def create(self, statements: Sequence[str], username: str, credential: Credential, expiration: float) -> None:
-        statement, paths = document(statements, _EXAMPLE), await self._paths()
+        statement, paths = parse_json_statement(statements, _EXAMPLE), await self._security_paths()
         definition, roles = statement.get("elasticsearch_role_definition"), statement.get("elasticsearch_roles")
         if not (definition or roles):
             raise InvalidRequest("creation_statements need elasticsearch_role_definition or elasticsearch_roles")
         name = quote(username, safe="")
-        async with self._turn(paths):
+        async with self._write_lock(paths):
             if definition:
                 roles = [username, *(roles or ())]
                 await self._run("PUT", paths.roles + name, definition)
-            user = {"password": credential.password, paths.assigned: roles}
+            user = {"password": credential.password, paths.roles_field: roles}
             await self._run("PUT", paths.users + name, user, credential.password)
 
     async def extend(self, statements: Sequence[str], username: str, expiration: float) -> None:
         """Do nothing: users do not expire."""
 
     async def drop(self, statements: Sequence[str], username: str) -> None:
-        paths = await self._paths()
-        async with self._turn(paths):
+        paths = await self._security_paths()
+        async with self._write_lock(paths):
             for path in (paths.roles, paths.users):
                 await self._run("DELETE", path + quote(username, safe=""))
 
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
-        paths, password = await self._paths(), credential.password
+        paths, password = await self._security_paths(), credential.password
         path = paths.users + quote(username, safe="")
-        async with self._turn(paths), self._root.changing(username, password):
+        async with self._write_lock(paths), self._root.track_rotation(username, password):
             if paths is _OPENSEARCH:
                 change = [{"op": "add", "path": "/password", "value": password}]
                 user_exists = await self._run("PATCH", path, change, password)
@@ -161,25 +163,25 @@ class Elasticsearch(DatabaseServer):
     async def close(self) -> None:
         await self._api.close()
 
-    def _turn(self, paths: Paths) -> AbstractAsyncContextManager[object]:
+    def _write_lock(self, paths: SecurityPaths) -> AbstractAsyncContextManager[object]:
         """Return the lock to hold while changing a user, or a no-op context manager for Elasticsearch.
 
         OpenSearch stores all users in one document, so concurrent changes would conflict.
         """
-        return self._opensearch_change if paths is _OPENSEARCH else nullcontext()
+        return self._opensearch_lock if paths is _OPENSEARCH else nullcontext()
 
-    async def _paths(self) -> Paths:
+    async def _security_paths(self) -> SecurityPaths:
         """Return the security API paths for the server, detecting Elasticsearch or OpenSearch on first use."""
-        if self._old:
-            return _OLD
-        if self._known is None:
-            status, response = await self._ask("GET", "/")
+        if self._use_old_xpack:
+            return _LEGACY_XPACK
+        if self._detected_paths is None:
+            status, response = await self._request("GET", "/")
             if status not in (_OK, _FORBIDDEN):  # Elasticsearch may deny this request to a user who can manage users.
-                raise self._failed(status, response)
+                raise self._make_error(status, response)
             version = response.get("version")
             opensearch = isinstance(version, dict) and version.get("distribution") == "opensearch"
-            self._known = _OPENSEARCH if opensearch else _ELASTICSEARCH
-        return self._known
+            self._detected_paths = _OPENSEARCH if opensearch else _ELASTICSEARCH
+        return self._detected_paths
 
     async def _run(self, method: str, path: str, body: Any = None, secret: str = "") -> bool:
         """Send a JSON request as the root user, and return False on 404 (no such user or role), or True on success.
@@ -187,26 +189,26 @@ class Elasticsearch(DatabaseServer):
         Other errors raise DatabaseFailed, with ``secret`` redacted from the message.
         """
         raw = None if body is None else orjson.dumps(body)
-        status, response = await self._ask(method, path, raw, "application/json")
+        status, response = await self._request(method, path, raw, "application/json")
         if status == _NOT_FOUND:
             return False
         if status >= 300:
-            raise self._failed(status, response, secret)
+            raise self._make_error(status, response, secret)
         return True
 
-    async def _ask(self, *request: Any) -> tuple[int, Mapping[str, Any]]:
+    async def _request(self, *request: Any) -> tuple[int, Mapping[str, Any]]:
         """Send a request as the root user, and return the status and JSON body of the response."""
-        return await self._root.run(lambda *user: self._api.ask(user, *request), login_refused)
+        return await self._root.run(lambda *user: self._api.request(user, *request), is_login_rejected)
 
-    def _failed(self, status: int, response: Mapping[str, Any], secret: str = "") -> DatabaseFailed:
+    def _make_error(self, status: int, response: Mapping[str, Any], secret: str = "") -> DatabaseFailed:
         """Return the exception for an error response, with ``secret`` redacted from its message."""
         error = response.get("error")
         reason = error.get("reason") if isinstance(error, dict) else error
         text = str(reason or response.get("reason") or response.get("message") or "")
-        return self._api.failed(status, response, f"status {status}{text and f': {hidden(text, secret)}'}")
+        return self._api.make_error(status, response, f"status {status}{text and f': {redact_secret(text, secret)}'}")
 
 
-def _tls(given: Settings, files: ServerFiles) -> SSLContext:
+def _build_tls_context(given: Settings, files: ServerFiles) -> SSLContext:
     """Return a TLS context with the certificates in the settings. Raises InvalidRequest if they cannot be loaded."""
     setting_names = "ca_cert, ca_path, client_cert or client_key"
     try:
@@ -214,4 +216,4 @@ def _tls(given: Settings, files: ServerFiles) -> SSLContext:
         client = "\n".join(files.text(source) for source in (given.client_cert, given.client_key) if source)
         return tls_context(trusted, setting_names, insecure=given.insecure, client=client)
     except (OSError, ValueError, InvalidRequest) as error:
-        raise unusable(setting_names, error) from None
+        raise unusable_file_error(setting_names, error) from None

@@ -13,15 +13,15 @@ from ....framework.jsontext import loads
 from ....framework.retries import Retries
 from . import DatabaseFailed, Refused
 
-_OK, _ERRORS, _UNAUTHORIZED, _FORBIDDEN = 200, 400, 401, 403
-_REFUSALS = (_OK, 400, _FORBIDDEN, 404)  # Definite rejections, provided that the body contains an error.
+_OK, _FIRST_ERROR_STATUS, _UNAUTHORIZED, _FORBIDDEN = 200, 400, 401, 403
+_REJECTION_STATUSES = (_OK, 400, _FORBIDDEN, 404)  # Definite rejections, provided that the body contains an error.
 
 
 class WrongPassword(DatabaseFailed):
     """The database returned 401: the user does not exist, or the password is wrong."""
 
 
-def login_refused(error: Exception) -> bool:
+def is_login_rejected(error: Exception) -> bool:
     """Return whether ``error`` means that the database rejected the login."""
     return isinstance(error, WrongPassword)
 
@@ -35,7 +35,7 @@ class HttpApi:
 
     def __init__(
         self, kind: str, tls: SSLContext | None, host: str, port: int, path: str = "", *, server_name: str = "",
-        seconds: float = DEFAULT_TIMEOUT_SECONDS, retries: type[Retries] = Retries,
+        timeout: float = DEFAULT_TIMEOUT_SECONDS, retries: type[Retries] = Retries,
     ) -> None:  # fmt: skip
         from yarl import URL  # takes long to import
 
@@ -44,10 +44,10 @@ class HttpApi:
         except ValueError:
             raise InvalidRequest(f"there can be no host {host[:64]!r}") from None
         self.name = f"{kind} at {host}:{port}"
-        self._seconds, self._retries = seconds, retries
+        self._timeout, self._retries = timeout, retries
         self._client = HttpClient(tls or "", server_name=server_name)
 
-    async def ask(
+    async def request(
         self, user: tuple[str, str], method: str, path: str, body: bytes | None = None, content_type: str = ""
     ) -> tuple[int, Mapping[str, Any]]:
         """Send a request as ``user`` (username, password), and return the status and the JSON object of the response.
@@ -60,7 +60,7 @@ class HttpApi:
             headers["Content-Type"] = content_type
         try:
             response = await self._client.request(
-                method, self._url + path, headers=headers, body=body, timeout=self._seconds, retries=self._retries
+                method, self._url + path, headers=headers, body=body, timeout=self._timeout, retries=self._retries
             )
         except TransportError as error:
             raise DatabaseFailed(f"{self.name}: {error}") from None
@@ -71,26 +71,26 @@ class HttpApi:
         except ValueError:
             payload = None
         if not isinstance(payload, dict):
-            if response.status >= _ERRORS:
+            if response.status >= _FIRST_ERROR_STATUS:
                 return response.status, {}
             raise DatabaseFailed(f"{self.name}: the answer has the status {response.status}, and is not a JSON object")
         return response.status, payload
 
-    def failed(self, status: int, payload: Mapping[str, Any], text: str) -> DatabaseFailed:
+    def make_error(self, status: int, payload: Mapping[str, Any], text: str) -> DatabaseFailed:
         """Return the exception for an error response: Refused for a definite rejection, otherwise DatabaseFailed.
 
         A response without JSON is never definite, because it may come from a proxy that timed out.
         """
-        error_type = Refused if payload and status in _REFUSALS else DatabaseFailed
+        error_type = Refused if payload and status in _REJECTION_STATUSES else DatabaseFailed
         return error_type(f"{self.name}: {text}")
 
-    async def accepts(self, *request: Any) -> bool:
+    async def accepts_credentials(self, *request: Any) -> bool:
         """Send a request (with the arguments of ``request``), and return whether its credentials were accepted.
 
         Raises DatabaseFailed if the status is inconclusive, as when a proxy cannot reach the database.
         """
         try:
-            status, _ = await self.ask(*request)
+            status, _ = await self.request(*request)
         except WrongPassword:
             return False
         if status not in (_OK, _FORBIDDEN):

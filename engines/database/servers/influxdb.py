@@ -13,16 +13,16 @@ from ....framework.server_files import NO_FILES, ServerFiles
 from ....framework.wire import SECONDS as DURATION
 from . import NO_CREDENTIAL, Credential, DatabaseServer, Refused
 from .addresses import check_address
-from .http import HttpApi, login_refused
+from .http import HttpApi, is_login_rejected
 from .root_user import Password, RootUser, change_password
-from .statements import INFLUXQL, decoded, fill, hidden, placeholders
+from .statements import INFLUXQL, decode_statements, fill_placeholders, placeholder_values, redact_secret
 from .tls import BundleSettings, bundle_context, bundle_warnings
 
 _OK = 200
-_FORM = "application/x-www-form-urlencoded"
+_FORM_CONTENT_TYPE = "application/x-www-form-urlencoded"
 _SET_PASSWORD = ("""SET PASSWORD FOR "{{username}}" = '{{password}}'""",)
 _DROP = ("""DROP USER "{{username}}" """,)
-_FIND = """SHOW GRANTS FOR "{{username}}" """  # SHOW USERS has no limit, so its response can be of any size.
+_FIND_USER = """SHOW GRANTS FOR "{{username}}" """  # SHOW USERS has no limit, so its response can be of any size.
 _NO_USER = "user not found"
 
 
@@ -51,41 +51,46 @@ class InfluxDb(DatabaseServer):
         self.warnings = bundle_warnings(settings)
         tls = bundle_context(settings)
         self._api = HttpApi(
-            "InfluxDB", tls, settings.host, settings.port, seconds=settings.connect_timeout or DEFAULT_TIMEOUT_SECONDS
+            "InfluxDB", tls, settings.host, settings.port, timeout=settings.connect_timeout or DEFAULT_TIMEOUT_SECONDS
         )
 
     async def verify(self) -> None:
-        await self._run(fill(_FIND, {"username": self._root.name}, INFLUXQL))  # Needs admin privileges.
+        # Needs admin privileges.
+        await self._run(fill_placeholders(_FIND_USER, {"username": self._root.name}, INFLUXQL))
 
     async def exists(self, username: str) -> bool:
-        return await self._run(fill(_FIND, {"username": username}, INFLUXQL))
+        return await self._run(fill_placeholders(_FIND_USER, {"username": username}, INFLUXQL))
 
-    async def accepts(self, username: str, secret: str) -> bool:
-        return await self._api.accepts((username, secret), *_request(fill(_FIND, {"username": username}, INFLUXQL)))
+    async def can_log_in(self, username: str, secret: str) -> bool:
+        return await self._api.accepts_credentials(
+            (username, secret), *_query_request(fill_placeholders(_FIND_USER, {"username": username}, INFLUXQL))
+        )
 
     async def create(self, statements: Sequence[str], username: str, credential: Credential, expiration: float) -> None:
-        await self._fill(statements, username, credential)
+        await self._fill_and_run(statements, username, credential)
 
     async def extend(self, statements: Sequence[str], username: str, expiration: float) -> None:
         """Do nothing: users do not expire."""
 
     async def drop(self, statements: Sequence[str], username: str) -> None:
         if await self.exists(username):
-            await self._fill(statements or _DROP, username)
+            await self._fill_and_run(statements or _DROP, username)
 
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
-        change = partial(self._fill, statements or _SET_PASSWORD, username)
+        change = partial(self._fill_and_run, statements or _SET_PASSWORD, username)
         root = self._root.name, self._root.password
-        async with self._root.changing(username, credential.password):
+        async with self._root.track_rotation(username, credential.password):
             await change_password(self, root, username, credential, change)
 
     async def close(self) -> None:
         await self._api.close()
 
-    async def _fill(self, statements: Sequence[str], username: str, credential: Credential = NO_CREDENTIAL) -> None:
+    async def _fill_and_run(
+        self, statements: Sequence[str], username: str, credential: Credential = NO_CREDENTIAL
+    ) -> None:
         """Fill in the statements' placeholders and run them as the root user. Raises Refused if the user is missing."""
-        values = placeholders(username, credential)
-        for query in [fill(statement, values, INFLUXQL) for statement in decoded(statements)]:
+        values = placeholder_values(username, credential)
+        for query in [fill_placeholders(statement, values, INFLUXQL) for statement in decode_statements(statements)]:
             if not await self._run(query, credential.password):
                 raise Refused(f"{self._api.name}: {_NO_USER}")
 
@@ -94,15 +99,19 @@ class InfluxDb(DatabaseServer):
 
         Other errors raise DatabaseFailed, with ``secret`` redacted from the message.
         """
-        status, response = await self._root.run(lambda *user: self._api.ask(user, *_request(query)), login_refused)
+        status, response = await self._root.run(
+            lambda *user: self._api.request(user, *_query_request(query)), is_login_rejected
+        )
         errors = [str(result["error"]) for result in (response, *(response.get("results") or ())) if "error" in result]
         if errors == [_NO_USER]:
             return False
         if errors or status != _OK:
-            raise self._api.failed(status, response, hidden(errors[0], secret) if errors else f"status {status}")
+            raise self._api.make_error(
+                status, response, redact_secret(errors[0], secret) if errors else f"status {status}"
+            )
         return True
 
 
-def _request(query: str) -> tuple[str, str, bytes, str]:
+def _query_request(query: str) -> tuple[str, str, bytes, str]:
     """Return the method, path, body and content type for a query, which is sent in the body because URLs are logged."""
-    return "POST", "/query", urlencode({"q": query}).encode(), _FORM
+    return "POST", "/query", urlencode({"q": query}).encode(), _FORM_CONTENT_TYPE

@@ -15,9 +15,9 @@ from ....framework.errors import InvalidRequest
 from ....framework.optional_packages import extra
 from ....framework.server_files import NO_FILES, ServerFiles
 from . import Credential, DatabaseFailed, DatabaseServer, Refused
-from .documents import document
+from .json_statements import parse_json_statement
 from .root_user import Password, RootUser
-from .statements import hidden
+from .statements import redact_secret
 
 with extra("mongodb", "the database plugin for MongoDB"):
     import pymongo
@@ -31,15 +31,20 @@ _MECHANISMS = {"", "DEFAULT", "PLAIN", "SCRAM-SHA-1", "SCRAM-SHA-256", "MONGODB-
 _SOCKET = re.compile(r"\.sock\]?(:\d+)?$", re.IGNORECASE)
 """Matches the hosts that the driver treats as Unix sockets, after it has removed the port and lowercased them."""
 _WRONG_PASSWORD = 18  # A MongoDB error code.
-_REFUSALS = {2, 9, 11, 13, 14, 31, 59, 51003}
+_REJECTION_CODES = {2, 9, 11, 13, 14, 31, 59, 51003}
 """Error codes for invalid values, types, syntax and commands, for missing permissions, roles and users, and for
 duplicate users.
 """
 _NOT_PRIMARY = 10107
-_ELECTIONS = 3  # The driver waits for a new primary before each attempt.
+_MAX_ATTEMPTS = 3  # The driver waits for a new primary before each attempt.
 _MAJORITY = {"w": "majority", "wtimeout": 10_000}
 """The default write concern of MongoDB's shell. With a weaker one, a dropped user could reappear after a failover."""
-_LIMITS = {"serverSelectionTimeoutMS": 5_000, "connectTimeoutMS": 5_000, "socketTimeoutMS": 20_000, "maxPoolSize": 4}
+_CLIENT_OPTIONS = {
+    "serverSelectionTimeoutMS": 5_000,
+    "connectTimeoutMS": 5_000,
+    "socketTimeoutMS": 20_000,
+    "maxPoolSize": 4,
+}
 
 
 class Settings(Params):
@@ -74,7 +79,7 @@ class MongoDb(DatabaseServer):
         if parts.scheme not in ("mongodb", "mongodb+srv") or not self._hosts:
             raise InvalidRequest("connection_url must have the form mongodb://{{username}}:{{password}}@HOST/admin")
         self._url = parts._replace(netloc=self._hosts).geturl()
-        query = _options(self._url, files)
+        query = _parse_url_options(self._url, files)
         mechanism = query.get("authmechanism", "").upper()
         if mechanism not in _MECHANISMS:
             raise InvalidRequest(f"connection_url: authMechanism {mechanism[:64]!r} is not supported")
@@ -82,7 +87,7 @@ class MongoDb(DatabaseServer):
         name, password = unquote(user.partition(":")[0]), unquote(user.partition(":")[2])
         self._root = RootUser(name, password) if user else RootUser(settings.username, settings.password)
         self._root_database = query.get("authsource", self._database)
-        self._given, self._files = settings, files
+        self._settings, self._files = settings, files
         options = {}
         if self._root.name:
             options = {"username": self._root.name, "password": self._root.password}
@@ -90,33 +95,33 @@ class MongoDb(DatabaseServer):
             options = {"authMechanism": "MONGODB-X509", "authSource": "$external"}
         else:
             self.warnings = ["connection_url has no user, so this works only as long as MongoDB has no access control"]
-        self._write_concern, ignored = _write_concern(settings.write_concern)
+        self._write_concern, ignored = _parse_write_concern(settings.write_concern)
         self.warnings = [*self.warnings, *(f"write_concern: {name[:64]!r} has no effect" for name in ignored)]
-        self._clients = [self._open(**options)]
+        self._clients = [self._create_client(**options)]
 
     async def verify(self) -> None:
         await self._run("admin", {"connectionStatus": 1})
 
     async def exists(self, username: str) -> bool:
-        return bool(await self._databases(username))
+        return bool(await self._find_user_databases(username))
 
-    async def accepts(self, username: str, secret: str) -> bool:
-        database = self._root_database if username == self._root.name else await self._home(username)
+    async def can_log_in(self, username: str, secret: str) -> bool:
+        database = self._root_database if username == self._root.name else await self._auth_database(username)
         if not database:
             return False
-        client = await asyncio.to_thread(self._open, username=username, password=secret, authSource=database)
+        client = await asyncio.to_thread(self._create_client, username=username, password=secret, authSource=database)
         try:
             await client.admin.command("ping")
         except PyMongoError as error:
-            if _login_refused(error):
+            if _is_login_rejected(error):
                 return False
-            raise DatabaseFailed(self._explain(error)) from None
+            raise DatabaseFailed(self._format_error(error)) from None
         finally:
             await client.close()
         return True
 
     async def create(self, statements: Sequence[str], username: str, credential: Credential, expiration: float) -> None:
-        statement = document(statements, _EXAMPLE)
+        statement = parse_json_statement(statements, _EXAMPLE)
         roles = statement.get("roles")
         if not roles or not isinstance(roles, list):
             raise InvalidRequest(f"creation_statements must contain roles, such as {_EXAMPLE}")
@@ -128,48 +133,48 @@ class MongoDb(DatabaseServer):
         """Do nothing: users do not expire."""
 
     async def drop(self, statements: Sequence[str], username: str) -> None:
-        target_database = document(statements, '{"db": "admin"}').get("db") or "admin" if statements else ""
-        databases = await self._visible(username, target_database or self._database)
+        target_database = parse_json_statement(statements, '{"db": "admin"}').get("db") or "admin" if statements else ""
+        databases = await self._visible_user_databases(username, target_database or self._database)
         for database in [name for name in databases if name == target_database or not target_database]:
             await self._run(database, {"dropUser": username, **self._write_concern})
 
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
         is_root = username == self._root.name
-        database = self._root_database if is_root else await self._home(username)
+        database = self._root_database if is_root else await self._auth_database(username)
         if not database:
             raise Refused(f"{self._name}: there is no user {username[:64]!r}")
         command = {"updateUser": username, "pwd": credential.password, **self._write_concern}
-        async with self._root.changing(username, credential.password):
+        async with self._root.track_rotation(username, credential.password):
             await self._run(database, command, credential.password)
             if is_root:  # Requests in flight may still be using the old client.
                 options = {"username": username, "password": credential.password}
-                self._clients.append(await asyncio.to_thread(self._open, **options))
+                self._clients.append(await asyncio.to_thread(self._create_client, **options))
 
     async def close(self) -> None:
         for client in self._clients:
             await client.close()
 
-    async def _databases(self, username: str) -> list[str]:
+    async def _find_user_databases(self, username: str) -> list[str]:
         """Return the databases that have a user with this name. Raises Refused if the root user may not search them
         all.
         """
         result = await self._run("admin", {"usersInfo": {"forAllDBs": True}, "filter": {"user": username}})
         return [user["db"] for user in result["users"]]
 
-    async def _visible(self, username: str, database: str) -> list[str]:
+    async def _visible_user_databases(self, username: str, database: str) -> list[str]:
         """Return the databases that have this user, searching only ``database`` if the root user may not search all."""
         try:
-            return await self._databases(username)
+            return await self._find_user_databases(username)
         except Refused:
             result = await self._run(database, {"usersInfo": username})
             return [user["db"] for user in result["users"]]
 
-    async def _home(self, username: str) -> str:
+    async def _auth_database(self, username: str) -> str:
         """Return the database that a user belongs to, or an empty string if the user does not exist.
 
         If there are several, the one in the connection URL is preferred.
         """
-        databases = await self._visible(username, self._database)
+        databases = await self._visible_user_databases(username, self._database)
         return self._database if self._database in databases else next(iter(databases), "")
 
     async def _run(self, database: str, command: dict[str, Any], secret: str = "") -> Mapping[str, Any]:
@@ -179,7 +184,7 @@ class MongoDb(DatabaseServer):
         """
 
         async def attempt(*_: str) -> Mapping[str, Any]:
-            for attempts_left in reversed(range(_ELECTIONS)):
+            for attempts_left in reversed(range(_MAX_ATTEMPTS)):
                 try:
                     return await self._clients[-1][database].command(command)
                 except NotPrimaryError as error:
@@ -190,10 +195,12 @@ class MongoDb(DatabaseServer):
             raise AssertionError
 
         try:
-            result = await self._root.run(attempt, _login_refused)
+            result = await self._root.run(attempt, _is_login_rejected)
         except PyMongoError as error:
-            error_type = Refused if isinstance(error, OperationFailure) and error.code in _REFUSALS else DatabaseFailed
-            raise error_type(self._explain(error, secret)) from None
+            error_type = (
+                Refused if isinstance(error, OperationFailure) and error.code in _REJECTION_CODES else DatabaseFailed
+            )
+            raise error_type(self._format_error(error, secret)) from None
         # A write concern error is tolerated only for creation: if a failover loses a new user, the client can request
         # another, but a dropped user must not reappear.
         if (concern_error := result.get("writeConcernError")) and "createUser" not in command:
@@ -201,12 +208,12 @@ class MongoDb(DatabaseServer):
             raise DatabaseFailed(f"{self._name}: {text}")
         return result
 
-    def _open(self, **overrides: Any) -> pymongo.AsyncMongoClient[dict[str, Any]]:
+    def _create_client(self, **overrides: Any) -> pymongo.AsyncMongoClient[dict[str, Any]]:
         """Create a client without connecting. This reads files, so do not call it on the event loop."""
-        options: dict[str, Any] = {**_LIMITS, "server_selector": self._permitted, **overrides}
+        options: dict[str, Any] = {**_CLIENT_OPTIONS, "server_selector": self._select_permitted_servers, **overrides}
         with contextlib.ExitStack() as stack:
             for option, text in (
-                ("tlsCAFile", self._given.tls_ca), ("tlsCertificateKeyFile", self._given.tls_certificate_key),
+                ("tlsCAFile", self._settings.tls_ca), ("tlsCertificateKeyFile", self._settings.tls_certificate_key),
             ):  # fmt: skip
                 if text:  # the driver accepts only files, and reads them now
                     file = stack.enter_context(tempfile.NamedTemporaryFile(suffix=".pem"))
@@ -218,7 +225,7 @@ class MongoDb(DatabaseServer):
             except (PyMongoError, OSError, ValueError, TypeError) as error:
                 raise InvalidRequest(f"connection_url, tls_ca or tls_certificate_key: {error}") from None
 
-    def _permitted(self, servers: list[ServerDescription]) -> list[ServerDescription]:
+    def _select_permitted_servers(self, servers: list[ServerDescription]) -> list[ServerDescription]:
         """Return the servers that may receive commands, leaving out Unix sockets that the connection may not use.
 
         The driver learns the members of a replica set from the database, which could name a socket that would not be
@@ -236,13 +243,13 @@ class MongoDb(DatabaseServer):
     def _name(self) -> str:
         return f"MongoDB at {self._hosts}"
 
-    def _explain(self, error: Exception, secret: str = "") -> str:
+    def _format_error(self, error: Exception, secret: str = "") -> str:
         """Return a short message for a driver error, with ``secret`` redacted."""
         text = str(error).partition(" (configured timeouts")[0].partition(", full error")[0]
-        return f"{self._name}: {hidden(text, secret)}"
+        return f"{self._name}: {redact_secret(text, secret)}"
 
 
-def _options(url: str, files: ServerFiles) -> Mapping[str, str]:
+def _parse_url_options(url: str, files: ServerFiles) -> Mapping[str, str]:
     """Return the options in a URL as the driver parses them, with lowercase names.
 
     Raises InvalidRequest if they are invalid, or if the URL names a file or socket that the connection may not use.
@@ -259,17 +266,21 @@ def _options(url: str, files: ServerFiles) -> Mapping[str, str]:
     return options
 
 
-def _login_refused(error: Exception) -> bool:
+def _is_login_rejected(error: Exception) -> bool:
     """Return whether ``error`` means that the database rejected the login."""
     return isinstance(error, OperationFailure) and error.code == _WRONG_PASSWORD
 
 
-def _write_concern(text: str) -> tuple[dict[str, Any], list[str]]:
+def _parse_write_concern(text: str) -> tuple[dict[str, Any], list[str]]:
     """Parse Vault's ``write_concern`` setting, and return the fields to add to commands and the names it ignores.
 
     Raises InvalidRequest if it is not a JSON object.
     """
-    fields = {name.lower(): value for name, value in document([text], '{"wmode": "majority"}').items()} if text else {}
+    fields = (
+        {name.lower(): value for name, value in parse_json_statement([text], '{"wmode": "majority"}').items()}
+        if text
+        else {}
+    )
     names = {"w": "w", "wmode": "w", "wtimeout": "wtimeout", "j": "j", "fsync": "fsync"}
     write_concern = {names[name]: value for name, value in fields.items() if name in names and value}
     return {"writeConcern": write_concern or _MAJORITY}, sorted(fields.keys() - names.keys())

@@ -15,20 +15,20 @@ from ....framework import Field
 from ....framework.errors import InvalidRequest
 from ....framework.optional_packages import extra
 from ....framework.server_files import NO_FILES, ServerFiles
-from ...client_tls import show_certificate, tls_context
+from ...client_tls import load_client_certificate, tls_context
 from . import NO_CREDENTIAL, Credential, Refused
 from .blocking import BlockingServer
 from .root_user import RootSettings
-from .statements import MYSQL, decoded, fill, hidden, placeholders, quoted
+from .statements import MYSQL, decode_statements, fill_placeholders, placeholder_values, redact_secret, sql_quote
 
 with extra("mysql", "the database plugin for MySQL"):
     import pymysql
 
-_CONNECT_SECONDS, _ANSWER_SECONDS = 5, 50
+_CONNECT_TIMEOUT_SECONDS, _RESPONSE_TIMEOUT_SECONDS = 5, 50
 _ADDRESS = re.compile(r"(?P<user>[^:]*)(?::(?P<password>.*))?@(?P<network>tcp|unix)?(?:\((?P<address>[^()]*)\))?/"
                       r"(?P<database>[^?/]*)(?:\?(?P<query>.*))?", re.DOTALL)  # fmt: skip
 _HOST = re.compile(r"\[?(?P<host>[^]]*?)\]?(?::(?P<port>\d{1,5}))?")
-_WITHOUT_EFFECT = {
+_IGNORED_PARAMETERS = {
     "allowAllFiles", "allowCleartextPasswords", "allowFallbackToPlaintext", "allowNativePasswords", "allowOldPasswords",
     "charset", "checkConnLiveness", "clientFoundRows", "collation", "columnsWithAlias", "compress",
     "connectionAttributes", "interpolateParams", "loc", "maxAllowedPacket", "multiStatements", "parseTime",
@@ -37,17 +37,17 @@ _WITHOUT_EFFECT = {
 """Parameters of the Go driver that Vault uses, which are ignored here. That driver treats any other parameter as a
 session variable.
 """
-_TLS = {**dict.fromkeys(("1", "true"), "true"), **dict.fromkeys(("0", "false"), "false"),
+_TLS_MODES = {**dict.fromkeys(("1", "true"), "true"), **dict.fromkeys(("0", "false"), "false"),
         **{name: name for name in ("", "skip-verify", "preferred")}}  # fmt: skip
 _NO_TLS = pymysql.constants.CR.CR_SSL_CONNECTION_ERROR  # the server does not support it
-_REFUSALS = (pymysql.ProgrammingError, pymysql.DataError, pymysql.IntegrityError, pymysql.NotSupportedError)
-_REFUSED = {1044, 1109, 1142, 1143, 1227, 1370, 1396, 1524, 1644, 1819}
+_REJECTION_ERRORS = (pymysql.ProgrammingError, pymysql.DataError, pymysql.IntegrityError, pymysql.NotSupportedError)
+_REJECTION_CODES = {1044, 1109, 1142, 1143, 1227, 1370, 1396, 1524, 1644, 1819}
 """Error codes that are also definite rejections: missing privileges, tables, users or plugins, a procedure's SIGNAL,
 and password policy violations.
 """
-_DEADLOCK, _ATTEMPTS = 1213, 5  # Deadlocks also occur between the nodes of a Galera cluster.
-_LOGIN_REFUSED = {1044, 1045, 1698, 1862, 3118, 4151}  # wrong password, locked or expired
-_TEXT_MODE = "SET SESSION sql_mode = CONCAT_WS(',', @@sql_mode, 'NO_BACKSLASH_ESCAPES')"
+_DEADLOCK, _MAX_ATTEMPTS = 1213, 5  # Deadlocks also occur between the nodes of a Galera cluster.
+_LOGIN_REJECTED_CODES = {1044, 1045, 1698, 1862, 3118, 4151}  # wrong password, locked or expired
+_DISABLE_BACKSLASH_ESCAPES = "SET SESSION sql_mode = CONCAT_WS(',', @@sql_mode, 'NO_BACKSLASH_ESCAPES')"
 
 
 class Settings(RootSettings):
@@ -65,8 +65,8 @@ class MySql(BlockingServer):
     """Manages the users of a MySQL or MariaDB server."""
 
     settings = Settings
-    failures = (pymysql.Error, OSError, ValueError)  # ValueError: the host name is invalid.
-    set_password = ("ALTER USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'",)
+    driver_errors = (pymysql.Error, OSError, ValueError)  # ValueError: the host name is invalid.
+    rotation_statements = ("ALTER USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'",)
     credential_types = frozenset({"password", "client_certificate"})
     username_template = (
         '{{printf "v-%s-%s-%s-%s" (.DisplayName | truncate 10) (.RoleName | truncate 10) (random 20) (unix_time)'
@@ -83,10 +83,10 @@ class MySql(BlockingServer):
         if match is None:
             raise InvalidRequest("connection_url must have the form {{username}}:{{password}}@tcp(HOST:3306)/")
         self.prepare(settings, match["user"], match["password"] or "")
-        self._place, self._name = _place(match["network"], match["address"], files)
+        self._address_options, self._name = _parse_address(match["network"], match["address"], files)
         self._database, parameters = match["database"], dict(parse_qsl(match["query"] or ""))
-        self._tls, self._needs_tls = _tls(settings, parameters.pop("tls", ""))
-        self._variables = _variables(parameters)
+        self._tls, self._needs_tls = _build_tls_context(settings, parameters.pop("tls", ""))
+        self._init_command = _build_init_command(parameters)
 
     async def verify(self) -> None:
         await self._run(())
@@ -99,7 +99,7 @@ class MySql(BlockingServer):
             # There can be several accounts with this name, each for another host, and with a password of its own.
             # MariaDB accepts ALTER USER CURRENT_USER(), but does nothing.
             [(account,)] = await self._run(["SELECT CURRENT_USER()"])
-            host = quoted(account.rpartition("@")[2], "'")
+            host = sql_quote(account.rpartition("@")[2], "'")
             statements = [f"ALTER USER '{{{{name}}}}'@{host} IDENTIFIED BY '{{{{password}}}}'"]
         await super().set_credential(statements, username, credential)
 
@@ -107,15 +107,15 @@ class MySql(BlockingServer):
         try:
             accounts = await self._accounts(username)
         except Refused:  # Assume the usual host '%'. If the user has another one, the database rejects the statement.
-            accounts = [f"{quoted(username, chr(39))}@'%'"]
+            accounts = [f"{sql_quote(username, chr(39))}@'%'"]
         if accounts and statements:
-            await self.fill(statements, username)
+            await self.run_statements(statements, username)
         elif accounts:
             await self._run([f"DROP USER {', '.join(accounts)}"])
 
     async def _accounts(self, username: str) -> list[str]:
         """Return the quoted ``'user'@'host'`` accounts of a user. Raises Refused if the root user may not list them."""
-        user = quoted(username, "'")
+        user = sql_quote(username, "'")
         try:
             hosts = await self._run([f"SELECT host FROM mysql.user WHERE user = {user}"])  # noqa: S608
         except Refused as refused:  # MySQL, but not MariaDB, also lists them for anyone who may create users.
@@ -124,40 +124,45 @@ class MySql(BlockingServer):
                 hosts = await self._run([query])
             except Refused:
                 raise refused from None
-        return [f"{user}@{quoted(host, chr(39))}" for (host,) in hosts]
+        return [f"{user}@{sql_quote(host, chr(39))}" for (host,) in hosts]
 
     async def log_in(self, username: str, password: str) -> None:
-        await self._call(username, password, "", ())
+        await self._run_in_thread(username, password, "", ())
 
-    async def fill(
+    async def run_statements(
         self,
         statements: Sequence[str],
         username: str,
         credential: Credential = NO_CREDENTIAL,
         expiration: float = 0.0,
     ) -> None:
-        values = placeholders(username, credential, expiration)
+        values = placeholder_values(username, credential, expiration)
         if credential.subject:
             values["subject"] = f"/CN={username}"  # the notation of REQUIRE SUBJECT
-        await self._run([fill(statement, values, MYSQL) for statement in decoded(statements)], credential.password)
+        await self._run(
+            [fill_placeholders(statement, values, MYSQL) for statement in decode_statements(statements)],
+            credential.password,
+        )
 
     async def _run(self, statements: Sequence[str], secret: str = "") -> Sequence[Any]:
         """Run statements as the root user, and return the rows of the last one. ``secret`` is redacted from errors."""
-        return await self.as_root(lambda user, password: self._call(user, password, self._database, statements), secret)
+        return await self.run_as_root(
+            lambda user, password: self._run_in_thread(user, password, self._database, statements), secret
+        )
 
-    async def _call(self, user: str, password: str, database: str, statements: Sequence[str]) -> Sequence[Any]:
+    async def _run_in_thread(self, user: str, password: str, database: str, statements: Sequence[str]) -> Sequence[Any]:
         """Run statements as ``user`` in the thread pool, and return the rows of the last one."""
         loop = asyncio.get_running_loop()
-        return await loop.run_in_executor(self.threads, self._work, user, password, database, statements)
+        return await loop.run_in_executor(self.threads, self._execute_blocking, user, password, database, statements)
 
-    def _work(self, user: str, password: str, database: str, statements: Sequence[str]) -> Sequence[Any]:
+    def _execute_blocking(self, user: str, password: str, database: str, statements: Sequence[str]) -> Sequence[Any]:
         """Execute statements on a new connection, and return the rows of the last one. Blocks."""
         rows: Sequence[Any] = ()
         connection = self._connect(user, password, database)
         with connection, connection.cursor() as cursor:
             try:
                 if statements:
-                    cursor.execute(_TEXT_MODE)
+                    cursor.execute(_DISABLE_BACKSLASH_ESCAPES)
                 for statement in statements:
                     _execute(cursor, statement)
                     rows = cursor.fetchall()
@@ -165,8 +170,8 @@ class MySql(BlockingServer):
                         rows = cursor.fetchall()
             except pymysql.Error as error:
                 # Kill the session: a statement that timed out, say during a backup, could otherwise take effect later.
-                if not self.refused(error):
-                    with suppress(*self.failures), self._connect(user, password, "") as other:
+                if not self.is_statement_rejected(error):
+                    with suppress(*self.driver_errors), self._connect(user, password, "") as other:
                         other.query(f"KILL {connection.thread_id()}")
                 raise
         return rows
@@ -175,11 +180,18 @@ class MySql(BlockingServer):
         """Open a connection, falling back to plaintext if TLS is optional and the server does not support it."""
         connect = partial(
             pymysql.connect,
-            **self._place, user=user, password=password.encode(),  # type str would become Latin-1
-            database=database or None, charset="utf8mb4", autocommit=True, init_command=self._variables,
-            connect_timeout=_CONNECT_SECONDS, read_timeout=_ANSWER_SECONDS, write_timeout=_ANSWER_SECONDS,
+            **self._address_options,
+            user=user,
+            password=password.encode(),  # type str would become Latin-1
+            database=database or None,
+            charset="utf8mb4",
+            autocommit=True,
+            init_command=self._init_command,
+            connect_timeout=_CONNECT_TIMEOUT_SECONDS,
+            read_timeout=_RESPONSE_TIMEOUT_SECONDS,
+            write_timeout=_RESPONSE_TIMEOUT_SECONDS,
             client_flag=pymysql.constants.CLIENT.MULTI_STATEMENTS,
-        )  # fmt: skip
+        )
         try:
             return connect(ssl=self._tls) if self._tls else connect(ssl_disabled=True)
         except pymysql.OperationalError as error:
@@ -187,21 +199,26 @@ class MySql(BlockingServer):
                 raise
             return connect(ssl_disabled=True)
 
-    def login_refused(self, error: Exception) -> bool:
-        return isinstance(error, pymysql.OperationalError) and error.args[0] in _LOGIN_REFUSED
+    def is_login_rejected(self, error: Exception) -> bool:
+        return isinstance(error, pymysql.OperationalError) and error.args[0] in _LOGIN_REJECTED_CODES
 
-    def refused(self, error: Exception) -> bool:
-        return isinstance(error, _REFUSALS) or (isinstance(error, pymysql.Error) and error.args[0] in _REFUSED)
+    def is_statement_rejected(self, error: Exception) -> bool:
+        return isinstance(error, _REJECTION_ERRORS) or (
+            isinstance(error, pymysql.Error) and error.args[0] in _REJECTION_CODES
+        )
 
-    def explain(self, error: Exception, secret: str = "") -> str:
-        text = hidden(str(error.args[-1] if error.args else error), secret).partition("\n")[0] or type(error).__name__
+    def format_error(self, error: Exception, secret: str = "") -> str:
+        text = (
+            redact_secret(str(error.args[-1] if error.args else error), secret).partition("\n")[0]
+            or type(error).__name__
+        )
         code = f" (error {error.args[0]})" if len(error.args) > 1 else ""
         return f"MySQL at {self._name}: {text}{code}"
 
 
 def _execute(cursor: pymysql.cursors.Cursor, statement: str) -> None:
     """Execute a statement, and retry it after a deadlock."""
-    for attempts_left in reversed(range(_ATTEMPTS)):
+    for attempts_left in reversed(range(_MAX_ATTEMPTS)):
         try:
             cursor.execute(statement)
             return
@@ -216,7 +233,7 @@ class LegacyMySql(MySql):
     username_template = '{{printf "v-%s-%s" (.RoleName | truncate 4) (random 20) | truncate 16}}'
 
 
-def _place(network: str | None, address: str | None, files: ServerFiles) -> tuple[dict[str, Any], str]:
+def _parse_address(network: str | None, address: str | None, files: ServerFiles) -> tuple[dict[str, Any], str]:
     """Return the driver arguments for a TCP address or Unix socket, and its display name for error messages.
 
     Raises InvalidRequest if the address is invalid or not allowed.
@@ -234,33 +251,33 @@ def _place(network: str | None, address: str | None, files: ServerFiles) -> tupl
     return {"host": host, "port": port}, f"{host}:{port}"
 
 
-def _variables(parameters: Mapping[str, str]) -> str | None:
+def _build_init_command(parameters: Mapping[str, str]) -> str | None:
     """Return a SET statement for the session variables among the URL parameters, or None if there are none.
 
     Raises InvalidRequest if a variable name is invalid.
     """
-    variables = {name: value for name, value in parameters.items() if name not in _WITHOUT_EFFECT}
+    variables = {name: value for name, value in parameters.items() if name not in _IGNORED_PARAMETERS}
     if invalid_names := [name for name in variables if not re.fullmatch(r"\w+", name)]:
         raise InvalidRequest(f"connection_url: the parameter {invalid_names[0][:64]!r} is not supported")
     return "SET " + ", ".join(f"{name} = {value}" for name, value in variables.items()) if variables else None
 
 
-def _tls(settings: Settings, mode: str) -> tuple[ssl.SSLContext | None, bool]:
+def _build_tls_context(settings: Settings, mode: str) -> tuple[ssl.SSLContext | None, bool]:
     """Return the TLS context (None if TLS is off) and whether TLS is required. ``mode`` is the URL's ``tls`` value.
 
     The context is created once, because that is the slowest part of connecting. Raises InvalidRequest if the TLS
     settings are invalid.
     """
-    if mode.lower() not in _TLS:
+    if mode.lower() not in _TLS_MODES:
         raise InvalidRequest("connection_url: tls must be true, false, preferred or skip-verify; or set tls_ca")
-    mode = _TLS[mode.lower()]
+    mode = _TLS_MODES[mode.lower()]
     required = bool(settings.tls_ca or settings.tls_certificate_key) or mode in ("true", "skip-verify")
     if not required and mode == "false":
         return None, False
     insecure = not required or settings.tls_skip_verify or mode == "skip-verify"
     context = tls_context(settings.tls_ca, "tls_ca", insecure=insecure)
     if settings.tls_certificate_key:
-        show_certificate(context, settings.tls_certificate_key, "tls_certificate_key")
+        load_client_certificate(context, settings.tls_certificate_key, "tls_certificate_key")
     if settings.tls_server_name:  # The driver can only verify the certificate against the host.
         wrap = context.wrap_socket
         setattr(context, "wrap_socket", lambda sock, **_: wrap(sock, server_hostname=settings.tls_server_name))  # noqa: B010

@@ -21,37 +21,38 @@ from ....framework.errors import InvalidRequest
 from ....framework.jsontext import loads
 from ....framework.optional_packages import extra
 from ....framework.server_files import NO_FILES, ServerFiles
-from ....framework.trust import certificates
+from ....framework.trust import read_certificates
 from ....framework.wire import parse_duration
-from ...client_tls import show_certificate, tls_context
+from ...client_tls import load_client_certificate, tls_context
 from . import NO_CREDENTIAL, Credential, DatabaseFailed, DatabaseServer, Refused
+from .connection_pool import ConnectionPool
 from .root_user import RootSettings, RootUser, change_password
-from .sessions import Sessions
-from .statements import decoded, fill, hidden, placeholders
+from .statements import decode_statements, fill_placeholders, placeholder_values, redact_secret
 
 with extra("postgresql", "the database plugin for PostgreSQL"):
     import asyncpg
 
     from ....framework.postgresql_url import NO_HOST, VERIFIED, Url
 
-_FAILURES = (asyncpg.PostgresError, asyncpg.InterfaceError, OSError, TimeoutError)
-_REFUSALS = (
+_DRIVER_ERRORS = (asyncpg.PostgresError, asyncpg.InterfaceError, OSError, TimeoutError)
+_REJECTION_ERRORS = (
     asyncpg.SyntaxOrAccessError, asyncpg.DataError, asyncpg.IntegrityConstraintViolationError,
     asyncpg.FeatureNotSupportedError, asyncpg.PLPGSQLError,
 )  # fmt: skip
-_CONFLICTS = (asyncpg.InternalServerError, asyncpg.DeadlockDetectedError)  # the first: "tuple concurrently updated"
-_ATTEMPTS = 10
-_AT_ONCE = contextlib.nullcontext()
-_CONNECTIONS = 4  # if no number is set
+# the first: "tuple concurrently updated"
+_CONFLICT_ERRORS = (asyncpg.InternalServerError, asyncpg.DeadlockDetectedError)
+_MAX_ATTEMPTS = 10
+_NO_LOCK = contextlib.nullcontext()
+_DEFAULT_CONNECTIONS = 4  # if no number is set
 _SCRAM_ROUNDS = 4096  # PostgreSQL's default
 
 _EXTEND = ("""ALTER ROLE "{{name}}" VALID UNTIL '{{expiration}}'""",)
 _SET_PASSWORD = ("""ALTER ROLE "{{name}}" WITH PASSWORD '{{password}}'""",)
-_ADVICE = "check root_rotation_statements; PgBouncer needs auth_query to learn new passwords"
+_ROTATION_HINT = "check root_rotation_statements; PgBouncer needs auth_query to learn new passwords"
 _RESET = "SET SESSION AUTHORIZATION DEFAULT; RESET ROLE; RESET ALL; DISCARD TEMP"
 """Resets any session state that the statements have changed, such as the current role."""
 _EXISTS = "SELECT 1 FROM pg_roles WHERE rolname = '{{name}}'"
-_FIND = """
+_FIND_USER = """
 SELECT json_build_object(
     'groups', array(
         SELECT roleid::regrole::text FROM pg_auth_members
@@ -63,13 +64,13 @@ SELECT json_build_object(
 """Finds a user, and returns the quoted names of its groups that are, or are members of, the root user. ``inherits`` is
 whether the root user inherits the privileges of its groups.
 """
-_JOIN = """GRANT "{{name}}" TO CURRENT_USER"""
+_GRANT_TO_ROOT = """GRANT "{{name}}" TO CURRENT_USER"""
 _DROP = (
     """REASSIGN OWNED BY "{{name}}" TO CURRENT_USER""",
     """DROP OWNED BY "{{name}}" """,
     """DROP ROLE "{{name}}" """,
 )
-_INHERIT_BY_GROUP = 160000  # Since this version, inheritance is an option of each membership.
+_INHERIT_OPTION_VERSION = 160000  # Since this version, inheritance is an option of each membership.
 
 
 class _Conflict(DatabaseFailed):
@@ -107,7 +108,7 @@ class PostgreSql(DatabaseServer):
 
     settings = Settings
     credential_types = frozenset({"password", "client_certificate"})
-    longest_name = 63
+    max_username_bytes = 63
     username_template = (
         '{{printf "v-%s-%s-%s-%s" (.DisplayName | truncate 8) (.RoleName | truncate 8) (random 20) (unix_time)'
         " | truncate 63}}"
@@ -128,48 +129,49 @@ class PostgreSql(DatabaseServer):
             raise InvalidRequest("connection_url: must contain a user: postgres://{{username}}:{{password}}@HOST/DB")
         self._options: dict[str, Any] = {"connection_class": Session}
         if settings.tls_ca or settings.tls_certificate or settings.private_key:
-            self._options["ssl"] = _tls(settings, self._url)
-        self._hashed = settings.password_authentication == "scram-sha-256"
-        size = settings.max_open_connections if settings.max_open_connections > 0 else _CONNECTIONS
+            self._options["ssl"] = _build_tls_context(settings, self._url)
+        self._hash_passwords = settings.password_authentication == "scram-sha-256"
+        size = settings.max_open_connections if settings.max_open_connections > 0 else _DEFAULT_CONNECTIONS
         idle = max(settings.max_idle_connections, 0) if settings.max_idle_connections else None
         try:
             lifetime = parse_duration(settings.max_connection_lifetime)
         except ValueError as error:
             raise InvalidRequest(f"max_connection_lifetime: {error}") from None
-        self._sessions = Sessions(size, idle, lifetime)
+        self._pool = ConnectionPool(size, idle, lifetime)
         # PostgreSQL cannot change the privileges on a table in two concurrent transactions. Statements that have had
         # such a conflict get a lock here, and from then on run for one user at a time.
-        self._turns: dict[tuple[str, ...], contextlib.AbstractAsyncContextManager[None]] = {}
+        self._statement_locks: dict[tuple[str, ...], contextlib.AbstractAsyncContextManager[None]] = {}
 
     async def verify(self) -> None:
         async with self._session():
             pass
 
     async def exists(self, username: str) -> bool:
-        if len(username.encode()) > self.longest_name:  # the database would truncate it, and not find this name
-            raise InvalidRequest(f"PostgreSQL's names have at most {self.longest_name} bytes")
+        if len(username.encode()) > self.max_username_bytes:  # the database would truncate it, and not find this name
+            raise InvalidRequest(f"PostgreSQL's names have at most {self.max_username_bytes} bytes")
         async with self._session() as session:
-            status: str = await session.execute(fill(_EXISTS, {"name": username}))  # "SELECT" and the number of rows
+            # "SELECT" and the number of rows
+            status: str = await session.execute(fill_placeholders(_EXISTS, {"name": username}))
         return status != "SELECT 0"
 
-    async def _find(self, username: str) -> dict[str, Any] | None:
+    async def _find_user(self, username: str) -> dict[str, Any] | None:
         """Return the arguments that ``_default_drop_statements`` needs for a user, or None if the user does not
         exist.
         """
         async with self._session() as session:
-            text = await session.fetchval(fill(_FIND, {"name": username}))
+            text = await session.fetchval(fill_placeholders(_FIND_USER, {"name": username}))
         user_info: dict[str, Any] | None = text and loads(text.encode())
         return user_info
 
-    async def accepts(self, username: str, secret: str) -> bool:
+    async def can_log_in(self, username: str, secret: str) -> bool:
         try:
             session = await self._url.connect(**self._options | {"user": username, "password": secret})
         except asyncpg.InsufficientPrivilegeError:  # the password is right, but the user may not use this database
             return True
-        except _FAILURES as error:
-            if _login_refused(error):
+        except _DRIVER_ERRORS as error:
+            if _is_login_rejected(error):
                 return False
-            raise DatabaseFailed(self._explain(error)) from None
+            raise DatabaseFailed(self._format_error(error)) from None
         session.terminate()
         return True
 
@@ -180,18 +182,18 @@ class PostgreSql(DatabaseServer):
         await self._run(statements or _EXTEND, username, expiration=expiration)
 
     async def drop(self, statements: Sequence[str], username: str) -> None:
-        user_info = await self._find(username)
+        user_info = await self._find_user(username)
         if user_info is not None:
-            await self._run(statements or _drop(**user_info), username)
+            await self._run(statements or _default_drop_statements(**user_info), username)
 
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
         change = partial(self._run, statements or _SET_PASSWORD, username)
         root = self._root.name, self._root.password
-        async with self._root.changing(username, credential.password):
-            await change_password(self, root, username, credential, change, _ADVICE)
+        async with self._root.track_rotation(username, credential.password):
+            await change_password(self, root, username, credential, change, _ROTATION_HINT)
 
     async def close(self) -> None:
-        await self._sessions.close()
+        await self._pool.close()
 
     async def _run(
         self,
@@ -201,53 +203,60 @@ class PostgreSql(DatabaseServer):
         expiration: float = 0.0,
     ) -> None:
         """Fill in the placeholders of the statements and run them in one transaction, retrying after conflicts."""
-        values = placeholders(username, credential, expiration)
-        if credential.password and self._hashed:
-            values["password"] = scram(credential.password)
-        filled = [fill(statement, values) for statement in decoded(statements)] or [""]
+        values = placeholder_values(username, credential, expiration)
+        if credential.password and self._hash_passwords:
+            values["password"] = scram_hash(credential.password)
+        filled = [fill_placeholders(statement, values) for statement in decode_statements(statements)] or [""]
         # BEGIN and COMMIT are sent with the first and the last statement, which halves the time. Two of the operator's
         # statements are never sent together: unbalanced quotes in one would allow injection through the other's values.
         filled[0] = f"BEGIN; {filled[0]}"
         filled[-1] += f"\n; COMMIT; {_RESET}"  # on its own line, because a statement can end with a comment
         lock_key = tuple(statements)
-        for attempts_left in reversed(range(_ATTEMPTS)):
+        for attempts_left in reversed(range(_MAX_ATTEMPTS)):
             try:
-                async with self._turns.get(lock_key, _AT_ONCE), self._session(values.get("password", "")) as session:
+                async with (
+                    self._statement_locks.get(lock_key, _NO_LOCK),
+                    self._session(values.get("password", "")) as session,
+                ):
                     for statement in filled:
                         await session.execute(statement)
                 return
             except _Conflict:
                 if not attempts_left:
                     raise
-                self._turns.setdefault(lock_key, asyncio.Lock())
+                self._statement_locks.setdefault(lock_key, asyncio.Lock())
 
     @contextlib.asynccontextmanager
     async def _session(self, secret: str = "") -> AsyncIterator[Any]:
         """Yield a pooled connection of the root user, and convert driver errors, redacting ``secret`` from them."""
         try:
-            async with self._sessions.use(self._connect) as session:
+            async with self._pool.acquire(self._connect) as session:
                 yield session
-        except _FAILURES as error:
-            error_type = _Conflict if isinstance(error, _CONFLICTS) else DatabaseFailed
-            raise (Refused if isinstance(error, _REFUSALS) else error_type)(self._explain(error, secret)) from None
+        except _DRIVER_ERRORS as error:
+            error_type = _Conflict if isinstance(error, _CONFLICT_ERRORS) else DatabaseFailed
+            raise (Refused if isinstance(error, _REJECTION_ERRORS) else error_type)(
+                self._format_error(error, secret)
+            ) from None
 
     async def _connect(self) -> Any:
         # Without a password, asyncpg would look for one in the server's environment and home directory.
         return await self._root.run(
             lambda user, password: self._url.connect(**self._options, user=user, password=password),
-            _login_refused,
+            _is_login_rejected,
         )
 
-    def _explain(self, error: BaseException, secret: str = "") -> str:
+    def _format_error(self, error: BaseException, secret: str = "") -> str:
         """Return a one-line message with the SQLSTATE for a driver error, with ``secret`` redacted."""
         state = getattr(error, "sqlstate", None)
         text = str(getattr(error, "message", None) or error).partition("\n")[0] or type(error).__name__
         if isinstance(error, TimeoutError):
             text = "no answer in time"
-        return f"PostgreSQL at {self._url.host}: {hidden(text, secret)}" + (f" (SQLSTATE {state})" if state else "")
+        return f"PostgreSQL at {self._url.host}: {redact_secret(text, secret)}" + (
+            f" (SQLSTATE {state})" if state else ""
+        )
 
 
-def _drop(groups: Sequence[str], *, inherits: bool, version: int) -> list[str]:
+def _default_drop_statements(groups: Sequence[str], *, inherits: bool, version: int) -> list[str]:
     """Return the default statements that drop a user and reassign its objects to the root user.
 
     Reassigning requires the privileges of both roles, so the root user first becomes a member of the user. The
@@ -255,14 +264,20 @@ def _drop(groups: Sequence[str], *, inherits: bool, version: int) -> list[str]:
     """
     # Memberships cannot be circular, so the user must first leave the groups that lead to the root user.
     revocations = [f'REVOKE {group} FROM "{{{{name}}}}"' for group in groups]
-    if version >= _INHERIT_BY_GROUP:
-        return [*revocations, f"{_JOIN} WITH INHERIT TRUE", *_DROP]
+    if version >= _INHERIT_OPTION_VERSION:
+        return [*revocations, f"{_GRANT_TO_ROOT} WITH INHERIT TRUE", *_DROP]
     if inherits:
-        return [*revocations, _JOIN, *_DROP]
-    return [*revocations, _JOIN, "ALTER ROLE CURRENT_USER INHERIT", *_DROP, "ALTER ROLE CURRENT_USER NOINHERIT"]
+        return [*revocations, _GRANT_TO_ROOT, *_DROP]
+    return [
+        *revocations,
+        _GRANT_TO_ROOT,
+        "ALTER ROLE CURRENT_USER INHERIT",
+        *_DROP,
+        "ALTER ROLE CURRENT_USER NOINHERIT",
+    ]
 
 
-def _login_refused(error: Exception) -> bool:
+def _is_login_rejected(error: Exception) -> bool:
     """Return whether ``error`` means that the login was rejected.
 
     PgBouncer uses one SQLSTATE for all of its errors, so these are recognized by their message.
@@ -273,20 +288,20 @@ def _login_refused(error: Exception) -> bool:
     )
 
 
-def _tls(settings: Settings, url: Url) -> ssl.SSLContext:
+def _build_tls_context(settings: Settings, url: Url) -> ssl.SSLContext:
     """Return a TLS context with the certificates in the settings. Raises InvalidRequest if they are invalid."""
-    trusted = settings.tls_ca or (certificates(url.sslrootcert) if url.sslrootcert else "")
+    trusted = settings.tls_ca or (read_certificates(url.sslrootcert) if url.sslrootcert else "")
     context = tls_context(trusted, "tls_ca", insecure=not settings.tls_ca and url.sslmode not in VERIFIED)
     if url.sslmode == "verify-ca":
         context.check_hostname = False
     if settings.tls_certificate or settings.private_key:
-        show_certificate(
+        load_client_certificate(
             context, f"{settings.tls_certificate}\n{settings.private_key}", "tls_certificate and private_key"
         )
     return context
 
 
-def scram(password: str) -> str:
+def scram_hash(password: str) -> str:
     """Hash a password as PostgreSQL stores it (RFC 5803), so that its logs never contain the password itself."""
     salt = secrets.token_bytes(16)
     plain = unicodedata.normalize("NFKC", password).encode()

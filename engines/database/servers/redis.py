@@ -9,14 +9,14 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Annotated, Any
 
 from ....framework import Field, Params
-from ....framework.base64text import bare
+from ....framework.base64text import strip_file_text
 from ....framework.errors import InvalidRequest
 from ....framework.jsontext import loads
 from ....framework.optional_packages import extra
 from ....framework.server_files import NO_FILES, ServerFiles
 from ...client_tls import tls_context
 from . import Credential, DatabaseFailed, DatabaseServer, Refused
-from .addresses import check_address, host_and_port
+from .addresses import check_address, parse_host_port
 from .root_user import Password, RootUser
 
 with extra("redis", "the database plugin for Redis"):
@@ -25,15 +25,15 @@ with extra("redis", "the database plugin for Redis"):
     from redis.backoff import NoBackoff
     from redis.exceptions import AuthenticationError, InvalidResponse, NoPermissionError, RedisError, ResponseError
 
-_CONNECT_SECONDS, _ANSWER_SECONDS = 5, 20
-_FAILURES = (RedisError, OSError, ValueError)  # ValueError: the host name is invalid.
+_CONNECT_TIMEOUT_SECONDS, _RESPONSE_TIMEOUT_SECONDS = 5, 20
+_DRIVER_ERRORS = (RedisError, OSError, ValueError)  # ValueError: the host name is invalid.
 Node = tuple[str, int]
 """A host and a port."""
-_UNKNOWN_NODES = (
+_UNLISTED_NODES_WARNING = (
     "there are at least {most} nodes, and Redis does not copy users from one to another: name all of them in host, "
     "separated by commas. Otherwise, a user that was removed may still be able to log in after a fail-over"
 )
-_NO_FILE = "not configured to use an ACL file"
+_NO_ACL_FILE = "not configured to use an ACL file"
 
 
 class Settings(Params):
@@ -46,11 +46,11 @@ class Settings(Params):
     insecure_tls: Annotated[bool, Field("Accept any certificate.")] = False
 
 
-class _Away(DatabaseFailed):
+class _NodeUnreachable(DatabaseFailed):
     """A node is unreachable or did not send a valid response."""
 
 
-class _MayNot(Refused):
+class _NoPermission(Refused):
     """The root user lacks the permission for a command."""
 
 
@@ -70,37 +70,39 @@ class Redis(DatabaseServer):
     def __init__(self, details: Mapping[str, Any], files: ServerFiles = NO_FILES) -> None:
         settings, _ = Settings.load(details, {})
         check_address(settings, "host", "username", "password")
-        self._nodes = [host_and_port(host.strip(), settings.port) for host in settings.host.split(",") if host.strip()]
+        self._nodes = [
+            parse_host_port(host.strip(), settings.port) for host in settings.host.split(",") if host.strip()
+        ]
         self._root = RootUser(settings.username, settings.password)
         tls = settings.tls or settings.insecure_tls or bool(settings.ca_cert)
         self._tls = tls_context(settings.ca_cert, "ca_cert", insecure=settings.insecure_tls) if tls else None
 
     async def verify(self) -> None:
         replies = await self._run(("ROLE",), ("CLUSTER", "INFO"), optional=True)
-        node_count = max(_size(*reply) for reply in replies)
+        node_count = max(_count_nodes(*reply) for reply in replies)
         if node_count > len(self._nodes):
-            self.warnings = [_UNKNOWN_NODES.format(most=node_count)]
+            self.warnings = [_UNLISTED_NODES_WARNING.format(most=node_count)]
 
     async def exists(self, username: str) -> bool:
-        replies = await self._run(("ACL", "GETUSER", username), skip_unanswered=True)
+        replies = await self._run(("ACL", "GETUSER", username), skip_unreachable=True)
         return any(user is not None for (user,) in replies)
 
-    async def accepts(self, username: str, secret: str) -> bool:
+    async def can_log_in(self, username: str, secret: str) -> bool:
         """Return whether all nodes accept the password."""
         for node in self._nodes:
             try:
-                await self._call(node, username, secret, ())
+                await self._run_on_node(node, username, secret, ())
             except AuthenticationError:
                 return False
-            except _FAILURES as error:
-                raise DatabaseFailed(_explain(node, error)) from None
+            except _DRIVER_ERRORS as error:
+                raise DatabaseFailed(_format_error(node, error)) from None
         return True
 
     async def create(self, statements: Sequence[str], username: str, credential: Credential, expiration: float) -> None:
-        rules = [rule for statement in statements for rule in _rules(statement)]
+        rules = [rule for statement in statements for rule in _parse_rules(statement)]
         # The password comes last, so that no rule adds another one.
-        command = ("ACL", "SETUSER", username, "reset", "on", *rules, "resetpass", _hashed(credential))
-        await self._run(command, save=True, skip_unanswered=True)
+        command = ("ACL", "SETUSER", username, "reset", "on", *rules, "resetpass", _password_hash_rule(credential))
+        await self._run(command, save=True, skip_unreachable=True)
 
     async def extend(self, statements: Sequence[str], username: str, expiration: float) -> None:
         """Do nothing: users do not expire."""
@@ -113,15 +115,17 @@ class Redis(DatabaseServer):
         get_user = ("ACL", "GETUSER", username)
         try:
             # All nodes must respond before anything is changed.
-            replies = await self._run(get_user, new=new_root_password)
-        except _MayNot:
+            replies = await self._run(get_user, new_root_password=new_root_password)
+        except _NoPermission:
             replies = []
         for (host, port), (user,) in zip(self._nodes, replies, strict=bool(replies)):
             if user is None:  # ACL SETUSER would create the user.
                 raise Refused(f"Redis at {host}:{port}: there is no user {username[:64]!r}")
-        async with self._root.changing(username, credential.password):
+        async with self._root.track_rotation(username, credential.password):
             await self._run(
-                ("ACL", "SETUSER", username, "resetpass", _hashed(credential)), save=True, new=new_root_password
+                ("ACL", "SETUSER", username, "resetpass", _password_hash_rule(credential)),
+                save=True,
+                new_root_password=new_root_password,
             )
 
     async def close(self) -> None:
@@ -132,8 +136,8 @@ class Redis(DatabaseServer):
         *commands: Sequence[str],
         save: bool = False,
         optional: bool = False,
-        skip_unanswered: bool = False,
-        new: str = "",
+        skip_unreachable: bool = False,
+        new_root_password: str = "",
     ) -> list[list[Any]]:
         """Run commands as the root user on all nodes, even if some fail, and return each node's replies.
 
@@ -145,27 +149,29 @@ class Redis(DatabaseServer):
         async def call(node: Node) -> list[Any]:
             async def attempt(user: str, password: str) -> list[Any]:
                 try:
-                    return await self._call(node, user, password, commands, save=save, optional=optional)
+                    return await self._run_on_node(node, user, password, commands, save=save, optional=optional)
                 except AuthenticationError:
-                    if not new:
+                    if not new_root_password:
                         raise
-                    return await self._call(node, user, new, commands, save=save, optional=optional)
+                    return await self._run_on_node(
+                        node, user, new_root_password, commands, save=save, optional=optional
+                    )
 
             try:
                 return await self._root.run(attempt, lambda error: isinstance(error, AuthenticationError))
-            except _FAILURES as error:
-                raise _kind(error)(_explain(node, error)) from None
+            except _DRIVER_ERRORS as error:
+                raise _error_type(error)(_format_error(node, error)) from None
 
         results = await asyncio.gather(*map(call, self._nodes), return_exceptions=True)
         replies = [result for result in results if not isinstance(result, BaseException)]
         errors = [result for result in results if isinstance(result, BaseException)]
         # Raise errors with an unknown outcome first: those nodes may still apply the change.
         for error in sorted(errors, key=lambda result: isinstance(result, Refused)):
-            if not (skip_unanswered and replies and isinstance(error, _Away)):
+            if not (skip_unreachable and replies and isinstance(error, _NodeUnreachable)):
                 raise error
         return replies
 
-    async def _call(
+    async def _run_on_node(
         self,
         node: Node,
         username: str,
@@ -177,10 +183,16 @@ class Redis(DatabaseServer):
     ) -> list[Any]:
         """Run commands on one node over a new connection, and return their replies. The options are as in ``_run``."""
         options: dict[str, Any] = {
-            "host": node[0], "port": node[1], "username": username, "password": password, "protocol": 2,
-            "driver_info": None, "socket_connect_timeout": _CONNECT_SECONDS, "socket_timeout": _ANSWER_SECONDS,
+            "host": node[0],
+            "port": node[1],
+            "username": username,
+            "password": password,
+            "protocol": 2,
+            "driver_info": None,
+            "socket_connect_timeout": _CONNECT_TIMEOUT_SECONDS,
+            "socket_timeout": _RESPONSE_TIMEOUT_SECONDS,
             "retry": Retry(NoBackoff(), 0),
-        }  # fmt: skip
+        }
         connection = Connection(**options)
         if self._tls:
             connection = tls_connection = SSLConnection(**options)
@@ -198,20 +210,20 @@ class Redis(DatabaseServer):
                         raise
                     replies.append(None)
             if save:
-                await _save(connection)
+                await _save_acl_file(connection)
         finally:
             await connection.disconnect(nowait=True)
         return replies
 
 
-def _kind(error: Exception) -> type[DatabaseFailed]:
+def _error_type(error: Exception) -> type[DatabaseFailed]:
     """Return the exception class that corresponds to a driver error."""
     if isinstance(error, ResponseError):
-        return _MayNot if isinstance(error, NoPermissionError) else Refused
-    return DatabaseFailed if isinstance(error, AuthenticationError) else _Away
+        return _NoPermission if isinstance(error, NoPermissionError) else Refused
+    return DatabaseFailed if isinstance(error, AuthenticationError) else _NodeUnreachable
 
 
-def _explain(node: Node, error: Exception) -> str:
+def _format_error(node: Node, error: Exception) -> str:
     """Return a one-line message for a driver error on ``node``, without disclosing non-Redis responses."""
     # The parser's errors quote what it has received, which would disclose the banner of another kind of service. It
     # raises a plain ValueError for a line that starts like a number or a list, such as the greeting of IMAP.
@@ -220,14 +232,14 @@ def _explain(node: Node, error: Exception) -> str:
     return f"Redis at {node[0]}:{node[1]}: {str(error).partition(chr(10))[0] or type(error).__name__}"
 
 
-def _size(role: Any, cluster: Any) -> int:
+def _count_nodes(role: Any, cluster: Any) -> int:
     """Return the number of nodes that a node knows of, including itself, from its ROLE and CLUSTER INFO replies."""
     replicas = role[2] if role and role[0] == b"master" else [None] if role else []
     match = re.search(rb"cluster_known_nodes:(\d{1,5})", cluster or b"")
     return max(1 + len(replicas), int(match[1]) if match else 1)
 
 
-async def _save(connection: Connection) -> None:
+async def _save_acl_file(connection: Connection) -> None:
     """Write all users to the ACL file if the server has one. Otherwise, they are lost when it restarts."""
     await connection.send_command("ACL", "SAVE")
     try:
@@ -235,13 +247,13 @@ async def _save(connection: Connection) -> None:
     except NoPermissionError:
         pass
     except ResponseError as error:
-        if _NO_FILE not in str(error):
+        if _NO_ACL_FILE not in str(error):
             raise
 
 
-def _rules(statement: str) -> list[str]:
+def _parse_rules(statement: str) -> list[str]:
     """Return the ACL rules in a statement: a JSON list, or a single rule. Raises InvalidRequest."""
-    statement = bare(statement)
+    statement = strip_file_text(statement)
     if not statement.startswith("["):
         return [statement] if statement else []
     try:
@@ -253,6 +265,6 @@ def _rules(statement: str) -> list[str]:
     return rules
 
 
-def _hashed(credential: Credential) -> str:
+def _password_hash_rule(credential: Credential) -> str:
     """Return the ACL rule that adds the credential's password as a SHA-256 hash."""
     return "#" + hashlib.sha256(credential.password.encode()).hexdigest()

@@ -13,7 +13,7 @@ from . import Credential, DatabaseFailed, DatabaseServer, Refused
 
 Password = Annotated[str, Field("Its password.", LINE, sensitive=True)]
 _Result = TypeVar("_Result")
-_CHANGE_SECONDS = 5.0
+_ROTATION_WAIT_SECONDS = 5.0
 
 
 class RootSettings(Params):
@@ -32,7 +32,7 @@ class RootUser:
 
     def __init__(self, name: str, password: str) -> None:
         self.name, self.password = name, password
-        self._change: asyncio.Future[None] | None = None
+        self._rotation: asyncio.Future[None] | None = None
 
     async def run(
         self, operation: Callable[[str, str], Awaitable[_Result]], is_login_rejected: Callable[[Exception], bool]
@@ -48,24 +48,24 @@ class RootUser:
         except Exception as error:
             if not is_login_rejected(error):
                 raise
-            if self._change is not None:
-                await asyncio.wait([self._change], timeout=_CHANGE_SECONDS)
+            if self._rotation is not None:
+                await asyncio.wait([self._rotation], timeout=_ROTATION_WAIT_SECONDS)
             if self.password == password:
                 raise
         return await operation(self.name, self.password)
 
     @contextlib.asynccontextmanager
-    async def changing(self, username: str, password: str) -> AsyncIterator[None]:
+    async def track_rotation(self, username: str, password: str) -> AsyncIterator[None]:
         """Wrap a password change. If ``username`` is the root user, switch to ``password`` when the block succeeds."""
         if username != self.name:
             yield
             return
-        self._change = change = asyncio.get_running_loop().create_future()
+        self._rotation = change = asyncio.get_running_loop().create_future()
         try:
             yield
             self.password = password
         finally:
-            self._change = None
+            self._rotation = None
             change.set_result(None)
 
 
@@ -84,16 +84,16 @@ async def change_password(
     ``advice`` in its message.
     """
     await change(credential)
-    if username != root[0] or not await _refuses(server, username, credential.password):
+    if username != root[0] or not await _is_password_rejected(server, username, credential.password):
         return
     if root[1]:
         await change(Credential(root[1]))
     raise Refused(f"the database does not accept the new password, so the root user keeps the old one: {advice}")
 
 
-async def _refuses(server: DatabaseServer, username: str, password: str) -> bool:
+async def _is_password_rejected(server: DatabaseServer, username: str, password: str) -> bool:
     """Return whether the database rejects the password. Other failures, such as too many connections, return False."""
     try:
-        return not await server.accepts(username, password)
+        return not await server.can_log_in(username, password)
     except DatabaseFailed:
         return False

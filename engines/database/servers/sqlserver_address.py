@@ -14,7 +14,7 @@ from ....framework.errors import InvalidRequest
 from ....framework.records import dataclass
 from ....framework.wire import is_port
 
-_FORM = "connection_url must have the form sqlserver://{{username}}:{{password}}@HOST:1433?database=NAME"
+_FORMAT_ERROR = "connection_url must have the form sqlserver://{{username}}:{{password}}@HOST:1433?database=NAME"
 _SERVER = re.compile(r"(?:tcp:)?(?P<host>[^,\\]+)(?:\\(?P<instance>[^,]+))?(?:,\s*(?P<port>\d{1,5}))?", re.IGNORECASE)
 _SYNONYMS = {
     **dict.fromkeys(("data source", "address", "addr", "network address"), "server"),
@@ -29,10 +29,10 @@ _ENCRYPTION = {  # The driver's value, and whether the certificate is verified.
     "disable": ("no", False),
 }
 _OPTIONS = {"database", "applicationintent", "hostnameincertificate", "multisubnetfailover"}
-_WITHOUT_EFFECT = {"app name", "connection timeout", "dial timeout", "keepalive", "log", "packet size"}
-PROTECTING = frozenset({"tlsmin", "epa enabled"})
+_IGNORED_PARAMETERS = {"app name", "connection timeout", "dial timeout", "keepalive", "log", "packet size"}
+UNSUPPORTED_SECURITY_PARAMETERS = frozenset({"tlsmin", "epa enabled"})
 """Security parameters that cannot be passed to the driver."""
-_NOT_SUPPORTED = ("fedauth", "authenticator", "certificate", "clientcertpath", "krb5-")
+_UNSUPPORTED_PREFIXES = ("fedauth", "authenticator", "certificate", "clientcertpath", "krb5-")
 """Prefixes of parameters that change how the server or the user is authenticated."""
 
 
@@ -47,51 +47,51 @@ class Address:
     ignored: tuple[str, ...]
 
 
-def parse(text: str) -> Address:
+def parse_address(text: str) -> Address:
     """Parse a connection string in URL or keyword form. Raises InvalidRequest if it is invalid or unsupported."""
     try:
-        parameters = _of_url(text) if "://" in text else _of_keywords(text)
+        parameters = _parse_url(text) if "://" in text else _parse_keywords(text)
     except ValueError:
-        raise InvalidRequest(_FORM) from None
+        raise InvalidRequest(_FORMAT_ERROR) from None
     server = _SERVER.fullmatch(parameters.pop("server", ""))
     port = parameters.pop("port", "") or (server and server["port"]) or ""
     if server is None or (port and not is_port(port)):
-        raise InvalidRequest(_FORM)
+        raise InvalidRequest(_FORMAT_ERROR)
     host = {".": "localhost", "(local)": "localhost"}.get(server["host"].strip(), server["host"].strip())
     server_address = f"{host}\\{server['instance']}" if server["instance"] and not port else f"{host},{port or 1433}"
     user, password = parameters.pop("user id", ""), parameters.pop("password", "")
-    options = _options(parameters)
-    ignored = sorted(parameters.keys() - _OPTIONS - _WITHOUT_EFFECT)
+    options = _extract_driver_options(parameters)
+    ignored = sorted(parameters.keys() - _OPTIONS - _IGNORED_PARAMETERS)
     return Address(server_address, user, password, options, tuple(ignored))
 
 
-def _of_url(text: str) -> dict[str, str]:
+def _parse_url(text: str) -> dict[str, str]:
     """Return the parameters of a ``sqlserver://`` URL. Raises ValueError if it is malformed."""
     url = urlsplit(text)
     instance = url.path.strip("/")
     if url.scheme != "sqlserver" or not url.hostname or "/" in instance:
         raise ValueError
-    return _named(parse_qsl(url.query)) | {
+    return _normalize_names(parse_qsl(url.query)) | {
         "server": f"{url.hostname}\\{instance}" if instance else url.hostname, "port": str(url.port or ""),
         "user id": unquote(url.username or ""), "password": unquote(url.password or ""),
     }  # fmt: skip
 
 
-def _of_keywords(text: str) -> dict[str, str]:
+def _parse_keywords(text: str) -> dict[str, str]:
     """Return the parameters of a ``name=value;...`` connection string. Raises ValueError if it is malformed."""
     pairs = [item.partition("=") for item in text.split(";") if item.strip()]
     if not all(separator for _, separator, _ in pairs):
         raise ValueError
-    return _named([(name, value.strip()) for name, _, value in pairs])
+    return _normalize_names([(name, value.strip()) for name, _, value in pairs])
 
 
-def _named(pairs: list[tuple[str, str]]) -> dict[str, str]:
+def _normalize_names(pairs: list[tuple[str, str]]) -> dict[str, str]:
     """Return the pairs as a dict, with names lowercased and synonyms replaced by their canonical names."""
     names = [" ".join(name.lower().split()) for name, _ in pairs]
     return {_SYNONYMS.get(name, name): value for name, (_, value) in zip(names, pairs, strict=True)}
 
 
-def _options(parameters: dict[str, str]) -> dict[str, str]:
+def _extract_driver_options(parameters: dict[str, str]) -> dict[str, str]:
     """Return the driver options for the parameters, and remove the encryption parameters from ``parameters``.
 
     Raises InvalidRequest if a parameter is invalid or unsupported.
@@ -102,7 +102,7 @@ def _options(parameters: dict[str, str]) -> dict[str, str]:
         raise InvalidRequest("connection_url: encrypt must be true, false, strict or disable")
     if trust not in ("", *_YES, *_NO):
         raise InvalidRequest("connection_url: TrustServerCertificate must be true or false")
-    if unsupported := [name for name in parameters if name.startswith(_NOT_SUPPORTED)]:
+    if unsupported := [name for name in parameters if name.startswith(_UNSUPPORTED_PREFIXES)]:
         raise InvalidRequest(f"connection_url: the parameter {unsupported[0][:64]!r} is not supported")
     level, verify_certificate = _ENCRYPTION[encrypt]
     if trust:

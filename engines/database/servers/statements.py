@@ -11,7 +11,7 @@ import re
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 
-from ....framework.base64text import bare, decode_text
+from ....framework.base64text import decode_text, strip_file_text
 from ....framework.errors import InvalidRequest
 from ....framework.jsontext import loads
 from ....framework.records import dataclass
@@ -30,7 +30,7 @@ class Dialect:
     """
 
     pieces: re.Pattern[str]
-    name: str
+    name_quote: str
     backslash: bool = False
     prefix: str = ""
 
@@ -44,11 +44,11 @@ POSTGRESQL = Dialect(
       | {_COMMON}""",
         re.VERBOSE | re.DOTALL,
     ),
-    name='"',
+    name_quote='"',
 )
 MYSQL = Dialect(
     re.compile(rf"--(?=\s)[^\n]* | \#[^\n]* | `(?:[^`]|``)*` | {_COMMON}", re.VERBOSE | re.DOTALL),
-    name="'",
+    name_quote="'",
 )
 """For sessions with the mode NO_BACKSLASH_ESCAPES."""
 INFLUXQL = Dialect(
@@ -56,18 +56,18 @@ INFLUXQL = Dialect(
         r"""--[^\n]* | /\*.*?\*/ | '(?:[^'\\]|\\.)*' | "(?:[^"\\]|\\.)*" | \{\{\s*\w+\s*\}\}""",
         re.VERBOSE | re.DOTALL,
     ),
-    name='"',
+    name_quote='"',
     backslash=True,
 )
-CQL = Dialect(re.compile(rf"(?:--|//)[^\n]* | \$\$.*?\$\$ | {_COMMON}", re.VERBOSE | re.DOTALL), name="'")
+CQL = Dialect(re.compile(rf"(?:--|//)[^\n]* | \$\$.*?\$\$ | {_COMMON}", re.VERBOSE | re.DOTALL), name_quote="'")
 TSQL = Dialect(
     re.compile(rf"--[^\n]* | (?<!\w)[nN]'(?:[^']|'')*' | \[(?:[^\]]|\]\])*\] | {_COMMON}", re.VERBOSE | re.DOTALL),
-    name="[",
+    name_quote="[",
     prefix="N",
 )
 _PLACEHOLDER = re.compile(r"\{\{\s*(\w+)\s*\}\}")
-_ALONE = re.compile(r"""[nN]?(['"`[]?)\{\{\s*(\w+)\s*\}\}['"`\]]?""")
-_HARMLESS = re.compile(r"[\w.@:+/=-]*|\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\+0000", re.ASCII)
+_STANDALONE_PLACEHOLDER = re.compile(r"""[nN]?(['"`[]?)\{\{\s*(\w+)\s*\}\}['"`\]]?""")
+_SAFE_VALUE = re.compile(r"[\w.@:+/=-]*|\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\+0000", re.ASCII)
 _STRING = re.compile(r"(?:(?P<start>[nN]?')|(?P<tag>\$\w*\$))(?P<body>.*)(?:'|(?P=tag))", re.DOTALL)
 _SPECIAL_IN_STRINGS = re.compile(r"\\|\$\w*\$|[^\S ]")
 """Matches characters that could terminate an enclosing string, or that are special in languages other than SQL."""
@@ -75,15 +75,15 @@ _COMMENT = re.compile(r"[^-]*--")
 """Matches a value that could comment out the rest of a statement if its placeholder is unquoted. Names such as
 ``v-root-billing--x``, for the role ``billing-rw``, cannot: their first hyphen already makes such a statement invalid.
 """
-_NAMES = ("name", "username")
-_SHOWN = 6  # A shorter prefix of a secret could be an ordinary word of the message.
+_NAME_PLACEHOLDERS = ("name", "username")
+_MIN_REDACTED_LENGTH = 6  # A shorter prefix of a secret could be an ordinary word of the message.
 
 
-def decoded(statements: Sequence[str]) -> list[str]:
+def decode_statements(statements: Sequence[str]) -> list[str]:
     """Return statements as plain SQL. Each can also be a JSON list of statements, and either form can be in base64."""
     result: list[str] = []
     for statement in statements:
-        text = bare(decode_text(bare(statement)))
+        text = strip_file_text(decode_text(strip_file_text(statement)))
         try:
             parsed = loads(text.encode()) if text.startswith("[") else None
         except ValueError:  # such as a name in brackets, in T-SQL
@@ -92,7 +92,9 @@ def decoded(statements: Sequence[str]) -> list[str]:
     return result
 
 
-def fill(statement: str, values: Mapping[str, str], dialect: Dialect = POSTGRESQL, *, nested: bool = False) -> str:
+def fill_placeholders(
+    statement: str, values: Mapping[str, str], dialect: Dialect = POSTGRESQL, *, nested: bool = False
+) -> str:
     """Replace the placeholders in ``statement`` with safely quoted ``values``. Unknown placeholders are kept.
 
     ``nested`` means that the statement is itself inside a string, such as a function body. Raises InvalidRequest if a
@@ -103,23 +105,23 @@ def fill(statement: str, values: Mapping[str, str], dialect: Dialect = POSTGRESQ
         text = piece[0]
         # E or U& in front of the quote changes the meaning of a string
         before = statement[max(piece.start() - 1, 0) : piece.start()]
-        standalone = _ALONE.fullmatch(text)
+        standalone = _STANDALONE_PLACEHOLDER.fullmatch(text)
         if standalone and standalone[2] in values and not (standalone[1] and re.match(r"[\w&]", before)):
             value, quote = values[standalone[2]], standalone[1]
             if nested and (not quote or _SPECIAL_IN_STRINGS.search(value)):
                 return _PLACEHOLDER.sub(replace_embedded, text)
             if not quote:
-                quote = dialect.name if standalone[2] in _NAMES else "'"
-            return (dialect.prefix if quote == "'" else "") + quoted(value, quote, backslash=dialect.backslash)
+                quote = dialect.name_quote if standalone[2] in _NAME_PLACEHOLDERS else "'"
+            return (dialect.prefix if quote == "'" else "") + sql_quote(value, quote, backslash=dialect.backslash)
         if not re.match(r"[\w&]", before) and (string := _STRING.fullmatch(text)) and not dialect.backslash:
-            return _in_string(string, values, dialect)
+            return _fill_string_literal(string, values, dialect)
         return _PLACEHOLDER.sub(replace_embedded, text)
 
     def replace_embedded(placeholder: re.Match[str]) -> str:
         value = values.get(placeholder[1])
         if value is None:
             return placeholder[0]
-        if not _HARMLESS.fullmatch(value) or _COMMENT.match(value):
+        if not _SAFE_VALUE.fullmatch(value) or _COMMENT.match(value):
             raise InvalidRequest(
                 f"the {placeholder[1]} has special characters, so {placeholder[0]} must stand alone or in quotes of its"
                 " own, and not in a longer text"
@@ -129,15 +131,19 @@ def fill(statement: str, values: Mapping[str, str], dialect: Dialect = POSTGRESQ
     return dialect.pieces.sub(replace_piece, statement)
 
 
-def _in_string(string: re.Match[str], values: Mapping[str, str], dialect: Dialect) -> str:
+def _fill_string_literal(string: re.Match[str], values: Mapping[str, str], dialect: Dialect) -> str:
     """Fill in the placeholders of a string, which may be a statement itself: ``EXECUTE 'DROP ROLE "{{name}}"'``."""
     tag, body = string["tag"], string["body"]
     if tag is None:
-        return string["start"] + fill(body.replace("''", "'"), values, dialect, nested=True).replace("'", "''") + "'"
-    return tag + fill(body, values, dialect, nested=True) + tag
+        return (
+            string["start"]
+            + fill_placeholders(body.replace("''", "'"), values, dialect, nested=True).replace("'", "''")
+            + "'"
+        )
+    return tag + fill_placeholders(body, values, dialect, nested=True) + tag
 
 
-def split(statements: str, dialect: Dialect) -> list[str]:
+def split_statements(statements: str, dialect: Dialect) -> list[str]:
     """Split SQL text at semicolons outside strings and comments, for databases that accept one statement at a time."""
     plain = dialect.pieces.sub(lambda piece: " " * len(piece[0]), statements)
     ends = [match.start() for match in re.finditer(";", plain)]
@@ -145,7 +151,9 @@ def split(statements: str, dialect: Dialect) -> list[str]:
     return [part for part in parts if part.strip()]
 
 
-def placeholders(username: str, credential: Credential = NO_CREDENTIAL, expiration: float = 0.0) -> dict[str, str]:
+def placeholder_values(
+    username: str, credential: Credential = NO_CREDENTIAL, expiration: float = 0.0
+) -> dict[str, str]:
     """Return the placeholder values for ``fill_placeholders``. ``expiration`` is in seconds since the epoch, or 0."""
     values = {"name": username, "username": username, **credential.placeholders}
     if expiration:
@@ -153,7 +161,7 @@ def placeholders(username: str, credential: Credential = NO_CREDENTIAL, expirati
     return values
 
 
-def quoted(value: str, quote: str, *, backslash: bool = False) -> str:
+def sql_quote(value: str, quote: str, *, backslash: bool = False) -> str:
     """Quote and escape ``value``, with ``"`` or ``[`` for a name and ``'`` for a string.
 
     Raises InvalidRequest if it contains a NUL byte.
@@ -167,10 +175,10 @@ def quoted(value: str, quote: str, *, backslash: bool = False) -> str:
     return quote + value.replace(end, end * 2) + end
 
 
-def hidden(text: str, secret: str) -> str:
+def redact_secret(text: str, secret: str) -> str:
     """Redact a secret from a database error message, which may quote it escaped or truncated."""
-    for form in {secret, quoted(secret, "'")[1:-1], quoted(secret, "'", backslash=True)[1:-1]}:
-        for length in range(len(form), min(len(form), _SHOWN) - 1, -1):
+    for form in {secret, sql_quote(secret, "'")[1:-1], sql_quote(secret, "'", backslash=True)[1:-1]}:
+        for length in range(len(form), min(len(form), _MIN_REDACTED_LENGTH) - 1, -1):
             if length and form[:length] in text:
                 text = text.replace(form[:length], "...")
                 break

@@ -31,7 +31,7 @@ def bundle_warnings(settings: BundleSettings) -> list[str]:
 def bundle_context(settings: BundleSettings) -> SSLContext | None:
     """Return the TLS context for the settings, or None if TLS is off. Raises InvalidRequest if the PEM is invalid."""
     setting = "pem_json" if settings.pem_json else "pem_bundle"
-    bundle = _joined(settings.pem_json) if settings.pem_json else settings.pem_bundle
+    bundle = _pem_json_to_bundle(settings.pem_json) if settings.pem_json else settings.pem_bundle
     if not (bundle or settings.tls or settings.insecure_tls):
         return None
     if "PRIVATE KEY" not in bundle:
@@ -41,7 +41,7 @@ def bundle_context(settings: BundleSettings) -> SSLContext | None:
     return tls_context(ca_certificates, setting, insecure=settings.insecure_tls, client=bundle)
 
 
-def _joined(text: str) -> str:
+def _pem_json_to_bundle(text: str) -> str:
     """Convert the JSON data of a ``pki/issue`` response to a PEM bundle. Raises InvalidRequest if it is malformed."""
     try:
         data = loads(text.encode())

@@ -9,7 +9,7 @@ Each resource has its own module: ``directory``, ``accounts``, ``eab``, ``orders
 
 from .accounts import AccountRoutes
 from .authorizations import AuthorizationRoutes
-from .cleanup import Upkeep
+from .cleanup import AcmeTidy
 from .directory import DirectoryRoutes
 from .eab import EabRoutes
 from .finalize import FinalizeRoutes
@@ -27,7 +27,7 @@ class AcmeRoutes(
     RevocationRoutes,
     RenewalRoutes,
     ManagementRoutes,
-    Upkeep,
+    AcmeTidy,
 ):
     """All routes of ACME, and those of its settings."""
 

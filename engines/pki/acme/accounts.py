@@ -10,7 +10,7 @@ from ....framework.params import Field, Params
 from ....framework.storage import View
 from ....framework.wire import MAP, STRINGS
 from .config import NOT_REQUIRED
-from .exchange import Call, Directory, Exchange, Signed, key_place, resource
+from .exchange import AcmeBase, Directory, SignedParams, SignedRequest, account_index_key, signed_route
 from .jws import Message, decode, json_object, public_jwk
 from .problems import (
     AccountDoesNotExist,
@@ -23,10 +23,10 @@ from .problems import (
 )
 from .records import DEACTIVATED, Account, EabKey, new_id
 
-_CONTACTS, _LONGEST = 10, 320  # The length is in characters.
+_MAX_CONTACTS, _MAX_CONTACT_LENGTH = 10, 320  # The length is in characters.
 
 
-class AccountId(Signed):
+class AccountId(SignedParams):
     kid: Annotated[str, Field("Id of the account.", path=True)]
 
 
@@ -53,28 +53,28 @@ class KeyChange(Params):
     oldKey: Annotated[dict[str, Any], Field("Current public key of the account, as a JWK.", MAP)]
 
 
-class AccountRoutes(Exchange):
-    @resource("new-account")
-    async def new_account(self, call: Call, p: Signed) -> Response:
+class AccountRoutes(AcmeBase):
+    @signed_route("new-account")
+    async def new_account(self, call: SignedRequest, p: SignedParams) -> Response:
         """Create an account for the key that signs the request, or find its existing account."""
         if call.account is not None:
             raise Problem("a new account is signed with its key: jwk instead of kid")
         payload = call.load(NewAccount)
         binding = payload.externalAccountBinding or None
-        account = await self.account_of(call.storage, call.directory, call.jwk)
+        account = await self.find_account_by_key(call.storage, call.directory, call.jwk)
         if account is not None:
             # The account was created before the policy required a binding.
             if binding is not None and account.binding is None:
-                account.eab = await self._bind(call, binding)
+                account.eab = await self._consume_binding(call, binding)
                 account.binding = binding
                 account.save(call.storage)
-            return _answer(call, account, 200)
+            return _account_response(call, account, 200)
         if payload.onlyReturnExisting:
             raise AccountDoesNotExist("the key has no account")
         _check_contacts(payload.contact)
         eab = None
         if binding is not None:
-            eab = await self._bind(call, binding)
+            eab = await self._consume_binding(call, binding)
         elif call.directory.settings.eab_policy != NOT_REQUIRED:
             raise ExternalAccountRequired("accounts need an external account binding, with a key of acme/new-eab")
         account = Account(
@@ -89,10 +89,10 @@ class AccountRoutes(Exchange):
             created=self.clock.time(),
         )
         account.save(call.storage)
-        call.storage.put(key_place(call.directory.path, call.jwk), account.id.encode())
-        return _answer(call, account, 201)
+        call.storage.put(account_index_key(call.directory.path, call.jwk), account.id.encode())
+        return _account_response(call, account, 201)
 
-    async def _bind(self, call: Call, binding: dict[str, Any]) -> dict[str, str]:
+    async def _consume_binding(self, call: SignedRequest, binding: dict[str, Any]) -> dict[str, str]:
         """Verify an external account binding (EAB) and delete its single-use key (section 7.3.4). Returns the key's
         metadata for the management API. Raises Problem if the binding is invalid.
         """
@@ -107,10 +107,10 @@ class AccountRoutes(Exchange):
         key.remove(call.storage)
         return key.describe()
 
-    @resource("account/{kid:segment}")
-    async def account(self, call: Call, p: AccountId) -> Response:
+    @signed_route("account/{kid:segment}")
+    async def account(self, call: SignedRequest, p: AccountId) -> Response:
         """Show, change or deactivate an account."""
-        account = _own(call, p)
+        account = _require_own_account(call, p)
         if call.message.payload:
             change = call.load(AccountChange)
             if change.status not in ("", DEACTIVATED, account.status):
@@ -120,10 +120,10 @@ class AccountRoutes(Exchange):
                 _check_contacts(change.contact)
                 account.contact = change.contact
             account.save(call.storage)
-        return _answer(call, account, 200)
+        return _account_response(call, account, 200)
 
-    @resource("key-change")
-    async def key_change(self, call: Call, p: Signed) -> Response:
+    @signed_route("key-change")
+    async def key_change(self, call: SignedRequest, p: SignedParams) -> Response:
         """Replace the key of the account (section 7.3.5)."""
         account = call.owner
         inner = Message.parse(json_object(call.message.payload))
@@ -132,25 +132,25 @@ class AccountRoutes(Exchange):
         change, _ = KeyChange.load(json_object(inner.payload), {})
         if inner.protected.get("url") != call.message.protected["url"]:
             raise Problem("the inner and the outer request are for different URLs")
-        if change.account != _url(call.directory, account) or public_jwk(change.oldKey) != call.jwk:
+        if change.account != _account_url(call.directory, account) or public_jwk(change.oldKey) != call.jwk:
             raise Problem("account and oldKey are not those of the account that signs")
         await self._replace_key(call.storage, call.directory, account, dict(jwk))
-        return _answer(call, account, 200)
+        return _account_response(call, account, 200)
 
     async def _replace_key(self, storage: View, directory: Directory, account: Account, jwk: dict[str, str]) -> None:
         """Store ``jwk`` as the account's key and update the key index. Raises KeyInUse if an account already has it."""
-        other = await self.account_of(storage, directory, jwk)
+        other = await self.find_account_by_key(storage, directory, jwk)
         if other is not None:
             problem = KeyInUse("another account has the new key")
-            problem.headers = {"Location": _url(directory, other)}
+            problem.headers = {"Location": _account_url(directory, other)}
             raise problem
-        storage.delete(key_place(directory.path, account.jwk))
+        storage.delete(account_index_key(directory.path, account.jwk))
         account.jwk = jwk
         account.save(storage)
-        storage.put(key_place(directory.path, jwk), account.id.encode())
+        storage.put(account_index_key(directory.path, jwk), account.id.encode())
 
 
-def _own(call: Call, p: AccountId) -> Account:
+def _require_own_account(call: SignedRequest, p: AccountId) -> Account:
     """Return the account in the path; raises Unauthorized if another account signed the request."""
     account = call.owner
     if account.id != p.kid:
@@ -158,11 +158,11 @@ def _own(call: Call, p: AccountId) -> Account:
     return account
 
 
-def _url(directory: Directory, account: Account) -> str:
+def _account_url(directory: Directory, account: Account) -> str:
     return directory.url(f"account/{account.id}")
 
 
-def _answer(call: Call, account: Account, status: int) -> Response:
+def _account_response(call: SignedRequest, account: Account, status: int) -> Response:
     """Build the response that contains the ACME account object."""
     body: dict[str, Any] = {
         "status": account.status,
@@ -172,16 +172,21 @@ def _answer(call: Call, account: Account, status: int) -> Response:
     }
     if account.binding is not None:
         body["externalAccountBinding"] = account.binding
-    return call.json(body, status, location=_url(call.directory, account))
+    return call.json(body, status, location=_account_url(call.directory, account))
 
 
 def _check_contacts(contacts: list[str]) -> None:
     """Raise Problem for an invalid contact."""
-    if len(contacts) > _CONTACTS:
-        raise InvalidContact(f"an account has at most {_CONTACTS} contacts")
+    if len(contacts) > _MAX_CONTACTS:
+        raise InvalidContact(f"an account has at most {_MAX_CONTACTS} contacts")
     for contact in contacts:
         scheme, _, address = contact.partition(":")
         if scheme.lower() != "mailto":
             raise UnsupportedContact("only mailto: contacts are supported")
-        if len(contact) > _LONGEST or not contact.isprintable() or address.count("@") != 1 or set(address) & set("?, "):
+        if (
+            len(contact) > _MAX_CONTACT_LENGTH
+            or not contact.isprintable()
+            or address.count("@") != 1
+            or set(address) & set("?, ")
+        ):
             raise InvalidContact("a contact is one e-mail address after mailto:")

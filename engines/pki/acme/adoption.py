@@ -8,7 +8,7 @@ from typing import Any
 import orjson
 from cryptography import x509
 
-from ....framework.adoption import NewMount, OldMount, reported
+from ....framework.adoption import NewMount, OldMount, skip_on_error
 from ....framework.base64text import decode
 from ....framework.clock import parse_rfc3339, utc_rfc3339
 from ....framework.storage import View
@@ -17,57 +17,57 @@ from .. import pem
 from ..authorities import Authorities
 from ..store import storage_name
 from .config import CONFIG, AcmeSettings
-from .exchange import key_place
+from .exchange import account_index_key
 from .jws import json_object, public_jwk
 from .orders import OrderRoutes
 from .records import VALID, Account, Certificate, EabKey, Order
 
 _ACCOUNTS, _EAB = "acme/accounts/", "acme/eab/"
-_SECOND = 1_000_000_000
+_NANOSECONDS_PER_SECOND = 1_000_000_000
 
 
 async def adopt_acme(engine: OrderRoutes, authorities: Authorities, old: OldMount, new: NewMount) -> None:
     """Migrate the ACME data of the mount ``old`` to ``new``. Orders without a certificate are reported and skipped."""
     if stored := old.json("config/acme"):
-        settings = _settings(stored)
+        settings = _convert_settings(stored)
         await new.put(CONFIG, orjson.dumps(settings))
         if settings.challenge_permitted_ip_ranges or settings.challenge_excluded_ip_ranges:
-            new.leave(
+            new.retire(
                 "config/acme",
                 "the addresses in challenge_permitted_ip_ranges and challenge_excluded_ip_ranges are taken over, but "
                 "loopback, link-local and the server's own addresses must also be listed in allowed_addresses",
             )
     for storage_key in old.keys(_EAB):
-        with reported(new, f"eab/{storage_key.removeprefix(_EAB)}"):
-            key = _eab_key(storage_key.removeprefix(_EAB), old.json(storage_key))
+        with skip_on_error(new, f"eab/{storage_key.removeprefix(_EAB)}"):
+            key = _convert_eab_key(storage_key.removeprefix(_EAB), old.json(storage_key))
             await new.put(key.key, to_stored(key))
     unfinished = 0
     for id_ in old.names(_ACCOUNTS):
         if id_.endswith("/"):
             continue  # This prefix holds the account's orders.
-        with reported(new, f"acme/account/{id_}"):
-            account = _account(id_, old.json(_ACCOUNTS + id_))
+        with skip_on_error(new, f"acme/account/{id_}"):
+            account = _convert_account(id_, old.json(_ACCOUNTS + id_))
             await new.put(account.key, to_stored(account))
-            await new.put(key_place(account.directory, account.jwk), id_.encode())
+            await new.put(account_index_key(account.directory, account.jwk), id_.encode())
         for storage_key in old.keys(f"{_ACCOUNTS}{id_}/orders/"):
-            with reported(new, f"acme/order/{storage_key.rpartition('/')[2]}"):
+            with skip_on_error(new, f"acme/order/{storage_key.rpartition('/')[2]}"):
                 stored = old.json(storage_key)
                 if stored["status"] != VALID or not stored.get("cert-serial-number"):
                     unfinished += 1
                     continue
-                order = _order(id_, storage_key.rpartition("/")[2], stored, authorities, old)
+                order = _convert_order(id_, storage_key.rpartition("/")[2], stored, authorities, old)
 
                 async def save(storage: View, order: Order = order) -> None:
-                    engine.keep_order(storage, order)
+                    engine.save_order(storage, order)
                     names = [identifier["value"] for identifier in order.identifiers]
                     Certificate(order.serial, order.account, names).save(storage)
 
                 await new.run(save)
     if unfinished:
-        new.leave("acme/new-order", f"{unfinished} orders without a certificate: their clients order again")
+        new.retire("acme/new-order", f"{unfinished} orders without a certificate: their clients order again")
 
 
-def _settings(stored: Mapping[str, Any]) -> AcmeSettings:
+def _convert_settings(stored: Mapping[str, Any]) -> AcmeSettings:
     return AcmeSettings(
         enabled=bool(stored.get("enabled")),
         allowed_issuers=tuple(stored.get("allowed_issuers=") or stored.get("allowed_issuers") or ()),
@@ -78,18 +78,18 @@ def _settings(stored: Mapping[str, Any]) -> AcmeSettings:
         eab_policy=stored["eab_policy_name"],
         challenge_permitted_ip_ranges=tuple(stored.get("challenge_permitted_ip_ranges") or ()),
         challenge_excluded_ip_ranges=tuple(stored.get("challenge_excluded_ip_ranges") or ()),
-        max_ttl=(stored.get("max_ttl") or 0) // _SECOND,
+        max_ttl=(stored.get("max_ttl") or 0) // _NANOSECONDS_PER_SECOND,
     )
 
 
-def _eab_key(id_: str, stored: Mapping[str, Any]) -> EabKey:
+def _convert_eab_key(id_: str, stored: Mapping[str, Any]) -> EabKey:
     """Convert a stored external account binding key. The secret becomes base64url, the encoding that clients use."""
     secret = stored["private-bytes"].translate(str.maketrans("+/", "-_")).rstrip("=")
     created = utc_rfc3339(stored["created-on"])
     return EabKey(id_, secret, f"{stored['acme-directory']}directory", created, stored["key-type"])
 
 
-def _account(id_: str, stored: Mapping[str, Any]) -> Account:
+def _convert_account(id_: str, stored: Mapping[str, Any]) -> Account:
     times = (stored["account-created-date"], stored["account-max-cert-expiry"], stored["account-revoked-date"])
     created, last, revoked = map(parse_rfc3339, times)
     eab = stored.get("eab")
@@ -102,13 +102,13 @@ def _account(id_: str, stored: Mapping[str, Any]) -> Account:
         max(created, last, revoked),
         stored["status"],
         {} if eab else None,
-        eab=_eab_key(eab.get("key-id", ""), eab).describe() if eab else None,
+        eab=_convert_eab_key(eab.get("key-id", ""), eab).describe() if eab else None,
         created=created,
         revoked=max(revoked, 0.0),
     )
 
 
-def _order(account: str, id_: str, stored: Mapping[str, Any], authorities: Authorities, old: OldMount) -> Order:
+def _convert_order(account: str, id_: str, stored: Mapping[str, Any], authorities: Authorities, old: OldMount) -> Order:
     """Convert a completed Vault order to an Order that includes its certificate chain."""
     serial = storage_name(stored["cert-serial-number"])
     der = old.get(f"certs/{serial}") or b""

@@ -7,15 +7,15 @@ from typing import Annotated, Any
 from ....framework.clock import rfc3339
 from ....framework.messages import Response
 from ....framework.params import Field, Params
-from .exchange import Call, Directory, Signed, missing, resource
+from .exchange import Directory, SignedParams, SignedRequest, not_found_problem, signed_route
 from .problems import Problem
 from .records import DEACTIVATED, PENDING, PROCESSING, VALID, Authorization, Challenge
 from .validation import Validation
 
-_AGAIN = "1"  # How long the client should wait before it polls for the result.
+_RETRY_AFTER_SECONDS = "1"  # How long the client should wait before it polls for the result.
 
 
-class AuthorizationId(Signed):
+class AuthorizationId(SignedParams):
     auth_id: Annotated[str, Field("Id of the authorization.", path=True)]
 
 
@@ -28,65 +28,65 @@ class AuthorizationChange(Params):
 
 
 class AuthorizationRoutes(Validation):
-    @resource("authorization/{auth_id:segment}")
-    async def authorization(self, call: Call, p: AuthorizationId) -> Response:
+    @signed_route("authorization/{auth_id:segment}")
+    async def authorization(self, call: SignedRequest, p: AuthorizationId) -> Response:
         """Show an authorization and its challenges, or deactivate it."""
-        authorization = await _need(call, p)
+        authorization = await _require_authorization(call, p)
         if call.message.payload and (status := call.load(AuthorizationChange).status):
             if status != DEACTIVATED or authorization.status not in (PENDING, VALID):
                 raise Problem(f"an authorization that is {PENDING} or {VALID} can be {DEACTIVATED}, and nothing else")
             authorization.status = DEACTIVATED
             authorization.save(call.storage)
-        return _with_pause(call.json(_shown(call.directory, authorization)), authorization)
+        return _add_retry_after(call.json(_authorization_json(call.directory, authorization)), authorization)
 
-    @resource("challenge/{auth_id:segment}/{challenge_type:segment}")
-    async def challenge(self, call: Call, p: ChallengeId) -> Response:
+    @signed_route("challenge/{auth_id:segment}/{challenge_type:segment}")
+    async def challenge(self, call: SignedRequest, p: ChallengeId) -> Response:
         """Start the validation of a challenge, or show it."""
-        authorization = await _need(call, p)
+        authorization = await _require_authorization(call, p)
         challenge = next(
             (candidate for candidate in authorization.challenges if candidate.type == p.challenge_type), None
         )
         if challenge is None:
-            raise missing("challenge")
-        if call.message.payload and authorization.status == PENDING and authorization.chosen is None:
+            raise not_found_problem("challenge")
+        if call.message.payload and authorization.status == PENDING and authorization.active_challenge is None:
             challenge.status = PROCESSING
             authorization.save(call.storage)
-            self.begin(call.storage, authorization)
-        response = call.json(_challenge(call.directory, authorization, challenge))
-        response.headers = {"Link": f'<{_url(call.directory, authorization)}>;rel="up"'}
-        return _with_pause(response, authorization)
+            self.schedule_validation(call.storage, authorization)
+        response = call.json(_challenge_json(call.directory, authorization, challenge))
+        response.headers = {"Link": f'<{_authorization_url(call.directory, authorization)}>;rel="up"'}
+        return _add_retry_after(response, authorization)
 
 
-async def _need(call: Call, p: AuthorizationId) -> Authorization:
+async def _require_authorization(call: SignedRequest, p: AuthorizationId) -> Authorization:
     """Return the authorization named in the path. Raises Problem if the signing account does not have it."""
     authorization = await Authorization.find(call.storage, call.owner.id, p.auth_id)
     if authorization is None:
-        raise missing("authorization")
+        raise not_found_problem("authorization")
     return authorization
 
 
-def _with_pause(response: Response, authorization: Authorization) -> Response:
+def _add_retry_after(response: Response, authorization: Authorization) -> Response:
     """Add a Retry-After header to ``response`` if a challenge is being validated."""
-    if authorization.chosen is not None:
-        response.headers = {**response.headers, "Retry-After": _AGAIN}
+    if authorization.active_challenge is not None:
+        response.headers = {**response.headers, "Retry-After": _RETRY_AFTER_SECONDS}
     return response
 
 
-def _url(directory: Directory, authorization: Authorization) -> str:
+def _authorization_url(directory: Directory, authorization: Authorization) -> str:
     return directory.url(f"authorization/{authorization.id}")
 
 
-def _shown(directory: Directory, authorization: Authorization) -> dict[str, Any]:
+def _authorization_json(directory: Directory, authorization: Authorization) -> dict[str, Any]:
     body = {
         "identifier": authorization.identifier,
         "status": authorization.status,
         "expires": rfc3339(int(authorization.expires)),
-        "challenges": [_challenge(directory, authorization, challenge) for challenge in authorization.challenges],
+        "challenges": [_challenge_json(directory, authorization, challenge) for challenge in authorization.challenges],
     }
     return {**body, "wildcard": True} if authorization.wildcard else body
 
 
-def _challenge(directory: Directory, authorization: Authorization, challenge: Challenge) -> dict[str, Any]:
+def _challenge_json(directory: Directory, authorization: Authorization, challenge: Challenge) -> dict[str, Any]:
     body: dict[str, Any] = {
         "type": challenge.type,
         "url": directory.url(f"challenge/{authorization.id}/{challenge.type}"),

@@ -6,17 +6,17 @@ from collections import Counter
 from functools import partial
 
 from ....framework.storage import View
-from ..tidy import Run
-from .exchange import Exchange, key_place
+from ..tidy import TidyRun
+from .exchange import AcmeBase, account_index_key
 from .records import Account, Order
 
-_PAGE = 100  # Accounts per transaction.
+_BATCH_SIZE = 100  # Accounts per transaction.
 
 
-class Upkeep(Exchange):
+class AcmeTidy(AcmeBase):
     """The step of the tidy operation that removes unused ACME accounts."""
 
-    async def tidy_acme(self, run: Run) -> None:
+    async def tidy_acme(self, run: TidyRun) -> None:
         """Delete accounts that have had no orders or certificates for longer than the safety buffer.
 
         Vault revokes such accounts first. That would also lock out clients such as Caddy, which register a new account
@@ -27,19 +27,19 @@ class Upkeep(Exchange):
             ids, counts = await self.transact(partial(self._tidy_accounts, after=after, buffer=buffer))
             for name, number in counts.items():
                 run.counts[name] += number
-            if len(ids) < _PAGE:
+            if len(ids) < _BATCH_SIZE:
                 return
             after = ids[-1]
 
     async def _tidy_accounts(self, storage: View, after: str, buffer: int) -> tuple[list[str], Counter[str]]:
-        """Tidy one page of accounts; return their ids, and the counts for ``Run``."""
-        ids, now = await storage.list(Account.place, after, _PAGE), self.clock.time()
+        """Tidy one page of accounts; return their ids, and the counts for ``TidyRun``."""
+        ids, now = await storage.list(Account.prefix, after, _BATCH_SIZE), self.clock.time()
         counts = Counter(total_acme_account_count=len(ids))
         for id_ in ids:
             account = await Account.find(storage, id_)
-            if account is None or now - account.seen <= buffer or await storage.list(f"{Order.place}{id_}/", limit=1):
+            if account is None or now - account.seen <= buffer or await storage.list(f"{Order.prefix}{id_}/", limit=1):
                 continue
             account.remove(storage)
-            storage.delete(key_place(account.directory, account.jwk))
+            storage.delete(account_index_key(account.directory, account.jwk))
             counts["acme_account_deleted_count"] += 1
         return ids, counts

@@ -14,7 +14,7 @@ from ....framework.settings import Settings
 from ....framework.storage import ReadView
 from ....framework.stored_record import later_field
 from ....framework.wire import LIMITS, SECONDS
-from ..issuance import Issuing
+from ..issuance import IssuanceBase
 from .network import parse_resolver
 
 CONFIG = "config/acme"
@@ -73,7 +73,7 @@ class SettingsParams(Params, fields_of=AcmeSettings):
     pass
 
 
-class ConfigRoutes(Issuing):
+class ConfigRoutes(IssuanceBase):
     async def acme_settings(self, storage: ReadView) -> AcmeSettings:
         raw = await storage.get(CONFIG)
         return AcmeSettings() if raw is None else AcmeSettings.load(raw)
@@ -90,11 +90,11 @@ class ConfigRoutes(Issuing):
         if settings.enabled or set(p.given) != {
             "enabled"
         }:  # ACME can be disabled even if a role or issuer was deleted.
-            await self._check(req.storage, settings)
+            await self._validate_settings(req.storage, settings)
         req.storage.put(CONFIG, settings.dump())
         return settings.wire()
 
-    async def _check(self, storage: ReadView, settings: AcmeSettings) -> None:
+    async def _validate_settings(self, storage: ReadView, settings: AcmeSettings) -> None:
         """Raise InvalidRequest for settings that cannot work."""
         if settings.eab_policy not in _EAB_POLICIES:
             raise InvalidRequest(f"invalid eab policy name provided, valid values are {', '.join(_EAB_POLICIES)}")

@@ -5,13 +5,13 @@ from __future__ import annotations
 import secrets
 from typing import Annotated, Any
 
-from ....framework.base64text import for_url
+from ....framework.base64text import encode_urlsafe
 from ....framework.clock import rfc3339
 from ....framework.errors import existing
 from ....framework.messages import Request, Response
 from ....framework.params import Field, PageParams, Params
 from ....framework.routes import delete, list_, update
-from .exchange import Exchange, Place
+from .exchange import AcmeBase, DirectoryParams
 from .records import EabKey, new_id
 
 _PREFIX = "vault-eab-0-"
@@ -22,26 +22,26 @@ class EabKeyId(Params):
     key_id: Annotated[str, Field("Id of the key.", path=True)]
 
 
-class EabRoutes(Exchange):
+class EabRoutes(AcmeBase):
     @update("acme/new-eab", "roles/{role}/acme/new-eab", "issuer/{issuer_ref}/acme/new-eab")
     @update("issuer/{issuer_ref}/roles/{role}/acme/new-eab")
-    async def new_eab(self, req: Request, p: Place) -> dict[str, Any]:
+    async def new_eab(self, req: Request, p: DirectoryParams) -> dict[str, Any]:
         """Create a key that lets one client create an account in this directory."""
         key = EabKey(
             new_id(),
-            _PREFIX + for_url(secrets.token_bytes(32)),
+            _PREFIX + encode_urlsafe(secrets.token_bytes(32)),
             f"{req.path.removesuffix('new-eab')}directory",
             rfc3339(int(self.clock.time())),
         )
         key.save(req.storage)
-        return {"id": key.id, "key": key.secret, **_described(key)}
+        return {"id": key.id, "key": key.secret, **_key_metadata(key)}
 
     @list_("eab")
     async def list_eab(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the keys that no client has used yet."""
-        ids = existing(await req.storage.list(EabKey.place, p.after, p.limit))
+        ids = existing(await req.storage.list(EabKey.prefix, p.after, p.limit))
         keys = [key for id_ in ids if (key := await EabKey.find(req.storage, id_)) is not None]
-        return {"keys": ids, "key_info": {key.id: _described(key) for key in keys}}
+        return {"keys": ids, "key_info": {key.id: _key_metadata(key) for key in keys}}
 
     @delete("eab/{key_id}")
     async def delete_eab(self, req: Request, p: EabKeyId) -> Response | None:
@@ -53,5 +53,5 @@ class EabRoutes(Exchange):
         return None
 
 
-def _described(key: EabKey) -> dict[str, Any]:
+def _key_metadata(key: EabKey) -> dict[str, Any]:
     return {"acme_directory": key.directory, "created_on": key.created_on, "key_type": key.key_type}

@@ -30,21 +30,26 @@ from .problems import (
 )
 from .records import VALID, Account
 
-PLACES: Final = ("acme/", "roles/{role}/acme/", "issuer/{issuer_ref}/acme/", "issuer/{issuer_ref}/roles/{role}/acme/")
+DIRECTORY_PATHS: Final = (
+    "acme/",
+    "roles/{role}/acme/",
+    "issuer/{issuer_ref}/acme/",
+    "issuer/{issuer_ref}/roles/{role}/acme/",
+)
 """The paths of directories. All other resources are below the same paths."""
-_FOR_ADMINISTRATORS = ("mgmt/", "new-eab")
+_ADMIN_RESOURCES = ("mgmt/", "new-eab")
 """Resources below ``acme/`` that are for administrators, not for ACME clients."""
-_LONGEST = 256 << 10  # A request with 100 names and a large key is about 20 KiB.
+_MAX_REQUEST_BYTES = 256 << 10  # A request with 100 names and a large key is about 20 KiB.
 
 P = TypeVar("P", bound=Params)
 
 
-class Place(Params):
+class DirectoryParams(Params):
     role: Annotated[str, Field("Name of the role that applies.", path=True)] = ""
     issuer_ref: Annotated[str, Field("Name or id of the issuer that signs the certificates.", path=True)] = ""
 
 
-class Signed(Place):
+class SignedParams(DirectoryParams):
     protected: Annotated[str, Field("Protected header of the JWS, in base64url.")] = ""
     payload: Annotated[str, Field("Payload of the JWS, in base64url.")] = ""
     signature: Annotated[str, Field("Signature of the JWS, in base64url.")] = ""
@@ -73,7 +78,7 @@ class Directory:
 
 
 @dataclass(frozen=True, slots=True)
-class Call:
+class SignedRequest:
     """An ACME request whose signature has been verified.
 
     ``account`` is the signing account, or None if the request embeds its key (``jwk``) instead of a ``kid``.
@@ -102,17 +107,19 @@ class Call:
         return Response(status=status, body=dumps(value) + b"\n", headers=named)
 
 
-Handler = Callable[[Any, Call, Any], Awaitable[Response]]
+Handler = Callable[[Any, SignedRequest, Any], Awaitable[Response]]
 
 
-class Exchange(ConfigRoutes):
+class AcmeBase(ConfigRoutes):
     """Base class of the ACME routes."""
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self.nonces = Nonces()
 
-    async def answer(self, req: Request, p: Place, work: Callable[[Directory], Awaitable[Response]]) -> Response:
+    async def handle_acme_request(
+        self, req: Request, p: DirectoryParams, work: Callable[[Directory], Awaitable[Response]]
+    ) -> Response:
         """Call ``work`` with the request's ACME directory, and add Replay-Nonce and Link headers to its response.
 
         An InvalidRequest is raised again as a Problem, whose response also has a fresh nonce.
@@ -122,12 +129,12 @@ class Exchange(ConfigRoutes):
         try:
             if not settings.enabled:
                 raise Missing("ACME is turned off here; an administrator can enable it in config/acme of this mount")
-            directory = await self._directory(req, p, settings)
+            directory = await self._resolve_directory(req, p, settings)
             headers["Link"] = f'<{directory.url("directory")}>;rel="index"'
             response = await work(directory)
         except InvalidRequest as error:
             problem = error if isinstance(error, Problem) else Problem(str(error))
-            problem.answer_with(headers)
+            problem.set_response(headers)
             raise problem from None
         if "Link" in response.headers:
             headers["Link"] = f"{response.headers['Link']}, {headers['Link']}"
@@ -137,13 +144,13 @@ class Exchange(ConfigRoutes):
     def refusal(self, path: str, error: CaveauError) -> Response | None:
         """Format a rate limit error as an ACME problem document. Returns None unless ``path`` is for ACME clients."""
         _, acme, resource = f"/{path}".partition("/acme/")
-        if not acme or resource.startswith(_FOR_ADMINISTRATORS):
+        if not acme or resource.startswith(_ADMIN_RESOURCES):
             return None
         problem = RateLimitExceeded(str(error))
-        problem.answer_with({})
+        problem.set_response({})
         return problem.response
 
-    async def _directory(self, req: Request, p: Place, settings: AcmeSettings) -> Directory:
+    async def _resolve_directory(self, req: Request, p: DirectoryParams, settings: AcmeSettings) -> Directory:
         """Resolve the directory, role and issuer from the request path. Raises Problem if they are missing or not
         allowed.
         """
@@ -166,10 +173,10 @@ class Exchange(ConfigRoutes):
             raise Problem("clients cannot reach this mount: config/cluster has no path")
         return Directory(path, base, role, issuer.id, settings)
 
-    async def verified(self, req: Request, p: Signed, directory: Directory) -> Call:
+    async def verify_request(self, req: Request, p: SignedParams, directory: Directory) -> SignedRequest:
         """Verify the request's JWS signature, URL, nonce and account status. Raises Problem if a check fails."""
-        if len(req.body) > _LONGEST:
-            raise TooLarge(f"a request has at most {_LONGEST >> 10} KiB")
+        if len(req.body) > _MAX_REQUEST_BYTES:
+            raise TooLarge(f"a request has at most {_MAX_REQUEST_BYTES >> 10} KiB")
         message = Message.parse(json_object(req.body) if req.body else req.data)
         protected = message.protected
         if ("jwk" in protected) == ("kid" in protected):
@@ -177,20 +184,20 @@ class Exchange(ConfigRoutes):
         if protected.get("url") != f"{directory.base}/{req.path}":
             raise Unauthorized(f"the request was signed for another URL than {directory.base}/{req.path}")
         if "kid" in protected:
-            account: Account | None = await self._account(req.storage, directory, protected["kid"])
+            account: Account | None = await self._require_account(req.storage, directory, protected["kid"])
         else:
             account = None
         jwk = public_jwk(protected["jwk"]) if account is None else account.jwk
         message.verify(jwk)
-        self.nonces.spend(protected.get("nonce"), req.id)
-        owner = account or await self.account_of(req.storage, directory, jwk)
+        self.nonces.consume(protected.get("nonce"), req.id)
+        owner = account or await self.find_account_by_key(req.storage, directory, jwk)
         if owner is not None and owner.status != VALID:
             raise AccountDeactivated(f"the account is {owner.status}")
         if account is not None and account.binding is None and directory.settings.eab_policy == ALWAYS_REQUIRED:
             raise ExternalAccountRequired("the account has no external account binding; register it again with one")
-        return Call(req.storage, directory, message, jwk, account)
+        return SignedRequest(req.storage, directory, message, jwk, account)
 
-    async def _account(self, storage: View, directory: Directory, kid: object) -> Account:
+    async def _require_account(self, storage: View, directory: Directory, kid: object) -> Account:
         """Return the account with the URL ``kid``; raises AccountDoesNotExist."""
         url_prefix = directory.url("account/")
         id_ = kid.removeprefix(url_prefix) if isinstance(kid, str) and kid.startswith(url_prefix) else ""
@@ -202,38 +209,38 @@ class Exchange(ConfigRoutes):
             )
         return account
 
-    async def account_of(self, storage: View, directory: Directory, jwk: Jwk) -> Account | None:
+    async def find_account_by_key(self, storage: View, directory: Directory, jwk: Jwk) -> Account | None:
         """Return the account with this key in the directory, if there is one."""
-        raw = await storage.get(key_place(directory.path, jwk))
+        raw = await storage.get(account_index_key(directory.path, jwk))
         return None if raw is None else await Account.find(storage, raw.decode())
 
 
-def key_place(directory: str, jwk: Jwk) -> str:
+def account_index_key(directory: str, jwk: Jwk) -> str:
     """Return the storage key for the id of the account that uses ``jwk`` in ``directory``."""
     return f"acme/keys/{thumbprint(jwk)}/{directory}account"
 
 
-def resource(template: str) -> Callable[[Handler], Callable[..., Awaitable[Response]]]:
+def signed_route(template: str) -> Callable[[Handler], Callable[..., Awaitable[Response]]]:
     """Return a decorator that registers ``async (self, call, p)`` for signed POSTs to ``template`` in every
     directory.
     """
 
     def decorate(handler: Handler) -> Callable[..., Awaitable[Response]]:
         @functools.wraps(handler)
-        async def wrapper(self: Exchange, req: Request, p: Any) -> Response:
+        async def wrapper(self: AcmeBase, req: Request, p: Any) -> Response:
             async def work(directory: Directory) -> Response:
-                return await handler(self, await self.verified(req, p, directory), p)
+                return await handler(self, await self.verify_request(req, p, directory), p)
 
-            return await self.answer(req, p, work)
+            return await self.handle_acme_request(req, p, work)
 
-        for prefix in PLACES:
+        for prefix in DIRECTORY_PATHS:
             wrapper = update(prefix + template, auth=False)(wrapper)
         return wrapper
 
     return decorate
 
 
-def public(template: str, *, also_head: bool = False, hidden: bool = False) -> Callable[[Any], Any]:
+def public_route(template: str, *, also_head: bool = False, hidden: bool = False) -> Callable[[Any], Any]:
     """Return a decorator that registers ``async (self, directory, req, p)`` for unsigned GETs in every directory.
 
     The route is marked ``writes`` so that the active node handles it: only that node accepts its own nonces.
@@ -241,10 +248,10 @@ def public(template: str, *, also_head: bool = False, hidden: bool = False) -> C
 
     def decorate(handler: Callable[[Any, Directory, Request, Any], Awaitable[Response]]) -> Any:
         @functools.wraps(handler)
-        async def wrapper(self: Exchange, req: Request, p: Any) -> Response:
-            return await self.answer(req, p, lambda directory: handler(self, directory, req, p))
+        async def wrapper(self: AcmeBase, req: Request, p: Any) -> Response:
+            return await self.handle_acme_request(req, p, lambda directory: handler(self, directory, req, p))
 
-        for prefix in PLACES:
+        for prefix in DIRECTORY_PATHS:
             wrapper = read(prefix + template, auth=False, writes=True, hidden=hidden)(wrapper)
             if also_head:
                 wrapper = head(prefix + template, auth=False, writes=True, hidden=True)(wrapper)
@@ -253,6 +260,6 @@ def public(template: str, *, also_head: bool = False, hidden: bool = False) -> C
     return decorate
 
 
-def missing(kind: str) -> Missing:
+def not_found_problem(kind: str) -> Missing:
     """Return the 404 problem for a resource that does not exist or belongs to another account."""
     return Missing(f"there is no such {kind}, or it is another account's")

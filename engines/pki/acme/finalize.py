@@ -8,9 +8,9 @@ from ....framework.errors import InvalidRequest
 from ....framework.messages import Response
 from ....framework.params import Field, Params
 from ..csr_parser import SigningRequest
-from ..issuance import Wishes
+from ..issuance import RequestedValidity
 from ..names import Names
-from .exchange import Call, resource
+from .exchange import SignedRequest, signed_route
 from .jws import decode, public_key
 from .orders import OrderId, OrderRoutes
 from .problems import BadCSR, OrderNotReady
@@ -22,43 +22,43 @@ class Finalize(Params):
 
 
 class FinalizeRoutes(OrderRoutes):
-    @resource("order/{order_id:segment}/finalize")
-    async def finalize(self, call: Call, p: OrderId) -> Response:
+    @signed_route("order/{order_id:segment}/finalize")
+    async def finalize(self, call: SignedRequest, p: OrderId) -> Response:
         """Sign the certificate of an order whose names have all been validated."""
-        order = await self.need_order(call, p)
-        state = await self.state(call.storage, order)
+        order = await self.require_order(call, p)
+        state = await self.order_status(call.storage, order)
         if state != READY:
             raise OrderNotReady(f"the order is {state}; it can be finalized when it is {READY}")
         try:
-            csr = await self.signing_request(decode(call.load(Finalize).csr))
+            csr = await self.parse_verified_csr(decode(call.load(Finalize).csr))
         except InvalidRequest as error:
             raise BadCSR(str(error)) from None
         if csr.key == public_key(call.jwk):
             raise BadCSR("the certificate must have another key than the account")
-        names = _names(csr, order)
+        names = _validated_csr_names(csr, order)
         try:
-            role = await self.role_of(call, order.not_after)
-            issued = await self.sign(call.storage, names, csr.key, role, call.directory.issuer, Wishes())
+            role = await self.effective_role(call, order.not_after)
+            issued = await self.sign(call.storage, names, csr.key, role, call.directory.issuer, RequestedValidity())
         except InvalidRequest as error:
             raise BadCSR(str(error)) from None
         order.certificate, order.serial = issued.pem, issued.serial
-        order.expires = float(int(issued.lifetime.ends))
-        self.keep_order(call.storage, order)
+        order.expires = float(int(issued.lifetime.not_after))
+        self.save_order(call.storage, order)
         validated_names = [identifier["value"] for identifier in order.identifiers]
         Certificate(order.serial, order.account, validated_names).save(call.storage)
         self.system.count_client(call.storage, validated_names)
-        return await self.show(call, order)
+        return await self.order_response(call, order)
 
-    @resource("order/{order_id:segment}/cert")
-    async def certificate(self, call: Call, p: OrderId) -> Response:
+    @signed_route("order/{order_id:segment}/cert")
+    async def certificate(self, call: SignedRequest, p: OrderId) -> Response:
         """Get the certificate of an order, with its chain."""
-        order = await self.need_order(call, p)
+        order = await self.require_order(call, p)
         if not order.certificate:
             raise OrderNotReady("the order has no certificate yet")
         return Response(body=order.certificate.encode(), content_type="application/pem-certificate-chain")
 
 
-def _names(csr: SigningRequest, order: Order) -> Names:
+def _validated_csr_names(csr: SigningRequest, order: Order) -> Names:
     """Return the names in ``csr``; raises Problem unless they are exactly those of the order."""
     try:
         requested = csr.names

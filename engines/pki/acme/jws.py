@@ -11,7 +11,7 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
 from pybase64 import urlsafe_b64decode
 
-from ....framework.base64text import for_url
+from ....framework.base64text import encode_urlsafe
 from ....framework.jsontext import dumps, loads
 from ....framework.records import dataclass
 from ....framework.web_tokens import Jws, key_from_jwk
@@ -24,9 +24,9 @@ _ALGORITHMS = {
 """The kind of key that each algorithm needs. ``none`` and HMAC are missing: with them, anyone could sign."""
 _MACS = ("HS256", "HS384", "HS512")
 _MAX_MESSAGE_LENGTH = 256 << 10  # characters
-_MEMBERS = {"EC": ("crv", "kty", "x", "y"), "OKP": ("crv", "kty", "x"), "RSA": ("e", "kty", "n")}
+_THUMBPRINT_MEMBERS = {"EC": ("crv", "kty", "x", "y"), "OKP": ("crv", "kty", "x"), "RSA": ("e", "kty", "n")}
 """The members of a public key that its thumbprint is computed from, by type of key (RFC 7638 section 3.2)."""
-_TEXT = re.compile(r"[A-Za-z0-9_-]*")
+_BASE64URL = re.compile(r"[A-Za-z0-9_-]*")
 _RSA_BITS = range(2048, 8193)
 _NOT_AN_OBJECT = "the request does not hold a JSON object where one belongs"
 
@@ -71,19 +71,19 @@ class Message:
 
     def verify(self, jwk: Jwk) -> None:
         """Raise Unauthorized unless ``jwk``, a result of ``public_jwk``, is the key that signed the message."""
-        name = self._algorithm(_ALGORITHMS)
+        name = self._require_algorithm(_ALGORITHMS)
         if _ALGORITHMS[name] != jwk.get("crv", jwk["kty"]):
-            raise BadSignatureAlgorithm(f"the key is not one for {name}", algorithms=_fitting(jwk))
-        if not self.jws.is_signed_with(public_key(jwk), _fitting(jwk)):
+            raise BadSignatureAlgorithm(f"the key is not one for {name}", algorithms=_algorithms_for_key(jwk))
+        if not self.jws.is_signed_with(public_key(jwk), _algorithms_for_key(jwk)):
             raise Unauthorized("the signature is not that of the key")
 
     def verify_mac(self, key: bytes) -> None:
         """Raise Unauthorized unless the signature is an HMAC with ``key``."""
-        self._algorithm(_MACS)
+        self._require_algorithm(_MACS)
         if not self.jws.is_signed_with(key, _MACS):
             raise Unauthorized("the external account binding was not made with the key of its kid")
 
-    def _algorithm(self, allowed: Collection[str]) -> str:
+    def _require_algorithm(self, allowed: Collection[str]) -> str:
         """Return the ``alg`` header. Raises BadSignatureAlgorithm if it is not in ``allowed``."""
         name = self.protected.get("alg")
         if not isinstance(name, str) or name not in allowed:
@@ -93,11 +93,11 @@ class Message:
 
 def public_jwk(document: Any) -> Jwk:
     """Check a public key, and return its required members; raises BadPublicKey."""
-    members = _MEMBERS.get(str(document.get("kty")), ()) if isinstance(document, dict) else ()
+    members = _THUMBPRINT_MEMBERS.get(str(document.get("kty")), ()) if isinstance(document, dict) else ()
     if not members or not all(isinstance(document.get(name), str) for name in members):
         raise BadPublicKey("jwk is not a public key of type EC, RSA or OKP")
     jwk = {name: cast(str, document[name]) for name in members}
-    if not _fitting(jwk):
+    if not _algorithms_for_key(jwk):
         raise BadPublicKey(f"keys on {jwk['crv'][:32]!r} are not supported; use P-256, P-384, P-521, Ed25519 or RSA")
     try:
         key = public_key(jwk)
@@ -115,10 +115,10 @@ def public_key(jwk: Jwk) -> object:
 
 def thumbprint(jwk: Jwk) -> str:
     """Return the thumbprint of a key (RFC 7638), with SHA-256."""
-    return for_url(hashlib.sha256(dumps(dict(jwk))).digest())
+    return encode_urlsafe(hashlib.sha256(dumps(dict(jwk))).digest())
 
 
-def _fitting(jwk: Jwk) -> list[str]:
+def _algorithms_for_key(jwk: Jwk) -> list[str]:
     """Return the JWS signature algorithms that can be used with this key."""
     return [name for name, kind in _ALGORITHMS.items() if kind == jwk.get("crv", jwk["kty"])]
 
@@ -136,6 +136,6 @@ def json_object(raw: bytes) -> dict[str, Any]:
 
 def decode(text: object) -> bytes:
     """Decode base64url without padding; raises Problem."""
-    if isinstance(text, str) and _TEXT.fullmatch(text) and len(text) % 4 != 1:
+    if isinstance(text, str) and _BASE64URL.fullmatch(text) and len(text) % 4 != 1:
         return urlsafe_b64decode(text + "=" * (-len(text) % 4))
     raise Problem("the request does not hold base64 for URLs, without padding, where it belongs")

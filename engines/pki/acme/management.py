@@ -26,15 +26,17 @@ class ManagementRoutes(OrderRoutes):
     @list_("acme/mgmt/account/keyid")
     async def list_accounts(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the ids of the accounts of ACME clients, in all directories."""
-        return {"keys": existing(await req.storage.list(Account.place, p.after, max(p.limit, 0)))}
+        return {"keys": existing(await req.storage.list(Account.prefix, p.after, max(p.limit, 0)))}
 
     @read("acme/mgmt/account/keyid/{keyid:segment}")
     async def read_account(self, req: Request, p: KeyId) -> dict[str, Any]:
         """Show an account of an ACME client, with its orders."""
-        account = await _account(req.storage, p)
-        ids = await req.storage.list(f"{Order.place}{account.id}/")
+        account = await _require_account(req.storage, p)
+        ids = await req.storage.list(f"{Order.prefix}{account.id}/")
         orders = [order for id_ in ids if (order := await Order.find(req.storage, account.id, id_)) is not None]
-        return _shown(account) | {"orders": [await self._order(req.storage, order) for order in orders]}
+        return _describe_account(account) | {
+            "orders": [await self._describe_order(req.storage, order) for order in orders]
+        }
 
     @update("acme/mgmt/account/keyid/{keyid:segment}")
     async def change_account(self, req: Request, p: NewStatus) -> dict[str, Any]:
@@ -43,7 +45,7 @@ class ManagementRoutes(OrderRoutes):
         Its certificates stay valid. While the account is revoked, its client can neither order certificates nor revoke
         them.
         """
-        account = await _account(req.storage, p)
+        account = await _require_account(req.storage, p)
         if p.status not in (VALID, REVOKED):
             raise InvalidRequest(f'invalid status "{p.status}": use {REVOKED} or {VALID}')
         if account.status not in (VALID, REVOKED):
@@ -54,9 +56,9 @@ class ManagementRoutes(OrderRoutes):
             else:
                 account.status, account.seen, account.revoked = VALID, self.clock.time(), 0.0
             account.save(req.storage)
-        return _shown(account)
+        return _describe_account(account)
 
-    async def _order(self, storage: ReadView, order: Order) -> dict[str, Any]:
+    async def _describe_order(self, storage: ReadView, order: Order) -> dict[str, Any]:
         expiry = rfc3339(int(order.expires))
         return {
             "cert_expiry": expiry if order.certificate else "",
@@ -64,18 +66,18 @@ class ManagementRoutes(OrderRoutes):
             "identifiers": [identifier["value"] for identifier in order.identifiers],
             "order_expiry": expiry,
             "order_id": order.id,
-            "status": await self.state(storage, order),
+            "status": await self.order_status(storage, order),
         }
 
 
-async def _account(storage: ReadView, p: KeyId) -> Account:
+async def _require_account(storage: ReadView, p: KeyId) -> Account:
     account = await Account.find(storage, p.keyid)
     if account is None:
         raise NotFound(f"there is no ACME account with the id {p.keyid}")
     return account
 
 
-def _shown(account: Account) -> dict[str, Any]:
+def _describe_account(account: Account) -> dict[str, Any]:
     return {
         "contacts": account.contact,
         "created_time": rfc3339(int(account.created)) if account.created else "",

@@ -21,11 +21,11 @@ if TYPE_CHECKING:
 
 Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 
-_SECONDS = 8.0  # for one query, with all its retries
+_DNS_TIMEOUT_SECONDS = 8.0  # for one query, with all its retries
 _HOSTS = Path("/etc/hosts")
-_TRANSLATED = ipaddress.ip_network("64:ff9b::/96")  # IPv4 behind a NAT64 (RFC 6052)
+_NAT64_PREFIX = ipaddress.ip_network("64:ff9b::/96")  # IPv4 behind a NAT64 (RFC 6052)
 _PRIVATE = ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fd00::/8")
-_OF_CLOUDS = ("fd00:ec2::/32", "fd20:ce::/32")
+_CLOUD_METADATA_NETWORKS = ("fd00:ec2::/32", "fd20:ce::/32")
 """Private networks that contain the instance metadata services of AWS and Google Cloud."""
 
 
@@ -52,29 +52,29 @@ class Network:
         try:
             resolved = [str(ipaddress.ip_address(host))]
         except ValueError:
-            resolved = [] if self._server else await asyncio.to_thread(_listed, host)
-            if not self._permitted(resolved):  # such as 127.0.1.1, which Debian lists for the machine itself
-                resolved += [record.address for kind in ("A", "AAAA") for record in await self._ask(host, kind) or ()]
+            resolved = [] if self._server else await asyncio.to_thread(_lookup_hosts_file, host)
+            if not self._filter_permitted(resolved):  # such as 127.0.1.1, which Debian lists for the machine itself
+                resolved += [record.address for kind in ("A", "AAAA") for record in await self._query(host, kind) or ()]
             if not resolved:
                 raise DnsFailed(f"{host} has no address in DNS") from None
-        if not (permitted := self._permitted(resolved)):
+        if not (permitted := self._filter_permitted(resolved)):
             raise ConnectionFailed(
                 f"{host} is at an address that validation may not connect to; see allowed_addresses, "
                 "challenge_permitted_ip_ranges and challenge_excluded_ip_ranges of config/acme"
             )
         return permitted
 
-    async def texts(self, name: str) -> list[bytes]:
+    async def txt_records(self, name: str) -> list[bytes]:
         """Return the texts of the TXT records of a name; raises DnsFailed."""
-        return [b"".join(record.strings) for record in await self._ask(name, "TXT") or ()]
+        return [b"".join(record.strings) for record in await self._query(name, "TXT") or ()]
 
-    async def _ask(self, name: str, kind: str) -> Answer | None:
+    async def _query(self, name: str, kind: str) -> Answer | None:
         """Return the records, or None if the name does not exist; raises DnsFailed."""
         from dns.exception import DNSException  # imported here because only validation needs it
         from dns.resolver import NXDOMAIN
 
         if self._resolver is None:
-            self._resolver = await asyncio.to_thread(_resolver, self._server)
+            self._resolver = await asyncio.to_thread(_create_resolver, self._server)
         try:
             return await self._resolver.resolve(name.rstrip(".") + ".", kind, raise_on_no_answer=False)
         except NXDOMAIN:
@@ -82,29 +82,29 @@ class Network:
         except (DNSException, OSError) as error:
             raise DnsFailed(f"looking up {kind} of {name} failed: {type(error).__name__}") from None
 
-    def _permitted(self, addresses: Iterable[str]) -> list[str]:
+    def _filter_permitted(self, addresses: Iterable[str]) -> list[str]:
         """Return the addresses that challenge validation may connect to."""
         return [
             address
             for address in addresses
-            if not any(address_in(form, self._excluded) for form in _forms(address))
-            and (not self._only or any(address_in(form, self._only) for form in _forms(address)))
+            if not any(address_in(form, self._excluded) for form in _address_forms(address))
+            and (not self._only or any(address_in(form, self._only) for form in _address_forms(address)))
             and (address_in(address, self._allowed) or _is_allowed_by_default(address))
         ]
 
 
-def _resolver(server: str) -> Resolver:
+def _create_resolver(server: str) -> Resolver:
     from dns.asyncresolver import Resolver
 
     resolver = Resolver(configure=not server)  # without a server, read the system's configuration
     if server:
         address, port = parse_resolver(server)
         resolver.nameservers, resolver.port = [address], port
-    resolver.lifetime = _SECONDS
+    resolver.lifetime = _DNS_TIMEOUT_SECONDS
     return resolver
 
 
-def _listed(host: str) -> list[str]:
+def _lookup_hosts_file(host: str) -> list[str]:
     """Return the addresses of a name in ``/etc/hosts``."""
     try:
         lines = [line.partition("#")[0].lower().split() for line in _HOSTS.read_text(errors="replace").splitlines()]
@@ -113,10 +113,10 @@ def _listed(host: str) -> list[str]:
     return [fields[0] for fields in lines if host.lower().rstrip(".") in fields[1:]]
 
 
-def _forms(address: str) -> list[str]:
+def _address_forms(address: str) -> list[str]:
     """Return ``address`` and, if it is a NAT64 address, the IPv4 address that it embeds."""
     with suppress(ValueError):
-        if (parsed := ipaddress.ip_address(address)) in _TRANSLATED:
+        if (parsed := ipaddress.ip_address(address)) in _NAT64_PREFIX:
             return [address, str(ipaddress.IPv4Address(int(parsed) & 0xFFFFFFFF))]
     return [address]
 
@@ -131,16 +131,16 @@ def _is_allowed_by_default(text: str) -> bool:
     if isinstance(address, ipaddress.IPv6Address):
         if address.ipv4_mapped is not None:
             return _is_allowed_by_default(str(address.ipv4_mapped))
-        if address in _TRANSLATED:
+        if address in _NAT64_PREFIX:
             return _is_allowed_by_default(str(ipaddress.IPv4Address(int(address) & 0xFFFFFFFF)))
         if address.is_site_local:
             return False
     if address_in(text, _PRIVATE):
-        return not address_in(text, _OF_CLOUDS) and not is_own(address)
+        return not address_in(text, _CLOUD_METADATA_NETWORKS) and not is_local_address(address)
     return address.is_global and not (address.is_multicast or address.is_reserved)
 
 
-def is_own(address: Address) -> bool:
+def is_local_address(address: Address) -> bool:
     """Return whether ``address`` belongs to this machine, by trying to bind to it.
 
     If Linux is configured to allow non-local binds, every private address counts as local.

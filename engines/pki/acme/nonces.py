@@ -7,12 +7,12 @@ import hmac
 import itertools
 import secrets
 
-from ....framework.base64text import for_url
+from ....framework.base64text import encode_urlsafe
 from .jws import decode
 from .problems import BadNonce, Problem
 
-_REMEMBERED = 65_536  # Nonces older than the tracked ones are rejected.
-_NUMBER = 8
+_MAX_USED_NONCES = 65_536  # Nonces older than the tracked ones are rejected.
+_COUNTER_BYTES = 8
 
 
 class Nonces:
@@ -21,19 +21,19 @@ class Nonces:
     The HMAC key exists only in memory, so sealing the server invalidates all nonces.
     """
 
-    def __init__(self, remembered: int = _REMEMBERED) -> None:
+    def __init__(self, max_used: int = _MAX_USED_NONCES) -> None:
         self._key = secrets.token_bytes(32)
-        self._numbers = itertools.count(1)
-        self._remembered = remembered
+        self._counter = itertools.count(1)
+        self._max_used = max_used
         self._used: dict[int, str] = {}
         self._order: list[int] = []  # a heap of the used numbers
         self._oldest = 0
 
     def issue(self) -> str:
-        number = next(self._numbers).to_bytes(_NUMBER)
-        return for_url(number + self._mac(number))
+        number = next(self._counter).to_bytes(_COUNTER_BYTES)
+        return encode_urlsafe(number + self._mac(number))
 
-    def spend(self, nonce: object, request: str) -> None:
+    def consume(self, nonce: object, request: str) -> None:
         """Mark ``nonce`` as used. Raises BadNonce if it was not issued here, is too old, or was used by another
         request.
 
@@ -44,13 +44,13 @@ class Nonces:
             raw = decode(nonce)
         except Problem:
             raw = b""
-        number = int.from_bytes(raw[:_NUMBER])
-        if not hmac.compare_digest(raw[_NUMBER:], self._mac(raw[:_NUMBER])) or number < self._oldest:
+        number = int.from_bytes(raw[:_COUNTER_BYTES])
+        if not hmac.compare_digest(raw[_COUNTER_BYTES:], self._mac(raw[:_COUNTER_BYTES])) or number < self._oldest:
             raise BadNonce("the nonce is not one that this server has issued lately; use the one of this answer")
         if number not in self._used:
             self._used[number] = request
             heapq.heappush(self._order, number)
-            if len(self._order) > self._remembered:
+            if len(self._order) > self._max_used:
                 self._oldest = heapq.heappop(self._order) + 1
                 del self._used[self._oldest - 1]
         elif self._used[number] != request or not request:

@@ -14,12 +14,12 @@ from ....framework.messages import Response
 from ....framework.params import Field, Params
 from ....framework.storage import ReadView, View
 from ....framework.wire import LIST
-from ..issuance import Wishes
-from ..lifetimes import lifetime
+from ..issuance import RequestedValidity
+from ..lifetimes import compute_validity
 from ..name_policy import check
-from ..names import Names, addresses
+from ..names import Names, parse_ip_sans
 from ..role_fields import RoleFields
-from .exchange import Call, Exchange, Signed, missing, resource
+from .exchange import AcmeBase, SignedParams, SignedRequest, not_found_problem, signed_route
 from .problems import AlreadyReplaced, Problem, RejectedIdentifier, UnsupportedIdentifier
 from .records import (
     INVALID,
@@ -34,14 +34,14 @@ from .records import (
     new_id,
     new_token,
 )
-from .renewal import serial_of
+from .renewal import serial_from_certificate_id
 
-LIFETIME = 86400.0  # An order must be finalized within this time.
+ORDER_LIFETIME_SECONDS = 86400.0  # An order must be finalized within this time.
 ORDER = "acme-order/"
 """Prefix of the ids under which the removal of orders is scheduled."""
-_MOST_NAMES = 100
-_LONGEST_NAME = 253
-_FOR_SERVERS = {
+_MAX_IDENTIFIERS = 100
+_MAX_NAME_LENGTH = 253
+_SERVER_AUTH_ONLY = {
     "server_flag": True, "client_flag": False, "code_signing_flag": False, "email_protection_flag": False,
     "ext_key_usage": [], "ext_key_usage_oids": [],
 }  # fmt: skip
@@ -49,7 +49,7 @@ _LABEL = re.compile(r"(?!-)[a-z0-9-]{1,63}(?<!-)")
 _CHALLENGES = {"dns": ("http-01", "dns-01", "tls-alpn-01"), "ip": ("http-01", "tls-alpn-01")}
 
 
-class OrderId(Signed):
+class OrderId(SignedParams):
     order_id: Annotated[str, Field("Id of the order.", path=True)]
 
 
@@ -62,28 +62,30 @@ class NewOrder(Params):
     replaces: Annotated[str, Field("Id of the certificate that the new one replaces (RFC 9773, section 5).")] = ""
 
 
-class OrderRoutes(Exchange):
-    @resource("new-order")
-    async def new_order(self, call: Call, p: Signed) -> Response:
+class OrderRoutes(AcmeBase):
+    @signed_route("new-order")
+    async def new_order(self, call: SignedRequest, p: SignedParams) -> Response:
         """Order a certificate. The client must then prove that it controls each name."""
         account, payload, now = call.owner, call.load(NewOrder), self.clock.time()
         if payload.notBefore:
             raise Problem("notBefore is not supported: certificates begin when they are made")
-        identifiers = _identifiers(payload.identifiers)
-        _check_allowed(identifiers, await self.role_of(call, payload.notAfter))
-        order = Order(account.id, new_id(), now + LIFETIME, identifiers, [], payload.notAfter, payload.replaces)
+        identifiers = _parse_identifiers(payload.identifiers)
+        _check_allowed(identifiers, await self.effective_role(call, payload.notAfter))
+        order = Order(
+            account.id, new_id(), now + ORDER_LIFETIME_SECONDS, identifiers, [], payload.notAfter, payload.replaces
+        )
         if payload.replaces:
-            await self._replace(call.storage, order)
+            await self._record_replacement(call.storage, order)
         for identifier in identifiers:
-            authorization = _authorization(order, identifier)
+            authorization = _new_authorization(order, identifier)
             authorization.save(call.storage)
             order.authorizations.append(authorization.id)
-        self.keep_order(call.storage, order)
+        self.save_order(call.storage, order)
         account.seen = now
         account.save(call.storage)
-        return await self.show(call, order, 201)
+        return await self.order_response(call, order, 201)
 
-    async def _replace(self, storage: View, order: Order) -> None:
+    async def _record_replacement(self, storage: View, order: Order) -> None:
         """Record that an order replaces a certificate (RFC 9773 section 5). Raises AlreadyReplaced if another order
         does.
 
@@ -91,29 +93,29 @@ class OrderRoutes(Exchange):
         other clients would then never renew it, for example after registering a new account. The ``replaces`` field is
         ignored instead.
         """
-        certificate = await Certificate.find(storage, serial_of(order.replaces))
+        certificate = await Certificate.find(storage, serial_from_certificate_id(order.replaces))
         names = {identifier["value"] for identifier in order.identifiers}
         if certificate is None or certificate.account != order.account or not names & {*certificate.names}:
             order.replaces = ""
             return
         other = await Order.find(storage, order.account, certificate.replaced_by) if certificate.replaced_by else None
-        if other is not None and await self.state(storage, other) != INVALID:
+        if other is not None and await self.order_status(storage, other) != INVALID:
             raise AlreadyReplaced("another order replaces this certificate already")
         certificate.replaced_by = order.id
         certificate.save(storage)
 
-    @resource("order/{order_id:segment}")
-    async def order(self, call: Call, p: OrderId) -> Response:
+    @signed_route("order/{order_id:segment}")
+    async def order(self, call: SignedRequest, p: OrderId) -> Response:
         """Show an order."""
-        return await self.show(call, await self.need_order(call, p), 200)
+        return await self.order_response(call, await self.require_order(call, p), 200)
 
-    @resource("orders")
-    async def orders(self, call: Call, p: Signed) -> Response:
+    @signed_route("orders")
+    async def orders(self, call: SignedRequest, p: SignedParams) -> Response:
         """List the orders of the account."""
-        ids = await call.storage.list(f"{Order.place}{call.owner.id}/")
+        ids = await call.storage.list(f"{Order.prefix}{call.owner.id}/")
         return call.json({"orders": [call.directory.url(f"order/{id_}") for id_ in ids]})
 
-    async def role_of(self, call: Call, not_after: str) -> RoleFields:
+    async def effective_role(self, call: SignedRequest, not_after: str) -> RoleFields:
         """Return the directory's role, adjusted for ACME and for the ``not_after`` that the client requested.
 
         The validity is capped at the issuer's expiry, because most clients cannot request a shorter one. Raises
@@ -125,22 +127,24 @@ class OrderRoutes(Exchange):
         if not_after and directory.role.not_after_bound in ("", "permit"):  # Reject a notAfter beyond max_ttl.
             changes |= {"not_after_bound": "ttl-limited", "ttl": sys.maxsize}
         if not directory.settings.allow_role_ext_key_usage:
-            changes |= _FOR_SERVERS
+            changes |= _SERVER_AUTH_ONLY
         role = RoleFields(**{name: getattr(directory.role, name) for name in RoleFields.specs} | changes)
         issuer, _ = (await self.authorities(call.storage)).signer(directory.issuer, self.clock.time())
-        validity: Any = Wishes(not_after=not_after)
+        validity: Any = RequestedValidity(not_after=not_after)
         now, max_ttl = self.clock.time(), directory.settings.max_ttl or math.inf
-        role.not_after = rfc3339(min(lifetime(validity, role, self.lifetimes(), now).ends, issuer.ends, now + max_ttl))
+        role.not_after = rfc3339(
+            min(compute_validity(validity, role, self.mount_ttls(), now).not_after, issuer.expires_at, now + max_ttl)
+        )
         return role
 
-    async def need_order(self, call: Call, p: OrderId) -> Order:
+    async def require_order(self, call: SignedRequest, p: OrderId) -> Order:
         """Return the order in the path; raises Problem."""
         order = await Order.find(call.storage, call.owner.id, p.order_id)
         if order is None:
-            raise missing("order")
+            raise not_found_problem("order")
         return order
 
-    async def state(self, storage: ReadView, order: Order) -> str:
+    async def order_status(self, storage: ReadView, order: Order) -> str:
         """Return the status of an order, which depends on its authorizations (section 7.1.6)."""
         if order.certificate:
             return VALID
@@ -150,11 +154,11 @@ class OrderRoutes(Exchange):
             return INVALID
         return PENDING if PENDING in states else READY
 
-    async def show(self, call: Call, order: Order, status: int = 200) -> Response:
+    async def order_response(self, call: SignedRequest, order: Order, status: int = 200) -> Response:
         """Build the response that contains the ACME order object."""
         url = call.directory.url
         body: dict[str, Any] = {
-            "status": await self.state(call.storage, order),
+            "status": await self.order_status(call.storage, order),
             "expires": rfc3339(int(order.expires)),
             "identifiers": order.identifiers,
             "authorizations": [url(f"authorization/{id_}") for id_ in order.authorizations],
@@ -168,7 +172,7 @@ class OrderRoutes(Exchange):
             body["certificate"] = url(f"order/{order.id}/cert")
         return call.json(body, status, location=url(f"order/{order.id}"))
 
-    def keep_order(self, storage: View, order: Order) -> None:
+    def save_order(self, storage: View, order: Order) -> None:
         """Save an order, and schedule its removal."""
         order.save(storage)
         if (system := self.context.system) is not None:
@@ -181,20 +185,20 @@ class OrderRoutes(Exchange):
         order = await Order.find(storage, *id.removeprefix(ORDER).split("/"))
         if order is None or order.expires > self.clock.time():
             return None
-        await forget(storage, order)
+        await delete_order(storage, order)
         if (account := await Account.find(storage, order.account)) is not None:
             account.seen = max(account.seen, order.expires)
             account.save(storage)
         return None
 
 
-async def forget(storage: View, order: Order) -> None:
+async def delete_order(storage: View, order: Order) -> None:
     """Remove an order, its authorizations and the record of its certificate."""
     order.remove(storage)
     for id_ in order.authorizations:
-        storage.delete(f"{Authorization.place}{order.account}/{id_}")
+        storage.delete(f"{Authorization.prefix}{order.account}/{id_}")
     if order.serial:
-        storage.delete(Certificate.place + order.serial)
+        storage.delete(Certificate.prefix + order.serial)
 
 
 def _check_allowed(identifiers: list[dict[str, str]], role: RoleFields) -> None:
@@ -202,14 +206,14 @@ def _check_allowed(identifiers: list[dict[str, str]], role: RoleFields) -> None:
     values = {
         kind: [identifier["value"] for identifier in identifiers if identifier["type"] == kind] for kind in _CHALLENGES
     }
-    names = Names(hosts=tuple(values["dns"]), addresses=addresses(values["ip"]), source="ACME")
+    names = Names(hosts=tuple(values["dns"]), addresses=parse_ip_sans(values["ip"]), source="ACME")
     try:
         check(names, role, role.allowed_domains, role.allowed_uri_sans, "")
     except InvalidRequest as error:
         raise RejectedIdentifier(str(error)) from None
 
 
-def _authorization(order: Order, identifier: dict[str, str]) -> Authorization:
+def _new_authorization(order: Order, identifier: dict[str, str]) -> Authorization:
     """Create a pending authorization with the challenges that apply to ``identifier``."""
     kind, value = identifier["type"], identifier["value"]
     wildcard = value.startswith("*.")
@@ -224,10 +228,10 @@ def _authorization(order: Order, identifier: dict[str, str]) -> Authorization:
     )
 
 
-def _identifiers(identifiers: list[Any]) -> list[dict[str, str]]:
+def _parse_identifiers(identifiers: list[Any]) -> list[dict[str, str]]:
     """Return the identifiers in canonical form, without duplicates; raises Problem."""
-    if not 0 < len(identifiers) <= _MOST_NAMES:
-        raise Problem(f"an order has 1 to {_MOST_NAMES} identifiers")
+    if not 0 < len(identifiers) <= _MAX_IDENTIFIERS:
+        raise Problem(f"an order has 1 to {_MAX_IDENTIFIERS} identifiers")
     unique: dict[tuple[str, str], dict[str, str]] = {}
     for identifier in identifiers:
         kind, value = (
@@ -237,23 +241,23 @@ def _identifiers(identifiers: list[Any]) -> list[dict[str, str]]:
             raise Problem("an identifier is an object with type and value")
         if kind not in _CHALLENGES:
             raise UnsupportedIdentifier(f"identifiers are of type {' or '.join(_CHALLENGES)}")
-        value = _address(value) if kind == "ip" else _name(value)
+        value = _normalize_address(value) if kind == "ip" else _normalize_dns_name(value)
         unique[kind, value] = {"type": kind, "value": value}
     return list(unique.values())
 
 
-def _address(text: str) -> str:
+def _normalize_address(text: str) -> str:
     try:
         return str(ipaddress.ip_address(text))
     except ValueError:
         raise RejectedIdentifier(f"{text[:64]!r} is not an IP address") from None
 
 
-def _name(text: str) -> str:
+def _normalize_dns_name(text: str) -> str:
     """Return a DNS name in lower case. Clients must encode names that are not ASCII (RFC 5890 section 2.3.2.1)."""
     name = text.lower()
     labels = name.removeprefix("*.").split(".")
-    if len(name) > _LONGEST_NAME or not all(map(_LABEL.fullmatch, labels)) or labels[-1].isdigit():
+    if len(name) > _MAX_NAME_LENGTH or not all(map(_LABEL.fullmatch, labels)) or labels[-1].isdigit():
         raise RejectedIdentifier(
             f"{text[:64]!r} is not a DNS name such as example.com, *.example.com or xn--bcher-kva.example"
         )

@@ -9,7 +9,7 @@ from ....framework.errors import InvalidRequest
 from ....framework.jsontext import dumps
 from ....framework.messages import Response
 
-_TYPES = "urn:ietf:params:acme:error:"
+_ERROR_TYPE_PREFIX = "urn:ietf:params:acme:error:"
 
 
 class Problem(InvalidRequest):
@@ -20,13 +20,18 @@ class Problem(InvalidRequest):
 
     def __init__(self, detail: str, **extra_members: Any) -> None:
         super().__init__(detail)
-        self.more = extra_members
+        self.extra_members = extra_members
 
     @property
     def document(self) -> dict[str, Any]:
-        return {"type": _TYPES + self.type, "detail": str(self), "status": self.status, **self.more}
+        return {
+            "type": _ERROR_TYPE_PREFIX + self.type,
+            "detail": str(self),
+            "status": self.status,
+            **self.extra_members,
+        }
 
-    def answer_with(self, headers: Mapping[str, str]) -> None:
+    def set_response(self, headers: Mapping[str, str]) -> None:
         """Set the response to the problem document, with these headers."""
         self.response = Response(
             status=self.status,

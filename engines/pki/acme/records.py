@@ -27,7 +27,7 @@ DEACTIVATED, REVOKED = "deactivated", "revoked"
 class Record:
     """A stored ACME object. ``prefix`` is the storage key prefix for its type."""
 
-    place = ""
+    prefix = ""
 
     @property
     def key(self) -> str:
@@ -35,7 +35,7 @@ class Record:
 
     @classmethod
     async def find(cls, storage: ReadView, *ids: str) -> Self | None:
-        raw = await storage.get(f"{cls.place}{'/'.join(ids)}")
+        raw = await storage.get(f"{cls.prefix}{'/'.join(ids)}")
         return None if raw is None else from_stored(cls, orjson.loads(raw))
 
     def save(self, storage: View) -> None:
@@ -53,7 +53,7 @@ class EabKey(Record):
     client.
     """
 
-    place = "acme/eab/"
+    prefix = "acme/eab/"
     id: str
     secret: str
     directory: str
@@ -62,7 +62,7 @@ class EabKey(Record):
 
     @property
     def key(self) -> str:
-        return self.place + self.id
+        return self.prefix + self.id
 
     def describe(self) -> dict[str, str]:
         """Return the key's metadata, which the account keeps after the key has been used and deleted."""
@@ -81,7 +81,7 @@ class Account(Record):
     applicable.
     """
 
-    place = "acme/accounts/"
+    prefix = "acme/accounts/"
     id: str
     jwk: dict[str, str]
     directory: str
@@ -96,7 +96,7 @@ class Account(Record):
 
     @property
     def key(self) -> str:
-        return self.place + self.id
+        return self.prefix + self.id
 
     def revoke(self, now: float) -> None:
         self.status, self.seen, self.revoked = REVOKED, now, now
@@ -109,7 +109,7 @@ class Order(Record):
     ``not_after`` is the client's original string, and ``certificate`` is the issued chain in PEM.
     """
 
-    place = "acme/orders/"
+    prefix = "acme/orders/"
     account: str
     id: str
     expires: float
@@ -122,7 +122,7 @@ class Order(Record):
 
     @property
     def key(self) -> str:
-        return f"{self.place}{self.account}/{self.id}"
+        return f"{self.prefix}{self.account}/{self.id}"
 
 
 @dataclass(slots=True)
@@ -142,7 +142,7 @@ class Challenge:
 class Authorization(Record):
     """An ACME authorization for one identifier. ``attempts`` counts the failed validations."""
 
-    place = "acme/authorizations/"
+    prefix = "acme/authorizations/"
     account: str
     id: str
     expires: float
@@ -159,7 +159,7 @@ class Authorization(Record):
         ]
 
     @property
-    def chosen(self) -> Challenge | None:
+    def active_challenge(self) -> Challenge | None:
         """The challenge that is being validated."""
         if self.status != PENDING:  # such as deactivated during the validation
             return None
@@ -167,14 +167,14 @@ class Authorization(Record):
 
     @property
     def key(self) -> str:
-        return f"{self.place}{self.account}/{self.id}"
+        return f"{self.prefix}{self.account}/{self.id}"
 
 
 @dataclass(slots=True)
 class Certificate(Record):
     """Links an issued certificate to the account that ordered it and to the order that replaces it (RFC 9773)."""
 
-    place = "acme/certificates/"
+    prefix = "acme/certificates/"
     serial: str
     account: str
     names: list[str]
@@ -182,7 +182,7 @@ class Certificate(Record):
 
     @property
     def key(self) -> str:
-        return self.place + self.serial
+        return self.prefix + self.serial
 
 
 def new_id() -> str:

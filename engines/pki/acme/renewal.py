@@ -6,43 +6,43 @@ from typing import Annotated
 
 from cryptography import x509
 
-from ....framework.base64text import for_url
+from ....framework.base64text import encode_urlsafe
 from ....framework.clock import rfc3339
 from ....framework.jsontext import dumps
 from ....framework.messages import Request, Response
 from ....framework.params import Field
-from ..authorities import serial_text
+from ..authorities import format_serial
 from ..store import storage_name
-from .exchange import Directory, Exchange, Place, missing, public
+from .exchange import AcmeBase, Directory, DirectoryParams, not_found_problem, public_route
 from .jws import decode
 from .problems import Problem
 
-_CHECK_AGAIN = 6 * 3600
-_BEGIN, _END = 2 / 3, 5 / 6  # Fractions of the certificate's lifetime.
+_RETRY_AFTER_SECONDS = 6 * 3600
+_WINDOW_START, _WINDOW_END = 2 / 3, 5 / 6  # Fractions of the certificate's lifetime.
 
 
-class CertificateId(Place):
+class CertificateId(DirectoryParams):
     certificate_id: Annotated[
         str, Field("Key identifier of the issuer, a dot, and the serial number, both in base64url.", path=True)
     ]
 
 
-class RenewalRoutes(Exchange):
-    @public("renewal-info/{certificate_id:segment}")
+class RenewalRoutes(AcmeBase):
+    @public_route("renewal-info/{certificate_id:segment}")
     async def renewal_info(self, directory: Directory, req: Request, p: CertificateId) -> Response:
         """Show the time window in which a certificate should be renewed."""
-        serial = serial_of(p.certificate_id)
+        serial = serial_from_certificate_id(p.certificate_id)
         certificate = await self.stored_certificate(req.storage, serial)
         if certificate is None or certificate_id(certificate) != p.certificate_id:
-            raise missing("certificate")
+            raise not_found_problem("certificate")
         not_before = certificate.not_valid_before_utc.timestamp()
         lifetime = certificate.not_valid_after_utc.timestamp() - not_before
-        start, end = not_before + _BEGIN * lifetime, not_before + _END * lifetime
+        start, end = not_before + _WINDOW_START * lifetime, not_before + _WINDOW_END * lifetime
         if (revocation := await self.revocation(req.storage, storage_name(serial))) is not None:
             start, end = not_before, max(not_before + 1, revocation.time)  # in the past: renew it now
         return Response(
             body=dumps({"suggestedWindow": {"start": rfc3339(int(start)), "end": rfc3339(int(end))}}),
-            headers={"Retry-After": str(_CHECK_AGAIN)},
+            headers={"Retry-After": str(_RETRY_AFTER_SECONDS)},
         )
 
 
@@ -50,12 +50,13 @@ def certificate_id(certificate: x509.Certificate) -> str:
     """Return the id of a certificate for renewal information (RFC 9773 section 4.1)."""
     extension = certificate.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier)
     number = certificate.serial_number
-    return f"{for_url(extension.value.key_identifier or b'')}.{for_url(number.to_bytes(number.bit_length() // 8 + 1))}"
+    serial_bytes = number.to_bytes(number.bit_length() // 8 + 1)
+    return f"{encode_urlsafe(extension.value.key_identifier or b'')}.{encode_urlsafe(serial_bytes)}"
 
 
-def serial_of(certificate_id: str) -> str:
+def serial_from_certificate_id(certificate_id: str) -> str:
     """Return the serial number in the id of a certificate; raises Problem."""
     issuer, dot, serial = certificate_id.partition(".")
     if not (decode(issuer) and dot and decode(serial)):
         raise Problem("the id of a certificate is its issuer's key identifier, a dot, and its serial number")
-    return serial_text(int.from_bytes(decode(serial)))
+    return format_serial(int.from_bytes(decode(serial)))

@@ -8,11 +8,11 @@ from cryptography import x509
 
 from ....framework.messages import Response
 from ....framework.params import Field, Params
-from ..authorities import serial_text
+from ..authorities import format_serial
 from ..crl_builder import REASONS
-from ..csr_parser import DAMAGED
+from ..csr_parser import PARSE_ERRORS
 from ..store import storage_name
-from .exchange import Call, Exchange, Signed, missing, resource
+from .exchange import AcmeBase, SignedParams, SignedRequest, not_found_problem, signed_route
 from .jws import decode, public_key
 from .problems import AlreadyRevoked, BadRevocationReason, Problem, Unauthorized
 from .records import Certificate
@@ -25,20 +25,20 @@ class Revocation(Params):
     reason: Annotated[int, Field("Reason code (RFC 5280, section 5.3.1). 0 means unspecified.")] = 0
 
 
-class RevocationRoutes(Exchange):
-    @resource("revoke-cert")
-    async def revoke_cert(self, call: Call, p: Signed) -> Response:
+class RevocationRoutes(AcmeBase):
+    @signed_route("revoke-cert")
+    async def revoke_cert(self, call: SignedRequest, p: SignedParams) -> Response:
         """Revoke a certificate of this mount."""
         payload = call.load(Revocation)
         if payload.reason not in _REASONS:
             raise BadRevocationReason(f"reason is one of {', '.join(map(str, sorted(_REASONS)))}")
         try:
             certificate = x509.load_der_x509_certificate(decode(payload.certificate))
-        except DAMAGED:
+        except PARSE_ERRORS:
             raise Problem("certificate is not a certificate in DER") from None
-        serial = serial_text(certificate.serial_number)
+        serial = format_serial(certificate.serial_number)
         if await self.stored_certificate(call.storage, serial) != certificate:
-            raise missing("certificate")
+            raise not_found_problem("certificate")
         if call.account is None:
             allowed = certificate.public_key() == public_key(call.jwk)
         else:

@@ -10,8 +10,8 @@ from ....framework.clock import rfc3339
 from ....framework.engine import Context
 from ....framework.errors import CaveauError
 from ....framework.storage import View
-from .challenges import PROOFS
-from .exchange import Exchange
+from .challenges import VALIDATORS
+from .exchange import AcmeBase
 from .jws import thumbprint
 from .network import Network
 from .problems import ConnectionFailed, Problem
@@ -20,24 +20,24 @@ from .records import INVALID, VALID, Account, Authorization
 _log = logging.getLogger(__name__)
 _PREFIX = "acme-validation/"
 """Prefix of the ids under which attempts are scheduled."""
-_PAUSES = (2.0, 5.0, 10.0)
-_SECONDS = 20.0
-_AT_ONCE = 64
-_BUSY_SECONDS = 2.0
-_LOST_SECONDS = 60.0  # An attempt is retried after this time if the server stopped during it.
+_RETRY_DELAYS_SECONDS = (2.0, 5.0, 10.0)
+_ATTEMPT_TIMEOUT_SECONDS = 20.0
+_MAX_CONCURRENT_VALIDATIONS = 64
+_BUSY_RETRY_SECONDS = 2.0
+_CRASH_RETRY_SECONDS = 60.0  # An attempt is retried after this time if the server stopped during it.
 
 
-class Validation(Exchange):
+class Validation(AcmeBase):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._under_way: dict[str, asyncio.Task[None]] = {}
+        self._validation_tasks: dict[str, asyncio.Task[None]] = {}
 
     async def cleanup(self) -> None:
-        for task in self._under_way.values():
+        for task in self._validation_tasks.values():
             task.cancel()
         await super().cleanup()
 
-    def begin(self, storage: View, authorization: Authorization, delay: float = 0.0) -> None:
+    def schedule_validation(self, storage: View, authorization: Authorization, delay: float = 0.0) -> None:
         """Schedule an attempt to validate the active challenge ``delay`` seconds from now."""
         if (system := self.context.system) is not None:
             when = self.clock.time() + delay
@@ -49,12 +49,12 @@ class Validation(Exchange):
             return await super().due(storage, id)
         authorization = await Authorization.find(storage, *id.removeprefix(_PREFIX).split("/"))
         account = None if authorization is None else await Account.find(storage, authorization.account)
-        if authorization is None or authorization.chosen is None or account is None:
+        if authorization is None or authorization.active_challenge is None or account is None:
             return None
-        if authorization.id in self._under_way or len(self._under_way) >= _AT_ONCE:
-            self.begin(storage, authorization, _BUSY_SECONDS)
+        if authorization.id in self._validation_tasks or len(self._validation_tasks) >= _MAX_CONCURRENT_VALIDATIONS:
+            self.schedule_validation(storage, authorization, _BUSY_RETRY_SECONDS)
             return None
-        self.begin(storage, authorization, _LOST_SECONDS)
+        self.schedule_validation(storage, authorization, _CRASH_RETRY_SECONDS)
         settings = await self.acme_settings(storage)
         network = Network(
             settings.dns_resolver,
@@ -63,41 +63,43 @@ class Validation(Exchange):
             settings.challenge_excluded_ip_ranges,
         )
         work = self.validate(authorization, thumbprint(account.jwk), network)
-        task = self._under_way[authorization.id] = asyncio.create_task(work, name="validate an ACME challenge")
-        task.add_done_callback(lambda _: self._under_way.pop(authorization.id, None))
+        task = self._validation_tasks[authorization.id] = asyncio.create_task(work, name="validate an ACME challenge")
+        task.add_done_callback(lambda _: self._validation_tasks.pop(authorization.id, None))
         return None
 
     async def validate(self, authorization: Authorization, thumbprint: str, network: Network) -> None:
         """Try to validate the chosen challenge once, and store the result."""
-        challenge, problem = authorization.chosen, None
+        challenge, problem = authorization.active_challenge, None
         assert challenge is not None
         key_authorization = f"{challenge.token}.{thumbprint}"  # RFC 8555 section 8.1
         try:
-            async with asyncio.timeout(_SECONDS):
-                await PROOFS[challenge.type](authorization.identifier["value"], key_authorization, network)
+            async with asyncio.timeout(_ATTEMPT_TIMEOUT_SECONDS):
+                await VALIDATORS[challenge.type](authorization.identifier["value"], key_authorization, network)
         except Problem as error:
             problem = error
         except TimeoutError:
-            problem = ConnectionFailed(f"no answer within {_SECONDS:.0f} seconds")
+            problem = ConnectionFailed(f"no answer within {_ATTEMPT_TIMEOUT_SECONDS:.0f} seconds")
         except Exception:
             _log.exception("validating an ACME challenge failed")
             problem = ConnectionFailed("the validation failed; the server's log tells why")
         try:
-            await self.transact(partial(self._settle, ids=(authorization.account, authorization.id), problem=problem))
+            await self.transact(
+                partial(self._record_attempt, ids=(authorization.account, authorization.id), problem=problem)
+            )
         except CaveauError as error:
             _log.warning("the outcome of an ACME challenge was not stored, and it is validated again: %s", error)
 
-    async def _settle(self, storage: View, ids: tuple[str, str], problem: Problem | None) -> None:
+    async def _record_attempt(self, storage: View, ids: tuple[str, str], problem: Problem | None) -> None:
         """Store the result of a validation attempt: mark the challenge valid, schedule a retry, or mark it invalid."""
         authorization = await Authorization.find(storage, *ids)
-        if authorization is None or (challenge := authorization.chosen) is None:
+        if authorization is None or (challenge := authorization.active_challenge) is None:
             return
         challenge.error = None if problem is None else problem.document
         if problem is None:
             challenge.validated = rfc3339(int(self.clock.time()))
             challenge.status = authorization.status = VALID
-        elif authorization.attempts < len(_PAUSES):
-            self.begin(storage, authorization, _PAUSES[authorization.attempts])
+        elif authorization.attempts < len(_RETRY_DELAYS_SECONDS):
+            self.schedule_validation(storage, authorization, _RETRY_DELAYS_SECONDS[authorization.attempts])
             authorization.attempts += 1
         else:
             challenge.status = authorization.status = INVALID

@@ -10,7 +10,7 @@ from cryptography.x509.oid import NameOID, SignatureAlgorithmOID
 
 from ..authorities import spki
 from ..csr_parser import SigningRequest
-from ..keypairs import kind
+from ..keypairs import key_type_and_bits
 
 _SUBJECT = {
     "Country": NameOID.COUNTRY_NAME, "Organization": NameOID.ORGANIZATION_NAME,
@@ -18,42 +18,42 @@ _SUBJECT = {
     "Province": NameOID.STATE_OR_PROVINCE_NAME, "StreetAddress": NameOID.STREET_ADDRESS,
     "PostalCode": NameOID.POSTAL_CODE,
 }  # fmt: skip
-_KEYS = {"rsa": "RSA", "ec": "ECDSA", "ed25519": "Ed25519", "mldsa": "ML-DSA"}
+_KEY_ALGORITHM_NAMES = {"rsa": "RSA", "ec": "ECDSA", "ed25519": "Ed25519", "mldsa": "ML-DSA"}
 
 
-def described(request: SigningRequest) -> dict[str, Any]:
+def describe_csr(request: SigningRequest) -> dict[str, Any]:
     """Return the ``parsed_csr`` value for a CSR. Raises InvalidRequest if the CSR is malformed."""
 
     def sans_of_type(kind: Any) -> list[Any]:
         return names.value.get_values_for_type(kind) if names else []
 
     csr, names = request.csr, request.alternative_names
-    subject: dict[str, Any] = {field: _values(request.name, oid) for field, oid in _SUBJECT.items()}
-    subject["CommonName"] = (_values(request.name, NameOID.COMMON_NAME) or [""])[-1]
-    subject["SerialNumber"] = (_values(request.name, NameOID.SERIAL_NUMBER) or [""])[-1]
+    subject: dict[str, Any] = {field: _attribute_values(request.name, oid) for field, oid in _SUBJECT.items()}
+    subject["CommonName"] = (_attribute_values(request.name, NameOID.COMMON_NAME) or [""])[-1]
+    subject["SerialNumber"] = (_attribute_values(request.name, NameOID.SERIAL_NUMBER) or [""])[-1]
     return {
         "DNSNames": sans_of_type(x509.DNSName),
         "EmailAddresses": sans_of_type(x509.RFC822Name),
         "Extensions": {extension.oid.dotted_string: extension.value.public_bytes() for extension in request.extensions},
         "IPAddresses": [str(address) for address in sans_of_type(x509.IPAddress)],
-        "PublicKeyAlgorithm": _KEYS[kind(request.key)[0]],
+        "PublicKeyAlgorithm": _KEY_ALGORITHM_NAMES[key_type_and_bits(request.key)[0]],
         "Raw": csr.public_bytes(Encoding.DER),
         "RawSubject": request.subject.public_bytes(),
         "RawSubjectPublicKeyInfo": spki(request.key),
         "RawTBSCertificateRequest": csr.tbs_certrequest_bytes,
         "Signature": csr.signature,
-        "SignatureAlgorithm": _signature(csr, _KEYS[kind(request.key)[0]]),
+        "SignatureAlgorithm": _signature_algorithm_name(csr, _KEY_ALGORITHM_NAMES[key_type_and_bits(request.key)[0]]),
         "Subject": subject,
         "URIs": sans_of_type(x509.UniformResourceIdentifier),
         "Version": 0,
     }
 
 
-def _values(name: x509.Name, oid: x509.ObjectIdentifier) -> list[str]:
+def _attribute_values(name: x509.Name, oid: x509.ObjectIdentifier) -> list[str]:
     return [str(attribute.value) for attribute in name.get_attributes_for_oid(oid)]
 
 
-def _signature(csr: x509.CertificateSigningRequest, type_: str) -> str:
+def _signature_algorithm_name(csr: x509.CertificateSigningRequest, type_: str) -> str:
     """Return the name of the CSR's signature algorithm, such as ``ECDSA-SHA256``. ``type_`` is the key algorithm."""
     hash_ = csr.signature_hash_algorithm
     if hash_ is None:

@@ -10,20 +10,20 @@ from cryptography import x509
 
 from ....framework.cel import CEL_ROLES, CelEngine, Message, ProgramParams
 from ....framework.errors import InvalidRequest, existing
-from ....framework.listing import listed
+from ....framework.listing import list_response
 from ....framework.messages import Lease, Request, Response
 from ....framework.params import Field, PageParams, Params
 from ....framework.routes import delete, list_, patch, read, update
 from ....framework.wire import SECONDS
 from .. import pem, responses
 from ..certificate_builder import CertificateTemplate
-from ..intermediates import path_length
-from ..issuance import Issued, Issuing, Wishes
+from ..intermediates import subordinate_path_length
+from ..issuance import IssuanceBase, IssuedCertificate, RequestedValidity
 from ..keypairs import PublicKey, generate
-from ..lifetimes import lifetime, within
+from ..lifetimes import compute_validity, limit_to_issuer_expiry
 from ..role_fields import RoleFields
 from . import template
-from .parsed_csr import described
+from .parsed_csr import describe_csr
 from .schema import SCHEMA
 
 
@@ -34,7 +34,7 @@ class CelRoleName(Params):
 class CelRole(CelRoleName, ProgramParams): ...
 
 
-class Wanted(Params):
+class CelRequestParams(Params):
     """The program gets the whole request as ``request``. It decides which of these fields apply."""
 
     open = True
@@ -50,22 +50,22 @@ class Wanted(Params):
     ] = False
 
 
-class IssueWanted(Wanted):
+class CelIssueParams(CelRequestParams):
     key_type: Annotated[str, Field("Requested type of key.")] = ""
     key_bits: Annotated[int, Field("Requested size of the key in bits.")] = 0
 
 
-class SignWanted(Wanted):
+class CelSignParams(CelRequestParams):
     csr: Annotated[str, Field("The certificate signing request, in PEM. The program also gets it as parsed_csr.")] = ""
 
 
-class CelRoutes(CelEngine, Issuing):
+class CelRoutes(CelEngine, IssuanceBase):
     schema = SCHEMA
 
     @list_("cel/roles")
     async def list_cel_roles(self, req: Request, p: PageParams) -> dict[str, Any]:
         """List the roles with CEL programs."""
-        return await listed(req, CEL_ROLES, p)
+        return await list_response(req, CEL_ROLES, p)
 
     @read("cel/roles/{name}")
     async def read_cel_role(self, req: Request, p: CelRoleName) -> dict[str, Any]:
@@ -76,7 +76,7 @@ class CelRoutes(CelEngine, Issuing):
     @update("cel/roles/{name}")
     async def write_cel_role(self, req: Request, p: CelRole) -> dict[str, Any]:
         """Create or replace a role. Its program decides which certificates clients get: nothing else limits them."""
-        checked = await self.checked(p.cel_program)
+        checked = await self.validate_program(p.cel_program)
         req.storage.put(CEL_ROLES + p.name, orjson.dumps(checked))
         return {"name": p.name, "cel_program": checked}
 
@@ -96,30 +96,34 @@ class CelRoutes(CelEngine, Issuing):
         return Response(status=200)
 
     @update("cel/issue/{role}")
-    async def issue_by_cel(self, req: Request, p: IssueWanted) -> Response:
+    async def issue_by_cel(self, req: Request, p: CelIssueParams) -> Response:
         """Generate a key and issue a certificate for it, as the program of the role decides."""
-        output = await self._decide(await self._need(req, p), p, {})
+        output = await self._evaluate_role(await self._require_cel_role(req, p), p, {})
         private = await generate(output.get("key_type", "rsa"), int(output.get("key_bits", 0)))
-        issued = await self._issue(req, output, private.public_key(), b"")
-        return self._answer_by_cel(issued, output, p, responses.key(private, "pem", ""))
+        issued = await self._issue_from_output(req, output, private.public_key(), b"")
+        return self._cel_response(issued, output, p, responses.private_key_data(private, "pem", ""))
 
     @update("cel/sign/{role}")
-    async def sign_by_cel(self, req: Request, p: SignWanted) -> Response:
+    async def sign_by_cel(self, req: Request, p: CelSignParams) -> Response:
         """Issue a certificate for a signing request, as the program of the role decides."""
-        program = await self._need(req, p)
-        csr = await self.signing_request(pem.request(p.csr))
-        output = await self._decide(program, p, described(csr))
-        identifier = template.raw(output, "subject_key_id") or template.raw(output["template"], "SubjectKeyId")
-        issued = await self._issue(req, output, csr.key, identifier)
-        return self._answer_by_cel(issued, output, p, {"private_key": "", "private_key_type": ""})
+        program = await self._require_cel_role(req, p)
+        csr = await self.parse_verified_csr(pem.request(p.csr))
+        output = await self._evaluate_role(program, p, describe_csr(csr))
+        identifier = template.bytes_field(output, "subject_key_id") or template.bytes_field(
+            output["template"], "SubjectKeyId"
+        )
+        issued = await self._issue_from_output(req, output, csr.key, identifier)
+        return self._cel_response(issued, output, p, {"private_key": "", "private_key_type": ""})
 
-    async def _need(self, req: Request, p: Wanted) -> Mapping[str, Any]:
+    async def _require_cel_role(self, req: Request, p: CelRequestParams) -> Mapping[str, Any]:
         stored = await self.cel_role(req.storage, p.role)
         if stored is None:
             raise InvalidRequest("CEL role not found")
         return stored
 
-    async def _decide(self, program: Mapping[str, Any], p: Wanted, csr: dict[str, Any]) -> template.Values:
+    async def _evaluate_role(
+        self, program: Mapping[str, Any], p: CelRequestParams, csr: dict[str, Any]
+    ) -> template.Values:
         """Run a role's CEL program and return its ``ValidationOutput``. Raises InvalidRequest if it denies the
         request.
         """
@@ -133,32 +137,46 @@ class CelRoutes(CelEngine, Issuing):
             raise InvalidRequest("the CEL program must return a ValidationOutput with a template, a text or a boolean")
         return result.value
 
-    async def _issue(self, req: Request, output: template.Values, key: PublicKey, identifier: bytes) -> Issued:
+    async def _issue_from_output(
+        self, req: Request, output: template.Values, key: PublicKey, identifier: bytes
+    ) -> IssuedCertificate:
         """Sign the certificate that a CEL program's output describes, and store it unless ``no_store`` is set."""
         cert_template: template.Values = output["template"]
         authorities = await self.authorities(req.storage)
         issuer, _ = authorities.signer(output.get("issuer_ref", "default"), self.clock.time())
-        requested: Any = Wishes(
+        requested: Any = RequestedValidity(
             not_before=cert_template.get("NotBefore", ""), not_after=cert_template.get("NotAfter", "")
         )
-        validity = lifetime(requested, RoleFields(), self.lifetimes(), self.clock.time())
+        validity = compute_validity(requested, RoleFields(), self.mount_ttls(), self.clock.time())
         subject, names = template.subject_and_names(cert_template)
-        extensions = template.replaced([*names, *template.extensions(cert_template)], template.further(cert_template))
+        extensions = template.override_extensions(
+            [*names, *template.extensions(cert_template)], template.extra_extensions(cert_template)
+        )
         for extension, _ in extensions:
             if isinstance(extension, x509.BasicConstraints) and extension.ca:
-                path_length(issuer.certificate, -1 if extension.path_length is None else extension.path_length)
+                subordinate_path_length(
+                    issuer.certificate, -1 if extension.path_length is None else extension.path_length
+                )
         to_sign = CertificateTemplate(
-            subject, key, within(validity, issuer.ends, issuer.leaf_not_after_behavior), extensions, identifier
+            subject,
+            key,
+            limit_to_issuer_expiry(validity, issuer.expires_at, issuer.leaf_not_after_behavior),
+            extensions,
+            identifier,
         )
         bits = int(output.get("signature_bits", 0))
-        issued = await self.sign_plan(req.storage, authorities, issuer, to_sign, bits, pss=output.get("use_pss", False))
+        issued = await self.sign_template(
+            req.storage, authorities, issuer, to_sign, bits, pss=output.get("use_pss", False)
+        )
         if not output.get("no_store"):
-            self.keep(req.storage, issued.serial, issued.der)
+            self.store_certificate(req.storage, issued.serial, issued.der)
         return issued
 
-    def _answer_by_cel(self, issued: Issued, output: template.Values, p: Wanted, private: dict[str, str]) -> Response:
+    def _cel_response(
+        self, issued: IssuedCertificate, output: template.Values, p: CelRequestParams, private: dict[str, str]
+    ) -> Response:
         """Build the response for a certificate issued by a CEL role, with a lease if the program requested one."""
-        data = responses.issued(issued, "pem", private, without_roots=p.remove_roots_from_chain)
+        data = responses.issued_certificate_data(issued, "pem", private, without_roots=p.remove_roots_from_chain)
         lease = None
         if output.get("generate_lease") and not output.get("no_store"):
             ttl = int(data["expiration"] - self.clock.time())

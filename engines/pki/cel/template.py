@@ -12,7 +12,7 @@ from cryptography import x509
 
 from ....framework.errors import InvalidRequest
 from .. import certificate_builder, subject, x509_extensions
-from ..names import Names, addresses, alternative_names, is_oid, uris
+from ..names import Names, alternative_names, is_oid, parse_ip_sans, validate_uris
 from ..x509_extensions import Extensions
 
 Values = Mapping[str, Any]
@@ -22,7 +22,7 @@ _SUBJECT = {
     "Country": "country", "Organization": "organization", "OrganizationUnit": "ou", "Locality": "locality",
     "Province": "province", "StreetAddress": "street_address", "PostalCode": "postal_code",
 }  # fmt: skip
-_SET_ELSEWHERE = {
+_RESERVED_EXTENSION_OIDS = {
     x509.BasicConstraints.oid, x509.SubjectKeyIdentifier.oid, x509.AuthorityKeyIdentifier.oid,
     x509.AuthorityInformationAccess.oid, x509.CRLDistributionPoints.oid, x509.FreshestCRL.oid,
 }  # fmt: skip
@@ -35,10 +35,10 @@ def subject_and_names(template: Values) -> tuple[x509.Name, Extensions]:
     sans = alternative_names([*template.get("DNSNames", ()), *template.get("EmailAddresses", ())])
     if sans.warnings:
         raise InvalidRequest(sans.warnings[0])
-    ip_sans = addresses(str(_address(address)) for address in template.get("IPAddresses", ()))
+    ip_sans = parse_ip_sans(str(_address(address)) for address in template.get("IPAddresses", ()))
     names = Names(
         requested.get("CommonName", ""), sans.hosts, sans.emails, (*sans.addresses, *ip_sans),
-        uris([*map(_url, template.get("URIs", ()))]), serial_number=requested.get("SerialNumber", ""),
+        validate_uris([*map(_format_url, template.get("URIs", ()))]), serial_number=requested.get("SerialNumber", ""),
     )  # fmt: skip
     subject_name = subject.build(subject.attributes(attributes), names)
     return subject_name, certificate_builder.alternative_names(names, subject_name)
@@ -53,10 +53,10 @@ def extensions(template: Values) -> Extensions:
     )
     if usage is not None:
         result.append((usage, True))
-    if extended := _extended(template):
+    if extended := _extended_key_usages(template):
         result.append((x509.ExtendedKeyUsage(extended), False))
     if template.get("BasicConstraintsValid"):
-        result.append((_constraints(template), True))
+        result.append((_basic_constraints(template), True))
     permitted, excluded = _subtrees(template, "Permitted"), _subtrees(template, "Excluded")
     if permitted or excluded:
         critical = template.get("PermittedDNSDomainsCritical", False)
@@ -67,17 +67,17 @@ def extensions(template: Values) -> Extensions:
     return result
 
 
-def further(template: Values) -> Extensions:
+def extra_extensions(template: Values) -> Extensions:
     """Return the template's ``ExtraExtensions``. Duplicates and extensions that the issuer sets are rejected."""
     extras = [
         (
-            x509.UnrecognizedExtension(_oid(extension.get("Id", ())), raw(extension, "Value")),
+            x509.UnrecognizedExtension(_oid(extension.get("Id", ())), bytes_field(extension, "Value")),
             extension.get("Critical", False),
         )
         for extension in template.get("ExtraExtensions", ())
     ]
     oids = [extension.oid for extension, _ in extras]
-    if {*oids} & _SET_ELSEWHERE or len({*oids}) < len(oids):
+    if {*oids} & _RESERVED_EXTENSION_OIDS or len({*oids}) < len(oids):
         raise InvalidRequest(
             "ExtraExtensions must be different ones, without basic constraints, key identifiers and URLs: these follow"
             " from IsCA, the keys and the settings of the issuer"
@@ -85,14 +85,14 @@ def further(template: Values) -> Extensions:
     return extras
 
 
-def replaced(base: Extensions, overrides: Extensions) -> Extensions:
+def override_extensions(base: Extensions, overrides: Extensions) -> Extensions:
     """Return ``base`` with ``overrides`` added, replacing any extensions that have the same OID."""
     oids = {extension.oid for extension, _ in overrides}
     return [*(extension for extension in base if extension[0].oid not in oids), *overrides]
 
 
-def _extended(template: Values) -> list[x509.ObjectIdentifier]:
-    standard = tuple(x509_extensions.EXTENDED.values())
+def _extended_key_usages(template: Values) -> list[x509.ObjectIdentifier]:
+    standard = tuple(x509_extensions.EXTENDED_KEY_USAGES.values())
     numbers = template.get("ExtKeyUsage", ())
     if any(not 0 <= number < len(standard) for number in numbers):
         raise InvalidRequest(f"the program returned an unknown ExtKeyUsage: the largest is {len(standard) - 1}")
@@ -100,7 +100,7 @@ def _extended(template: Values) -> list[x509.ObjectIdentifier]:
     return list(dict.fromkeys([*(standard[number] for number in numbers), *custom]))
 
 
-def _constraints(template: Values) -> x509.BasicConstraints:
+def _basic_constraints(template: Values) -> x509.BasicConstraints:
     if not template.get("IsCA"):
         return x509.BasicConstraints(False, None)
     max_path_length = int(template.get("MaxPathLen", 0))
@@ -124,17 +124,17 @@ def _subtrees(template: Values, kind: str) -> list[x509.GeneralName]:
 
 def _address(value: Values) -> ipaddress.IPv4Address | ipaddress.IPv6Address:
     try:
-        return ipaddress.ip_address(raw(value, "IP"))
+        return ipaddress.ip_address(bytes_field(value, "IP"))
     except ValueError:
         raise InvalidRequest("the program returned an IP address that has neither 4 nor 16 bytes") from None
 
 
 def _network(value: Values) -> ipaddress.IPv4Network | ipaddress.IPv6Network:
-    mask = int.from_bytes(raw(value.get("Mask", {}), "IPMask"))
+    mask = int.from_bytes(bytes_field(value.get("Mask", {}), "IPMask"))
     return ipaddress.ip_network(f"{_address(value.get('IP', {}))}/{mask.bit_count()}")
 
 
-def _url(value: Values) -> str:
+def _format_url(value: Values) -> str:
     """Convert a CEL ``url.URL`` message to a URL string."""
     text = f"{value.get('Scheme', '')}:"
     if opaque := value.get("Opaque"):
@@ -156,6 +156,6 @@ def _oid(arcs: Iterable[Any]) -> x509.ObjectIdentifier:
     return x509.ObjectIdentifier(text)
 
 
-def raw(values: Values, name: str) -> bytes:
+def bytes_field(values: Values, name: str) -> bytes:
     """Decode the base64 field ``name`` of a message. Returns empty bytes if it is missing."""
     return b64decode(values.get(name, ""))

@@ -11,17 +11,17 @@ from urllib.parse import quote
 
 from ....framework import jsontext
 from .records import DuoSettings
-from .remote import ANSWER_SECONDS, PUSH_SECONDS, Refused, call
+from .remote import PUSH_TIMEOUT_SECONDS, RESPONSE_TIMEOUT_SECONDS, MfaFailed, call_provider
 
 
-def encoded(params: Mapping[str, str]) -> str:
+def encode_params(params: Mapping[str, str]) -> str:
     """Encode parameters for sending and signing: sorted, and percent-encoded as in RFC 3986."""
     return "&".join(f"{quote(name, safe='~')}={quote(params[name], safe='~')}" for name in sorted(params))
 
 
-def authorization(settings: DuoSettings, date: str, method: str, path: str, params: Mapping[str, str]) -> str:
+def authorization_header(settings: DuoSettings, date: str, method: str, path: str, params: Mapping[str, str]) -> str:
     """Return the Authorization header for a Duo request, which contains an HMAC-SHA1 of the canonical request."""
-    lines = (date, method, settings.api_hostname.lower(), path, encoded(params))
+    lines = (date, method, settings.api_hostname.lower(), path, encode_params(params))
     signature = hmac.new(settings.secret_key.encode(), "\n".join(lines).encode(), "sha1").hexdigest()
     return "Basic " + base64.b64encode(f"{settings.integration_key}:{signature}".encode()).decode()
 
@@ -31,43 +31,45 @@ async def confirm(settings: DuoSettings, user: str, passcode: str, address: str)
     authenticated.
     """
     if settings.use_passcode and not passcode:
-        raise Refused("failed to get passcode")
+        raise MfaFailed("failed to get passcode")
     params = {"username": user, "ipaddr": address}
     preauth = await _post(settings, "/auth/v2/preauth", params)
     if preauth.get("result") == "allow":  # this user has a bypass in Duo
         return
     if preauth.get("result") == "enroll":
-        raise Refused("the user is not enrolled in Duo")
+        raise MfaFailed("the user is not enrolled in Duo")
     if preauth.get("result") != "auth":
-        raise Refused("Duo denies access")
+        raise MfaFailed("Duo denies access")
     if settings.use_passcode:
         params |= {"factor": "passcode", "passcode": passcode}
     else:
         params |= {"factor": "push", "device": "auto"}
         if settings.push_info:
             params["pushinfo"] = settings.push_info
-    response = await _post(settings, "/auth/v2/auth", params, PUSH_SECONDS)
+    response = await _post(settings, "/auth/v2/auth", params, PUSH_TIMEOUT_SECONDS)
     if response.get("result") != "allow":
-        raise Refused("Duo denies access")
+        raise MfaFailed("Duo denies access")
 
 
 async def _post(
-    settings: DuoSettings, path: str, params: Mapping[str, str], timeout_seconds: float = ANSWER_SECONDS
+    settings: DuoSettings, path: str, params: Mapping[str, str], timeout_seconds: float = RESPONSE_TIMEOUT_SECONDS
 ) -> dict[str, Any]:
     """Send a signed request to Duo and return its ``response`` object. Raises MfaFailed if the call fails."""
     date = email.utils.formatdate()
     headers = {
         "Date": date,
-        "Authorization": authorization(settings, date, "POST", path, params),
+        "Authorization": authorization_header(settings, date, "POST", path, params),
         "Content-Type": "application/x-www-form-urlencoded",
     }
     url = f"https://{settings.api_hostname}{path}"
-    status, raw = await call("POST", url, headers=headers, body=encoded(params).encode(), seconds=timeout_seconds)
+    status, raw = await call_provider(
+        "POST", url, headers=headers, body=encode_params(params).encode(), seconds=timeout_seconds
+    )
     try:
         body = jsontext.loads(raw)
         if status != 200 or body["stat"] != "OK" or not isinstance(body["response"], dict):
             raise ValueError
     except (ValueError, KeyError, TypeError):
-        raise Refused(f"Duo answered with an error: status {status}") from None
+        raise MfaFailed(f"Duo answered with an error: status {status}") from None
     response: dict[str, Any] = body["response"]
     return response

@@ -9,9 +9,9 @@ from ....framework import Engine, Field, NoParams, Params, Response, delete, lis
 from ....framework.errors import InvalidRequest, existing
 from ...mounts.layout import Namespace
 from ...requests.request import CoreRequest
-from ..entities import listing
+from ..entities import list_response
 from ..records import new_id
-from .records import PERSONAL_AUTH_TYPES, TARGETS, Enforcement
+from .records import PERSONAL_AUTH_TYPES, TARGET_FIELDS, Enforcement
 
 
 class EnforcementName(Params):
@@ -25,7 +25,9 @@ class EnforcementRoutes(Engine):
     @read("mfa/login-enforcement/{name}")
     async def read_login_enforcement(self, req: CoreRequest, p: EnforcementName) -> dict[str, Any]:
         """Read a login enforcement."""
-        return _shown(req.tenant.namespace, existing(await req.tenant.identity.mfa.enforcements.get(req.root, p.name)))
+        return _format_enforcement(
+            req.tenant.namespace, existing(await req.tenant.identity.mfa.enforcements.get(req.root, p.name))
+        )
 
     @update("mfa/login-enforcement/{name}")
     async def write_login_enforcement(self, req: CoreRequest, p: EnforcementParams) -> None:
@@ -35,17 +37,17 @@ class EnforcementRoutes(Engine):
         """
         tenant, mfa = req.tenant, req.tenant.namespaces.mfa
         old = await tenant.identity.mfa.enforcements.get(req.root, p.name) or Enforcement(new_id(), p.name)
-        lists = p.given & {"mfa_method_ids", *TARGETS}
+        lists = p.given & {"mfa_method_ids", *TARGET_FIELDS}
         updates: dict[str, Any] = {name: tuple(dict.fromkeys(getattr(p, name))) for name in lists}
         if not updates.get("mfa_method_ids"):
             raise InvalidRequest("missing method ids")
         for id_ in updates["mfa_method_ids"]:
-            if await mfa.method(req.root, tenant.namespace, id_) is None:
+            if await mfa.find_method(req.root, tenant.namespace, id_) is None:
                 raise InvalidRequest("one of the provided method ids doesn't exist")
         new = replace(old.changed(p), **updates)
         await _check_targets(req, updates, new)
-        if not any(getattr(new, name) for name in TARGETS):
-            raise InvalidRequest(f"One of {', '.join(TARGETS)} must be specified")
+        if not any(getattr(new, name) for name in TARGET_FIELDS):
+            raise InvalidRequest(f"One of {', '.join(TARGET_FIELDS)} must be specified")
         tenant.identity.mfa.enforcements.put(req.root, p.name, new)
         req.on_commit(lambda: mfa.enforce(tenant.namespace, new))
 
@@ -54,13 +56,15 @@ class EnforcementRoutes(Engine):
         """Delete a login enforcement. The logins that it covered no longer have to satisfy it."""
         tenant = req.tenant
         tenant.identity.mfa.enforcements.delete(req.root, p.name)
-        req.on_commit(lambda: tenant.enforced.pop((tenant.namespace.id, p.name), None))
+        req.on_commit(lambda: tenant.mfa_enforcements.pop((tenant.namespace.id, p.name), None))
 
     @list_("mfa/login-enforcement")
     async def list_login_enforcements(self, req: CoreRequest, p: NoParams) -> Response:
         """List login enforcements."""
         items = req.tenant.identity.mfa.enforcements.items(req.root)
-        return listing({name: _shown(req.tenant.namespace, enforcement) async for name, enforcement in items})
+        return list_response(
+            {name: _format_enforcement(req.tenant.namespace, enforcement) async for name, enforcement in items}
+        )
 
 
 async def _check_targets(req: CoreRequest, updates: dict[str, tuple[str, ...]], enforcement: Enforcement) -> None:
@@ -84,7 +88,7 @@ async def _check_targets(req: CoreRequest, updates: dict[str, tuple[str, ...]], 
             raise InvalidRequest("one of the provided entity ids doesn't exist")
 
 
-def _shown(namespace: Namespace, enforcement: Enforcement) -> dict[str, Any]:
+def _format_enforcement(namespace: Namespace, enforcement: Enforcement) -> dict[str, Any]:
     data = asdict(enforcement)
     for name in ("with_key_only", "self_enrollment"):
         if not data[name]:

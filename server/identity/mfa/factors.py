@@ -14,15 +14,15 @@ from ...policy.templating import render
 from ..records import Profile
 from . import duo, okta, pingid, recovery_codes
 from .records import DuoSettings, Method, OktaSettings, PingIdSettings, Secret, TotpSettings
-from .remote import Refused
+from .remote import MfaFailed
 from .store import MfaStore
 
 Credentials = Mapping[str, Sequence[Any]]
 """The MFA credentials of a client, by method ID or name: a passcode, ``passcode=...``, or empty for a push
 notification."""
-_NOT_RIGHT = "MFA credentials not supplied or incorrect"
-_LONGEST_CODE = 64
-_MANY = 1000  # above this number of tracked users, expired entries are removed
+_INVALID_CREDENTIALS_MESSAGE = "MFA credentials not supplied or incorrect"
+_MAX_CODE_LENGTH = 64
+_PRUNE_THRESHOLD = 1000  # above this number of tracked users, expired entries are removed
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,37 +45,37 @@ class Proof:
                 return replace(stored, recovery_hashes=unused)
             if self.counter > stored.used:
                 return replace(stored, used=self.counter)
-        raise Refused("code already used")
+        raise MfaFailed("code already used")
 
 
-class Factors:
+class FactorState:
     """In-memory MFA state that outlives a login: TOTP attempt counters, and calls to providers that are in flight."""
 
     def __init__(self, clock: Clock) -> None:
         self.clock = clock
         # Maps (method ID, entity ID) to the number of attempts and the time at which the counter expires.
-        self.tries: dict[tuple[str, str], tuple[int, float]] = {}
-        self.asking: set[tuple[str, str]] = set()
+        self.attempts: dict[tuple[str, str], tuple[int, float]] = {}
+        self.in_flight: set[tuple[str, str]] = set()
 
-    def check(self, method_id: str, settings: TotpSettings, entity_id: str, secret: Secret, code: str) -> Proof:
+    def verify_code(self, method_id: str, settings: TotpSettings, entity_id: str, secret: Secret, code: str) -> Proof:
         """Verify a TOTP code or a recovery code. Both count towards the same attempt limit.
 
         Raises MfaFailed if the code is wrong or was already used, or if the limit is exceeded.
         """
         key = method_id, entity_id
-        self.try_once(key, settings.max_validation_attempts, secret.totp.period)
+        self.count_attempt(key, settings.max_validation_attempts, secret.totp.period)
         if (recovery_hash := recovery_codes.find(code, secret.recovery_hashes)) is not None:
             proof = Proof(secret, recovery_hash=recovery_hash)
         elif (counter := secret.totp.match(code, self.clock.time())) is None:
-            raise Refused(_NOT_RIGHT)
+            raise MfaFailed(_INVALID_CREDENTIALS_MESSAGE)
         elif counter <= secret.used:
-            raise Refused(f"code already used; new code is available in {secret.totp.period} seconds")
+            raise MfaFailed(f"code already used; new code is available in {secret.totp.period} seconds")
         else:
             proof = Proof(secret, counter)
-        self.tries.pop(key, None)
+        self.attempts.pop(key, None)
         return proof
 
-    async def spend(self, txn: View, store: MfaStore, entity_id: str, proofs: Mapping[str, Proof]) -> None:
+    async def mark_used(self, txn: View, store: MfaStore, entity_id: str, proofs: Mapping[str, Proof]) -> None:
         """Mark the codes in ``proofs``, which is keyed by method ID, as used.
 
         Raises MfaFailed if a code was used, or its key has changed, since it was verified.
@@ -84,31 +84,31 @@ class Factors:
             secrets = store.secrets(method_id)
             secrets.put(txn, entity_id, proof.applied_to(await secrets.get(txn, entity_id)))
 
-    def try_once(self, key: tuple[str, str], limit: int, period: int) -> None:
+    def count_attempt(self, key: tuple[str, str], limit: int, period: int) -> None:
         """Count a validation attempt. Raises MfaFailed if the limit has been reached."""
         now = self.clock.time()
-        if len(self.tries) > _MANY:
-            self.tries = {other: entry for other, entry in self.tries.items() if entry[1] > now}
-        count, expires = self.tries.get(key, (0, 0.0))
+        if len(self.attempts) > _PRUNE_THRESHOLD:
+            self.attempts = {other: entry for other, entry in self.attempts.items() if entry[1] > now}
+        count, expires = self.attempts.get(key, (0, 0.0))
         if expires <= now:
             count = 0
         if count >= limit:
-            raise Refused(
+            raise MfaFailed(
                 f"maximum TOTP validation attempts {count + 1} exceeded the allowed attempts {limit}. "
                 f"Please try again in {period} seconds"
             )
-        self.tries[key] = count + 1, now + period
+        self.attempts[key] = count + 1, now + period
 
 
 @dataclass(slots=True)
-class Given:
+class CredentialVerifier:
     """Verifies the MFA credentials that were supplied for one login.
 
     ``secrets`` locates the TOTP keys of the namespace's users in ``store``. ``enrolling`` holds the keys that were
     generated during the login, and ``proofs`` the codes that must be marked as used. Both are keyed by method ID.
     """
 
-    factors: Factors
+    factors: FactorState
     store: Store
     secrets: MfaStore
     profile: Profile | None
@@ -116,7 +116,7 @@ class Given:
     address: str
     enrolling: Mapping[str, Secret] = field(default_factory=dict, repr=False)
     verified: set[str] = field(default_factory=set)
-    spent: dict[str, Proof] = field(default_factory=dict)
+    proofs: dict[str, Proof] = field(default_factory=dict)
 
     async def verify(self, method: Method) -> bool:
         """Verify the credentials for a method. Returns False if none were supplied, and raises MfaFailed if they are
@@ -129,37 +129,39 @@ class Given:
             return False
         settings = method.settings
         if isinstance(settings, TotpSettings):
-            await self._totp(method, settings, _passcode(values))
+            await self._verify_totp(method, settings, _parse_passcode(values))
         else:
-            await self._ask(method, settings, _passcode(values))
+            await self._verify_with_provider(method, settings, _parse_passcode(values))
         self.verified.add(method.id)
         return True
 
-    async def _totp(self, method: Method, settings: TotpSettings, code: str) -> None:
+    async def _verify_totp(self, method: Method, settings: TotpSettings, code: str) -> None:
         """Verify a code against the user's stored key, or the key being enrolled, and record the proof."""
         entity_id = "" if self.profile is None else self.profile.id
         secret = await self.secrets.secrets(method.id).get(self.store, entity_id) if entity_id else None
         if secret is not None:
-            self.spent[method.id] = self.factors.check(method.id, settings, entity_id, secret, code)
+            self.proofs[method.id] = self.factors.verify_code(method.id, settings, entity_id, secret, code)
         elif (new := self.enrolling.get(method.id)) is not None:
             # Only a TOTP code proves that the authenticator has the new key, so its recovery codes do not count yet.
-            proof = self.factors.check(method.id, settings, entity_id, Secret(new.totp), code)
-            self.spent[method.id] = replace(proof, secret=new, enrolls=True)
+            proof = self.factors.verify_code(method.id, settings, entity_id, Secret(new.totp), code)
+            self.proofs[method.id] = replace(proof, secret=new, enrolls=True)
         else:
-            raise Refused(f'MFA secret for method name "{method.name}" not present in entity "{entity_id}"')
+            raise MfaFailed(f'MFA secret for method name "{method.name}" not present in entity "{entity_id}"')
 
-    async def _ask(self, method: Method, settings: DuoSettings | OktaSettings | PingIdSettings, code: str) -> None:
+    async def _verify_with_provider(
+        self, method: Method, settings: DuoSettings | OktaSettings | PingIdSettings, code: str
+    ) -> None:
         """Verify the user with Duo, Okta or PingID. Only one call per user and method can be in flight at a time."""
         if self.profile is None:
-            raise Refused("the login has no entity")
+            raise MfaFailed("the login has no entity")
         template = settings.username_format or "{{identity.entity.name}}"
         user = render(template, self.profile, slashes=True, wildcards=True)
         if not user:
-            raise Refused("the username_format has no value for this entity")
+            raise MfaFailed("the username_format has no value for this entity")
         key = method.id, self.profile.id
-        if key in self.factors.asking:
-            raise Refused("another login of the same user is waiting for a confirmation")
-        self.factors.asking.add(key)
+        if key in self.factors.in_flight:
+            raise MfaFailed("another login of the same user is waiting for a confirmation")
+        self.factors.in_flight.add(key)
         try:
             match settings:
                 case DuoSettings():
@@ -169,20 +171,20 @@ class Given:
                 case PingIdSettings():
                     await pingid.confirm(settings, user, self.factors.clock.time())
         finally:
-            self.factors.asking.discard(key)
+            self.factors.in_flight.discard(key)
 
 
-def _passcode(values: Sequence[Any]) -> str:
+def _parse_passcode(values: Sequence[Any]) -> str:
     """Extract the passcode from the values supplied for a method, or return "" if there is none. Raises MfaFailed if
     they are malformed.
     """
     if len(values) > 1:
-        raise Refused("failed to parse MFA factor, found multiple passcodes for the same MFA method")
+        raise MfaFailed("failed to parse MFA factor, found multiple passcodes for the same MFA method")
     text = str(values[0]) if values and isinstance(values[0], str | int) else ""
     if text.startswith("passcode="):
         text = text.removeprefix("passcode=")
         if not text:
-            raise Refused("failed to parse MFA factor, invalid passcode")
-    if len(text) > _LONGEST_CODE:
-        raise Refused(_NOT_RIGHT)
+            raise MfaFailed("failed to parse MFA factor, invalid passcode")
+    if len(text) > _MAX_CODE_LENGTH:
+        raise MfaFailed(_INVALID_CREDENTIALS_MESSAGE)
     return text

@@ -18,22 +18,22 @@ from ....framework.errors import InvalidRequest, MultipleErrors, PermissionDenie
 from ....framework.records import dataclass
 from ....framework.storage import ReadView
 from ....storage.store import Transaction
-from ...logins.logins import issue
+from ...logins.logins import issue_login_token
 from ...mounts.layout import Namespace
 from ...mounts.mounts import Mount
-from ...requests.limiting import admit_lease
+from ...requests.quota_enforcement import enforce_lease_quota
 from ...requests.request import CoreRequest
 from ...requests.wrapping import has_content, wrap
 from ..records import Profile, new_id
 from . import recovery_codes
-from .factors import Credentials, Factors, Given, Proof
+from .factors import Credentials, CredentialVerifier, FactorState, Proof
 from .records import Enforcement, Method, Secret
-from .remote import Refused
+from .remote import MfaFailed
 from .status import enrollable_at_login
 
-HEADER = "X-Vault-MFA"
-VALID_SECONDS = 300
-_KEPT, _KEPT_OF_ONE = 10_000, 20  # At either limit, the oldest pending login is discarded.
+MFA_HEADER = "X-Vault-MFA"
+PENDING_LOGIN_TTL_SECONDS = 300
+_MAX_PENDING, _MAX_PENDING_PER_CLIENT = 10_000, 20  # At either limit, the oldest pending login is discarded.
 _WARNING = (
     "A login request was issued that is subject to MFA validation. Please make sure to validate the login by sending "
     "another request to mfa/validate endpoint."
@@ -41,7 +41,7 @@ _WARNING = (
 
 
 @dataclass(frozen=True, slots=True)
-class Pending:
+class PendingLogin:
     """A login that has passed its first factor and awaits MFA validation.
 
     ``path`` is the request path, and ``relative_path`` the part after the mount. ``role`` is the login role, if a quota
@@ -53,7 +53,7 @@ class Pending:
     namespace: Namespace
     mount: Mount
     path: str
-    below: str
+    relative_path: str
     auth: Auth = field(repr=False)
     entity_id: str
     role: str
@@ -70,8 +70,8 @@ class Pending:
 class Enforcements(Protocol):
     """Looks up the MFA methods and login enforcements that apply in a namespace. See ``MfaEnforcer``."""
 
-    async def method(self, view: ReadView, namespace: Namespace, id_: str) -> tuple[Namespace, Method] | None: ...
-    async def needed(
+    async def find_method(self, view: ReadView, namespace: Namespace, id_: str) -> tuple[Namespace, Method] | None: ...
+    async def required_enforcements(
         self, view: ReadView, namespace: Namespace, mount: Mount, profile: Profile | None
     ) -> list[Enforcement]: ...
 
@@ -80,11 +80,11 @@ class LoginMfa:
     """Manages the logins that await MFA validation, in all namespaces."""
 
     def __init__(self, enforcer: Enforcements, clock: Clock) -> None:
-        self._enforced = enforcer
+        self._enforcer = enforcer
         self._clock = clock
-        self._pending: dict[str, Pending] = {}
-        self._verifying: dict[str, Pending] = {}  # logins whose factors are being verified right now
-        self.factors = Factors(clock)
+        self._pending: dict[str, PendingLogin] = {}
+        self._verifying: dict[str, PendingLogin] = {}  # logins whose factors are being verified right now
+        self.factors = FactorState(clock)
 
     async def begin(
         self,
@@ -100,18 +100,26 @@ class LoginMfa:
         If the request has an ``X-Vault-MFA`` header, the login is completed after the commit. Otherwise ``response``
         gets the MFA requirement. Raises InvalidRequest if the header is malformed.
         """
-        pending = Pending(
-            new_id(), req.tenant.namespace, req.mount, req.incoming.path, req.path, auth,
-            "" if profile is None else profile.id, role, self._clock.time() + VALID_SECONDS, response.warnings,
-        )  # fmt: skip
-        if credentials := _of_header(req.incoming.headers):
+        pending = PendingLogin(
+            new_id(),
+            req.tenant.namespace,
+            req.mount,
+            req.incoming.path,
+            req.path,
+            auth,
+            "" if profile is None else profile.id,
+            role,
+            self._clock.time() + PENDING_LOGIN_TTL_SECONDS,
+            response.warnings,
+        )
+        if credentials := _parse_mfa_headers(req.incoming.headers):
             response.auth, response.bare = None, True  # there is nothing to wrap until there is a token
 
             async def finish() -> None:
                 self._verifying[pending.id] = pending
                 try:
-                    await self._finish(req, response, pending, credentials)
-                except Refused:
+                    await self._complete_login(req, response, pending, credentials)
+                except MfaFailed:
                     raise PermissionDenied from None
                 finally:
                     self._verifying.pop(pending.id, None)
@@ -124,18 +132,18 @@ class LoginMfa:
             name = enforcement.name
             while name in constraints:  # a parent namespace can have an enforcement of the same name
                 name += "'"
-            methods = [await self._told(req, id_) for id_ in enforcement.mfa_method_ids]
+            methods = [await self._describe_method(req, id_) for id_ in enforcement.mfa_method_ids]
             for method in methods:
                 if method["id"] in enrollable:
                     method["self_enrollment_enabled"] = True
             constraints[name] = {"any": methods}
-        response.auth = _wire({"mfa_request_id": pending.id, "mfa_constraints": constraints})
+        response.auth = _auth_block({"mfa_request_id": pending.id, "mfa_constraints": constraints})
         response.warnings = [*response.warnings, _WARNING]
-        req.on_commit(lambda: self._keep(pending))
+        req.on_commit(lambda: self._add_pending(pending))
 
-    async def _told(self, req: CoreRequest, id_: str) -> dict[str, Any]:
+    async def _describe_method(self, req: CoreRequest, id_: str) -> dict[str, Any]:
         """Describe an MFA method for the ``mfa_constraints`` of a login response."""
-        match = await self._enforced.method(req.root, req.tenant.namespace, id_)
+        match = await self._enforcer.find_method(req.root, req.tenant.namespace, id_)
         if match is None:
             return {"type": "", "id": id_}
         method = match[1]
@@ -146,15 +154,15 @@ class LoginMfa:
             data["name"] = method.name
         return data
 
-    def _keep(self, pending: Pending) -> None:
+    def _add_pending(self, pending: PendingLogin) -> None:
         """Store a pending login, after removing expired ones and evicting the oldest if a limit is reached."""
         now = self._clock.time()
         for id_ in [id_ for id_, other in self._pending.items() if other.expires <= now]:
             del self._pending[id_]
         same_client = [id_ for id_, other in self._pending.items() if other.client == pending.client]
-        if len(same_client) >= _KEPT_OF_ONE:
+        if len(same_client) >= _MAX_PENDING_PER_CLIENT:
             del self._pending[same_client[0]]
-        elif len(self._pending) >= _KEPT:
+        elif len(self._pending) >= _MAX_PENDING:
             del self._pending[next(iter(self._pending))]
         self._pending[pending.id] = pending
 
@@ -164,7 +172,7 @@ class LoginMfa:
             for id_ in [id_ for id_, pending in logins.items() if pending.entity_id in entity_ids]:
                 del logins[id_]
 
-    def _find(self, req: CoreRequest, request_id: str) -> Pending:
+    def _get_pending(self, req: CoreRequest, request_id: str) -> PendingLogin:
         """Return a pending login. Raises InvalidRequest if it is unknown, has expired, or belongs to another
         namespace.
         """
@@ -179,8 +187,8 @@ class LoginMfa:
         Raises InvalidRequest if the request ID is invalid, and PermissionDenied if the user may not enroll in this
         method.
         """
-        pending = self._find(req, request_id)
-        profile = await req.tenant.enabled(pending.entity_id, req.root)
+        pending = self._get_pending(req, request_id)
+        profile = await req.tenant.enabled_profile(pending.entity_id, req.root)
         authenticator = (await enrollable_at_login(req.tenant, req.root, pending.mount, profile)).get(method_id)
         if authenticator is None:
             raise PermissionDenied("this login cannot set up a key for this method")
@@ -193,7 +201,7 @@ class LoginMfa:
         """Verify ``credentials`` and complete a pending login, after ``req`` commits. Raises InvalidRequest if the
         request ID is invalid.
         """
-        pending = self._find(req, request_id)
+        pending = self._get_pending(req, request_id)
         response = Response(warnings=pending.warnings, bare=True)
 
         async def finish() -> None:
@@ -201,11 +209,11 @@ class LoginMfa:
                 raise InvalidRequest("invalid request ID")
             self._verifying[request_id] = pending
             try:
-                await self._finish(req, response, pending, credentials)
+                await self._complete_login(req, response, pending, credentials)
             except BaseException as error:
                 if request_id in self._verifying:  # otherwise it was discarded in the meantime
                     self._pending[request_id] = pending
-                if isinstance(error, Refused):
+                if isinstance(error, MfaFailed):
                     raise PermissionDenied(str(error)) from None
                 raise
             finally:
@@ -214,7 +222,9 @@ class LoginMfa:
         req.after_commit.append(finish)
         return response
 
-    async def _finish(self, req: CoreRequest, response: Response, pending: Pending, credentials: Credentials) -> None:
+    async def _complete_login(
+        self, req: CoreRequest, response: Response, pending: PendingLogin, credentials: Credentials
+    ) -> None:
         """Verify the credentials, issue the token, and add it to ``response``, wrapped if requested.
 
         Raises MfaFailed if verification fails, and PermissionDenied if the mount, entity or login is no longer valid.
@@ -223,20 +233,20 @@ class LoginMfa:
         mount = tenant.router.get(pending.mount.point)
         if mount is None or mount.entry.uuid != pending.mount.entry.uuid:
             raise PermissionDenied
-        proofs = await self._satisfied(req, pending, credentials)
+        proofs = await self._verify_enforcements(req, pending, credentials)
 
         async def complete(txn: Transaction) -> Response:
             # The user may have taken a minute to confirm the login. Disabling or moving a mount revokes its tokens.
             if (await tenant.mounts.stored_entry(txn, mount)).point != mount.point:
                 raise PermissionDenied
-            profile = await tenant.enabled(pending.entity_id, txn) if pending.entity_id else None
+            profile = await tenant.enabled_profile(pending.entity_id, txn) if pending.entity_id else None
             if profile is not None:
-                await self.factors.spend(txn, tenant.identity.mfa, profile.id, proofs)
-            login_req = replace(req, path=pending.below, root=txn, mount=mount)
+                await self.factors.mark_used(txn, tenant.identity.mfa, profile.id, proofs)
+            login_req = replace(req, path=pending.relative_path, root=txn, mount=mount)
             if tenant.current.quotas.limits_leases:
-                await admit_lease(login_req)
+                await enforce_lease_quota(login_req)
             issued = Response(warnings=response.warnings)
-            await issue(login_req, issued, pending.auth, profile, pending.role, pending.path)
+            await issue_login_token(login_req, issued, pending.auth, profile, pending.role, pending.path)
             if pending.id not in self._verifying:  # the user's sessions were revoked in the meantime
                 raise PermissionDenied
             if incoming.wrap_ttl and has_content(issued):
@@ -248,33 +258,39 @@ class LoginMfa:
             issued.auth, issued.warnings, issued.wrap_info, False
         )  # fmt: skip
 
-    async def _satisfied(self, req: CoreRequest, pending: Pending, credentials: Credentials) -> dict[str, Proof]:
+    async def _verify_enforcements(
+        self, req: CoreRequest, pending: PendingLogin, credentials: Credentials
+    ) -> dict[str, Proof]:
         """Verify the credentials against all required enforcements, and return the codes to mark as used.
 
         Raises MfaFailed if an enforcement is not satisfied.
         """
         tenant = req.tenant
-        profile = await tenant.enabled(pending.entity_id) if pending.entity_id else None
-        verifier = Given(self.factors, tenant.store, tenant.identity.mfa, profile, credentials, req.remote_address)
+        profile = await tenant.enabled_profile(pending.entity_id) if pending.entity_id else None
+        verifier = CredentialVerifier(
+            self.factors, tenant.store, tenant.identity.mfa, profile, credentials, req.remote_address
+        )
         if pending.enrolling:  # an administrator may have changed the enforcements since the key was generated
             enrollable = await enrollable_at_login(tenant, tenant.store, pending.mount, profile)
             verifier.enrolling = {id_: secret for id_, secret in pending.enrolling.items() if id_ in enrollable}
-        for enforcement in await self._enforced.needed(tenant.store, tenant.namespace, pending.mount, profile):
+        for enforcement in await self._enforcer.required_enforcements(
+            tenant.store, tenant.namespace, pending.mount, profile
+        ):
             failures, missing = [], []
             for id_ in enforcement.mfa_method_ids:
-                match = await self._enforced.method(tenant.store, tenant.namespace, id_)
+                match = await self._enforcer.find_method(tenant.store, tenant.namespace, id_)
                 try:
                     if match is not None and await verifier.verify(match[1]):
                         break
                     missing.append(f"method ID {id_}, method name {match[1].name if match else ''}")
-                except Refused as error:
+                except MfaFailed as error:
                     failures.append(str(error))
             else:
-                raise Refused(_refusal(enforcement, failures, missing))
-        return verifier.spent
+                raise MfaFailed(_failure_message(enforcement, failures, missing))
+        return verifier.proofs
 
 
-def _refusal(enforcement: Enforcement, failures: Sequence[str], missing: Sequence[str]) -> str:
+def _failure_message(enforcement: Enforcement, failures: Sequence[str], missing: Sequence[str]) -> str:
     """Explain why an enforcement is not satisfied: the ``failures`` if there are any, otherwise the ``missing``
     credentials.
     """
@@ -287,12 +303,12 @@ def _refusal(enforcement: Enforcement, failures: Sequence[str], missing: Sequenc
     return f"failed to satisfy enforcement {enforcement.name}. error: {reason}"
 
 
-def _of_header(headers: Mapping[str, str]) -> Credentials:
+def _parse_mfa_headers(headers: Mapping[str, str]) -> Credentials:
     """Parse ``X-Vault-MFA: METHOD[:VALUE]`` headers into values by method ID or name. Raises InvalidRequest if one is
     malformed.
     """
     get_all = getattr(headers, "getall", None)
-    lines: list[str] = get_all(HEADER, []) if get_all else [value] if (value := headers.get(HEADER)) else []
+    lines: list[str] = get_all(MFA_HEADER, []) if get_all else [value] if (value := headers.get(MFA_HEADER)) else []
     credentials: dict[str, list[Any]] = {}
     for line in filter(None, lines):
         method, colon, value = line.partition(":")
@@ -305,7 +321,7 @@ def _of_header(headers: Mapping[str, str]) -> Credentials:
     return credentials
 
 
-def _wire(requirement: dict[str, Any]) -> dict[str, Any]:
+def _auth_block(requirement: dict[str, Any]) -> dict[str, Any]:
     """Build the ``auth`` block of a login response that carries an MFA requirement instead of a token."""
     return {
         "client_token": "",

@@ -11,16 +11,16 @@ from typing import Annotated, Any
 from ....framework import Engine, Field, NoParams, Params, Response, delete, list_, read, update
 from ....framework.errors import InvalidRequest, UnsupportedOperation, existing
 from ....framework.totp import LARGEST_KEY, Totp, decode_key, show_key
-from ....storage.clearing import clear
+from ....storage.prefix_deletion import delete_prefix
 from ...mounts.layout import Namespace
 from ...requests.request import CoreRequest
-from ..entities import listing
+from ..entities import list_response
 from ..records import new_id
 from . import pingid
-from .records import KINDS, DuoSettings, Method, OktaSettings, PingIdSettings, Secret, Settings, TotpSettings
+from .records import METHOD_TYPES, DuoSettings, Method, OktaSettings, PingIdSettings, Secret, Settings, TotpSettings
 from .store import MfaStore
 
-_HOST = re.compile(r"[A-Za-z0-9.-]+(:[0-9]{1,5})?")
+_HOST_PATTERN = re.compile(r"[A-Za-z0-9.-]+(:[0-9]{1,5})?")
 
 
 class MethodId(Params):
@@ -74,20 +74,20 @@ class MethodRoutes(Engine):
         """Read an MFA method."""
         if not p.method_id:
             raise UnsupportedOperation
-        match = await req.tenant.namespaces.mfa.method(req.root, req.tenant.namespace, p.method_id)
+        match = await req.tenant.namespaces.mfa.find_method(req.root, req.tenant.namespace, p.method_id)
         namespace, method = existing(match)
-        _check_kind(req, method)
-        return _shown(namespace, method)
+        _check_method_type(req, method)
+        return _format_method(namespace, method)
 
     @list_("mfa/method", "mfa/method/duo", "mfa/method/okta", "mfa/method/pingid", "mfa/method/totp")
     async def list_mfa_methods(self, req: CoreRequest, p: NoParams) -> Response:
         """List the MFA methods, including those of ancestor namespaces."""
         info = {}
-        for namespace, store in req.tenant.namespaces.mfa.above(req.tenant.namespace):
+        for namespace, store in req.tenant.namespaces.mfa.ancestor_stores(req.tenant.namespace):
             async for _, method in store.methods.items(req.root):
-                if _kind(req) in ("", method.kind):
-                    info[method.id] = _shown(namespace, method)
-        return listing(info)
+                if _path_method_type(req) in ("", method.kind):
+                    info[method.id] = _format_method(namespace, method)
+        return list_response(info)
 
     @delete("mfa/method/duo[/{method_id}]", "mfa/method/okta[/{method_id}]", loses="details")
     @delete("mfa/method/pingid[/{method_id}]", loses="details")
@@ -100,8 +100,8 @@ class MethodRoutes(Engine):
         method = await store.methods.get(req.root, p.method_id)
         if method is None:
             return
-        _check_kind(req, method)
-        subtree = [tenant.namespace, *tenant.namespaces.below(tenant.namespace, deep=True)]
+        _check_method_type(req, method)
+        subtree = [tenant.namespace, *tenant.namespaces.children(tenant.namespace, deep=True)]
         stores = [MfaStore(namespace.prefix) for namespace in subtree if not namespace.tainted]
         for subtree_store in stores:
             async for _, enforcement in subtree_store.enforcements.items(req.root):
@@ -113,7 +113,7 @@ class MethodRoutes(Engine):
 
         async def delete_secrets() -> None:
             for subtree_store in stores:
-                await clear(tenant.store, subtree_store.secrets(method.id).path)
+                await delete_prefix(tenant.store, subtree_store.secrets(method.id).path)
 
         req.after_commit.append(delete_secrets)
 
@@ -124,7 +124,9 @@ class MethodRoutes(Engine):
         Users' existing keys are not changed.
         """
         settings = TotpSettings.given(p)
-        return await _save(req, p, replace(settings, max_validation_attempts=settings.max_validation_attempts or 5))
+        return await _save_method(
+            req, p, replace(settings, max_validation_attempts=settings.max_validation_attempts or 5)
+        )
 
     @update("mfa/method/duo[/{method_id}]")
     async def write_duo_method(self, req: CoreRequest, p: DuoParams) -> dict[str, Any] | None:
@@ -134,9 +136,9 @@ class MethodRoutes(Engine):
             if not getattr(settings, name):
                 raise InvalidRequest(f"{name} is empty")
         host = settings.api_hostname.strip().removeprefix("https://").rstrip("/")
-        if not _HOST.fullmatch(host):
+        if not _HOST_PATTERN.fullmatch(host):
             raise InvalidRequest("api_hostname must be a host name")
-        return await _save(req, p, replace(settings, api_hostname=host))
+        return await _save_method(req, p, replace(settings, api_hostname=host))
 
     @update("mfa/method/okta[/{method_id}]")
     async def write_okta_method(self, req: CoreRequest, p: OktaParams) -> dict[str, Any] | None:
@@ -149,15 +151,15 @@ class MethodRoutes(Engine):
             production = p.production if "production" in p.given else None
             url = "oktapreview.com" if production is False else "okta.com"
             settings = replace(settings, base_url=url, production=production)
-        if not _HOST.fullmatch(f"{settings.org_name}.{settings.base_url}"):
+        if not _HOST_PATTERN.fullmatch(f"{settings.org_name}.{settings.base_url}"):
             raise InvalidRequest("error parsing given base_url: org_name and base_url must form a host name")
-        return await _save(req, p, settings)
+        return await _save_method(req, p, settings)
 
     @update("mfa/method/pingid[/{method_id}]")
     async def write_pingid_method(self, req: CoreRequest, p: PingIdParams) -> dict[str, Any] | None:
         """Create a PingID method, or replace the one with the given ID or name."""
         values = pingid.parse_settings(p.settings_file_base64)
-        return await _save(req, p, replace(PingIdSettings.given(p), **values))
+        return await _save_method(req, p, replace(PingIdSettings.given(p), **values))
 
     # Users' TOTP keys
 
@@ -171,25 +173,25 @@ class MethodRoutes(Engine):
         profile = await req.tenant.identity.profile(req.root, entity_id) if entity_id else None
         canonical_id = entity_id if profile is None else profile.id
         if p.confirm and (p.key or p.code):
-            await _confirm(req, p, canonical_id, self.clock.time())
+            await _confirm_key(req, p, canonical_id, self.clock.time())
             return None
-        return await _generate(req, p.method_id, canonical_id, store=not p.confirm)
+        return await _generate_key(req, p.method_id, canonical_id, store=not p.confirm)
 
     @update("mfa/method/totp/admin-generate")
     async def admin_generate_totp(self, req: CoreRequest, p: NewKeyParams) -> Response:
         """Generate a TOTP key for an entity, and return it once, as a URL and a QR code."""
-        if p.key and not _size(p.key):
+        if p.key and not _key_size(p.key):
             raise InvalidRequest("the key must be in base32")
-        return await _generate(req, p.method_id, p.entity_id, key=p.key)
+        return await _generate_key(req, p.method_id, p.entity_id, key=p.key)
 
     @update("mfa/method/totp/admin-destroy")
     async def admin_destroy_totp(self, req: CoreRequest, p: AdminParams) -> None:
         """Delete an entity's TOTP key and recovery codes, so that a new key can be generated."""
-        method, _, entity_id = await _user(req, p.method_id, p.entity_id, "missing entity ID")
+        method, _, entity_id = await _resolve_method_and_entity(req, p.method_id, p.entity_id, "missing entity ID")
         req.tenant.identity.mfa.secrets(method.id).delete(req.root, entity_id)
 
 
-async def _save(req: CoreRequest, p: MethodParams, settings: Settings) -> dict[str, Any] | None:
+async def _save_method(req: CoreRequest, p: MethodParams, settings: Settings) -> dict[str, Any] | None:
     """Create an MFA method, or replace the one with the requested ID or name. Returns its ID unless the request had
     one.
     """
@@ -209,30 +211,32 @@ async def _save(req: CoreRequest, p: MethodParams, settings: Settings) -> dict[s
     return None if p.method_id else {"method_id": method.id}
 
 
-def _kind(req: CoreRequest) -> str:
+def _path_method_type(req: CoreRequest) -> str:
     """Return the method type in the request path, or "" if the path covers all types."""
     kind = (req.path + "//").split("/")[2]
-    return kind if kind in KINDS else ""
+    return kind if kind in METHOD_TYPES else ""
 
 
-def _check_kind(req: CoreRequest, method: Method) -> None:
+def _check_method_type(req: CoreRequest, method: Method) -> None:
     """Raise InvalidRequest if the request path names a different type than that of ``method``."""
-    if _kind(req) not in ("", method.kind):
-        raise InvalidRequest(f"failed to find the method ID under MFA type {_kind(req)}.")
+    if _path_method_type(req) not in ("", method.kind):
+        raise InvalidRequest(f"failed to find the method ID under MFA type {_path_method_type(req)}.")
 
 
-def _shown(namespace: Namespace, method: Method) -> dict[str, Any]:
+def _format_method(namespace: Namespace, method: Method) -> dict[str, Any]:
     return {"id": method.id, "name": method.name, "namespace_id": namespace.id, "namespace_path": namespace.path,
             "type": method.kind, **method.settings.wire()}  # fmt: skip
 
 
-async def _generate(req: CoreRequest, method_id: str, entity_id: str, *, store: bool = True, key: str = "") -> Response:
+async def _generate_key(
+    req: CoreRequest, method_id: str, entity_id: str, *, store: bool = True, key: str = ""
+) -> Response:
     """Generate a TOTP key for an entity, and return its URL and QR code, or only a warning if the entity already has
     one.
 
     If ``key`` is given, it is used instead of a random key. The key is saved only if ``store`` is true.
     """
-    method, settings, entity_id = await _user(req, method_id, entity_id)
+    method, settings, entity_id = await _resolve_method_and_entity(req, method_id, entity_id)
     secrets = req.tenant.identity.mfa.secrets(method.id)
     if await secrets.get(req.root, entity_id) is not None:
         return Response(warnings=[f'Entity already has a secret for MFA method "{method.name}"'])
@@ -246,11 +250,11 @@ async def _generate(req: CoreRequest, method_id: str, entity_id: str, *, store: 
     return response
 
 
-async def _confirm(req: CoreRequest, p: OwnKeyParams, entity_id: str, now: float) -> None:
+async def _confirm_key(req: CoreRequest, p: OwnKeyParams, entity_id: str, now: float) -> None:
     """Store a previously generated TOTP key. Raises InvalidRequest if the code does not match or the entity already has
     a key.
     """
-    method, settings, entity_id = await _user(req, p.method_id, entity_id)
+    method, settings, entity_id = await _resolve_method_and_entity(req, p.method_id, entity_id)
     secrets = req.tenant.identity.mfa.secrets(method.id)
     if await secrets.get(req.root, entity_id) is not None:
         raise InvalidRequest("your logins already ask for the codes of an app; an administrator can delete its key")
@@ -261,7 +265,7 @@ def confirmed_secret(settings: TotpSettings, key: str, code: str, now: float) ->
     """Return the record for a new key if ``code`` matches it, or raise InvalidRequest. Attempts need no limit, because
     the caller has the key."""
     totp = Totp(key, settings.period, settings.digits, settings.algorithm, settings.skew)
-    if _size(key) != settings.key_size:
+    if _key_size(key) != settings.key_size:
         raise InvalidRequest("the key does not fit the method, which may have changed; generate another one")
     used = totp.match(code, now)
     if used is None:
@@ -269,7 +273,7 @@ def confirmed_secret(settings: TotpSettings, key: str, code: str, now: float) ->
     return Secret(totp, used)
 
 
-def _size(key: str) -> int:
+def _key_size(key: str) -> int:
     """Return the decoded size of a base32 key in bytes, or 0 if the key is invalid or too long."""
     try:
         return len(decode_key(key)) if len(key) <= 2 * LARGEST_KEY else 0
@@ -277,7 +281,7 @@ def _size(key: str) -> int:
         return 0
 
 
-async def _user(
+async def _resolve_method_and_entity(
     req: CoreRequest, method_id: str, entity_id: str, missing_message: str = "missing entityID"
 ) -> tuple[Method, TotpSettings, str]:
     """Return a TOTP method, its settings, and the entity ID.
@@ -289,7 +293,7 @@ async def _user(
         raise InvalidRequest("missing method ID")
     if not entity_id:
         raise InvalidRequest(missing_message)
-    match = await req.tenant.namespaces.mfa.method(req.root, req.tenant.namespace, method_id)
+    match = await req.tenant.namespaces.mfa.find_method(req.root, req.tenant.namespace, method_id)
     entity = await req.tenant.identity.entities.get(req.root, entity_id)
     if entity is None:
         raise InvalidRequest("invalid entity ID")

@@ -10,9 +10,9 @@ from urllib.parse import quote
 
 from ....framework import jsontext
 from .records import OktaSettings
-from .remote import PUSH_SECONDS, Refused, call
+from .remote import PUSH_TIMEOUT_SECONDS, MfaFailed, call_provider
 
-POLL_SECONDS = 2.0
+POLL_INTERVAL_SECONDS = 2.0
 
 
 async def confirm(settings: OktaSettings, user: str) -> None:
@@ -22,32 +22,32 @@ async def confirm(settings: OktaSettings, user: str) -> None:
     base = f"https://{settings.org_name}.{settings.base_url}/api/v1/users"
     if settings.primary_email:
         query = quote(f'profile.email eq "{user}"', safe="")
-        results = await _ask(settings, "GET", f"{base}?limit=2&search={query}")
+        results = await _call_api(settings, "GET", f"{base}?limit=2&search={query}")
         users = results if isinstance(results, list) and '"' not in user else []
         okta_user = users[0] if len(users) == 1 else None
     else:
-        okta_user = await _ask(settings, "GET", f"{base}/{quote(user, safe='')}")
+        okta_user = await _call_api(settings, "GET", f"{base}/{quote(user, safe='')}")
     if not isinstance(okta_user, dict) or not isinstance(id_ := okta_user.get("id"), str):
-        raise Refused("Okta does not know the user")
+        raise MfaFailed("Okta does not know the user")
     factors_url = f"{base}/{quote(id_, safe='')}/factors"
     pushes = [
-        candidate for candidate in await _ask(settings, "GET", factors_url)
+        candidate for candidate in await _call_api(settings, "GET", factors_url)
         if isinstance(candidate, dict) and candidate.get("factorType") == "push" and candidate.get("status") == "ACTIVE"
     ]  # fmt: skip
     if not pushes:
-        raise Refused("the user has no Okta Verify push")
+        raise MfaFailed("the user has no Okta Verify push")
     factor_url = f"{factors_url}/{quote(str(pushes[0].get('id')), safe='')}"
-    transaction = await _ask(settings, "POST", f"{factor_url}/verify")
+    transaction = await _call_api(settings, "POST", f"{factor_url}/verify")
     poll_url = _poll_url(transaction, factor_url)
-    for _ in range(int(PUSH_SECONDS / POLL_SECONDS)):
+    for _ in range(int(PUSH_TIMEOUT_SECONDS / POLL_INTERVAL_SECONDS)):
         result = transaction.get("factorResult") if isinstance(transaction, dict) else None
         if result == "SUCCESS":
             return
         if result not in ("WAITING", "CHALLENGE"):
-            raise Refused("Okta denies access")
-        await asyncio.sleep(POLL_SECONDS)
-        transaction = await _ask(settings, "GET", poll_url)
-    raise Refused("the user did not confirm in time")
+            raise MfaFailed("Okta denies access")
+        await asyncio.sleep(POLL_INTERVAL_SECONDS)
+        transaction = await _call_api(settings, "GET", poll_url)
+    raise MfaFailed("the user did not confirm in time")
 
 
 def _poll_url(transaction: Any, factor_url: str) -> str:
@@ -59,20 +59,20 @@ def _poll_url(transaction: Any, factor_url: str) -> str:
     except (KeyError, TypeError):
         return factor_url
     if not url.startswith(f"{factor_url}/"):
-        raise Refused("Okta answered with an error: the link for polling has another address")
+        raise MfaFailed("Okta answered with an error: the link for polling has another address")
     return url
 
 
-async def _ask(settings: OktaSettings, method: str, url: str) -> Any:
+async def _call_api(settings: OktaSettings, method: str, url: str) -> Any:
     """Call the Okta API and return the parsed JSON body. Raises MfaFailed if the call fails."""
     headers = {"Authorization": f"SSWS {settings.api_token}", "Accept": "application/json"}
     body = b"{}" if method == "POST" else None
     if body:
         headers["Content-Type"] = "application/json"
-    status, raw = await call(method, url, headers=headers, body=body)
+    status, raw = await call_provider(method, url, headers=headers, body=body)
     if status not in (200, 201):
-        raise Refused(f"Okta answered with an error: status {status}")
+        raise MfaFailed(f"Okta answered with an error: status {status}")
     try:
         return jsontext.loads(raw)
     except ValueError:
-        raise Refused("Okta answered with an error: not JSON") from None
+        raise MfaFailed("Okta answered with an error: not JSON") from None

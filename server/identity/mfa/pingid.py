@@ -12,12 +12,12 @@ from ....framework.errors import InvalidRequest
 from ....framework.web_tokens import decode_hs256
 from ....framework.wire import parse_bool
 from .records import PingIdSettings
-from .remote import PUSH_SECONDS, Refused, call
+from .remote import PUSH_TIMEOUT_SECONDS, MfaFailed, call_provider
 
-_KEYS = ("use_base64_key", "use_signature", "token", "idp_url", "org_alias", "admin_url", "authenticator_url")
-_VERSION = "4.9"
-_SUCCESS = 200  # the value of errorId
-_KEY_BYTES = 32  # RFC 7518, section 3.2
+_SETTING_NAMES = ("use_base64_key", "use_signature", "token", "idp_url", "org_alias", "admin_url", "authenticator_url")
+_API_VERSION = "4.9"
+_SUCCESS_CODE = 200  # the value of errorId
+_MIN_KEY_BYTES = 32  # RFC 7518, section 3.2
 
 
 def parse_settings(encoded: str) -> dict[str, Any]:
@@ -41,7 +41,7 @@ def parse_settings(encoded: str) -> dict[str, Any]:
             raise InvalidRequest(
                 "pingid settings file contains a non-empty non-comment line that is not in key=value format"
             )
-        if key not in _KEYS:
+        if key not in _SETTING_NAMES:
             raise InvalidRequest(f'unknown key "{key[:64]}" in pingid settings file')
         values[key] = value.strip()
     if "use_signature" in values:
@@ -57,13 +57,13 @@ async def confirm(settings: PingIdSettings, user: str, now: float) -> None:
     import jwt
 
     if not settings.idp_url.startswith("https://"):
-        raise Refused("the PingID settings have no idp_url that begins with https://")
+        raise MfaFailed("the PingID settings have no idp_url that begins with https://")
     try:
         key = decode(settings.use_base64_key.replace("\\", ""))
     except InvalidRequest:
         key = b""
-    if len(key) < _KEY_BYTES:
-        raise Refused("the PingID settings have no use_base64_key of 256 bits or more")
+    if len(key) < _MIN_KEY_BYTES:
+        raise MfaFailed("the PingID settings have no use_base64_key of 256 bits or more")
     header = {"org_alias": settings.org_alias, "token": settings.token}
     payload = {
         "reqHeader": {
@@ -71,21 +71,21 @@ async def confirm(settings: PingIdSettings, user: str, now: float) -> None:
             "orgAlias": settings.org_alias,
             "secretKey": settings.token,
             "timestamp": time.strftime("%Y-%m-%d %H:%M:%S.000", time.gmtime(now)),
-            "version": _VERSION,
+            "version": _API_VERSION,
         },
         "reqBody": {"authType": "CONFIRM", "spAlias": "web", "userName": user},
     }
-    status, raw = await call(
+    status, raw = await call_provider(
         "POST",
         f"{settings.idp_url.rstrip('/')}/rest/4/authonline/do",
         headers={"Content-Type": "application/json"},
         body=jwt.encode(payload, key, "HS256", headers=header).encode(),
-        seconds=PUSH_SECONDS,
+        seconds=PUSH_TIMEOUT_SECONDS,
     )
     try:
         body = decode_hs256(raw, key)["responseBody"]
         result = int(body["errorId"])
     except (KeyError, TypeError, ValueError):
-        raise Refused(f"PingID answered with an error: status {status}") from None
-    if result != _SUCCESS:
-        raise Refused("PingID denies access")
+        raise MfaFailed(f"PingID answered with an error: status {status}") from None
+    if result != _SUCCESS_CODE:
+        raise MfaFailed("PingID denies access")

@@ -120,7 +120,9 @@ class PingIdSettings(StoredSettings):
 
 
 Settings = TotpSettings | DuoSettings | OktaSettings | PingIdSettings
-KINDS: dict[str, type[Settings]] = {cls.kind: cls for cls in (TotpSettings, DuoSettings, OktaSettings, PingIdSettings)}
+METHOD_TYPES: dict[str, type[Settings]] = {
+    cls.kind: cls for cls in (TotpSettings, DuoSettings, OktaSettings, PingIdSettings)
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,10 +143,10 @@ class Method(StoredRecord):
     @classmethod
     def load(cls, raw: bytes) -> Self:
         values = orjson.loads(raw)
-        return cls(values["id"], values["name"], from_stored(KINDS[values["kind"]], values["settings"]))
+        return cls(values["id"], values["name"], from_stored(METHOD_TYPES[values["kind"]], values["settings"]))
 
 
-TARGETS = ("auth_method_accessors", "auth_method_types", "identity_group_ids", "identity_entity_ids")
+TARGET_FIELDS = ("auth_method_accessors", "auth_method_types", "identity_group_ids", "identity_entity_ids")
 
 PERSONAL_AUTH_TYPES = ("github", "kerberos", "ldap", "okta", "radius", "userpass")
 """The auth methods to which self-service 2FA applies by default. The others are for machines, which cannot enter a

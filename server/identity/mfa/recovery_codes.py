@@ -10,13 +10,15 @@ import hmac
 import secrets
 from collections.abc import Iterable
 
-_COUNT = 10
+_CODE_COUNT = 10
 _ALPHABET = "abcdefghijkmnpqrstuvwxyz23456789"  # without l, o, 0 and 1, which look alike on paper
 
 
 def generate() -> tuple[list[str], tuple[str, ...]]:
     """Return new codes and their hashes."""
-    codes = ["-".join("".join(secrets.choice(_ALPHABET) for _ in range(4)) for _ in range(4)) for _ in range(_COUNT)]
+    codes = [
+        "-".join("".join(secrets.choice(_ALPHABET) for _ in range(4)) for _ in range(4)) for _ in range(_CODE_COUNT)
+    ]
     return codes, tuple(map(_hash, codes))
 
 

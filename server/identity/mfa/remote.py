@@ -8,16 +8,16 @@ from collections.abc import Mapping
 
 from ....framework.http_client import HttpClient, TransportError
 
-ANSWER_SECONDS = 15
-PUSH_SECONDS = 50  # how long a user has to approve a push; most clients time out after a minute
+RESPONSE_TIMEOUT_SECONDS = 15
+PUSH_TIMEOUT_SECONDS = 50  # how long a user has to approve a push; most clients time out after a minute
 
 
-class Refused(Exception):
+class MfaFailed(Exception):
     """MFA credentials are wrong or could not be verified. The message is shown to the user."""
 
 
-async def call(
-    method: str, url: str, *, headers: Mapping[str, str], body: bytes | None, seconds: float = ANSWER_SECONDS
+async def call_provider(
+    method: str, url: str, *, headers: Mapping[str, str], body: bytes | None, seconds: float = RESPONSE_TIMEOUT_SECONDS
 ) -> tuple[int, bytes]:
     """Send a request to an MFA provider, and return the status and body. Raises MfaFailed if no response arrives."""
     client = HttpClient()
@@ -25,6 +25,6 @@ async def call(
         response = await client.request(method, url, headers=headers, body=body, timeout=seconds)
         return response.status, response.body
     except TransportError as error:
-        raise Refused(f"no answer from the MFA provider: {error}") from None
+        raise MfaFailed(f"no answer from the MFA provider: {error}") from None
     finally:
         await client.close()

@@ -13,22 +13,22 @@ from typing import Annotated, Any
 from ....framework import Engine, Field, NoParams, Params, Response, list_, read, update
 from ....framework.errors import InvalidRequest, existing
 from ...mounts.mounts import Mount
-from ...requests.further import FurtherRequests
 from ...requests.request import CoreRequest
-from ..entities import listing
+from ...requests.subrequests import Subrequests
+from ..entities import list_response
 from ..records import Profile, new_id
 from . import recovery_codes
 from .methods import confirmed_secret
 from .records import PERSONAL_AUTH_TYPES, Enforcement, Method, Secret, TotpSettings
-from .remote import Refused
-from .status import Authenticator, Status, status_of
+from .remote import MfaFailed
+from .status import Authenticator, TwoFactorStatus, two_factor_status
 
-_OPTIONAL, _REQUIRED = "own-choice", "two-factor-required"
+_OPT_IN_ENFORCEMENT, _MANDATORY_ENFORCEMENT = "own-choice", "two-factor-required"
 _METHOD_NAME = "authenticator"
 _DEFAULT_SETTINGS = TotpSettings(issuer="Caveau", max_validation_attempts=5)
-_GENERATE = "identity/mfa/method/totp/generate"
+_GENERATE_PATH = "identity/mfa/method/totp/generate"
 _MAX_WRONG_CODES = 10  # consecutive wrong values of current_code
-_WRONG_CODES_WAIT_SECONDS = 3600
+_LOCKOUT_SECONDS = 3600
 
 
 class CurrentCode(Params):
@@ -62,16 +62,16 @@ class SelfServiceRoutes(Engine):
     @read("mfa/self/status", any_token=True, node="active")
     async def read_own_two_factor(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """Read whether two-factor authentication is on for the caller, and whether the caller can change that."""
-        profile = await _own_profile(req)
-        status = await status_of(req.tenant, req.root, profile)
-        authenticator = await _own_authenticator(req, status)
-        reason = await _unavailable(req, profile, status, authenticator)
+        profile = await _caller_profile(req)
+        status = await two_factor_status(req.tenant, req.root, profile)
+        authenticator = await _caller_authenticator(req, status)
+        reason = await _unavailable_reason(req, profile, status, authenticator)
         return status.wire() | {"available": not reason, "unavailable_reason": reason}
 
     @update("mfa/self/generate", any_token=True, writes=False, node="active")
     async def generate_own_two_factor(self, req: CoreRequest, p: NoParams) -> Response:
         """Generate a TOTP key for the caller. It has no effect until it is sent to identity/mfa/self/enable."""
-        profile, _, authenticator = await _manageable(req)
+        profile, _, authenticator = await _require_manageable(req)
         return (await authenticator.generate(req.tenant.namespace, profile, _login_mount(req)))[1]
 
     @update("mfa/self/enable", any_token=True)
@@ -80,30 +80,30 @@ class SelfServiceRoutes(Engine):
 
         Replacing it requires current_code, and invalidates the previous key and recovery codes.
         """
-        profile, _, authenticator = await _manageable(req)
+        profile, _, authenticator = await _require_manageable(req)
         # The new code is checked first, so that a mistake in it does not count as an attempt to guess the current one.
         secret = confirmed_secret(authenticator.settings, p.key, p.code, self.clock.time())
         if authenticator.secret is None:
             method_id = await provision(req)
         else:
-            _verify(req, profile, authenticator, p.current_code)
+            _verify_current_code(req, profile, authenticator, p.current_code)
             method_id = authenticator.method_id
         return _save_with_recovery_codes(req, profile, method_id, secret)
 
     @update("mfa/self/recovery-codes", any_token=True)
     async def renew_own_recovery_codes(self, req: CoreRequest, p: CurrentCode) -> dict[str, Any]:
         """Replace the caller's recovery codes with new ones, which are returned only once."""
-        profile, _, authenticator = await _manageable(req)
-        secret = _verify(req, profile, authenticator, p.current_code)
+        profile, _, authenticator = await _require_manageable(req)
+        secret = _verify_current_code(req, profile, authenticator, p.current_code)
         return _save_with_recovery_codes(req, profile, authenticator.method_id, secret)
 
     @update("mfa/self/disable", any_token=True)
     async def disable_own_two_factor(self, req: CoreRequest, p: CurrentCode) -> None:
         """Turn off two-factor authentication for the caller, unless an enforcement requires it."""
-        profile, status, authenticator = await _manageable(req)
-        if status.requiring(authenticator.method_id):
+        profile, status, authenticator = await _require_manageable(req)
+        if status.mandatory_enforcements(authenticator.method_id):
             raise InvalidRequest("an administrator requires two-factor authentication for your logins")
-        _verify(req, profile, authenticator, p.current_code)
+        _verify_current_code(req, profile, authenticator, p.current_code)
         req.tenant.identity.mfa.secrets(authenticator.method_id).delete(req.root, profile.id)
 
     @update("mfa/login-enrollment", auth=False, writes=False, node="active")
@@ -125,7 +125,7 @@ class SelfServiceRoutes(Engine):
     async def list_two_factor_status(self, req: CoreRequest, p: NoParams) -> Response:
         """List the IDs of all entities, with their two-factor authentication status."""
         entities = req.tenant.identity.entities.items(req.root)
-        return listing({entity.id: await _entity_status(req, entity.id) async for _, entity in entities})
+        return list_response({entity.id: await _entity_status(req, entity.id) async for _, entity in entities})
 
     @update("mfa/require")
     async def require_two_factor(self, req: CoreRequest, p: RequireParams) -> None:
@@ -138,11 +138,11 @@ class SelfServiceRoutes(Engine):
         mounted = {entry.accessor for entry in entries if entry.type.removeprefix("ns_") != "token"}
         if p.mount_accessor not in mounted:
             raise InvalidRequest("mount_accessor must be the accessor of an auth mount with logins")
-        old = await req.tenant.identity.mfa.enforcements.get(req.root, _REQUIRED)
+        old = await req.tenant.identity.mfa.enforcements.get(req.root, _MANDATORY_ENFORCEMENT)
         accessors = mounted.intersection(old.auth_method_accessors if old else ()) - {p.mount_accessor}
         if p.required:
             accessors.add(p.mount_accessor)
-        subrequests, path = FurtherRequests(req), f"identity/mfa/login-enforcement/{_REQUIRED}"
+        subrequests, path = Subrequests(req), f"identity/mfa/login-enforcement/{_MANDATORY_ENFORCEMENT}"
         if accessors or (old and (old.auth_method_types or old.identity_group_ids or old.identity_entity_ids)):
             data: dict[str, Any] = {"auth_method_accessors": sorted(accessors)}
             if old is None:
@@ -156,10 +156,10 @@ class SelfServiceRoutes(Engine):
 
 async def _entity_status(req: CoreRequest, entity_id: str) -> dict[str, Any]:
     profile = existing(await req.tenant.identity.profile(req.root, entity_id))
-    return {"name": profile.entity.name} | (await status_of(req.tenant, req.root, profile)).wire()
+    return {"name": profile.entity.name} | (await two_factor_status(req.tenant, req.root, profile)).wire()
 
 
-async def _own_profile(req: CoreRequest) -> Profile:
+async def _caller_profile(req: CoreRequest) -> Profile:
     """Return the profile of the caller's entity. Raises InvalidRequest if the token has no entity in this namespace."""
     entity_id = req.caller.entity_id
     profile = await req.tenant.identity.profile(req.root, entity_id) if entity_id else None
@@ -174,19 +174,19 @@ def _login_mount(req: CoreRequest) -> Mount | None:
     return None if match is None or match[0].entry.type.removeprefix("ns_") == "token" else match[0]
 
 
-async def _manageable(req: CoreRequest) -> tuple[Profile, Status, Authenticator]:
+async def _require_manageable(req: CoreRequest) -> tuple[Profile, TwoFactorStatus, Authenticator]:
     """Return the caller's profile, 2FA status and authenticator. Raises InvalidRequest if the caller may not manage
     their own 2FA.
     """
-    profile = await _own_profile(req)
-    status = await status_of(req.tenant, req.root, profile)
-    authenticator = await _own_authenticator(req, status)
-    if reason := await _unavailable(req, profile, status, authenticator):
+    profile = await _caller_profile(req)
+    status = await two_factor_status(req.tenant, req.root, profile)
+    authenticator = await _caller_authenticator(req, status)
+    if reason := await _unavailable_reason(req, profile, status, authenticator):
         raise InvalidRequest(reason)
     return profile, status, authenticator
 
 
-async def _own_authenticator(req: CoreRequest, status: Status) -> Authenticator:
+async def _caller_authenticator(req: CoreRequest, status: TwoFactorStatus) -> Authenticator:
     """Return the user's enrolled authenticator, or else the self-service method in which they could enroll."""
     return status.enrolled[0] if status.enrolled else await _self_service_method(req)
 
@@ -195,21 +195,23 @@ async def _self_service_method(req: CoreRequest) -> Authenticator:
     """Return the self-service TOTP method, without a key. Its method ID is empty if the method has not been created
     yet.
     """
-    optional = await req.tenant.identity.mfa.enforcements.get(req.root, _OPTIONAL)
-    required = await req.tenant.identity.mfa.enforcements.get(req.root, _REQUIRED)
+    optional = await req.tenant.identity.mfa.enforcements.get(req.root, _OPT_IN_ENFORCEMENT)
+    required = await req.tenant.identity.mfa.enforcements.get(req.root, _MANDATORY_ENFORCEMENT)
     for id_ in (
         id_ for enforcement in (optional, required) if enforcement is not None for id_ in enforcement.mfa_method_ids
     ):
-        match = await req.tenant.namespaces.mfa.method(req.root, req.tenant.namespace, id_)
+        match = await req.tenant.namespaces.mfa.find_method(req.root, req.tenant.namespace, id_)
         if match is not None and isinstance(match[1].settings, TotpSettings):
             return Authenticator(id_, match[1].settings)
     return Authenticator("", _DEFAULT_SETTINGS)
 
 
-async def _unavailable(req: CoreRequest, profile: Profile, status: Status, authenticator: Authenticator) -> str:
+async def _unavailable_reason(
+    req: CoreRequest, profile: Profile, status: TwoFactorStatus, authenticator: Authenticator
+) -> str:
     """Return the reason why the caller cannot manage this authenticator, or "" if the caller can."""
     assigned = status.is_assigned(authenticator.method_id)
-    if assigned and not FurtherRequests(req).may("update", _GENERATE, {"method_id": authenticator.method_id}):
+    if assigned and not Subrequests(req).may("update", _GENERATE_PATH, {"method_id": authenticator.method_id}):
         return "an administrator manages the second factor for your logins"
     # A token that was given to an application must not lock out its creator, with a new key or with wrong codes.
     if (mount := _login_mount(req)) is None:
@@ -222,7 +224,7 @@ async def _unavailable(req: CoreRequest, profile: Profile, status: Status, authe
         return "a batch token cannot turn on two-factor authentication, because it cannot be revoked"
     optional = await _optional_enforcement(req, authenticator.method_id)
     kind = mount.entry.type.removeprefix("ns_")
-    enforcements = req.tenant.namespaces.mfa.matching(req.tenant.namespace, mount, profile)
+    enforcements = req.tenant.namespaces.mfa.matching_enforcements(req.tenant.namespace, mount, profile)
     if any(authenticator.method_id in enforcement.mfa_method_ids for enforcement in enforcements):
         return ""
     if kind in optional.auth_method_types and authenticator.method_id in optional.mfa_method_ids:
@@ -237,9 +239,11 @@ async def _optional_enforcement(req: CoreRequest, method_id: str) -> Enforcement
 
     An administrator's changes to it are preserved.
     """
-    stored = await req.tenant.identity.mfa.enforcements.get(req.root, _OPTIONAL)
+    stored = await req.tenant.identity.mfa.enforcements.get(req.root, _OPT_IN_ENFORCEMENT)
     if stored is None:
-        return Enforcement(new_id(), _OPTIONAL, (method_id,), auth_method_types=PERSONAL_AUTH_TYPES, with_key_only=True)
+        return Enforcement(
+            new_id(), _OPT_IN_ENFORCEMENT, (method_id,), auth_method_types=PERSONAL_AUTH_TYPES, with_key_only=True
+        )
     if stored.with_key_only and not stored.auth_method_types:  # the UI of earlier releases only named userpass mounts
         return replace(stored, auth_method_types=PERSONAL_AUTH_TYPES)
     return stored
@@ -259,12 +263,12 @@ async def provision(req: CoreRequest) -> str:
         name = f"{_METHOD_NAME}-{method_id[:8]}" if taken else _METHOD_NAME
         store.methods.put(req.root, method_id, Method(method_id, name, _DEFAULT_SETTINGS))
     enforcement = await _optional_enforcement(req, method_id)
-    store.enforcements.put(req.root, _OPTIONAL, enforcement)
+    store.enforcements.put(req.root, _OPT_IN_ENFORCEMENT, enforcement)
     req.on_commit(lambda: tenant.namespaces.mfa.enforce(tenant.namespace, enforcement))
     return method_id
 
 
-def _verify(req: CoreRequest, profile: Profile, authenticator: Authenticator, code: str) -> Secret:
+def _verify_current_code(req: CoreRequest, profile: Profile, authenticator: Authenticator, code: str) -> Secret:
     """Verify a TOTP or recovery code, and return the secret with the code marked as used. Raises InvalidRequest on
     failure.
 
@@ -278,11 +282,13 @@ def _verify(req: CoreRequest, profile: Profile, authenticator: Authenticator, co
     factors = req.tenant.namespaces.mfa.logins.factors
     attempts_key = "current_code", profile.id
     try:
-        factors.try_once(attempts_key, _MAX_WRONG_CODES, _WRONG_CODES_WAIT_SECONDS)
-        proof = factors.check(authenticator.method_id, authenticator.settings, profile.id, authenticator.secret, code)
-    except Refused as error:
+        factors.count_attempt(attempts_key, _MAX_WRONG_CODES, _LOCKOUT_SECONDS)
+        proof = factors.verify_code(
+            authenticator.method_id, authenticator.settings, profile.id, authenticator.secret, code
+        )
+    except MfaFailed as error:
         raise InvalidRequest(f"current_code was not accepted: {error}") from None
-    factors.tries.pop(attempts_key, None)
+    factors.attempts.pop(attempts_key, None)
     return proof.applied_to(authenticator.secret)
 
 

@@ -40,7 +40,7 @@ class Authenticator:
 
 
 @dataclass(frozen=True, slots=True)
-class Status:
+class TwoFactorStatus:
     """A user's 2FA status.
 
     ``enforcements`` apply to at least one of the user's logins, and ``authenticators`` are their TOTP methods, by ID.
@@ -56,13 +56,13 @@ class Status:
         """The authenticators for which the user has a key."""
         return [auth for auth in self.authenticators.values() if auth.secret is not None]
 
-    def requiring(self, method_id: str) -> list[Enforcement]:
+    def mandatory_enforcements(self, method_id: str) -> list[Enforcement]:
         """Return the enforcements that use this method and apply even if the user has no key."""
         return [rule for rule in self.enforcements if not rule.with_key_only and method_id in rule.mfa_method_ids]
 
     def is_assigned(self, method_id: str) -> bool:
         """Return whether an enforcement relies on administrators to assign keys for this method."""
-        return any(not enforcement.self_enrollment for enforcement in self.requiring(method_id))
+        return any(not enforcement.self_enrollment for enforcement in self.mandatory_enforcements(method_id))
 
     def wire(self) -> dict[str, Any]:
         """Return the status as response data."""
@@ -73,26 +73,26 @@ class Status:
         }
 
 
-async def status_of(tenant: Tenant, view: ReadView, profile: Profile) -> Status:
+async def two_factor_status(tenant: Tenant, view: ReadView, profile: Profile) -> TwoFactorStatus:
     """Return an entity's 2FA status, considering the auth mounts on which it has an alias."""
     mfa = tenant.namespaces.mfa
     enforcements = {
         enforcement.id: enforcement
         for mount in tenant.router
         if mount.entry.accessor in profile.aliases
-        for enforcement in mfa.matching(tenant.namespace, mount, profile)
+        for enforcement in mfa.matching_enforcements(tenant.namespace, mount, profile)
     }
     authenticators, external = {}, False
     for enforcement in enforcements.values():
         for id_ in enforcement.mfa_method_ids:
-            if (match := await mfa.method(view, tenant.namespace, id_)) is None:
+            if (match := await mfa.find_method(view, tenant.namespace, id_)) is None:
                 continue
             if isinstance(settings := match[1].settings, TotpSettings):
                 secret = await tenant.identity.mfa.secrets(id_).get(view, profile.id)
                 authenticators[id_] = Authenticator(id_, settings, secret)
             elif not enforcement.with_key_only:
                 external = True
-    return Status(tuple(enforcements.values()), authenticators, external)
+    return TwoFactorStatus(tuple(enforcements.values()), authenticators, external)
 
 
 async def enrollable_at_login(
@@ -102,11 +102,11 @@ async def enrollable_at_login(
 
     The user has only passed the first factor, so enrollment is never allowed for a user who already has a second one.
     """
-    matching = tenant.namespaces.mfa.matching(tenant.namespace, mount, profile)
+    matching = tenant.namespaces.mfa.matching_enforcements(tenant.namespace, mount, profile)
     ids = {id_ for rule in matching if rule.self_enrollment for id_ in rule.mfa_method_ids}
     if profile is None or not ids:
         return {}
-    status = await status_of(tenant, view, profile)
+    status = await two_factor_status(tenant, view, profile)
     if status.enrolled or status.external:
         return {}
     return {id_: auth for id_, auth in status.authenticators.items() if id_ in ids and not status.is_assigned(id_)}

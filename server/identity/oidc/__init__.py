@@ -13,10 +13,10 @@ from typing import cast
 
 from ....storage.prefix import PrefixView
 from ....storage.store import Transaction
-from ...expiry.expiry import End, Expiry
+from ...expiry.expiry import Expiry, ExpiryHandler
 from ...mounts.mounts import Router
 from .authorize import CODE_KIND
-from .keys import ROTATION
+from .keys import ROTATION_KIND
 from .roles import RoleRoutes
 from .token import TokenRoutes
 
@@ -25,7 +25,7 @@ class OidcRoutes(RoleRoutes, TokenRoutes):
     """All OIDC routes, as a base class for the identity engine."""
 
 
-def enders(router: Router, expiry: Expiry) -> Mapping[str, End]:
+def expiry_handlers(router: Router, expiry: Expiry) -> Mapping[str, ExpiryHandler]:
     """Return the OIDC handlers for a namespace's expiry index, by entry kind. They rotate keys and delete unused
     authorization codes.
     """
@@ -37,11 +37,11 @@ def enders(router: Router, expiry: Expiry) -> Mapping[str, End]:
 
     async def rotate(txn: Transaction, name: str) -> None:
         routes, view = engine(txn)
-        if next_rotation := await routes.rotate_due(view, name):
-            expiry.add(txn, next_rotation, ROTATION, name)
+        if next_rotation := await routes.rotate_if_due(view, name):
+            expiry.add(txn, next_rotation, ROTATION_KIND, name)
 
     async def delete_code(txn: Transaction, name: str) -> None:
         routes, view = engine(txn)
         routes.oidc.codes.delete(view, name)
 
-    return {ROTATION: rotate, CODE_KIND: delete_code}
+    return {ROTATION_KIND: rotate, CODE_KIND: delete_code}

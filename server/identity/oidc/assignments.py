@@ -9,7 +9,7 @@ from ....framework.errors import InvalidRequest
 from ....framework.storage import ReadView
 from ...requests.request import CoreRequest
 from ..records import Profile
-from .base import Name, OidcEngine, changes, check_unused
+from .base import Name, OidcEngine, check_unused, requested_changes
 from .records import ANY, Assignment, Client
 
 
@@ -23,7 +23,7 @@ class AssignmentRoutes(OidcEngine):
         if p.name in self.oidc.assignments.builtin:
             raise InvalidRequest(f'modification of assignment "{p.name}" not allowed')
         old = await self.oidc.assignments.get(req.storage, p.name) or Assignment()
-        self.oidc.assignments.put(req.storage, p.name, replace(old, **changes(p)))
+        self.oidc.assignments.put(req.storage, p.name, replace(old, **requested_changes(p)))
 
     @delete("oidc/assignment/{name}", loses="nothing")
     async def delete_oidc_assignment(self, req: CoreRequest, p: Name) -> None:

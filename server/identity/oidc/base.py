@@ -11,10 +11,11 @@ from ....framework.folder import Folder
 from ....framework.storage import ReadView
 from ...requests.request import CoreRequest
 from ..records import Profile
-from .records import Folders
+from .records import OidcCollections
 
-_ISSUER = re.compile(r"https?://[A-Za-z0-9.\-_\[\]:]*[A-Za-z0-9\]]")
-_USES = "oidc/use/"  # <key>/<roles or clients>/<name>: indexes the roles and clients that sign with a named key
+_ISSUER_PATTERN = re.compile(r"https?://[A-Za-z0-9.\-_\[\]:]*[A-Za-z0-9\]]")
+# <key>/<roles or clients>/<name>: indexes the roles and clients that sign with a named key
+_KEY_REFERENCE_PREFIX = "oidc/use/"
 
 ISSUER_WARNING = (
     'If "issuer" is set explicitly, all tokens must be validated against that address, including those issued by '
@@ -27,7 +28,7 @@ class Name(Params):
     name: Annotated[str, Field("Name of the resource.")]
 
 
-class Refusal(Exception):
+class OAuthError(Exception):
     """An OAuth error (RFC 6749 section 5.2, RFC 6750 section 3).
 
     The handler catches it and returns it as a response, so the request's earlier writes are still committed.
@@ -50,63 +51,63 @@ class OidcEngine(Engine):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self.oidc = Folders()
+        self.oidc = OidcCollections()
 
-    async def identity(self, req: CoreRequest, entity_id: str) -> Profile | None:
+    async def enabled_profile(self, req: CoreRequest, entity_id: str) -> Profile | None:
         """Return an entity with its aliases and groups, or None if it does not exist or is disabled."""
         profile = await req.tenant.identity.profile(req.tenant.store, entity_id)
         return None if profile is None or profile.entity.disabled else profile
 
-    def _named(self, req: CoreRequest) -> Folder[Any]:
+    def _collection_for_path(self, req: CoreRequest) -> Folder[Any]:
         """Return the record collection that the request path (``oidc/KIND`` or ``oidc/KIND/NAME``) refers to."""
         folder: Folder[Any] = getattr(self.oidc, f"{req.path.split('/')[1]}s")
         return folder
 
     async def oidc_exists(self, req: CoreRequest, p: Name) -> bool:
         """Return whether the named resource exists, which determines whether a write is an update or a create."""
-        return await self._named(req).get(req.storage, p.name) is not None
+        return await self._collection_for_path(req).get(req.storage, p.name) is not None
 
     @read("oidc/assignment/{name}", "oidc/key/{name}", "oidc/role/{name}", "oidc/scope/{name}")
     async def read_oidc_settings(self, req: CoreRequest, p: Name) -> dict[str, Any]:
         """Read an assignment, a named key, a role for identity tokens, or a scope."""
-        data: dict[str, Any] = existing(await self._named(req).get(req.storage, p.name)).wire()
+        data: dict[str, Any] = existing(await self._collection_for_path(req).get(req.storage, p.name)).wire()
         return data
 
     @list_("oidc/assignment", "oidc/key", "oidc/role", "oidc/scope")
     async def list_oidc_names(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """List the names of all assignments, named keys, roles for identity tokens, or scopes."""
-        return {"keys": existing(await self._named(req).names(req.storage))}
+        return {"keys": existing(await self._collection_for_path(req).names(req.storage))}
 
     # Roles and clients that sign with a key
 
-    def use(self, view: View, key: str, kind: str, name: str) -> None:
+    def add_key_reference(self, view: View, key: str, kind: str, name: str) -> None:
         """Record that the role or client ``name`` signs with a named key."""
-        view.put(f"{_USES}{key}/{kind}/{name}", b"")
+        view.put(f"{_KEY_REFERENCE_PREFIX}{key}/{kind}/{name}", b"")
 
-    def unuse(self, view: View, key: str, kind: str, name: str) -> None:
+    def remove_key_reference(self, view: View, key: str, kind: str, name: str) -> None:
         """Record that the role or client ``name`` no longer signs with a named key."""
-        view.delete(f"{_USES}{key}/{kind}/{name}")
+        view.delete(f"{_KEY_REFERENCE_PREFIX}{key}/{kind}/{name}")
 
-    async def users(self, view: ReadView, key: str, kind: str, limit: int = 0) -> list[str]:
+    async def key_references(self, view: ReadView, key: str, kind: str, limit: int = 0) -> list[str]:
         """Return the names of the ``roles`` or ``clients`` (depending on ``kind``) that sign with a named key."""
-        return await view.list(f"{_USES}{key}/{kind}/", limit=limit)
+        return await view.list(f"{_KEY_REFERENCE_PREFIX}{key}/{kind}/", limit=limit)
 
     async def used_keys(self, view: ReadView, kind: str) -> list[str]:
         """Return the named keys that at least one of the ``roles`` or ``clients`` (depending on ``kind``) signs
         with.
         """
-        return [name for name in await self.oidc.keys.names(view) if await self.users(view, name, kind, 1)]
+        return [name for name in await self.oidc.keys.names(view) if await self.key_references(view, name, kind, 1)]
 
 
 def check_issuer(issuer: str) -> None:
     """Raise InvalidRequest unless ``issuer`` is empty or consists of only a scheme, a host and an optional port."""
-    if issuer and not _ISSUER.fullmatch(issuer):
+    if issuer and not _ISSUER_PATTERN.fullmatch(issuer):
         raise InvalidRequest(
             "invalid issuer, which must include only a scheme, host, and optional port (e.g. https://example.com:8200)"
         )
 
 
-def address(req: CoreRequest, base: str, path: str, root: str = "v1") -> str:
+def oidc_url(req: CoreRequest, base: str, path: str, root: str = "v1") -> str:
     """Return the external URL of an OIDC path in this mount. ``base`` is the configured issuer, or empty for the active
     node's address.
 
@@ -135,7 +136,7 @@ def basic_claims(req: CoreRequest, issuer: str, subject: str, audience: str, now
     return {"iss": issuer, "namespace": req.tenant.namespace.id, "sub": subject, "aud": audience, **times}
 
 
-def changes(p: Name) -> dict[str, Any]:
+def requested_changes(p: Name) -> dict[str, Any]:
     """Return the parameters that a request sets, except ``name``. Lists are sorted and deduplicated."""
     values = {name: getattr(p, name) for name in p.given - {"name"}}
     return {name: tuple(sorted(set(value))) if isinstance(value, tuple) else value for name, value in values.items()}

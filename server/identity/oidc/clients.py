@@ -10,11 +10,11 @@ from ....framework.errors import InvalidRequest, existing
 from ....framework.storage import ReadView
 from ...requests.request import CoreRequest
 from ...tokens.tokens import random_id
-from .base import Name, changes
+from .base import Name, requested_changes
 from .keys import KeyRoutes
 from .records import Client
 
-_CLIENT_IDS = "oidc/client-id/"
+_CLIENT_ID_PREFIX = "oidc/client-id/"
 _ID_LENGTH, _SECRET_LENGTH = 32, 64
 SECRET_PREFIX = "hvo_secret_"
 CONFIDENTIAL, PUBLIC = "confidential", "public"
@@ -29,13 +29,13 @@ class ClientRoutes(KeyRoutes):
         """Read a client, including its secret."""
         client = existing(await self.oidc.clients.get(req.storage, p.name))
         secret = {"client_secret": client.client_secret} if client.client_type == CONFIDENTIAL else {}
-        return _shown(client) | secret
+        return _format_client(client) | secret
 
     @update("oidc/client/{name}", exists="oidc_exists")
     async def write_oidc_client(self, req: CoreRequest, p: ClientParams) -> None:
         """Create or update a client. Its ID and secret are generated once and never change."""
         old = await self.oidc.clients.get(req.storage, p.name)
-        updates = changes(p)
+        updates = requested_changes(p)
         if old is not None:
             for name in ("key", "client_type"):
                 if updates.get(name, getattr(old, name)) != getattr(old, name):
@@ -48,7 +48,7 @@ class ClientRoutes(KeyRoutes):
         for assignment in client.assignments:
             if await self.oidc.assignments.get(req.storage, assignment) is None:
                 raise InvalidRequest(f'assignment "{assignment}" does not exist')
-        key = await self.signer(req, client.key)
+        key = await self.get_signing_key(req, client.key)
         if key is None:
             raise InvalidRequest(f'key "{client.key}" does not exist')
         if client.id_token_ttl > key.verification_ttl:
@@ -64,8 +64,8 @@ class ClientRoutes(KeyRoutes):
 
     def add_client(self, view: View, name: str, client: Client) -> None:
         """Store a new client, and index it by client ID and signing key."""
-        view.put(_CLIENT_IDS + client.client_id, name.encode(), new=True)
-        self.use(view, client.key, "clients", name)
+        view.put(_CLIENT_ID_PREFIX + client.client_id, name.encode(), new=True)
+        self.add_key_reference(view, client.key, "clients", name)
         self.oidc.clients.put(view, name, client)
 
     @delete("oidc/client/{name}", loses="details")
@@ -73,21 +73,21 @@ class ClientRoutes(KeyRoutes):
         """Delete a client. Users can no longer log in to it."""
         client = await self.oidc.clients.get(req.storage, p.name)
         if client is not None:
-            req.storage.delete(_CLIENT_IDS + client.client_id)
-            self.unuse(req.storage, client.key, "clients", p.name)
+            req.storage.delete(_CLIENT_ID_PREFIX + client.client_id)
+            self.remove_key_reference(req.storage, client.key, "clients", p.name)
             self.oidc.clients.delete(req.storage, p.name)
 
     @list_("oidc/client")
     async def list_oidc_clients(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """List clients with their settings."""
-        info = existing({name: _shown(client) async for name, client in self.oidc.clients.items(req.storage)})
+        info = existing({name: _format_client(client) async for name, client in self.oidc.clients.items(req.storage)})
         return {"keys": list(info), "key_info": info}
 
-    async def client_of(self, view: ReadView, client_id: str) -> Client | None:
+    async def client_by_id(self, view: ReadView, client_id: str) -> Client | None:
         """Return the client with this client ID, or None."""
-        name = await view.get(_CLIENT_IDS + client_id) if client_id.isalnum() else None
+        name = await view.get(_CLIENT_ID_PREFIX + client_id) if client_id.isalnum() else None
         return None if name is None else await self.oidc.clients.get(view, name.decode())
 
 
-def _shown(client: Client) -> dict[str, Any]:
+def _format_client(client: Client) -> dict[str, Any]:
     return {"client_id": client.client_id, **client.wire()}

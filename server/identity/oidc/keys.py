@@ -14,16 +14,16 @@ from ....framework import Field, View, delete, update
 from ....framework.errors import InvalidRequest
 from ....framework.folder import Folder
 from ....framework.wire import SECONDS
-from ...expiry.expiry_index import is_over
+from ...expiry.expiry_index import is_due
 from ...requests.request import CoreRequest
 from . import signing
 from .base import Name, OidcEngine, check_unused
 from .records import Key
 
-ROTATION = "oidc-key"
+ROTATION_KIND = "oidc-key"
 """The kind of entries in the expiry index that rotate keys."""
-_SHORTEST_PERIOD = 60
-_LONGEST_VERIFICATION = 10  # in rotation periods
+_MIN_ROTATION_PERIOD_SECONDS = 60
+_MAX_VERIFICATION_PERIODS = 10  # in rotation periods
 
 
 class KeyParams(Name, fields_of=Key): ...
@@ -42,21 +42,21 @@ class KeyRoutes(OidcEngine):
         stored = await self.oidc.keys.get(req.storage, p.name)
         old = stored or Key()
         key = old.changed(p)
-        if key.rotation_period < _SHORTEST_PERIOD:
+        if key.rotation_period < _MIN_ROTATION_PERIOD_SECONDS:
             raise InvalidRequest("rotation_period must be at least one minute")
-        if key.verification_ttl > _LONGEST_VERIFICATION * key.rotation_period:
+        if key.verification_ttl > _MAX_VERIFICATION_PERIODS * key.rotation_period:
             raise InvalidRequest("verification_ttl cannot be longer than 10x rotation_period")
         if key.algorithm not in signing.ALGORITHMS:
             raise InvalidRequest(f'unknown signing algorithm "{key.algorithm[:32]}"')
         if key.verification_ttl < old.verification_ttl:
-            await self._check_lifetimes(req.storage, p.name, key.verification_ttl)
+            await self._check_token_ttls(req.storage, p.name, key.verification_ttl)
         now = self.clock.time()
         if key.signing is None:
-            key = await _fill(key)
+            key = await _generate_missing_pairs(key)
         elif key.algorithm != old.algorithm:
-            key = await _fill(_retire(key, now + key.verification_ttl, now))
+            key = await _generate_missing_pairs(_retire_signing_pair(key, now + key.verification_ttl, now))
         due = now + key.rotation_period
-        self._save(req, p.name, old, replace(key, next_rotation=min(key.next_rotation or due, due)))
+        self._save_key(req, p.name, old, replace(key, next_rotation=min(key.next_rotation or due, due)))
 
     @delete("oidc/key/{name}", loses="details")
     async def delete_oidc_key(self, req: CoreRequest, p: Name) -> None:
@@ -64,9 +64,9 @@ class KeyRoutes(OidcEngine):
         if p.name in self.oidc.keys.builtin:
             raise InvalidRequest(f'deletion of key "{p.name}" not allowed')
         for kind in ("roles", "clients"):
-            check_unused("key", p.name, kind, await self.users(req.storage, p.name, kind))
+            check_unused("key", p.name, kind, await self.key_references(req.storage, p.name, kind))
         if (key := await self.oidc.keys.get(req.storage, p.name)) is not None:
-            req.tenant.expiry.remove(req.root, key.next_rotation, ROTATION, p.name)
+            req.tenant.expiry.remove(req.root, key.next_rotation, ROTATION_KIND, p.name)
             self.oidc.keys.delete(req.storage, p.name)
 
     @update("oidc/key/{name}/rotate")
@@ -76,45 +76,48 @@ class KeyRoutes(OidcEngine):
         if key is None:
             raise InvalidRequest(f'no named key found at "{p.name}"')
         ttl = p.verification_ttl if "verification_ttl" in p.given else key.verification_ttl
-        self._save(req, p.name, key, await self._rotated(key, ttl))
+        self._save_key(req, p.name, key, await self._rotate_key(key, ttl))
 
-    async def signer(self, req: CoreRequest, name: str) -> Key | None:
+    async def get_signing_key(self, req: CoreRequest, name: str) -> Key | None:
         """Return the named key for a role or client, or None. The default key's key pairs are generated on first
         use.
         """
         key = await self.oidc.keys.get(req.storage, name)
         if key is not None and key.signing is None:
-            old, key = key, await _fill(replace(key, next_rotation=self.clock.time() + key.rotation_period))
-            self._save(req, name, old, key)
+            old, key = (
+                key,
+                await _generate_missing_pairs(replace(key, next_rotation=self.clock.time() + key.rotation_period)),
+            )
+            self._save_key(req, name, old, key)
         return key
 
-    async def rotate_due(self, view: View, name: str) -> float:
+    async def rotate_if_due(self, view: View, name: str) -> float:
         """Rotate a key if it is due. Returns the time of its next rotation, or 0 if it was not due."""
         key = await self.oidc.keys.get(view, name)
-        if key is None or not is_over(key.next_rotation, self.clock.time()):
+        if key is None or not is_due(key.next_rotation, self.clock.time()):
             return 0
-        key = await self._rotated(key, key.verification_ttl)
+        key = await self._rotate_key(key, key.verification_ttl)
         self.oidc.keys.put(view, name, key)
         return key.next_rotation
 
-    async def _rotated(self, key: Key, verification_ttl: int) -> Key:
+    async def _rotate_key(self, key: Key, verification_ttl: int) -> Key:
         """Return a rotated copy of ``key``, in which the old public key stays published for ``verification_ttl``
         seconds.
         """
         now = self.clock.time()
         if key.signing is not None:  # the default key has no pairs before its first use
-            key = _retire(key, now + verification_ttl, now, key.following)
-        return replace(await _fill(key), next_rotation=now + key.rotation_period)
+            key = _retire_signing_pair(key, now + verification_ttl, now, key.following)
+        return replace(await _generate_missing_pairs(key), next_rotation=now + key.rotation_period)
 
-    def _save(self, req: CoreRequest, name: str, old: Key, key: Key) -> None:
+    def _save_key(self, req: CoreRequest, name: str, old: Key, key: Key) -> None:
         """Store a named key, and reschedule its rotation in the expiry index if the time has changed."""
         if key.next_rotation != old.next_rotation:
             if old.next_rotation:
-                req.tenant.expiry.remove(req.root, old.next_rotation, ROTATION, name)
-            req.tenant.expiry.add(req.root, key.next_rotation, ROTATION, name)
+                req.tenant.expiry.remove(req.root, old.next_rotation, ROTATION_KIND, name)
+            req.tenant.expiry.add(req.root, key.next_rotation, ROTATION_KIND, name)
         self.oidc.keys.put(req.storage, name, key)
 
-    async def _check_lifetimes(self, view: View, name: str, verification_ttl: int) -> None:
+    async def _check_token_ttls(self, view: View, name: str, verification_ttl: int) -> None:
         """Raise InvalidRequest if a role or client that uses the key issues tokens that would outlive
         ``verification_ttl``.
         """
@@ -123,7 +126,7 @@ class KeyRoutes(OidcEngine):
             ("clients", "id_token_ttl", "an id_token_ttl", self.oidc.clients),
         )
         for kind, ttl_field, label, folder in referrers:
-            for referrer in await self.users(view, name, kind):
+            for referrer in await self.key_references(view, name, kind):
                 if getattr(await folder.get(view, referrer), ttl_field, 0) > verification_ttl:
                     raise InvalidRequest(
                         f'unable to update key "{name}" because it is currently referenced by one or more {kind} '
@@ -131,7 +134,7 @@ class KeyRoutes(OidcEngine):
                     )
 
 
-def _retire(key: Key, until: float, now: float, successor: signing.Pair | None = None) -> Key:
+def _retire_signing_pair(key: Key, until: float, now: float, successor: signing.KeyPair | None = None) -> Key:
     """Retire a key's signing pair, keeping its public key published until ``until``.
 
     ``successor`` becomes the signing pair. Without one, the unused next pair is discarded too.
@@ -141,10 +144,10 @@ def _retire(key: Key, until: float, now: float, successor: signing.Pair | None =
     return replace(key, signing=successor, following=None, retired=retired)
 
 
-async def _fill(key: Key) -> Key:
+async def _generate_missing_pairs(key: Key) -> Key:
     """Return ``key`` with its signing pair and next pair generated, if they are missing."""
 
-    async def pair() -> signing.Pair:
+    async def pair() -> signing.KeyPair:
         return await asyncio.to_thread(signing.generate, key.algorithm)
 
     return replace(key, signing=key.signing or await pair(), following=key.following or await pair())

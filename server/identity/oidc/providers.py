@@ -8,12 +8,12 @@ from typing import Annotated, Any
 from ....framework import Field, Params, Response, delete, list_, read, update
 from ....framework.errors import InvalidRequest, existing
 from ...requests.request import CoreRequest
-from .base import ISSUER_WARNING, Name, address, changes, check_issuer
+from .base import ISSUER_WARNING, Name, check_issuer, oidc_url, requested_changes
 from .clients import ClientRoutes
 from .records import ANY, Provider
 from .scopes import OPENID, ScopeRoutes
 from .signing import ALGORITHMS
-from .wellknown import CACHED, WellKnownRoutes
+from .wellknown import CACHE_HEADERS, WellKnownRoutes
 
 
 class ProviderParams(Name, fields_of=Provider): ...
@@ -27,19 +27,19 @@ class ProviderRoutes(ClientRoutes, ScopeRoutes, WellKnownRoutes):
     @read("oidc/provider/{name}")
     async def read_oidc_provider(self, req: CoreRequest, p: Name) -> dict[str, Any]:
         """Read a provider."""
-        return _shown(req, p.name, existing(await self.oidc.providers.get(req.storage, p.name)))
+        return _format_provider(req, p.name, existing(await self.oidc.providers.get(req.storage, p.name)))
 
     @update("oidc/provider/{name}", exists="oidc_exists")
     async def write_oidc_provider(self, req: CoreRequest, p: ProviderParams) -> Response | None:
         """Create or update a provider."""
-        provider = replace(await self.oidc.providers.get(req.storage, p.name) or Provider(), **changes(p))
+        provider = replace(await self.oidc.providers.get(req.storage, p.name) or Provider(), **requested_changes(p))
         check_issuer(provider.issuer)
         for scope in provider.scopes_supported:
             if await self.oidc.scopes.get(req.storage, scope) is None:
                 raise InvalidRequest(f'scope "{scope}" does not exist')
         self.oidc.providers.put(req.storage, p.name, provider)
         warnings = [ISSUER_WARNING] if provider.issuer else []
-        if conflicts := await self.conflicts(req.storage, provider.scopes_supported):
+        if conflicts := await self.claim_conflicts(req.storage, provider.scopes_supported):
             details = ", ".join(
                 f'conflict "{claim}" in scopes "{first}", "{second}"' for claim, first, second in conflicts
             )
@@ -60,7 +60,7 @@ class ProviderRoutes(ClientRoutes, ScopeRoutes, WellKnownRoutes):
     async def list_oidc_providers(self, req: CoreRequest, p: ProviderList) -> dict[str, Any]:
         """List providers with their settings."""
         info = {
-            name: _shown(req, name, provider)
+            name: _format_provider(req, name, provider)
             async for name, provider in self.oidc.providers.items(req.storage)
             if not p.allowed_client_id or provider.allows(p.allowed_client_id)
         }
@@ -73,7 +73,7 @@ class ProviderRoutes(ClientRoutes, ScopeRoutes, WellKnownRoutes):
         if ANY in provider.allowed_client_ids:
             names = await self.used_keys(req.storage, "clients")
         else:
-            clients = [await self.client_of(req.storage, client_id) for client_id in provider.allowed_client_ids]
+            clients = [await self.client_by_id(req.storage, client_id) for client_id in provider.allowed_client_ids]
             names = sorted({client.key for client in clients if client})
         return Response(data={"keys": await self.jwks(req.storage, names)}, bare=True)
 
@@ -85,7 +85,7 @@ class ProviderRoutes(ClientRoutes, ScopeRoutes, WellKnownRoutes):
         document = {
             "issuer": issuer,
             "jwks_uri": f"{issuer}/.well-known/keys",
-            "authorization_endpoint": address(req, provider.issuer, f"/provider/{p.name}/authorize", "ui/vault"),
+            "authorization_endpoint": oidc_url(req, provider.issuer, f"/provider/{p.name}/authorize", "ui/vault"),
             "token_endpoint": f"{issuer}/token",
             "userinfo_endpoint": f"{issuer}/userinfo",
             "request_parameter_supported": False,
@@ -99,13 +99,13 @@ class ProviderRoutes(ClientRoutes, ScopeRoutes, WellKnownRoutes):
             "token_endpoint_auth_methods_supported": ["none", "client_secret_basic", "client_secret_post"],
             "code_challenge_methods_supported": ["plain", "S256"],
         }
-        return Response(data=document, bare=True, headers=CACHED)
+        return Response(data=document, bare=True, headers=CACHE_HEADERS)
 
 
 def provider_issuer(req: CoreRequest, name: str, provider: Provider) -> str:
     """Return the ``iss`` claim of a provider's ID tokens, which is also the base URL of its documents and endpoints."""
-    return address(req, provider.issuer, f"/provider/{name}")
+    return oidc_url(req, provider.issuer, f"/provider/{name}")
 
 
-def _shown(req: CoreRequest, name: str, provider: Provider) -> dict[str, Any]:
+def _format_provider(req: CoreRequest, name: str, provider: Provider) -> dict[str, Any]:
     return provider.wire() | {"issuer": provider_issuer(req, name, provider)}

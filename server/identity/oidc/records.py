@@ -17,7 +17,7 @@ from ....framework.records import dataclass
 from ....framework.settings import Settings
 from ....framework.stored_record import from_stored, tuples
 from ....framework.wire import SECONDS
-from .signing import Pair
+from .signing import KeyPair
 
 DAY = 86400
 ANY = "*"
@@ -34,8 +34,8 @@ class Key(Settings):
         tuple[str, ...], Field("Client ids of the roles and clients that may sign with the key; * for all.")
     ] = ()
     next_rotation: float = 0.0
-    signing: Pair | None = None  # None for the default key before its first use
-    following: Pair | None = None
+    signing: KeyPair | None = None  # None for the default key before its first use
+    following: KeyPair | None = None
     # pairs of the time until which a JWK is published, and the JWK
     retired: tuple[tuple[float, Mapping[str, str]], ...] = ()
 
@@ -43,7 +43,7 @@ class Key(Settings):
     def load(cls, raw: bytes) -> Self:
         values = tuples(orjson.loads(raw))
         for name in ("signing", "following"):
-            values[name] = values[name] and from_stored(Pair, values[name])
+            values[name] = values[name] and from_stored(KeyPair, values[name])
         values["retired"] = tuple((until, jwk) for until, jwk in values["retired"])
         return from_stored(cls, values)
 
@@ -139,7 +139,7 @@ class Code(Settings):
     auth_time: int = 0
 
 
-class Folders:
+class OidcCollections:
     """The OIDC record collections of a mount, by kind. Each mount has its own instance, because decoded records are
     cached.
     """

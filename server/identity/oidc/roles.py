@@ -14,7 +14,7 @@ from ....framework.errors import InvalidRequest
 from ...requests.request import CoreRequest
 from ...tokens.tokens import random_id
 from . import signing, template
-from .base import Name, basic_claims, changes
+from .base import Name, basic_claims, requested_changes
 from .keys import KeyRoutes
 from .records import Role
 from .wellknown import WellKnownRoutes
@@ -36,11 +36,11 @@ class RoleRoutes(KeyRoutes, WellKnownRoutes):
     async def write_oidc_role(self, req: CoreRequest, p: RoleParams) -> None:
         """Create or update a role for identity tokens."""
         old = await self.oidc.roles.get(req.storage, p.name)
-        role = replace(old or Role(), **changes(p))
+        role = replace(old or Role(), **requested_changes(p))
         role = replace(role, template=decode_text(role.template))
         if not role.key:
             raise InvalidRequest("the key parameter is required")
-        key = await self.signer(req, role.key)
+        key = await self.get_signing_key(req, role.key)
         if key is None:
             raise InvalidRequest(f'cannot find key "{role.key}"')
         if role.ttl > key.verification_ttl:
@@ -51,8 +51,8 @@ class RoleRoutes(KeyRoutes, WellKnownRoutes):
         if not role.client_id:
             role = replace(role, client_id=random_id(_CLIENT_ID_LENGTH))
         if old is not None and old.key != role.key:
-            self.unuse(req.storage, old.key, "roles", p.name)
-        self.use(req.storage, role.key, "roles", p.name)
+            self.remove_key_reference(req.storage, old.key, "roles", p.name)
+        self.add_key_reference(req.storage, role.key, "roles", p.name)
         self.oidc.roles.put(req.storage, p.name, role)
 
     @delete("oidc/role/{name}", loses="details")
@@ -60,7 +60,7 @@ class RoleRoutes(KeyRoutes, WellKnownRoutes):
         """Delete a role. Its existing tokens stay valid."""
         role = await self.oidc.roles.get(req.storage, p.name)
         if role is not None:
-            self.unuse(req.storage, role.key, "roles", p.name)
+            self.remove_key_reference(req.storage, role.key, "roles", p.name)
             self.oidc.roles.delete(req.storage, p.name)
 
     @read("oidc/token/{name}")
@@ -76,7 +76,7 @@ class RoleRoutes(KeyRoutes, WellKnownRoutes):
             raise InvalidRequest(
                 f'the key "{role.key}" does not list the client ID of the role "{p.name}" as an allowed client ID'
             )
-        identity = await self.identity(req, req.caller.entity_id) if req.caller.entity_id else None
+        identity = await self.enabled_profile(req, req.caller.entity_id) if req.caller.entity_id else None
         if identity is None:
             raise InvalidRequest("no entity associated with the request's token")
         now = self.clock.time()
@@ -92,12 +92,12 @@ class RoleRoutes(KeyRoutes, WellKnownRoutes):
     async def introspect_oidc_token(self, req: CoreRequest, p: IntrospectParams) -> Response:
         """Check whether an identity token is valid, and whether its entity is still active (RFC 7662)."""
         try:
-            await self._verify(req, p)
+            await self._verify_token(req, p)
         except ValueError as error:
             return Response(data={"active": False, "error": str(error)}, bare=True)
         return Response(data={"active": True}, bare=True)
 
-    async def _verify(self, req: CoreRequest, p: IntrospectParams) -> None:
+    async def _verify_token(self, req: CoreRequest, p: IntrospectParams) -> None:
         """Raise ValueError unless the token's signature, audience, issuer, expiry and entity are all valid."""
         jwks = await self.jwks(req.storage, await self.oidc.keys.names(req.storage))
         claims = await asyncio.to_thread(signing.verify, p.token, jwks)
@@ -108,5 +108,5 @@ class RoleRoutes(KeyRoutes, WellKnownRoutes):
         expires = claims.get("exp")
         if not isinstance(expires, int) or expires <= self.clock.time():
             raise ValueError("error validating claims: the token is expired (exp)")
-        if await self.identity(req, str(claims.get("sub"))) is None:
+        if await self.enabled_profile(req, str(claims.get("sub"))) is None:
             raise ValueError("entity was not found or is disabled")

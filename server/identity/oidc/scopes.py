@@ -13,7 +13,7 @@ from ....framework.storage import ReadView
 from ...requests.request import CoreRequest
 from ..records import Profile
 from . import template
-from .base import Name, OidcEngine, Refusal, check_unused
+from .base import Name, OAuthError, OidcEngine, check_unused
 from .records import Scope
 
 OPENID = "openid"
@@ -41,7 +41,7 @@ class ScopeRoutes(OidcEngine):
         check_unused("scope", p.name, "providers", users)
         self.oidc.scopes.delete(req.storage, p.name)
 
-    async def conflicts(self, view: ReadView, scopes: Iterable[str]) -> list[tuple[str, str, str]]:
+    async def claim_conflicts(self, view: ReadView, scopes: Iterable[str]) -> list[tuple[str, str, str]]:
         """Return a (claim, first scope, second scope) tuple for each claim that more than one of ``scopes`` sets."""
         scope_by_claim: dict[str, str] = {}
         conflicts = []
@@ -60,5 +60,5 @@ class ScopeRoutes(OidcEngine):
             try:
                 claims |= template.render(scope.template, identity, self.clock.time())
             except InvalidRequest as error:
-                raise Refusal("invalid_request", str(error)) from None
+                raise OAuthError("invalid_request", str(error)) from None
         return claims

@@ -11,7 +11,7 @@ import uuid
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
-from ....framework.base64text import for_url
+from ....framework.base64text import encode_urlsafe
 from ....framework.records import dataclass
 from ....framework.web_tokens import Jws, key_from_jwk
 
@@ -20,7 +20,7 @@ _RSA_BITS = 2048
 
 
 @dataclass(frozen=True, slots=True)
-class Pair:
+class KeyPair:
     """A key pair: the private key as PKCS #8 in PEM, and the public key as the published JWK."""
 
     kid: str
@@ -28,7 +28,7 @@ class Pair:
     jwk: Mapping[str, str]
 
 
-def generate(algorithm: str) -> Pair:
+def generate(algorithm: str) -> KeyPair:
     """Generate a key pair for one of ALGORITHMS. Slow for RSA."""
     from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
@@ -40,20 +40,20 @@ def generate(algorithm: str) -> Pair:
         private = ed25519.Ed25519PrivateKey.generate()
     else:
         private = rsa.generate_private_key(65537, _RSA_BITS)
-    return _pair(private, algorithm, str(uuid.uuid4()))
+    return _build_pair(private, algorithm, str(uuid.uuid4()))
 
 
-def of_jwk(jwk: Mapping[str, str]) -> Pair:
+def from_jwk(jwk: Mapping[str, str]) -> KeyPair:
     """Build a key pair from a private JWK with ``kid`` and ``alg``. Raises ValueError if it is not one."""
     from jwt import PyJWTError
 
     try:
-        return _pair(key_from_jwk(jwk), jwk["alg"], jwk["kid"])
+        return _build_pair(key_from_jwk(jwk), jwk["alg"], jwk["kid"])
     except (PyJWTError, ValueError):
         raise ValueError("not a private JWK") from None
 
 
-def _pair(private: Any, algorithm: str, kid: str) -> Pair:
+def _build_pair(private: Any, algorithm: str, kid: str) -> KeyPair:
     """Build a key pair from a private key object, serializing it to PEM and its public key to a JWK."""
     from cryptography.hazmat.primitives import serialization
     from jwt import get_algorithm_by_name
@@ -63,10 +63,10 @@ def _pair(private: Any, algorithm: str, kid: str) -> Pair:
     pem = private.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
     )
-    return Pair(kid, pem.decode(), public | {"use": "sig", "kid": kid, "alg": algorithm})
+    return KeyPair(kid, pem.decode(), public | {"use": "sig", "kid": kid, "alg": algorithm})
 
 
-def sign(pair: Pair, claims: Mapping[str, Any]) -> str:
+def sign(pair: KeyPair, claims: Mapping[str, Any]) -> str:
     """Sign claims as a compact JWS."""
     import jwt
     from cryptography.hazmat.primitives.serialization import load_pem_private_key
@@ -96,4 +96,4 @@ def half_hash(algorithm: str, text: str) -> str:
     """Compute the ``at_hash`` or ``c_hash`` of an access token or code (OpenID Connect Core 1.0, section 3.3.2.11)."""
     bits = "512" if algorithm == "EdDSA" else algorithm[-3:]  # Ed25519 uses SHA-512 (RFC 8032)
     digest = hashlib.new(f"sha{bits}", text.encode()).digest()
-    return for_url(digest[: len(digest) // 2])
+    return encode_urlsafe(digest[: len(digest) // 2])

@@ -13,24 +13,24 @@ from ....framework.errors import InvalidRequest
 from ....framework.wire import parse_duration
 from ..records import Entity, Profile
 
-RESERVED: Final = ("iat", "aud", "exp", "iss", "sub", "namespace", "nonce", "auth_time", "at_hash", "c_hash")
+RESERVED_CLAIMS: Final = ("iat", "aud", "exp", "iss", "sub", "namespace", "nonce", "auth_time", "at_hash", "c_hash")
 """Claims that the server sets itself."""
-_NOBODY: Final = Profile.of(Entity("", "", 0, 0), {}, ())
+_EMPTY_PROFILE: Final = Profile.of(Entity("", "", 0, 0), {}, ())
 
 
 def check(template: str) -> None:
     """Raise InvalidRequest if a template is invalid or sets a reserved claim."""
     claims = claims_of(template)
-    for claim in RESERVED:
+    for claim in RESERVED_CLAIMS:
         if claim in claims:
-            raise InvalidRequest(f'top level key "{claim}" not allowed. Restricted keys: {", ".join(RESERVED)}')
+            raise InvalidRequest(f'top level key "{claim}" not allowed. Restricted keys: {", ".join(RESERVED_CLAIMS)}')
 
 
 def claims_of(template: str) -> dict[str, Any]:
     """Return the claims that a template sets, rendered for an empty entity. Raises InvalidRequest if the template is
     invalid.
     """
-    return render(template, _NOBODY, 0)
+    return render(template, _EMPTY_PROFILE, 0)
 
 
 def render(template: str, identity: Profile, now: float) -> dict[str, Any]:
@@ -46,7 +46,7 @@ def render(template: str, identity: Profile, now: float) -> dict[str, Any]:
         directive, closed, plain_text = part.partition("}}")
         if not closed:
             raise InvalidRequest("error parsing template: unbalanced templating characters")
-        rendered += jsontext.dumps(_value(directive.strip(), identity, now)).decode(), plain_text
+        rendered += jsontext.dumps(_evaluate_directive(directive.strip(), identity, now)).decode(), plain_text
     try:
         claims = jsontext.loads("".join(rendered).encode())
     except ValueError as error:
@@ -56,7 +56,7 @@ def render(template: str, identity: Profile, now: float) -> dict[str, Any]:
     return claims
 
 
-def _value(directive: str, identity: Profile, now: float) -> Any:
+def _evaluate_directive(directive: str, identity: Profile, now: float) -> Any:
     """Evaluate one template directive. Raises InvalidRequest if it is unknown or malformed."""
     match directive.split("."):
         case ["time", "now"]:

@@ -14,21 +14,21 @@ import uuid
 from typing import Annotated, Any, Final
 
 from ....framework import Field, Response, read, update
-from ....framework.base64text import for_url
+from ....framework.base64text import encode_urlsafe
 from ...requests.request import CoreRequest
 from ...tokens.tokens import TokenEntry
 from ..records import Profile
 from . import signing
 from .authorize import AuthorizeRoutes
-from .base import Name, Refusal, basic_claims
+from .base import Name, OAuthError, basic_claims
 from .clients import CONFIDENTIAL
 from .providers import provider_issuer
 from .records import Client, Code, Key, Provider
 from .scopes import OPENID
 
-_PATH = "oidc/provider/"  # not under an auth mount, so clients cannot create tokens with this path
-_UNCACHED: Final = {"Cache-Control": "no-store", "Pragma": "no-cache"}
-_GRANTS: Final = ("authorization_code", "client_credentials")
+_TOKEN_PATH_PREFIX = "oidc/provider/"  # not under an auth mount, so clients cannot create tokens with this path
+_NO_CACHE_HEADERS: Final = {"Cache-Control": "no-store", "Pragma": "no-cache"}
+_GRANT_TYPES: Final = ("authorization_code", "client_credentials")
 
 
 class TokenParams(Name):
@@ -49,72 +49,75 @@ class TokenRoutes(AuthorizeRoutes):
         """Exchange an authorization code, or the client's own credentials, for tokens."""
         try:
             data = await self._exchange(req, p)
-        except Refusal as error:
+        except OAuthError as error:
             if error.error == "invalid_client":
-                return error.response(401, {**_UNCACHED, "WWW-Authenticate": "Basic"})
-            return error.response(headers=_UNCACHED)
-        return Response(data=data, bare=True, headers=_UNCACHED)
+                return error.response(401, {**_NO_CACHE_HEADERS, "WWW-Authenticate": "Basic"})
+            return error.response(headers=_NO_CACHE_HEADERS)
+        return Response(data=data, bare=True, headers=_NO_CACHE_HEADERS)
 
     async def _exchange(self, req: CoreRequest, p: TokenParams) -> dict[str, Any]:
         """Validate a token request and return the token response. Raises OAuthError if the request is invalid."""
         provider = await self.oidc.providers.get(req.storage, p.name)
         if provider is None:
-            raise Refusal("invalid_request", "provider not found")
+            raise OAuthError("invalid_request", "provider not found")
         client = await self._authenticate(req, p)
         if not provider.allows(client.client_id):
-            raise Refusal("invalid_client", "client is not authorized to use the provider")
+            raise OAuthError("invalid_client", "client is not authorized to use the provider")
         key = await self.oidc.keys.get(req.storage, client.key)
         if key is None or key.signing is None or not key.allows(client.client_id):
-            raise Refusal("invalid_client", "client is not authorized to use the key")
-        if p.grant_type not in _GRANTS:
-            raise Refusal("unsupported_grant_type", "unsupported grant_type or parameter is empty value")
+            raise OAuthError("invalid_client", "client is not authorized to use the key")
+        if p.grant_type not in _GRANT_TYPES:
+            raise OAuthError("unsupported_grant_type", "unsupported grant_type or parameter is empty value")
         if not getattr(client, p.grant_type):
-            raise Refusal("invalid_grant", "client is not authorized to use given credentials flow")
+            raise OAuthError("invalid_grant", "client is not authorized to use given credentials flow")
         if p.grant_type == "client_credentials":
-            return await self._own_token(req, p, provider, client, key)
+            return await self._issue_client_token(req, p, provider, client, key)
         if not p.code:
-            raise Refusal("invalid_request", "code parameter is required")
-        code = await self.take_code(req, p.code)
+            raise OAuthError("invalid_request", "code parameter is required")
+        code = await self.redeem_code(req, p.code)
         if code is None:
-            raise Refusal("invalid_grant", "authorization grant is invalid or expired")
+            raise OAuthError("invalid_grant", "authorization grant is invalid or expired")
         _check_code(code, p, client)
-        identity = await self.identity(req, code.entity_id)
+        identity = await self.enabled_profile(req, code.entity_id)
         if identity is None:
-            raise Refusal("invalid_request", "identity entity for authorization grant not found")
+            raise OAuthError("invalid_request", "identity entity for authorization grant not found")
         if not await self.is_assigned(req.storage, client, identity):
-            raise Refusal("invalid_request", "identity entity not authorized by client assignment")
-        return await self._tokens(req, p, provider, client, key, code, identity)
+            raise OAuthError("invalid_request", "identity entity not authorized by client assignment")
+        return await self._issue_user_tokens(req, p, provider, client, key, code, identity)
 
     async def _authenticate(self, req: CoreRequest, p: TokenParams) -> Client:
         """Authenticate the client with HTTP Basic credentials or request parameters.
 
         Raises OAuthError if the client is unknown, or if it is confidential and the secret is wrong.
         """
-        client_id, secret = _basic(req.incoming.headers.get("Authorization", "")) or (p.client_id, p.client_secret)
+        client_id, secret = _parse_basic_auth(req.incoming.headers.get("Authorization", "")) or (
+            p.client_id,
+            p.client_secret,
+        )
         if not client_id:
-            raise Refusal("invalid_request", "client_id parameter is required")
-        client = await self.client_of(req.storage, client_id)
+            raise OAuthError("invalid_request", "client_id parameter is required")
+        client = await self.client_by_id(req.storage, client_id)
         if client is None:
-            raise Refusal("invalid_client", "client failed to authenticate")
+            raise OAuthError("invalid_client", "client failed to authenticate")
         secret_matches = hmac.compare_digest(client.client_secret.encode(), secret.encode("utf-8", "surrogatepass"))
         if client.client_type == CONFIDENTIAL and not secret_matches:
-            raise Refusal("invalid_client", "client failed to authenticate")
+            raise OAuthError("invalid_client", "client failed to authenticate")
         return client
 
-    async def _tokens(
+    async def _issue_user_tokens(
         self, req: CoreRequest, p: TokenParams, provider: Provider, client: Client, key: Key, code: Code,
         identity: Profile,
     ) -> dict[str, Any]:  # fmt: skip
         """Build the token response for a valid code: an access token, and an ID token that identifies the user."""
-        if conflicts := await self.conflicts(req.storage, code.scopes):
+        if conflicts := await self.claim_conflicts(req.storage, code.scopes):
             claim, first, second = conflicts[0]
-            raise Refusal(
+            raise OAuthError(
                 "invalid_request",
                 f'found scopes with conflicting top-level claim: claim "{claim}" in scopes "{first}", "{second}"',
             )
         now = self.clock.time()
         claims = await self.scope_claims(req.storage, code.scopes, identity)
-        access_token, lifetime = await _access_token(req, p, client, code, identity, now)
+        access_token, lifetime = await _create_access_token(req, p, client, code, identity, now)
         issuer = provider_issuer(req, p.name, provider)
         claims |= basic_claims(req, issuer, identity.id, client.client_id, now, client.id_token_ttl)
         claims["at_hash"] = signing.half_hash(key.algorithm, access_token)
@@ -126,21 +129,21 @@ class TokenRoutes(AuthorizeRoutes):
         return {
             "access_token": access_token,
             "expires_in": lifetime,
-            "id_token": await _signed(key, claims),
+            "id_token": await _sign_claims(key, claims),
             "token_type": "Bearer",
         }
 
-    async def _own_token(
+    async def _issue_client_token(
         self, req: CoreRequest, p: TokenParams, provider: Provider, client: Client, key: Key
     ) -> dict[str, Any]:
         """Issue an access token for the client credentials grant (RFC 6749 section 4.4), in the format of RFC 9068."""
         if OPENID not in p.scope.split():
-            raise Refusal("invalid_request", f'scope parameter must contain the "{OPENID}" value')
+            raise OAuthError("invalid_request", f'scope parameter must contain the "{OPENID}" value')
         issuer, now = provider_issuer(req, p.name, provider), self.clock.time()
         claims = basic_claims(req, issuer, client.client_id, client.client_id, now, client.access_token_ttl)
         claims["jti"] = str(uuid.uuid4())
         return {
-            "access_token": await _signed(key, claims),
+            "access_token": await _sign_claims(key, claims),
             "expires_in": client.access_token_ttl,
             "token_type": "Bearer",
         }
@@ -151,7 +154,7 @@ class TokenRoutes(AuthorizeRoutes):
         """Read the claims about the user to whom an access token belongs."""
         try:
             return Response(data=await self._userinfo(req, p.name), bare=True)
-        except Refusal as error:
+        except OAuthError as error:
             if error.error == "access_denied":
                 return error.response(403)
             challenge = f'Bearer error="{error.error}",error_description="{error}"'
@@ -163,34 +166,34 @@ class TokenRoutes(AuthorizeRoutes):
         OAuthError if it is invalid.
         """
         if req.token is None:
-            raise Refusal("invalid_token", "permission denied")
+            raise OAuthError("invalid_token", "permission denied")
         provider = await self.oidc.providers.get(req.storage, name)
         if provider is None:
-            raise Refusal("invalid_request", "provider not found")
+            raise OAuthError("invalid_request", "provider not found")
         if req.incoming.headers.get("X-Vault-Token"):
-            raise Refusal("invalid_token", "access token must be sent as a Bearer token")
-        if not req.token.path.startswith(_PATH):
-            raise Refusal("invalid_token", "access token is malformed or invalid")
-        if req.token.path != _path(name):
-            raise Refusal("invalid_token", "permission denied")
-        identity = await self.identity(req, req.token.meta["entity_id"])
+            raise OAuthError("invalid_token", "access token must be sent as a Bearer token")
+        if not req.token.path.startswith(_TOKEN_PATH_PREFIX):
+            raise OAuthError("invalid_token", "access token is malformed or invalid")
+        if req.token.path != _token_path(name):
+            raise OAuthError("invalid_token", "permission denied")
+        identity = await self.enabled_profile(req, req.token.meta["entity_id"])
         if identity is None:
-            raise Refusal("invalid_token", "permission denied")
-        client = await self.client_of(req.storage, req.token.meta["client_id"])
+            raise OAuthError("invalid_token", "permission denied")
+        client = await self.client_by_id(req.storage, req.token.meta["client_id"])
         if client is None or not provider.allows(client.client_id):
-            raise Refusal("access_denied", "client is not authorized to use the provider")
+            raise OAuthError("access_denied", "client is not authorized to use the provider")
         if not await self.is_assigned(req.storage, client, identity):
-            raise Refusal("access_denied", "identity entity not authorized by client assignment")
+            raise OAuthError("access_denied", "identity entity not authorized by client assignment")
         scopes = [scope for scope in req.token.meta["scopes"].split() if scope in provider.scopes_supported]
         return await self.scope_claims(req.storage, scopes, identity) | {"sub": identity.id}
 
 
-def _path(provider: str) -> str:
+def _token_path(provider: str) -> str:
     """Return the creation path of a provider's access tokens, which marks them as such and names the provider."""
-    return f"{_PATH}{provider}/token"
+    return f"{_TOKEN_PATH_PREFIX}{provider}/token"
 
 
-async def _signed(key: Key, claims: dict[str, Any]) -> str:
+async def _sign_claims(key: Key, claims: dict[str, Any]) -> str:
     assert key.signing is not None
     return await asyncio.to_thread(signing.sign, key.signing, claims)
 
@@ -200,27 +203,29 @@ def _check_code(code: Code, p: TokenParams, client: Client) -> None:
     wrong.
     """
     if code.client_id != client.client_id:
-        raise Refusal("invalid_grant", "authorization code was not issued to the client")
+        raise OAuthError("invalid_grant", "authorization code was not issued to the client")
     if code.provider != p.name:
-        raise Refusal("invalid_grant", "authorization code was not issued by the provider")
+        raise OAuthError("invalid_grant", "authorization code was not issued by the provider")
     if not p.redirect_uri:
-        raise Refusal("invalid_request", "redirect_uri parameter is required")
+        raise OAuthError("invalid_request", "redirect_uri parameter is required")
     if code.redirect_uri != p.redirect_uri:
-        raise Refusal("invalid_grant", "redirect_uri does not match the redirect_uri used in the authorization request")
+        raise OAuthError(
+            "invalid_grant", "redirect_uri does not match the redirect_uri used in the authorization request"
+        )
     if not code.code_challenge:
         if p.code_verifier:
-            raise Refusal("invalid_request", "unexpected code_verifier for token exchange")
+            raise OAuthError("invalid_request", "unexpected code_verifier for token exchange")
         return
     if not p.code_verifier:
-        raise Refusal("invalid_request", "expected code_verifier for token exchange")
+        raise OAuthError("invalid_request", "expected code_verifier for token exchange")
     verifier = p.code_verifier.encode("utf-8", "surrogatepass")
     if code.code_challenge_method == "S256":
-        verifier = for_url(hashlib.sha256(verifier).digest()).encode()
+        verifier = encode_urlsafe(hashlib.sha256(verifier).digest()).encode()
     if not hmac.compare_digest(verifier, code.code_challenge.encode()):
-        raise Refusal("invalid_grant", "invalid code_verifier for token exchange")
+        raise OAuthError("invalid_grant", "invalid code_verifier for token exchange")
 
 
-async def _access_token(
+async def _create_access_token(
     req: CoreRequest, p: TokenParams, client: Client, code: Code, identity: Profile, now: float
 ) -> tuple[str, int]:
     """Create the batch token with which an application reads its user's claims. Returns the token and its TTL in
@@ -230,7 +235,7 @@ async def _access_token(
     lifetime = min(client.access_token_ttl or default, maximum)
     entry = TokenEntry(
         namespace=req.tenant.namespace.token_id,
-        path=_path(p.name),
+        path=_token_path(p.name),
         creation_time=now,
         creation_ttl=lifetime,
         type="batch",
@@ -245,7 +250,7 @@ async def _access_token(
     return token, lifetime
 
 
-def _basic(header: str) -> tuple[str, str] | None:
+def _parse_basic_auth(header: str) -> tuple[str, str] | None:
     """Return the username and password in a Basic Authorization header (RFC 7617), or None if there are none."""
     scheme, _, credentials = header.partition(" ")
     if scheme.lower() != "basic":

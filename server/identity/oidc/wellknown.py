@@ -12,11 +12,11 @@ from ....framework import NoParams, Params, Response, read, update
 from ....framework.errors import existing
 from ....framework.storage import ReadView
 from ...requests.request import CoreRequest
-from .base import ISSUER_WARNING, OidcEngine, address, check_issuer
+from .base import ISSUER_WARNING, OidcEngine, check_issuer, oidc_url
 from .records import Config
 from .signing import ALGORITHMS
 
-CACHED: Final = {"Cache-Control": "max-age=3600"}  # discovery documents rarely change
+CACHE_HEADERS: Final = {"Cache-Control": "max-age=3600"}  # discovery documents rarely change
 
 
 class ConfigParams(Params, fields_of=Config): ...
@@ -55,11 +55,11 @@ class WellKnownRoutes(OidcEngine):
             "subject_types_supported": ["public"],
             "id_token_signing_alg_values_supported": ALGORITHMS,
         }
-        return Response(data=document, bare=True, headers=CACHED)
+        return Response(data=document, bare=True, headers=CACHE_HEADERS)
 
     async def issuer(self, req: CoreRequest) -> str:
         """Return the ``iss`` claim of identity tokens."""
-        return address(req, existing(await self.oidc.settings.get(req.storage, "issuer")).issuer, "")
+        return oidc_url(req, existing(await self.oidc.settings.get(req.storage, "issuer")).issuer, "")
 
     async def jwks(self, view: ReadView, names: Iterable[str]) -> list[Mapping[str, str]]:
         """Return the published public keys of these named keys, as JWKs."""

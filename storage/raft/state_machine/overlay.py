@@ -13,7 +13,7 @@ from itertools import islice
 from pathlib import Path
 from threading import Lock
 
-from ...listing import amended, past
+from ...listing import merge_changes, prefix_end
 from ...table import Table
 from .base import Update
 from .writer import Position, Rows
@@ -36,7 +36,7 @@ class ChangedRows(dict[str, bytes | None]):
         """Map the keys that start with ``prefix`` and sort after ``after`` to whether they exist."""
         keys = self._sorted_keys()
         start = bisect_left(keys, max(prefix, after and after + "\0"))
-        end = bisect_left(keys, past(prefix), start) if prefix else len(keys)
+        end = bisect_left(keys, prefix_end(prefix), start) if prefix else len(keys)
         return {key: self[key] is not None for key in keys[start:end]}
 
     def _sorted_keys(self) -> list[str]:
@@ -119,7 +119,7 @@ class Overlay:
         include what they commit."""
         changed = self._changes_under(prefix)
         names = await self._table.list(prefix, after, limit + len(changed) if limit else 0)
-        return await amended(names, changed, prefix, after, limit, self.list)
+        return await merge_changes(names, changed, prefix, after, limit, self.list)
 
     def keys(self, prefix: str, after: str, limit: int) -> Sequence[str]:
         """Return up to ``limit`` sorted keys that start with ``prefix`` and sort after ``after``, including buffered

@@ -22,8 +22,8 @@ from typing import BinaryIO
 
 from ....framework.errors import StoreError
 from ....framework.files import sync_data, sync_path
-from ...copying import copy, remove
-from ...table import Table, connect, explain
+from ...large_files import copy_database, remove_gradually
+from ...table import Table, connect, sqlite_store_error
 from ..interface import Configuration
 from ..log import commands
 from . import state_file
@@ -82,7 +82,7 @@ class SqliteStateMachine:
             self.copies_allowed.set()
         except (OSError, sqlite3.Error) as error:
             self.close()
-            raise explain(self._path, error) from error
+            raise sqlite_store_error(self._path, error) from error
 
     def bootstrap(self, configuration: Configuration) -> None:
         """Durably set the initial configuration of a new cluster. Raises StoreError if this node is not new."""
@@ -280,7 +280,7 @@ class SqliteStateMachine:
         try:
             yield
         except (OSError, sqlite3.Error) as error:
-            raise explain(self._generation_path(self._generation), error) from error
+            raise sqlite_store_error(self._generation_path(self._generation), error) from error
 
     # Snapshots
 
@@ -299,14 +299,14 @@ class SqliteStateMachine:
         self.flush()
         try:
             state = self._overlay  # its file stays intact as long as this reference exists
-            copy(state.path, path, self.copies_allowed.is_set)
+            copy_database(state.path, path, self.copies_allowed.is_set)
             with closing(sqlite3.connect(path)) as target:
                 target.execute("PRAGMA synchronous = OFF")
                 target.execute("DELETE FROM staged")
                 target.commit()
                 ((position,),) = target.execute("SELECT position FROM about")
         except (OSError, sqlite3.Error) as error:
-            raise explain(path, error) from error
+            raise sqlite_store_error(path, error) from error
         return int(POSITION.unpack(position)[0])
 
     @property
@@ -366,7 +366,7 @@ class FileSnapshotSource:
     def close(self) -> None:
         """Close and delete the file."""
         self._file.close()
-        remove(self._path)
+        remove_gradually(self._path)
         self._open_snapshots.discard(self)
 
 

@@ -15,7 +15,7 @@ from pathlib import Path
 from ....framework.errors import StoreError
 from ....framework.files import sync_path
 from ...schema import convert
-from ...table import ERASE, PAGES, PUT
+from ...table import CACHE_SIZE_PRAGMA, PUT_SQL, SECURE_DELETE_PRAGMA
 from ..interface import Configuration
 from . import state_file
 
@@ -45,8 +45,8 @@ class StagedSnapshot:
         connection = self._connection = sqlite3.connect(self.path, isolation_level=None, check_same_thread=False)
         for pragma in ("synchronous = FULL", "fullfsync = ON", f"wal_autocheckpoint = {_WAL_AUTOCHECKPOINT_PAGES}"):
             connection.execute(f"PRAGMA {pragma}")
-        connection.execute(PAGES)
-        connection.execute(ERASE)
+        connection.execute(CACHE_SIZE_PRAGMA)
+        connection.execute(SECURE_DELETE_PRAGMA)
         convert(connection)
         sync_path(self.path.parent)
         ((position,),) = connection.execute("SELECT position FROM about")
@@ -63,7 +63,7 @@ class StagedSnapshot:
         connection = self._connected()
         connection.execute("BEGIN IMMEDIATE")
         try:
-            connection.executemany(PUT, rows.items())
+            connection.executemany(PUT_SQL, rows.items())
             connection.execute("UPDATE about SET position = ?", (state_file.POSITION.pack(index, term),))
             connection.execute("COMMIT")
         except BaseException:

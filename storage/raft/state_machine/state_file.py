@@ -13,7 +13,7 @@ from threading import Thread
 
 from ....framework.errors import StoreError
 from ....framework.files import sync_path
-from ...copying import give_back
+from ...large_files import truncate_and_close
 from ...schema import CREATE, FORMAT, version
 from ..interface import Configuration
 from ..log import commands
@@ -82,7 +82,7 @@ def discard(path: Path, in_use: Callable[[], object] = lambda: False) -> None:
     def free_space() -> None:
         while in_use():
             time.sleep(_IN_USE_POLL_INTERVAL_SECONDS)
-        give_back(descriptor)
+        truncate_and_close(descriptor)
 
     Thread(target=free_space, name="old state", daemon=True).start()
 

@@ -11,10 +11,10 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from ....framework.files import sync_path
-from ...copying import SLICE
-from ...mover import Mover
+from ...checkpointer import Checkpointer
+from ...large_files import TRUNCATE_STEP_BYTES
 from ...schema import convert
-from ...table import ERASE, PAGES, insert
+from ...table import CACHE_SIZE_PRAGMA, SECURE_DELETE_PRAGMA, build_insert
 from . import state_file
 from .state_file import POSITION
 
@@ -49,7 +49,7 @@ class Writer:
         except BaseException:
             self.connection.close()
             raise
-        self._checkpointer = Mover(path)
+        self._checkpointer = Checkpointer(path)
         # Stays open, because closing any descriptor of a file releases SQLite's locks on it (fcntl(2)).
         self._descriptor = os.open(path, os.O_RDWR | os.O_CLOEXEC)
         self._dirty_pages = 0  # approximate number of pages
@@ -60,8 +60,8 @@ class Writer:
         connection = sqlite3.connect(self.path, isolation_level=None, check_same_thread=False, cached_statements=24)
         for pragma in ("synchronous = NORMAL", "checkpoint_fullfsync = ON", "wal_autocheckpoint = 0"):
             connection.execute(f"PRAGMA {pragma}")
-        connection.execute(PAGES)
-        connection.execute(ERASE)
+        connection.execute(CACHE_SIZE_PRAGMA)
+        connection.execute(SECURE_DELETE_PRAGMA)
         return connection
 
     def write(self, rows: Rows, position: Position, extra_statements: Iterable[Statement] = ()) -> None:
@@ -70,7 +70,7 @@ class Writer:
             self._shrink_wal()
         self.execute(
             [
-                *((statement, [values]) for statement, values in map(insert, _split_rows(sorted(rows.items())))),
+                *((statement, [values]) for statement, values in map(build_insert, _split_rows(sorted(rows.items())))),
                 *extra_statements,
                 ("UPDATE about SET position = ?", [(POSITION.pack(*position),)]),
             ]
@@ -93,7 +93,7 @@ class Writer:
         """Make SQLite truncate its WAL by one step, in case it grew during a copy. Small steps leave the disk
         available."""
         self._wal_will_restart = False
-        limit = max(self._wal_path().stat().st_size - SLICE, _MAX_IDLE_WAL_BYTES)
+        limit = max(self._wal_path().stat().st_size - TRUNCATE_STEP_BYTES, _MAX_IDLE_WAL_BYTES)
         self.connection.execute(f"PRAGMA journal_size_limit = {limit}").fetchall()
 
     @property
@@ -105,7 +105,7 @@ class Writer:
         """Make all earlier writes durable, and copy as much of SQLite's WAL as possible into the database file."""
         self._dirty_pages = 0
         sync_path(self._wal_path())
-        pages, checkpointed = self._checkpointer.move()
+        pages, checkpointed = self._checkpointer.checkpoint()
         self._wal_will_restart = checkpointed == pages  # a copy in progress blocks most of it
 
     def _wal_path(self) -> Path:

@@ -28,7 +28,7 @@ auth/userpass/users/ann:
   token_policies: ${team}
 """
 SECRETS = "shop/db:\n    user: app\n    password: hunter2 ${not} a variable\n"
-HIDDEN = ("hunter2", "correct-horse")
+SECRET_VALUES = ("hunter2", "correct-horse")
 
 
 @pytest.fixture(scope="module")
@@ -38,7 +38,7 @@ def server() -> Iterator[Server]:
 
 
 @pytest.fixture
-def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def config_dir(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A directory of configuration files, one of which is encrypted with SOPS."""
     if not shutil.which("sops"):
         pytest.skip("needs sops (go-sops, from conda-forge)")
@@ -55,28 +55,28 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return home
 
 
-def test_a_folder_with_an_encrypted_file(caveau, at_server, folder):
-    planned = caveau("plan", "-detailed-exitcode", str(folder))
+def test_a_directory_with_an_encrypted_file(caveau, at_server, config_dir):
+    planned = caveau("plan", "-detailed-exitcode", str(config_dir))
     assert planned.code == 2
     assert "+ shop/db" in planned.out
-    applied = caveau("apply", str(folder))
+    applied = caveau("apply", str(config_dir))
     assert (applied.code, applied.out.splitlines()[-1]) == (0, "4 created. 0 unchanged."), applied.err
-    again = caveau("plan", "-detailed-exitcode", str(folder))
+    again = caveau("plan", "-detailed-exitcode", str(config_dir))
     assert (again.code, again.out) == (0, "No changes. 4 unchanged.\n")
     assert caveau("kv", "get", "-field=password", "shop/db").out == "hunter2 ${not} a variable"
 
     caveau("kv", "put", "shop/db", "user=eve")
-    changed = caveau("plan", "-format=json", str(folder))
+    changed = caveau("plan", "-format=json", str(config_dir))
     assert json.loads(changed.out)["changes"] == [
         {"action": "update", "name": "shop/db", "fields": ["password", "user"]}
     ]
-    other = caveau("apply", "-var=team=shop", str(folder))
+    other = caveau("apply", "-var=team=shop", str(config_dir))
     assert "~ auth/userpass/users/ann: token_policies" in other.out
     output = "".join(text for result in (planned, applied, again, changed, other) for text in (result.out, result.err))
-    assert not any(secret in output for secret in HIDDEN)
+    assert not any(secret in output for secret in SECRET_VALUES)
 
 
-def test_the_server_warns_of_what_is_unwise(caveau, at_server, tmp_path):
+def test_server_warnings_are_printed(caveau, at_server, tmp_path):
     caveau("secrets", "enable", "-path=shop", "kv-v2")
     file = tmp_path / "a.yaml"
     file.write_text("""sys/policies/acl/wrong: {policy: 'path "shop/db" { capabilities = ["read"] }'}""")
@@ -85,7 +85,7 @@ def test_the_server_warns_of_what_is_unwise(caveau, at_server, tmp_path):
     assert 'sys/policies/acl/wrong: The rule for "shop/db" has no effect' in result.err
 
 
-def test_a_person_sees_first_what_is_deleted(caveau, at_server, tmp_path):
+def test_deletions_need_confirmation_at_a_terminal(caveau, at_server, tmp_path):
     caveau("secrets", "enable", "-path=old", "kv-v2")
     caveau("kv", "put", "old/db", "a=b")
     caveau("policy", "write", "old", "-", stdin="")
@@ -114,15 +114,15 @@ def test_nothing_is_deleted_in_the_middle_of_a_checkout(caveau, at_server, tmp_p
     assert caveau("apply", "-yes", str(tmp_path)).code == 0
 
 
-def test_what_files_bring_back_is_deleted_without_a_question(caveau, at_server, tmp_path):
+def test_objects_that_files_can_recreate_are_deleted_without_a_prompt(caveau, at_server, tmp_path):
     caveau("secrets", "enable", "-path=certificates", "pki")
     caveau("write", "certificates/roles/old", "allow_any_name=true")
     (tmp_path / "a.yaml").write_text("owns: [certificates]")
     assert caveau("apply", str(tmp_path), typed="").out.startswith("- certificates/roles/old\n1 deleted.")
 
 
-def test_an_export_describes_the_server_without_secrets_unless_asked(caveau, at_server, folder, tmp_path):
-    caveau("apply", str(folder))
+def test_an_export_omits_secrets_by_default(caveau, at_server, config_dir, tmp_path):
+    caveau("apply", str(config_dir))
     caveau("secrets", "enable", "-path=plain", "kv")
     assert caveau("export", str(tmp_path / "plain")).code == 0
     assert "hunter2" not in "".join(path.read_text() for path in (tmp_path / "plain").rglob("*.yaml"))
@@ -137,8 +137,8 @@ def test_an_export_describes_the_server_without_secrets_unless_asked(caveau, at_
     assert caveau("plan", str(tmp_path / "secret")).out.startswith("No changes.")
 
 
-def test_an_export_can_encrypt_the_secrets(caveau, at_server, folder, tmp_path, monkeypatch):
-    caveau("apply", str(folder))
+def test_an_export_can_encrypt_the_secrets(caveau, at_server, config_dir, tmp_path, monkeypatch):
+    caveau("apply", str(config_dir))
     recipient = re.search("age1[0-9a-z]+", (tmp_path / "key.txt").read_text())
     monkeypatch.setenv("SOPS_AGE_RECIPIENTS", recipient[0])
     result = caveau("export", "-sops", str(tmp_path / "sealed"))
@@ -148,7 +148,7 @@ def test_an_export_can_encrypt_the_secrets(caveau, at_server, folder, tmp_path, 
 
 
 @pytest.mark.slow
-def test_openbao_can_be_described_too(caveau, monkeypatch, tmp_path):
+def test_apply_and_export_work_with_openbao(caveau, monkeypatch, tmp_path):
     home = str(Path(package.__file__).parent / "docs" / "examples" / "home")
     with bao_server() as bao:
         monkeypatch.setenv("VAULT_ADDR", bao.address)
@@ -179,7 +179,7 @@ def test_openbao_can_be_described_too(caveau, monkeypatch, tmp_path):
         ("shop/a: {b: '${shop/c.d}'}\nshop/c: {d: '${shop/a.b}'}", "these objects refer to each other in a circle"),
     ],
 )
-def test_mistakes_name_the_place_and_what_to_do(caveau, at_server, tmp_path, text, message):
+def test_errors_report_the_location_and_the_fix(caveau, at_server, tmp_path, text, message):
     caveau("secrets", "enable", "-path=shop", "kv-v2")
     (tmp_path / "a.yaml").write_text(text)
     result = caveau("apply", str(tmp_path / "a.yaml"))

@@ -21,7 +21,7 @@ def test_the_readers_of_a_secret_are_listed(caveau, tmp_path):
     assert json.loads(result.out)["readers"][0]["identity"] == "userpass-alice"
 
 
-def test_nobody_means_nobody_since_the_log_begins(caveau):
+def test_a_report_without_readers_states_when_the_log_starts(caveau):
     """The log may have been enabled only recently, and a path without its mount matches nothing."""
     for path, suffix in {"secret/y": "begin.", "y": "begin. The path of a secret begins with its mount"}.items():
         result = caveau("audit", "report", f"-path={path}", "-", stdin=line(START + 60) + line())
@@ -42,7 +42,7 @@ def test_unusual_requests_are_listed(caveau):
 
 
 @pytest.mark.parametrize("content", [b"", b"not a log\n"])
-def test_files_that_are_no_audit_log_are_named(caveau, content):
+def test_input_that_is_not_an_audit_log_is_reported(caveau, content):
     result = caveau("audit", "report", "-", stdin=content)
     assert result.code == 1
     assert "There are no audit entries." in result.err

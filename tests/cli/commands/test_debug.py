@@ -9,20 +9,20 @@ import tarfile
 import pytest
 from caveau.cli.commands import debug
 
-from ...peers import NOWHERE
-from ..stub import Answer, serving
+from ...peers import REFUSING_ADDRESS
+from ..stub import StubResponse, serving
 
 SHORT = ("-duration=0s", "-interval=0s", "-metrics-interval=0s")
 
 
 @pytest.fixture(autouse=True)
-def _at_once(monkeypatch):
-    monkeypatch.setattr(debug, "_SHORTEST", 0)
+def _no_minimum_interval(monkeypatch):
+    monkeypatch.setattr(debug, "_MIN_PERIOD_NS", 0)
 
 
-def test_a_package(caveau, tmp_path):
+def test_a_compressed_bundle(caveau, tmp_path):
     output = tmp_path / "found.tar.gz"
-    with serving(Answer(200, {"Gauges": []})) as stub:
+    with serving(StubResponse(200, {"Gauges": []})) as stub:
         result = caveau(
             "debug", f"-address={stub.address}", f"-output={output}", "-target=metrics", "-target=pprof", *SHORT
         )
@@ -46,7 +46,7 @@ def test_a_package(caveau, tmp_path):
 
 def test_a_directory_and_the_log(caveau, tmp_path):
     output = tmp_path / "found"
-    with serving(Answer(200, {"a": 1})) as stub:
+    with serving(StubResponse(200, {"a": 1})) as stub:
         result = caveau("debug", f"-address={stub.address}", f"-output={output}", "-compress=false", *SHORT)
     assert result.code == 0
     assert {path.name for path in output.iterdir() if path.is_file()} == {
@@ -56,12 +56,14 @@ def test_a_directory_and_the_log(caveau, tmp_path):
     ((status,), (config,)) = (json.loads((output / name).read_text()) for name in ("server_status.json", "config.json"))
     assert (status.keys(), config["config"]) == ({"health", "seal", "timestamp"}, {"a": 1})
     assert stat.S_IMODE(output.stat().st_mode) == 0o700
-    assert "/v1/sys/monitor?log_format=standard&log_level=trace" in [request.path for request in stub.asked]
+    assert "/v1/sys/monitor?log_format=standard&log_level=trace" in [request.path for request in stub.requests]
 
 
-def test_missing_answers_are_reported(caveau, tmp_path):
+def test_failed_requests_are_reported(caveau, tmp_path):
     output = tmp_path / "found"
-    with serving(Answer(200, {"initialized": True}), Answer(403, {"errors": ["permission denied"]})) as stub:
+    with serving(
+        StubResponse(200, {"initialized": True}), StubResponse(403, {"errors": ["permission denied"]})
+    ) as stub:
         result = caveau(
             "debug", f"-address={stub.address}", f"-output={output}", "-compress=false", "-target=host", *SHORT
         )
@@ -73,14 +75,14 @@ def test_missing_answers_are_reported(caveau, tmp_path):
 @pytest.mark.parametrize(
     ("argument", "message"), [("-target=nope", "-target names nothing to collect"), ("-output=.", ". already exists")]
 )
-def test_wrong_use(caveau, argument, message):
+def test_usage_errors(caveau, argument, message):
     result = caveau("debug", argument, "-compress=false", *SHORT)
     assert (result.code, message in result.err) == (1, True)
 
 
-def test_targets_can_stand_in_one_flag(caveau, tmp_path):
+def test_targets_can_be_comma_separated(caveau, tmp_path):
     output = tmp_path / "found"
-    with serving(Answer(200, {"initialized": True}), Answer(200, {"data": {"cpu": []}})) as stub:
+    with serving(StubResponse(200, {"initialized": True}), StubResponse(200, {"data": {"cpu": []}})) as stub:
         result = caveau(
             "debug", f"-address={stub.address}", f"-output={output}", "-compress=false", "-target=host,nope", *SHORT
         )
@@ -90,12 +92,12 @@ def test_targets_can_stand_in_one_flag(caveau, tmp_path):
 
 def test_short_intervals_are_raised_to_the_minimum(caveau, monkeypatch):
     monkeypatch.undo()
-    result = caveau("debug", f"-address=http://{NOWHERE}", "-interval=1s")
+    result = caveau("debug", f"-address=http://{REFUSING_ADDRESS}", "-interval=1s")
     assert "-interval is raised to its minimum, 5s" in result.err
     assert "-duration" not in result.err
 
 
 def test_no_server(caveau, tmp_path):
-    result = caveau("debug", f"-address=http://{NOWHERE}", f"-output={tmp_path}/x", *SHORT)
+    result = caveau("debug", f"-address=http://{REFUSING_ADDRESS}", f"-output={tmp_path}/x", *SHORT)
     assert (result.code, "connection refused" in result.err) == (2, True)
     assert not (tmp_path / "x.tar.gz").exists()

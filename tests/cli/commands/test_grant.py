@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.cli.client import APIError, Client, Settings, opened
+from caveau.cli.client import APIError, Client, Settings, response_data
 from caveau.cli.transport import parse_address
 from caveau.tests.peers import caveau_server, vault_server
 
@@ -47,7 +47,7 @@ GRANTS = {
 }  # fmt: skip
 
 
-def allows(client, method, path, body=None):
+def is_allowed(client, method, path, body=None):
     try:
         client.write(path, body, method)
     except APIError as error:
@@ -59,7 +59,7 @@ def allows(client, method, path, body=None):
 @pytest.mark.parametrize("start_target", [vault_server, caveau_server])
 def test_copied_grants_never_allow_more(caveau, source, monkeypatch, start_target):
     old = client_of(source)
-    if "kv/" not in opened(old.read("sys/mounts")):
+    if "kv/" not in response_data(old.read("sys/mounts")):
         old.write("sys/mounts/kv", {"type": "kv-v2"})
     old.write("sys/policies/acl/safe", {"policy": 'path "kv/data/safe/*" { capabilities = ["deny"] }'})
     for name, grants in GRANTS.items():
@@ -70,18 +70,20 @@ def test_copied_grants_never_allow_more(caveau, source, monkeypatch, start_targe
             monkeypatch.setenv(f"VAULT_{variable}", value)
         result, new = caveau("operator", "copy", f"-from={source.address}"), client_of(target)
         if start_target is caveau_server:
-            assert {name: opened(new.read(f"sys/grants/entity/name/{name}"))["grants"] for name in GRANTS} == GRANTS
+            assert {
+                name: response_data(new.read(f"sys/grants/entity/name/{name}"))["grants"] for name in GRANTS
+            } == GRANTS
             return
         report = " ".join((result.out + result.err).split())
         for problem in ("literal path kv/+/, so", "kv/a/*/, whose grant restricts", "would override the restricting"):
             assert problem in report
         for name in ("bob", "eve"):
-            assert opened(new.read(f"identity/entity/name/{name}"))["policies"] == ["safe"]
-        policies = opened(new.read("identity/entity/name/ann"))["policies"]
-        ann = new.with_(token=new.write("auth/token/create", {"policies": policies})["auth"]["client_token"])
+            assert response_data(new.read(f"identity/entity/name/{name}"))["policies"] == ["safe"]
+        policies = response_data(new.read("identity/entity/name/ann"))["policies"]
+        ann = new.with_settings(token=new.write("auth/token/create", {"policies": policies})["auth"]["client_token"])
         for method, path, expected in (
             ("POST", "data/a/wifi", True), ("GET", "data/a/taxes/2026", True), ("POST", "delete/a/taxes/2026", False),
             ("POST", "data/a/inbox/x", True), ("GET", "metadata/a/inbox/x", False), ("GET", f"data/{QUOTED}", True),
             ("GET", "data/x", False), ("GET", "data/b/x", False),
         ):  # fmt: skip
-            assert allows(ann, method, f"kv/{path}", {"data": {}} if method == "POST" else None) == expected, path
+            assert is_allowed(ann, method, f"kv/{path}", {"data": {}} if method == "POST" else None) == expected, path

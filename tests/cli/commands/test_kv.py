@@ -9,12 +9,12 @@ import sys
 import pytest
 
 from ..conftest import Runner
-from ..stub import Answer, Stub, serving
+from ..stub import Stub, StubResponse, serving
 
-MOUNT = Answer(200, {"data": {"path": "secret/", "options": {"version": "2"}}})
-OLD_MOUNT = Answer(200, {"data": {"path": "secret/", "options": {"version": "1"}}})
-CURRENT = Answer(200, {"data": {"data": {"user": "u", "password": "p", "host": "h"}, "metadata": {"version": 3}}})
-WRITTEN = Answer(200, {"data": {"version": 4}})
+MOUNT = StubResponse(200, {"data": {"path": "secret/", "options": {"version": "2"}}})
+OLD_MOUNT = StubResponse(200, {"data": {"path": "secret/", "options": {"version": "1"}}})
+CURRENT = StubResponse(200, {"data": {"data": {"user": "u", "password": "p", "host": "h"}, "metadata": {"version": 3}}})
+WRITTEN = StubResponse(200, {"data": {"version": 4}})
 
 
 def run(caveau: Runner, stub: Stub, *argv: str) -> tuple[int, str, str]:
@@ -29,110 +29,110 @@ def test_a_space_at_the_end_is_part_of_a_name(caveau: Runner) -> None:
     with serving(MOUNT, CURRENT) as stub:
         for argv in (("-mount=secret", "app "), ("secret/app ",)):
             assert run(caveau, stub, "kv", "get", "-field=user", *argv) == (0, "u", "")
-            assert stub.asked[-1].path == "/v1/secret/data/app%20"
-            stub.answers = [MOUNT, CURRENT]
+            assert stub.requests[-1].path == "/v1/secret/data/app%20"
+            stub.responses = [MOUNT, CURRENT]
 
 
-def test_a_path_leads_out_of_no_mount(caveau: Runner) -> None:
+def test_a_path_cannot_escape_the_data_prefix(caveau: Runner) -> None:
     """Deleting the metadata would delete all versions."""
-    with serving(MOUNT, Answer(204)) as stub:
+    with serving(MOUNT, StubResponse(204)) as stub:
         assert run(caveau, stub, "kv", "delete", "-mount=secret", "../metadata/app")[0] == 0
-    assert (stub.asked[-1].method, stub.asked[-1].path) == ("DELETE", "/v1/secret/data/metadata/app")
+    assert (stub.requests[-1].method, stub.requests[-1].path) == ("DELETE", "/v1/secret/data/metadata/app")
 
 
 @pytest.mark.parametrize("action", ["delete", "undelete", "destroy"])
-def test_no_versions_are_not_the_latest_one(caveau: Runner, action: str) -> None:
+def test_empty_versions_do_not_mean_the_latest_version(caveau: Runner, action: str) -> None:
     """This happens with ``-versions="$VERSIONS"`` if the variable is unset."""
     with serving(MOUNT) as stub:
         code, _, err = run(caveau, stub, "kv", action, "-versions=", "secret/app")
     assert (code, "No version" in err) == (1, True)
-    assert all(request.method == "GET" for request in stub.asked)
+    assert all(request.method == "GET" for request in stub.requests)
 
 
-def test_put_names_the_keys_it_drops_to_a_person(caveau: Runner, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_put_warns_about_dropped_keys_at_a_terminal(caveau: Runner, monkeypatch: pytest.MonkeyPatch) -> None:
     at_terminal(monkeypatch)
     with serving(MOUNT, CURRENT, WRITTEN) as stub:
         code, _, err = run(caveau, stub, "kv", "put", "secret/db", "password=new")
     assert code == 0
     assert "no longer has: host, user." in err
-    assert [request.method for request in stub.asked] == ["GET", "GET", "PUT"]
+    assert [request.method for request in stub.requests] == ["GET", "GET", "PUT"]
     assert "u" not in err.split(":")[0]
 
 
-def test_put_says_nothing_where_nothing_is_dropped(caveau: Runner, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_put_does_not_warn_if_no_keys_are_dropped(caveau: Runner, monkeypatch: pytest.MonkeyPatch) -> None:
     at_terminal(monkeypatch)
     with serving(MOUNT, CURRENT, WRITTEN) as stub:
         assert run(caveau, stub, "kv", "put", "secret/db", "password=n", "user=u", "host=h", "x=y")[2] == ""
-    with serving(MOUNT, Answer(403, {"errors": ["permission denied"]}), WRITTEN) as stub:
+    with serving(MOUNT, StubResponse(403, {"errors": ["permission denied"]}), WRITTEN) as stub:
         assert run(caveau, stub, "kv", "put", "secret/db", "password=new")[::2] == (0, "")
-    with serving(OLD_MOUNT, Answer(200, {"data": {"a": 1}}), Answer(204)) as stub:
+    with serving(OLD_MOUNT, StubResponse(200, {"data": {"a": 1}}), StubResponse(204)) as stub:
         assert "no longer has: a." in run(caveau, stub, "kv", "put", "secret/db", "b=1")[2]
 
 
-def test_put_asks_nothing_more_for_a_script(caveau: Runner) -> None:
+def test_put_sends_no_extra_request_without_a_terminal(caveau: Runner) -> None:
     with serving(MOUNT, WRITTEN) as stub:
         code, _, err = run(caveau, stub, "kv", "put", "secret/db", "password=new")
     assert (code, err) == (0, "")
-    assert [request.method for request in stub.asked] == ["GET", "PUT"]
+    assert [request.method for request in stub.requests] == ["GET", "PUT"]
 
 
 @pytest.mark.parametrize("status", [403, 405])
 def test_patch_reads_and_writes_where_it_may_not_patch(caveau: Runner, status: int) -> None:
-    with serving(MOUNT, Answer(status, {"errors": ["no"]}), CURRENT, WRITTEN) as stub:
+    with serving(MOUNT, StubResponse(status, {"errors": ["no"]}), CURRENT, WRITTEN) as stub:
         code, _, _ = run(caveau, stub, "kv", "patch", "-remove-data=host", "secret/db", "password=new")
     assert code == 0
-    assert stub.asked[-1].body == {"data": {"user": "u", "password": "new"}, "options": {"cas": 3}}
+    assert stub.requests[-1].body == {"data": {"user": "u", "password": "new"}, "options": {"cas": 3}}
 
 
 def test_patch_by_method_does_not_fall_back(caveau: Runner) -> None:
-    with serving(MOUNT, Answer(403, {"errors": ["no"]})) as stub:
+    with serving(MOUNT, StubResponse(403, {"errors": ["no"]})) as stub:
         assert run(caveau, stub, "kv", "patch", "-method=patch", "secret/db", "a=b")[0] == 2
-    assert len(stub.asked) == 2
+    assert len(stub.requests) == 2
 
 
-def test_a_version_with_a_deletion_time_in_the_future_can_come_back(caveau: Runner) -> None:
+def test_rollback_to_a_version_with_a_future_deletion_time(caveau: Runner) -> None:
     """Every version has one where ``delete_version_after`` is set."""
     expiring = {"data": {"data": {"user": "u"}, "metadata": {"version": 1, "deletion_time": "2999-01-01T00:00:00Z"}}}
-    with serving(MOUNT, CURRENT, Answer(200, expiring), WRITTEN) as stub:
+    with serving(MOUNT, CURRENT, StubResponse(200, expiring), WRITTEN) as stub:
         assert run(caveau, stub, "kv", "rollback", "-version=1", "secret/db")[0] == 0
-    assert stub.asked[-1].body == {"data": {"user": "u"}, "options": {"cas": 3}}
+    assert stub.requests[-1].body == {"data": {"user": "u"}, "options": {"cas": 3}}
 
 
 def test_a_wrapped_secret_is_shown_as_such(caveau: Runner) -> None:
-    wrapped = Answer(200, {"wrap_info": {"token": "hvs.w", "ttl": 60, "creation_path": "secret/data/db"}})
+    wrapped = StubResponse(200, {"wrap_info": {"token": "hvs.w", "ttl": 60, "creation_path": "secret/data/db"}})
     with serving(MOUNT, wrapped) as stub:
         code, out, _ = run(caveau, stub, "kv", "get", "-wrap-ttl=60", "-field=wrapping_token", "secret/db")
         assert (code, out) == (0, "hvs.w")
-    assert "x-vault-wrap-ttl" not in stub.asked[0].headers  # the mount lookup must not be wrapped
-    assert stub.asked[1].headers["x-vault-wrap-ttl"] == "1m0s"
+    assert "x-vault-wrap-ttl" not in stub.requests[0].headers  # the mount lookup must not be wrapped
+    assert stub.requests[1].headers["x-vault-wrap-ttl"] == "1m0s"
 
 
 def test_a_secret_that_waits_for_an_approval_is_not_called_missing(caveau: Runner) -> None:
-    waiting = Answer(200, {"wrap_info": {"token": "hvs.w", "ttl": 60, "creation_path": "secret/data/db"}})
+    waiting = StubResponse(200, {"wrap_info": {"token": "hvs.w", "ttl": 60, "creation_path": "secret/data/db"}})
     with serving(MOUNT, waiting) as stub:
         assert "the answer is wrapped" in run(caveau, stub, "kv", "get", "-field=user", "secret/db")[2]
-    with serving(MOUNT, Answer(403, {"errors": ["no"]}), waiting) as stub:
+    with serving(MOUNT, StubResponse(403, {"errors": ["no"]}), waiting) as stub:
         assert "needs an approval" in run(caveau, stub, "kv", "patch", "secret/db", "a=b")[2]
     with serving(MOUNT, waiting) as stub:
         assert "needs an approval" in run(caveau, stub, "kv", "rollback", "-version=1", "secret/db")[2]
 
 
 def test_a_server_that_knows_no_mounts_endpoint_is_version_1(caveau: Runner) -> None:
-    with serving(Answer(404, {"errors": []}), Answer(200, {"data": {"a": "1"}})) as stub:
+    with serving(StubResponse(404, {"errors": []}), StubResponse(200, {"data": {"a": "1"}})) as stub:
         assert run(caveau, stub, "kv", "get", "-field=a", "secret/db")[:2] == (0, "1")
-    assert stub.asked[1].path == "/v1/secret/db"
+    assert stub.requests[1].path == "/v1/secret/db"
 
 
 def test_mount_in_the_middle_of_a_path(caveau: Runner) -> None:
-    nested = Answer(200, {"data": {"path": "team/kv/", "options": {"version": "2"}}})
+    nested = StubResponse(200, {"data": {"path": "team/kv/", "options": {"version": "2"}}})
     with serving(nested, CURRENT) as stub:
         assert run(caveau, stub, "kv", "get", "-field=user", "team/kv/team/kv/x")[1] == "u"
-    assert stub.asked[1].path == "/v1/team/kv/data/team/kv/x"
+    assert stub.requests[1].path == "/v1/team/kv/data/team/kv/x"
 
 
 def test_the_metadata_show_who_has_written_a_version(caveau: Runner) -> None:
     actor = {"operation": "create", "actor": "userpass-ann"}
-    metadata = Answer(
+    metadata = StubResponse(
         200, {"data": {"last_updated_by": actor, "versions": {"1": {"created_by": actor, "deleted_by": None}}}}
     )
     with serving(MOUNT, metadata) as stub:
@@ -142,7 +142,7 @@ def test_the_metadata_show_who_has_written_a_version(caveau: Runner) -> None:
 
 
 def test_a_destroyed_version_shows_its_metadata_only(caveau: Runner) -> None:
-    gone = Answer(404, {"data": {"data": None, "metadata": {"destroyed": True, "version": 1}}})
+    gone = StubResponse(404, {"data": {"data": None, "metadata": {"destroyed": True, "version": 1}}})
     with serving(MOUNT, gone) as stub:
         code, out, _ = run(caveau, stub, "kv", "get", "secret/db")
     assert code == 0
@@ -150,11 +150,11 @@ def test_a_destroyed_version_shows_its_metadata_only(caveau: Runner) -> None:
     assert "destroyed    true" in out
 
 
-def test_a_person_who_mistypes_a_mount_sees_the_others(caveau: Runner, monkeypatch: pytest.MonkeyPatch) -> None:
-    denied = Answer(403, {"errors": ["preflight capability check returned 403"]})
+def test_a_mistyped_mount_lists_the_kv_mounts_at_a_terminal(caveau: Runner, monkeypatch: pytest.MonkeyPatch) -> None:
+    denied = StubResponse(403, {"errors": ["preflight capability check returned 403"]})
     mounts = {"secret/": {"type": "kv"}, "pki/": {"type": "pki"}}
-    with serving(denied, Answer(200, {"data": {"secret": mounts}})) as stub:
+    with serving(denied, StubResponse(200, {"data": {"secret": mounts}})) as stub:
         assert "secret/" not in run(caveau, stub, "kv", "get", "-mount=secrets", "app")[2]
         at_terminal(monkeypatch)
-        stub.answers.insert(0, denied)
+        stub.responses.insert(0, denied)
         assert run(caveau, stub, "kv", "get", "-mount=secrets", "app")[2].endswith("You can use: secret/\n")

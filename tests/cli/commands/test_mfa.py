@@ -8,7 +8,7 @@ import time
 
 import hvac
 import pytest
-from caveau.cli import second_factor, terminal
+from caveau.cli import mfa_prompt, terminal
 from caveau.framework.totp import Totp
 from caveau.tests.peers import caveau_server_sealed
 
@@ -41,7 +41,7 @@ def phone(monkeypatch):
 
     Prompts for a recovery code are served from the returned list instead.
     """
-    apps, typed, show_key = [], [], second_factor.show_key
+    apps, typed, show_key = [], [], mfa_prompt.print_totp_key
 
     def scan(key):
         apps.append(Totp(key["key"]))
@@ -50,12 +50,12 @@ def phone(monkeypatch):
     def respond(prompt):
         return typed.pop(0) if "recovery code" in prompt else apps[-1].code(apps[-1].counter(time.time()))
 
-    monkeypatch.setattr(second_factor, "show_key", scan)
-    monkeypatch.setattr(terminal, "ask_hidden", respond)
+    monkeypatch.setattr(mfa_prompt, "print_totp_key", scan)
+    monkeypatch.setattr(terminal, "prompt_hidden", respond)
     return typed
 
 
-def enrolled(caveau, root, name):
+def enroll_user(caveau, root, name):
     """Create a user, log in and enable 2FA. Return the login arguments and the recovery codes."""
     root.auth.userpass.create_or_update_user(name, password="p")
     login = "-method=userpass", f"username={name}", "password=p"
@@ -67,7 +67,7 @@ def enrolled(caveau, root, name):
 
 
 def test_enable_replace_renew_and_disable(caveau, root, phone, monkeypatch):
-    login, codes = enrolled(caveau, root, "ann")
+    login, codes = enroll_user(caveau, root, "ann")
     assert "is on. Unused recovery codes: 10" in caveau("mfa", "status").out
     with monkeypatch.context() as as_root:
         as_root.setenv("VAULT_TOKEN", root.token)
@@ -83,7 +83,7 @@ def test_enable_replace_renew_and_disable(caveau, root, phone, monkeypatch):
 
 @pytest.mark.peer
 def test_an_unmodified_client_logs_in_with_a_recovery_code(caveau, bao, root, phone):
-    login, codes = enrolled(caveau, root, "bob")
+    login, codes = enroll_user(caveau, root, "bob")
     arguments = "login", "-token-only", f"-mfa=authenticator:{codes[0]}", *login
     assert bao(*arguments).out.startswith("hvs.")
     assert "permission denied" in bao(*arguments).err
@@ -107,7 +107,7 @@ def test_an_administrator_without_password_and_phone_recovers_with_a_key_share(
     caveau, root, initialized, phone, monkeypatch
 ):
     """The steps of docs/mfa.md, "The only administrator is locked out"."""
-    enrolled(caveau, root, "admin")
+    enroll_user(caveau, root, "admin")
     attempt = json.loads(caveau("operator", "generate-root", "-init", "-format=json").out)
     result = caveau(
         "operator", "generate-root", f"-nonce={attempt['nonce']}", "-format=json", "-", stdin=initialized[1]

@@ -2,21 +2,21 @@
 
 from __future__ import annotations
 
-from ...peers import NOWHERE
-from ..stub import Answer, serving
+from ...peers import REFUSING_ADDRESS
+from ..stub import StubResponse, serving
 
 LINES = b"2026-01-31T12:00:00.000Z [INFO]  core: one\n2026-01-31T12:00:01.000Z [INFO]  core: two\n"
 
 
 def test_lines_are_printed(caveau):
-    with serving(Answer(200, LINES)) as stub:
+    with serving(StubResponse(200, LINES)) as stub:
         result = caveau("monitor", f"-address={stub.address}", "-log-level=DEBUG", "-log-format=json")
     assert (result.code, result.out, result.err) == (0, LINES.decode(), "")
-    assert stub.asked[0].path == "/v1/sys/monitor?log_format=json&log_level=debug"
+    assert stub.requests[0].path == "/v1/sys/monitor?log_format=json&log_level=debug"
 
 
-def test_a_refusal(caveau):
-    with serving(Answer(403, {"errors": ["permission denied"]})) as stub:
+def test_a_denied_request(caveau):
+    with serving(StubResponse(403, {"errors": ["permission denied"]})) as stub:
         result = caveau("monitor", f"-address={stub.address}")
     assert result.code == 1
     assert result.err.startswith("Error starting monitor: Error making API request.\n\nURL: GET ")
@@ -24,11 +24,11 @@ def test_a_refusal(caveau):
 
 
 def test_no_server(caveau):
-    result = caveau("monitor", f"-address=http://{NOWHERE}")
+    result = caveau("monitor", f"-address=http://{REFUSING_ADDRESS}")
     assert (result.code, "connection refused" in result.err) == (1, True)
 
 
-def test_a_level_that_is_none(caveau):
+def test_an_unknown_log_level(caveau):
     result = caveau("monitor", "-log-level=bad")
     expected = "bad is an unknown log level. Valid log levels are: [trace debug info warn error]\n"
     assert (result.code, result.err) == (1, expected)

@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 
 from ..conftest import Runner
-from ..stub import Answer, serving
+from ..stub import StubResponse, serving
 
 
 @pytest.mark.parametrize("noun", ["secrets", "auth"])
-def test_disable_shows_what_the_server_still_does(caveau: Runner, noun: str) -> None:
-    with serving(Answer(200, {"warnings": ["deleted in the background"]})) as stub:
+def test_disable_prints_the_warnings_of_the_server(caveau: Runner, noun: str) -> None:
+    with serving(StubResponse(200, {"warnings": ["deleted in the background"]})) as stub:
         result = caveau(noun, "disable", f"-address={stub.address}", "large")
     assert (result.code, result.out.startswith("Success! Disabled")) == (0, True)
     assert "deleted in the background" in result.err

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from ..conftest import Runner
-from ..stub import Answer, Stub, serving
+from ..stub import Stub, StubResponse, serving
 
 RUNTIMES = "/v1/sys/plugins/runtimes/catalog"
 RUNTIME = {
@@ -49,31 +49,31 @@ def test_the_request_is_the_same(
     caveau: Runner, vault: Stub, command: str, method: str, path: str, body: dict[str, Any] | None
 ) -> None:
     caveau(*command.split())
-    (request,) = vault.asked
+    (request,) = vault.requests
     assert (request.method, request.path, request.body) == (method, path, body)
 
 
-def test_an_answer_without_data_has_no_field(caveau: Runner, vault: Stub) -> None:
+def test_a_response_without_data_has_no_field(caveau: Runner, vault: Stub) -> None:
     assert caveau("write", "-field=token", "cubbyhole/x", "a=b") == (0, "", "")
 
 
 def test_runtimes_are_shown(caveau: Runner, vault: Stub) -> None:
-    vault.answers = [Answer(200, {"data": {"runtimes": [RUNTIME]}})]
+    vault.responses = [StubResponse(200, {"data": {"runtimes": [RUNTIME]}})]
     assert caveau("plugin", "runtime", "list").out.splitlines()[2].split() == [
         "rt", "container", "runc", "n/a", "0", "0",
     ]  # fmt: skip
     assert json.loads(caveau("plugin", "runtime", "list", "-format=json").out) == [RUNTIME]
-    vault.answers = [Answer(200, {"data": RUNTIME})]
+    vault.responses = [StubResponse(200, {"data": RUNTIME})]
     assert caveau("plugin", "runtime", "info", "-type=container", "-field=oci_runtime", "rt").out == "runc"
 
 
 def test_the_result_of_a_reload_is_shown_for_each_node(caveau: Runner, vault: Stub) -> None:
     results = {"node-1": {"timestamp": "2026-10-01T00:00:00Z", "success": True}}
-    vault.answers = [Answer(200, {"data": {"reload_id": "id", "results": results}})]
+    vault.responses = [StubResponse(200, {"data": {"reload_id": "id", "results": results}})]
     assert caveau("plugin", "reload-status", "id").out.splitlines()[2].split()[:3] == [
         "node-1", "2026-10-01T00:00:00Z", "true",
     ]  # fmt: skip
-    assert vault.asked[0].path == "/v1/sys/plugins/reload/backend/status?reload_id=id"
+    assert vault.requests[0].path == "/v1/sys/plugins/reload/backend/status?reload_id=id"
 
 
 def test_clients_are_shown_by_namespace(caveau: Runner, vault: Stub) -> None:
@@ -82,14 +82,14 @@ def test_clients_are_shown_by_namespace(caveau: Runner, vault: Stub) -> None:
         "by_namespace": [{"namespace_id": "root", "namespace_path": "", "counts": counts}], "total": counts,
         "start_time": "2026-10-01T00:00:00Z", "end_time": "2026-11-30T23:59:59Z",
     }  # fmt: skip
-    vault.answers = [Answer(200, {"data": data, "warnings": ["incomplete"]})]
+    vault.responses = [StubResponse(200, {"data": data, "warnings": ["incomplete"]})]
     result = caveau("operator", "usage")
     assert [line.split() for line in result.out.splitlines()[-2:]] == [
         ["[root]", "3", "2", "0", "0", "5"], ["Total", "3", "2", "0", "0", "5"],
     ]  # fmt: skip
     assert "incomplete" in result.err
     assert json.loads(caveau("operator", "usage", "-format=json").out)["data"] == data
-    vault.answers = [Answer(204)]
+    vault.responses = [StubResponse(204)]
     assert caveau("operator", "usage").code == 2
 
 
@@ -98,8 +98,8 @@ def test_clients_are_shown_by_namespace(caveau: Runner, vault: Stub) -> None:
     ["operator usage -start-time=x", "operator usage -end-time=99999999999999999999", "plugin runtime register rt",
      "plugin runtime info -type=x rt", "plugin reload -type=x -plugin=a", "plugin reload -type=secret -mounts=a"],
 )  # fmt: skip
-def test_mistakes_are_found_before_a_request(caveau: Runner, vault: Stub, command: str) -> None:
+def test_usage_errors_are_detected_before_any_request(caveau: Runner, vault: Stub, command: str) -> None:
     result = caveau(*command.split())
     assert result.code in (1, 2)
     assert result.err
-    assert not vault.asked
+    assert not vault.requests

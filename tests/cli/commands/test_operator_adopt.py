@@ -49,10 +49,10 @@ def test_keys_from_standard_input(caveau, command, old):
     assert caveau(*flags, snapshot, stdin=old.keys).code == 0
 
 
-def test_a_mistyped_key_is_asked_for_again(caveau, command, old, monkeypatch):
+def test_a_mistyped_key_is_prompted_for_again(caveau, command, old, monkeypatch):
     (flags, snapshot), right, wrong = command, old.keys.splitlines(), OldData({}).keys.splitlines()
     typed = iter([right[0][:9], right[0], right[0], wrong[1], *right[:2]])
-    monkeypatch.setattr(terminal, "ask_hidden", lambda prompt: next(typed))
+    monkeypatch.setattr(terminal, "prompt_hidden", lambda prompt: next(typed))
     result = caveau(*flags, snapshot, typed="")
     assert result.code == 0
     message = " ".join(result.err.split())
@@ -74,7 +74,7 @@ def test_nothing_remains_when_the_terminal_is_closed(caveau, command, monkeypatc
         signal.raise_signal(signal.SIGHUP)
         raise AssertionError("the command goes on")
 
-    monkeypatch.setattr(terminal, "ask_hidden", close)
+    monkeypatch.setattr(terminal, "prompt_hidden", close)
     try:
         result = caveau(*command[0], command[1], typed="")
     finally:
@@ -101,7 +101,7 @@ def test_the_report(caveau, command, old, tmp_path):
     assert "opens by itself, with seal static. The unseal keys of the old one are its recovery keys." in message
 
 
-def test_mistakes(caveau, command, old, tmp_path):
+def test_errors(caveau, command, old, tmp_path):
     flags, snapshot = command
     assert "-config" in caveau("operator", "adopt", snapshot).err
     for source, keys, message in (

@@ -9,24 +9,24 @@ from http.client import HTTPConnection
 from itertools import count
 
 import pytest
-from caveau.cli.client import Client, Settings, opened
-from caveau.cli.copying.servers import Ids, Servers
+from caveau.cli.client import Client, Settings, response_data
+from caveau.cli.copying.servers import IdMap, ServerPair
 from caveau.cli.transport import parse_address
-from caveau.server.apply.api import Refused
+from caveau.server.apply.api import ApiError
 from caveau.tests.auth.directory import BASE, MANAGER, MANAGER_PASSWORD
-from caveau.tests.peers import NOWHERE, bao_server, caveau_server
+from caveau.tests.peers import REFUSING_ADDRESS, bao_server, caveau_server
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from ..copying.mounts import copied
+from ..copying.mounts import copy_one_mount
 
 NAMESPACES = count()
 
 
 @pytest.fixture(scope="module")
-def raw(tmp_path_factory):
+def raw_storage_flag(tmp_path_factory):
     """A ``-config`` flag that enables the raw storage endpoint."""
     file = tmp_path_factory.mktemp("config") / "raw.hcl"
     file.write_text("raw_storage_endpoint = true\n")
@@ -34,8 +34,8 @@ def raw(tmp_path_factory):
 
 
 @pytest.fixture(scope="module")
-def new_server(raw):
-    with caveau_server(raw) as running:
+def new_server(raw_storage_flag):
+    with caveau_server(raw_storage_flag) as running:
         yield running
 
 
@@ -51,7 +51,7 @@ def servers(server, new_server, monkeypatch):
     for variable, value in (("ADDR", new_server.address), ("TOKEN", new_server.token), ("FROM_TOKEN", server.token),
                             ("NAMESPACE", name)):  # fmt: skip
         monkeypatch.setenv(f"VAULT_{variable}", value)
-    return [client.with_(namespace=f"{name}/") for client in clients]
+    return [client.with_settings(namespace=f"{name}/") for client in clients]
 
 
 @pytest.fixture
@@ -59,44 +59,60 @@ def copy(caveau, server, servers):
     return lambda *mounts: caveau("operator", "copy", f"-from={server.address}", *mounts)
 
 
-def data(client, path):
-    return opened(client.read(path))
+def read_data(client, path):
+    return response_data(client.read(path))
 
 
-NOBODY = f"http://{NOWHERE}"
+UNREACHABLE_URL = f"http://{REFUSING_ADDRESS}"
 SECRETS = {
     "aws/config/root": {"access_key": "a", "secret_key": "hidden"},
     "azure/config": {"tenant_id": "t", "client_id": "c", "client_secret": "hidden", "subscription_id": "s"},
-    "ldap/config": {"url": f"ldap://{NOWHERE}", "binddn": "cn=a", "bindpass": "hidden"},
-    "rabbitmq/config/connection": {"connection_uri": NOBODY, "username": "a", "password": "hidden",
-                                   "verify_connection": False},
-    "consul/config/access": {"address": NOWHERE, "token": "hidden"},
-    "nomad/config/access": {"address": NOBODY, "token": "hidden"},
-    "kubernetes/config": {"kubernetes_host": NOBODY, "service_account_jwt": "hidden"},
-    "database/config/shop": {"plugin_name": "mysql-database-plugin", "username": "a", "password": "hidden",
-                             "connection_url": f"{{{{username}}}}:{{{{password}}}}@tcp({NOWHERE})/",
-                             "verify_connection": False},
+    "ldap/config": {"url": f"ldap://{REFUSING_ADDRESS}", "binddn": "cn=a", "bindpass": "hidden"},
+    "rabbitmq/config/connection": {
+        "connection_uri": UNREACHABLE_URL,
+        "username": "a",
+        "password": "hidden",
+        "verify_connection": False,
+    },
+    "consul/config/access": {"address": REFUSING_ADDRESS, "token": "hidden"},
+    "nomad/config/access": {"address": UNREACHABLE_URL, "token": "hidden"},
+    "kubernetes/config": {"kubernetes_host": UNREACHABLE_URL, "service_account_jwt": "hidden"},
+    "database/config/shop": {
+        "plugin_name": "mysql-database-plugin",
+        "username": "a",
+        "password": "hidden",
+        "connection_url": f"{{{{username}}}}:{{{{password}}}}@tcp({REFUSING_ADDRESS})/",
+        "verify_connection": False,
+    },
     "auth/aws/config/client": {"access_key": "a", "secret_key": "hidden"},
     "auth/azure/config": {"tenant_id": "t", "resource": "r", "client_id": "c", "client_secret": "hidden"},
-    "auth/kubernetes/config": {"kubernetes_host": NOBODY, "token_reviewer_jwt": "hidden", "disable_local_ca_jwt": True},
-    "auth/ldap/config": {"url": f"ldap://{NOWHERE}", "binddn": "cn=a", "bindpass": "hidden"},
-    "auth/okta/config": {"org_name": "a", "api_token": "hidden", "base_url": NOWHERE},
+    "auth/kubernetes/config": {
+        "kubernetes_host": UNREACHABLE_URL,
+        "token_reviewer_jwt": "hidden",
+        "disable_local_ca_jwt": True,
+    },
+    "auth/ldap/config": {"url": f"ldap://{REFUSING_ADDRESS}", "binddn": "cn=a", "bindpass": "hidden"},
+    "auth/okta/config": {"org_name": "a", "api_token": "hidden", "base_url": REFUSING_ADDRESS},
     "auth/radius/config": {"host": "127.0.0.1", "secret": "hidden"},
-}  # fmt: skip
+}
 
 
-def hidden(client, folder):
+def count_passwords(client, folder):
     """Count the raw storage entries below ``folder`` that contain the password "hidden"."""
     total = 0
-    for name in opened(client.list(folder)).get("keys") or ():
+    for name in response_data(client.list(folder)).get("keys") or ():
         path = f"{folder}/{name.rstrip('/')}"
-        total += hidden(client, path) if name.endswith("/") else "hidden" in str(data(client, path).get("value"))
+        total += (
+            count_passwords(client, path)
+            if name.endswith("/")
+            else "hidden" in str(read_data(client, path).get("value"))
+        )
     return total
 
 
 @pytest.mark.slow
-def test_keys_and_passwords_of_another_caveau_are_copied(caveau, new_server, raw, monkeypatch):
-    with caveau_server(raw) as old_server:
+def test_keys_and_passwords_of_another_caveau_are_copied(caveau, new_server, raw_storage_flag, monkeypatch):
+    with caveau_server(raw_storage_flag) as old_server:
         old, new = (
             Client(Settings(parse_address(instance.address), token="root")) for instance in (old_server, new_server)
         )
@@ -106,7 +122,7 @@ def test_keys_and_passwords_of_another_caveau_are_copied(caveau, new_server, raw
             old.write(path, settings)
         for engine in ("pki", "ssh"):
             old.write(f"sys/mounts/{engine}", {"type": engine})
-        root = opened(old.write("pki/root/generate/internal", {"common_name": "Own", "key_type": "ec"}))
+        root = response_data(old.write("pki/root/generate/internal", {"common_name": "Own", "key_type": "ec"}))
         old.write("pki/roles/web", {"allow_any_name": True})
         old.write("ssh/config/ca", {"key_type": "ed25519"})
         old.write("sys/auth/userpass", {"type": "userpass"})
@@ -115,9 +131,9 @@ def test_keys_and_passwords_of_another_caveau_are_copied(caveau, new_server, raw
             monkeypatch.setenv(f"VAULT_{variable}", value)
         copied = caveau("operator", "copy", f"-from={old_server.address}")
         assert (copied.code, copied.err) == (0, "")
-        assert hidden(new, "sys/raw/namespaces") == len(SECRETS)
-        assert data(new, "ssh/config/ca")["public_key"] == data(old, "ssh/config/ca")["public_key"]
-    issued = opened(new.write("pki/issue/web", {"common_name": "a.example", "ttl": "1h"}))
+        assert count_passwords(new, "sys/raw/namespaces") == len(SECRETS)
+        assert read_data(new, "ssh/config/ca")["public_key"] == read_data(old, "ssh/config/ca")["public_key"]
+    issued = response_data(new.write("pki/issue/web", {"common_name": "a.example", "ttl": "1h"}))
     assert issued["issuing_ca"] == root["certificate"]
     assert new.write("auth/userpass/login/ada", {"password": "pw"})["auth"]["client_token"]
 
@@ -132,15 +148,15 @@ def test_versions_of_secrets_are_copied_once(copy, servers):
     first = copy("kv")
     assert (first.code, first.err) == (0, "")
     assert first.out.endswith("Success! Everything is copied.\n")
-    assert data(new, "kv/data/a/b")["data"] == {"n": 2}
-    versions = data(new, "kv/metadata/a/b")["versions"]
+    assert read_data(new, "kv/data/a/b")["data"] == {"n": 2}
+    versions = read_data(new, "kv/metadata/a/b")["versions"]
     assert versions["1"]["destroyed"]
     assert versions["2"]["deletion_time"] == ""  # otherwise the one-hour timer would restart
-    assert data(new, "kv/config")["delete_version_after"] == "1h0m0s"
+    assert read_data(new, "kv/config")["delete_version_after"] == "1h0m0s"
     assert copy("kv").out == "Success! Everything is copied.\n"
     old.write("kv/data/a/b", {"data": {"n": 3}})
     assert "/kv: 1 written\n" in copy("kv").out
-    assert data(new, "kv/data/a/b")["data"] == {"n": 3}
+    assert read_data(new, "kv/data/a/b")["data"] == {"n": 3}
 
 
 @pytest.mark.parametrize("version", ["1", "2"])
@@ -160,7 +176,7 @@ def test_a_secret_costs_the_new_server_a_single_request(copy, servers, monkeypat
     assert copy("kv").code == 0
     assert {"/data/a", "/data/folder/b"} == {path[path.index("/data/") :] for _, path in sent if "/data/" in path}
     assert len([path for _, path in sent if not path.endswith(("kv/config", "kv/tune"))]) == 2
-    assert data(new, "kv/data/folder/b")
+    assert read_data(new, "kv/data/folder/b")
 
 
 def test_connections_are_used_for_many_secrets(copy, servers, monkeypatch):
@@ -188,17 +204,17 @@ def test_settings_of_secrets_are_copied(copy, servers):
     old.write("kv/metadata/x", settings)
     old.write("kv/data/x", {"data": {"n": 1}})
     assert copy("kv").code == 0
-    metadata = data(new, "kv/metadata/x")
+    metadata = read_data(new, "kv/metadata/x")
     assert {name: metadata[name] for name in settings} == settings
     assert metadata["versions"]["1"]["deletion_time"] == ""  # otherwise the two-hour timer would restart
-    assert data(new, "kv/metadata/empty")["current_version"] == 0
+    assert read_data(new, "kv/metadata/empty")["current_version"] == 0
     assert copy("kv").out == "Success! Everything is copied.\n"
     old.write("kv/metadata/x", {"max_versions": 4})
     assert copy("kv").code == 0
-    assert data(new, "kv/metadata/x")["max_versions"] == 4
+    assert read_data(new, "kv/metadata/x")["max_versions"] == 4
 
 
-def test_a_secret_that_was_created_again_is_not_taken_for_the_same(copy, servers):
+def test_a_recreated_secret_is_reported_as_a_conflict(copy, servers):
     old, new = servers
     old.write("sys/mounts/kv", {"type": "kv", "options": {"version": "2"}})
     old.write("kv/data/x", {"data": {"password": "first-password"}})
@@ -211,7 +227,7 @@ def test_a_secret_that_was_created_again_is_not_taken_for_the_same(copy, servers
     assert "password" not in again.out + again.err
     new.delete("kv/metadata/x")
     assert copy().code == 0
-    assert data(new, "kv/data/x")["data"] == {"password": "second-password"}
+    assert read_data(new, "kv/data/x")["data"] == {"password": "second-password"}
 
 
 def test_a_key_that_was_rotated_is_copied_again(copy, servers):
@@ -220,13 +236,13 @@ def test_a_key_that_was_rotated_is_copied_again(copy, servers):
     old.write("transit/keys/k")
     assert copy("transit").code == 0
     old.write("transit/keys/k/rotate")
-    encrypted = opened(old.write("transit/encrypt/k", {"plaintext": "aGk="}))
+    encrypted = response_data(old.write("transit/encrypt/k", {"plaintext": "aGk="}))
     assert copy("transit").code == 0
-    assert opened(new.write("transit/decrypt/k", encrypted)) == {"plaintext": "aGk="}
-    assert not data(new, "transit/keys/k")["exportable"]
+    assert response_data(new.write("transit/decrypt/k", encrypted)) == {"plaintext": "aGk="}
+    assert not read_data(new, "transit/keys/k")["exportable"]
 
 
-def test_limits_of_authorities_are_copied(copy, servers):
+def test_pki_and_ssh_restrictions_are_copied(copy, servers):
     old, new = servers
     for engine in ("pki", "ssh"):
         old.write(f"sys/mounts/{engine}", {"type": engine})
@@ -240,13 +256,13 @@ def test_limits_of_authorities_are_copied(copy, servers):
     old.write("ssh/config/zeroaddress", {"roles": "otp"})
     result = copy()
     assert (result.code, result.err) == (0, "")
-    assert data(new, "pki/issuer/two")["revoked"]
-    assert not data(new, "pki/issuer/one").get("revoked")
-    assert data(new, "pki/config/acme")["allowed_roles"] == ["web"]
-    assert data(new, "ssh/config/zeroaddress")["roles"] == ["otp"]
+    assert read_data(new, "pki/issuer/two")["revoked"]
+    assert not read_data(new, "pki/issuer/one").get("revoked")
+    assert read_data(new, "pki/config/acme")["allowed_roles"] == ["web"]
+    assert read_data(new, "ssh/config/zeroaddress")["roles"] == ["otp"]
 
 
-def test_what_the_new_server_refuses_is_named(copy, servers):
+def test_objects_that_the_new_server_rejects_are_reported(copy, servers):
     old, new = servers
     old.write("sys/mounts/a/b", {"type": "kv"})
     new.write("sys/mounts/a", {"type": "kv"})
@@ -256,26 +272,26 @@ def test_what_the_new_server_refuses_is_named(copy, servers):
     assert result.code == 2
     assert result.err.startswith("\nNot copied:\n")
     assert "/a/b: path is already in use at a/\n" in result.err
-    assert data(new, "old/a") == {"b": "c"}
+    assert read_data(new, "old/a") == {"b": "c"}
     assert copy("nothing").err == "Error copying: the old server has no mount at nothing\n"
 
 
-def test_what_is_left_to_do_is_named_after_an_interruption(copy, servers, monkeypatch):
+def test_manual_steps_are_reported_after_an_interruption(copy, servers, monkeypatch):
     """The next run could not tell that the application still needs its new client ID."""
 
     async def gone(*_):
-        raise Refused("the server has gone", 0)
+        raise ApiError("the server has gone", 0)
 
     old, _ = servers
     old.write("identity/oidc/client/app", {"redirect_uris": ["https://a.example"]})
-    monkeypatch.setattr("caveau.cli.copying.everything.copy_remaining", gone)
+    monkeypatch.setattr("caveau.cli.copying.namespaces.copy_remaining", gone)
     result = copy()
     assert result.code == 2
     assert "identity/oidc/client/app: the new server has given it another client_id" in result.err
     assert result.err.endswith("Error copying: the server has gone\n")
 
 
-def test_a_missing_permission_is_named(copy, servers, monkeypatch):
+def test_a_missing_permission_is_reported(copy, servers, monkeypatch):
     old, _ = servers
     old.write("sys/mounts/kv", {"type": "kv", "options": {"version": "1"}})
     old.write("kv/a", {"n": 1})
@@ -288,7 +304,7 @@ def test_a_missing_permission_is_named(copy, servers, monkeypatch):
 
 
 @pytest.mark.slow
-def test_settings_of_the_whole_server_are_copied_and_the_rest_is_named(caveau, monkeypatch, tmp_path):
+def test_server_wide_settings_are_copied_and_the_rest_is_reported(caveau, monkeypatch, tmp_path):
     (tmp_path / "audit.hcl").write_text("unsafe_allow_api_audit_creation = true\n")
     with bao_server(f"-config={tmp_path}/audit.hcl") as old_server, caveau_server() as new_server:
         both = (old_server, new_server)
@@ -321,11 +337,11 @@ def test_settings_of_the_whole_server_are_copied_and_the_rest_is_named(caveau, m
             assert result.code == 2
         assert result.out == ""  # the second time, nothing has changed
         for path, settings in written.items():
-            actual = data(new, path)
+            actual = read_data(new, path)
             assert {name: actual[name] for name in settings} == settings
-        assert data(new, "sys/config/ui/headers/X-Own")["value"] == "a"
-        assert data(new, "sys/config/auditing/request-headers")["headers"]["x-own"] == {"hmac": True}
-        assert data(new, "sys/mounts/auth/userpass/tune")["user_lockout_counter_reset_duration"] == 240
+        assert read_data(new, "sys/config/ui/headers/X-Own")["value"] == "a"
+        assert read_data(new, "sys/config/auditing/request-headers")["headers"]["x-own"] == {"hmac": True}
+        assert read_data(new, "sys/mounts/auth/userpass/tune")["user_lockout_counter_reset_duration"] == 240
 
 
 def revocation_list() -> str:
@@ -335,10 +351,10 @@ def revocation_list() -> str:
     return builder.sign(key, SHA256()).public_bytes(Encoding.PEM).decode()
 
 
-def test_roles_of_directories_are_copied_with_their_folders(new_server, ldap, monkeypatch):
+def test_nested_ldap_roles_are_copied(new_server, ldap, monkeypatch):
     """This copies between two namespaces, because OpenBao no longer includes this engine."""
     root = Client(Settings(parse_address(new_server.address), token=new_server.token))
-    old, new = (root.with_(namespace=f"{name}/") for name in ("directory-old", "directory-new"))
+    old, new = (root.with_settings(namespace=f"{name}/") for name in ("directory-old", "directory-new"))
     for client in (old, new):
         root.write(f"sys/namespaces/{client.settings.namespace}", {})
         client.write("sys/mounts/ldap", {"type": "ldap"})
@@ -353,12 +369,12 @@ def test_roles_of_directories_are_copied_with_their_folders(new_server, ldap, mo
     async def raw(servers, path):
         return {"logical/1/config": {"LDAP": secret}}[path]
 
-    monkeypatch.setattr(Servers, "raw", raw)
-    servers = copied(old, new, "ldap")
+    monkeypatch.setattr(ServerPair, "read_raw", raw)
+    servers = copy_one_mount(old, new, "ldap")
     assert [problem.partition(": ")[0] for problem in servers.problems] == [
         "directory-old/ldap/static-role/team/app"
     ]  # fmt: skip
-    assert data(new, "ldap/role/team/deep/web") == data(old, "ldap/role/team/deep/web")
+    assert read_data(new, "ldap/role/team/deep/web") == read_data(old, "ldap/role/team/deep/web")
     new.write("ldap/static-role/team/app", {**account, "skip_import_rotation": True})  # which needs bindpass
 
 
@@ -366,7 +382,7 @@ def test_roles_keep_settings_that_have_two_names(copy, servers):
     old, new = servers
     old.write("auth/token/roles/ci", {"period": "24h"})
     assert copy().code == 0
-    assert data(new, "auth/token/roles/ci")["token_period"] == 86400
+    assert read_data(new, "auth/token/roles/ci")["token_period"] == 86400
 
 
 def test_policies_that_need_their_version_are_copied(copy, servers):
@@ -375,15 +391,15 @@ def test_policies_that_need_their_version_are_copied(copy, servers):
         policy = f'path "{path}" {{ capabilities = ["deny"] }}'
         old.write("sys/policies/acl/strict", {"policy": policy, "cas_required": True, "cas": cas})
         assert copy().code == 0
-        assert data(new, "sys/policies/acl/strict")["policy"] == policy
+        assert read_data(new, "sys/policies/acl/strict")["policy"] == policy
 
 
 def test_ids_are_replaced_wherever_they_are():
-    ids = Ids()
+    ids = IdMap()
     ids.add("auth_userpass_12345678", "auth_userpass_abcdefab")
     ids.add("058ba6d9-d2e2-6b2a-0557-04cf9e133ecf", "new")
     text = "{{identity.entity.aliases.auth_userpass_12345678.name}}/058ba6d9-d2e2-6b2a-0557-04cf9e133ecf/x"
-    assert ids.renamed(text) == "{{identity.entity.aliases.auth_userpass_abcdefab.name}}/new/x"
+    assert ids.translate(text) == "{{identity.entity.aliases.auth_userpass_abcdefab.name}}/new/x"
 
 
 @pytest.mark.parametrize(

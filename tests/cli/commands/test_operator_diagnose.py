@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-CERTAIN = ("-skip=listener", "-skip=storage")  # avoids warnings about missing TLS and a temporarily slow disk
+SKIP_FLAGS = ("-skip=listener", "-skip=storage")  # avoids warnings about missing TLS and a temporarily slow disk
 
 
 @pytest.fixture
@@ -30,7 +30,7 @@ def test_warnings(caveau, config):
 
 
 def test_json(caveau, config):
-    result = caveau("operator", "diagnose", f"-config={config}", *CERTAIN, "-format=json")
+    result = caveau("operator", "diagnose", f"-config={config}", *SKIP_FLAGS, "-format=json")
     report = json.loads(result.out)
     assert (result.code, report["name"], report["status"]) == (0, "Vault Diagnose", "ok")
     assert {"time", "name", "status", "Advice"} <= report["children"][0].keys()
@@ -52,7 +52,7 @@ def test_unknown_checks_to_skip_are_ignored_with_a_warning(caveau, config):
 
 def test_the_configuration_may_come_from_the_environment(caveau, config, monkeypatch):
     monkeypatch.setenv("VAULT_CONFIG_PATH", str(config))
-    assert caveau("operator", "diagnose", *CERTAIN).code == 0
+    assert caveau("operator", "diagnose", *SKIP_FLAGS).code == 0
 
 
 def test_validate_config_looks_at_nothing_but_the_file(caveau, config):
@@ -90,9 +90,9 @@ def test_validate_config_warns_of_addresses_that_this_machine_does_not_have(cave
         ("enable_unauthenticated_access = []", "", "generate-root and rekey require a token"),
     ],
 )
-def test_operations_without_a_token_are_named_but_do_not_fail_scripts(caveau, config, top, listener, expected):
+def test_unauthenticated_operations_are_reported_but_exit_with_0(caveau, config, top, listener, expected):
     config.write_text(config.read_text().replace("tls_disable", f"{listener}\n tls_disable") + top)
-    result = caveau("operator", "diagnose", f"-config={config}", *CERTAIN)
+    result = caveau("operator", "diagnose", f"-config={config}", *SKIP_FLAGS)
     (line,) = (line for line in result.out.splitlines() if "Check Unauthenticated Access" in line)
     assert expected in line
     assert ("[ warning ]" in line) is ("without a token" in expected)

@@ -46,7 +46,7 @@ def test_copies(caveau, plan, tmp_path):
         (("-config=x", "-log-level=loud"), 1, "Unknown log level: loud"),
     ],
 )
-def test_mistakes(caveau, arguments, code, message):
+def test_usage_errors(caveau, arguments, code, message):
     result = caveau("operator", "migrate", *arguments)
     assert result.code == code
     assert message in result.err

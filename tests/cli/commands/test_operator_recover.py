@@ -13,7 +13,7 @@ from caveau.storage.raft.repair import force, inspect
 MEMBERS = [Server(name, f"127.0.0.1:{port}") for name, port in (("a", 8201), ("b", 8211), ("c", 8221))]
 
 
-async def grow(path: Path, node: str, entries: int) -> None:
+async def append_entries(path: Path, node: str, entries: int) -> None:
     """Append ``entries`` entries to the Raft log in the node's directory."""
     engine = Driver(node, path)
     await engine.open()
@@ -31,7 +31,7 @@ def survivors(tmp_path: Path) -> tuple[Path, Path]:
             path = tmp_path / node
             engine = Driver(node, path)
             await engine.bootstrap("127.0.0.1:1")
-            await grow(path, node, entries)
+            await append_entries(path, node, entries)
             await asyncio.to_thread(force, path, MEMBERS)
             await asyncio.to_thread((path / "node-id").write_text, f"{node}\n")
 
@@ -47,7 +47,7 @@ def test_the_most_recent_survivor_continues_alone(caveau, survivors):
     assert "Success! b is now a cluster of one node" in result.out
     assert "1 of 3 voters cannot be compared" in result.err
     assert inspect(ahead).configuration.servers == (Server("b", "127.0.0.1:9"),)
-    asyncio.run(grow(ahead, "b", 1))
+    asyncio.run(append_entries(ahead, "b", 1))
 
 
 def test_a_newer_log_is_not_lost(caveau, survivors):
@@ -58,14 +58,14 @@ def test_a_newer_log_is_not_lost(caveau, survivors):
     assert len(inspect(behind).configuration.servers) == 3
 
 
-def test_nothing_without_a_yes(caveau, survivors):
+def test_nothing_changes_without_confirmation(caveau, survivors):
     behind, _ = survivors
     result = caveau("operator", "raft", "recover", str(behind), stdin="\n")
     assert (result.code, result.err.splitlines()[-1]) == (1, "Nothing was changed.")
     assert len(inspect(behind).configuration.servers) == 3
 
 
-def test_whose_directory_it_is(caveau, survivors):
+def test_a_missing_node_id_file_requires_the_flag(caveau, survivors):
     behind, _ = survivors
     (behind / "node-id").unlink()
     result = caveau("operator", "raft", "recover", "-yes", str(behind))
@@ -76,6 +76,6 @@ def test_whose_directory_it_is(caveau, survivors):
     assert [server.id for server in inspect(behind).configuration.servers] == ["a"]
 
 
-def test_a_directory_without_a_node_is_refused(caveau, tmp_path):
+def test_a_directory_without_a_node_is_rejected(caveau, tmp_path):
     result = caveau("operator", "raft", "recover", "-yes", str(tmp_path / "none"))
     assert (result.code, "there is no node's directory" in result.err) == (1, True)

@@ -23,7 +23,7 @@ from caveau.server.seal.init import initialize
 
 from ...peers import caveau_server_sealed
 from ...server.snapshots.snapshotting import on_disk, put, save
-from ..stub import Answer, serving
+from ..stub import StubResponse, serving
 
 
 class Files(NamedTuple):
@@ -108,7 +108,7 @@ def test_inspect_with_keys(caveau, files):
     assert "key is shorter" in result.err
 
 
-def test_inspect_for_people(caveau, files):
+def test_inspect_prints_a_table(caveau, files):
     lines = caveau("operator", "raft", "snapshot", "inspect", str(files.older)).out.splitlines()
     assert lines[0].split() == ["Key", "Value"]
     assert any(line.split() == ["Index", "0"] for line in lines)
@@ -116,7 +116,7 @@ def test_inspect_for_people(caveau, files):
 
 
 @pytest.mark.parametrize("content", [b"", b"x" * 100, None])
-def test_other_files_are_refused(caveau, tmp_path, content):
+def test_other_files_are_rejected(caveau, tmp_path, content):
     file = tmp_path / "a.snap"
     if content is not None:
         file.write_bytes(content)
@@ -174,7 +174,7 @@ def test_no_such_secret(caveau, files, path, message):
     assert message in result.err
 
 
-def test_keys_are_asked_for(caveau, files):
+def test_recover_requires_keys(caveau, files):
     result = caveau("operator", "raft", "snapshot", "recover", str(files.older), "plain/a/b")
     assert result.code == 1
     assert "-keys-file" in result.err
@@ -210,26 +210,28 @@ def test_a_snapshot_of_a_server_with_auto_unseal_needs_its_configuration(caveau,
     ],
 )
 def test_a_secret_from_a_snapshot_can_be_written_to_the_server(caveau, files, path, api_path, body):
-    with serving(Answer(204)) as stub:
+    with serving(StubResponse(204)) as stub:
         result = caveau(
             "operator", "raft", "snapshot", "recover", "-write", f"-address={stub.address}",
             f"-keys-file={files.keys}", str(files.older), path,
         )  # fmt: skip
     assert (result.code, result.err) == (0, "")
     assert result.out == f"Success! Data of the snapshot written to: {api_path.removeprefix('/v1/')}\n"
-    (request,) = stub.asked
+    (request,) = stub.requests
     assert (request.method, request.path, request.body) == ("PUT", api_path, body)
 
 
-def test_a_secret_that_requires_its_present_version_can_be_written_back(caveau, files):
+def test_a_secret_that_requires_cas_can_be_written_back(caveau, files):
     present = {"data": {"data": {"value": "now"}, "metadata": {"version": 7}}}
-    with serving(Answer(400, {"errors": ["check-and-set"]}), Answer(200, present), Answer(204)) as stub:
+    with serving(
+        StubResponse(400, {"errors": ["check-and-set"]}), StubResponse(200, present), StubResponse(204)
+    ) as stub:
         result = caveau(
             "operator", "raft", "snapshot", "recover", "-write", f"-address={stub.address}",
             f"-keys-file={files.keys}", str(files.older), "kv-v2/app",
         )  # fmt: skip
     assert (result.code, result.err) == (0, "")
-    assert stub.asked[-1].body == {"data": {"value": "before"}, "options": {"cas": 7}}
+    assert stub.requests[-1].body == {"data": {"value": "before"}, "options": {"cas": 7}}
 
 
 @pytest.mark.parametrize(
@@ -244,14 +246,14 @@ def test_a_secret_that_requires_its_present_version_can_be_written_back(caveau, 
 def test_a_folder(caveau, files, folder, names):
     command = ("operator", "raft", "snapshot", "recover", f"-keys-file={files.keys}")
     assert json.loads(caveau(*command, "-format=json", str(files.older), folder).out) == names
-    with serving(*[Answer(204)] * len(names)) as stub:
+    with serving(*[StubResponse(204)] * len(names)) as stub:
         result = caveau(*command, "-write", f"-address={stub.address}", str(files.older), folder)
     assert (result.code, result.err) == (0, "")
-    assert [request.path for request in stub.asked] == [f"/v1/{name}" for name in names]
+    assert [request.path for request in stub.requests] == [f"/v1/{name}" for name in names]
 
 
 @pytest.mark.slow
-def test_to_and_fro(caveau, files, tmp_path, monkeypatch):
+def test_save_and_restore(caveau, files, tmp_path, monkeypatch):
     file = tmp_path / "out" / "a.snap"
     file.parent.mkdir()
     with caveau_server_sealed() as server:
@@ -287,28 +289,28 @@ def test_to_and_fro(caveau, files, tmp_path, monkeypatch):
 def test_an_incomplete_download_does_not_replace_the_file(caveau, tmp_path):
     file = tmp_path / "a.snap"
     file.write_bytes(b"the one before")
-    with serving(Answer(200, {"not": "a snapshot"})) as stub:
+    with serving(StubResponse(200, {"not": "a snapshot"})) as stub:
         result = caveau("operator", "raft", "snapshot", "save", f"-address={stub.address}", str(file))
     assert result.code == 1
     assert "no snapshot" in result.err
     assert file.read_bytes() == b"the one before"
 
 
-def test_a_snapshot_goes_where_a_link_leads(caveau, files, tmp_path):
+def test_save_follows_symlinks(caveau, files, tmp_path):
     """``/dev/stdout`` is a symlink too."""
     (tmp_path / "out").symlink_to(tmp_path / "a.snap")
-    with serving(Answer(200, files.newer.read_bytes())) as stub:
+    with serving(StubResponse(200, files.newer.read_bytes())) as stub:
         result = caveau("operator", "raft", "snapshot", "save", f"-address={stub.address}", str(tmp_path / "out"))
     assert result == (0, "", "")
     assert (tmp_path / "out").is_symlink()
     assert (tmp_path / "a.snap").read_bytes() == files.newer.read_bytes()
 
 
-def test_a_missing_folder_is_not_reported_as_a_network_error(caveau, tmp_path):
-    with serving(Answer(200, b"")) as stub:
+def test_a_missing_directory_is_not_reported_as_a_network_error(caveau, tmp_path):
+    with serving(StubResponse(200, b"")) as stub:
         result = caveau("operator", "raft", "snapshot", "save", f"-address={stub.address}", f"{tmp_path}/none/a.snap")
     assert result == (1, "", f"{tmp_path}/none/a.snap: No such file or directory\n")
-    assert not stub.asked
+    assert not stub.requests
 
 
 @pytest.mark.parametrize(
@@ -316,7 +318,7 @@ def test_a_missing_folder_is_not_reported_as_a_network_error(caveau, tmp_path):
     [("plain/nothing", "there was no secret at plain/nothing"), ("plain", "plain/ is a mount"),
      ("plain/nothing/", "there were no secrets below plain/nothing/"), ("none/x", "nothing was mounted at none/x")],
 )  # fmt: skip
-def test_recover_says_why_there_is_nothing(caveau, files, path, problem):
+def test_recover_explains_why_nothing_was_found(caveau, files, path, problem):
     result = caveau("operator", "raft", "snapshot", "recover", f"-keys-file={files.keys}", str(files.older), path)
     assert (result.code, result.out) == (1, "")
     assert problem in result.err
@@ -336,7 +338,7 @@ def test_a_snapshot_of_vault_is_saved_and_shown(caveau, files, tmp_path):
             member = tarfile.TarInfo(name)
             member.size = len(content)
             archive.addfile(member, io.BytesIO(content))
-    with serving(Answer(200, buffer.getvalue())) as stub:
+    with serving(StubResponse(200, buffer.getvalue())) as stub:
         result = caveau(
             "operator", "raft", "snapshot", "save", f"-address={stub.address}", str(tmp_path / "vault.snap")
         )

@@ -44,18 +44,18 @@ def mounts(server: Server) -> hvac.Client:
     return client
 
 
-def both(caveau: Runner, bao: Runner, *argv: str) -> tuple[object, object]:
+def run_both(caveau: Runner, bao: Runner, *argv: str) -> tuple[object, object]:
     """Run a ``pki`` subcommand with both CLIs, and return the exit code and parsed JSON of each."""
     results = [run("pki", argv[0], "-format=json", *argv[1:]) for run in (caveau, bao)]
     return tuple((result.code, json.loads(result.out)) for result in results)  # type: ignore[return-value]
 
 
 @pytest.mark.usefixtures("at_server", "mounts")
-class TestBesideBao:
+class TestComparedWithBao:
     @pytest.mark.parametrize("issuer", ["above/issuer/top", "below/issuer/other", "/below/issuer/web/json"])
     @pytest.mark.parametrize("issued", ["below/issuer/web", "above/issuer/default"])
     def test_verify_sign(self, caveau: Runner, bao: Runner, issuer: str, issued: str) -> None:
-        ours, theirs = both(caveau, bao, "verify-sign", issuer, issued)
+        ours, theirs = run_both(caveau, bao, "verify-sign", issuer, issued)
         assert ours == theirs
 
     @pytest.mark.parametrize(
@@ -68,13 +68,13 @@ class TestBesideBao:
         ],
     )  # fmt: skip
     def test_list_intermediates(self, caveau: Runner, bao: Runner, arguments: list[str]) -> None:
-        ours, theirs = both(caveau, bao, "list-intermediates", *arguments)
+        ours, theirs = run_both(caveau, bao, "list-intermediates", *arguments)
         assert ours == theirs
 
     @pytest.mark.parametrize("mount", ["above", "/below/"])
     def test_health_check(self, caveau: Runner, bao: Runner, mount: str) -> None:
         """The messages differ, but the findings must be the same."""
-        (code, ours), (theirs_code, theirs) = both(caveau, bao, "health-check", mount)
+        (code, ours), (theirs_code, theirs) = run_both(caveau, bao, "health-check", mount)
         assert code == theirs_code == 4
         for report in (ours, theirs):
             for findings in report.values():
@@ -82,7 +82,7 @@ class TestBesideBao:
                 findings.sort(key=lambda finding: finding["endpoint"])
         assert ours == theirs
 
-    def test_what_the_token_may_not_see(
+    def test_health_check_with_insufficient_permissions(
         self, caveau: Runner, monkeypatch: pytest.MonkeyPatch, mounts: hvac.Client
     ) -> None:
         token = mounts.auth.token.create(policies=["default"])["auth"]["client_token"]
@@ -140,7 +140,7 @@ class TestBesideBao:
             (["health-check", "-return-indicator=x", "above"], "use one of"),
         ],
     )
-    def test_mistakes(self, caveau: Runner, arguments: list[str], cause: str) -> None:
+    def test_errors(self, caveau: Runner, arguments: list[str], cause: str) -> None:
         result = caveau("pki", *arguments)
         assert result.code == 1
         assert cause in result.err
@@ -154,9 +154,7 @@ def test_the_checks_are_listed_without_a_mount_and_a_server(caveau: Runner) -> N
 
 
 @pytest.mark.parametrize("common", ["A", "Example Web CA"])  # the second one has no alternative names
-def test_an_intermediate_like_another_may_not_issue_more(
-    caveau: Runner, monkeypatch: pytest.MonkeyPatch, common: str
-) -> None:
+def test_reissue_keeps_the_name_constraints(caveau: Runner, monkeypatch: pytest.MonkeyPatch, common: str) -> None:
     monkeypatch.setattr(x509.SubjectAlternativeName, "__init__", _never_empty(x509.SubjectAlternativeName.__init__))
     limits = (
         "permitted_dns_domains=example", "permitted_ip_ranges=10.0.0.0/8", "permitted_email_addresses=.example",

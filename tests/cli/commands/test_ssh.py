@@ -7,15 +7,15 @@ from pathlib import Path
 import pytest
 
 from ..conftest import Runner
-from ..stub import Answer, serving
+from ..stub import StubResponse, serving
 
-SIGNED = Answer(200, {"data": {"signed_key": "certificate\n", "serial_number": "1f"}})
-PASSWORD = Answer(200, {"data": {"key": "one-time", "ip": "127.0.0.1", "port": 2222, "username": "ann"}})
-REFUSED = Answer(400, {"errors": ["extensions [permit-user-rc] are not on allowed list"]})
+SIGNED = StubResponse(200, {"data": {"signed_key": "certificate\n", "serial_number": "1f"}})
+PASSWORD = StubResponse(200, {"data": {"key": "one-time", "ip": "127.0.0.1", "port": 2222, "username": "ann"}})
+REJECTED = StubResponse(400, {"errors": ["extensions [permit-user-rc] are not on allowed list"]})
 
 
 @pytest.fixture
-def program(home: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+def fake_ssh(home: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A fake SSH executable that logs its arguments and the contents of the files named in its options."""
     (home / ".ssh").mkdir()
     (home / ".ssh" / "id_ecdsa.pub").write_text("public key")
@@ -30,43 +30,43 @@ def program(home: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path
     return path
 
 
-def test_a_certificate(caveau: Runner, program: Path, home: Path) -> None:
+def test_a_certificate(caveau: Runner, fake_ssh: Path, home: Path) -> None:
     with serving(SIGNED) as stub:
         result = caveau("ssh", f"-address={stub.address}", "-mode=ca", "-role=r", "ann@127.0.0.1", "-v", "uptime")
     assert (result.code, result.err) == (7, "")
-    assert stub.asked[0].path == "/v1/ssh/sign/r"
-    assert {"public_key": "public key", "valid_principals": "ann"}.items() <= stub.asked[0].body.items()
-    arguments, _, logged = Path(f"{program}.log").read_text().partition("\n")
+    assert stub.requests[0].path == "/v1/ssh/sign/r"
+    assert {"public_key": "public key", "valid_principals": "ann"}.items() <= stub.requests[0].body.items()
+    arguments, _, logged = Path(f"{fake_ssh}.log").read_text().partition("\n")
     assert arguments.startswith(f"-i {home}/.ssh/id_ecdsa -o CertificateFile=")
     assert arguments.endswith("-o StrictHostKeyChecking=ask ann@127.0.0.1 -v uptime")
     assert logged == "certificate\n"
 
 
-def test_hosts_with_certificates(caveau: Runner, program: Path) -> None:
-    with serving(SIGNED, Answer(200, b"ssh-ed25519 AAAA\n")) as stub:
+def test_hosts_with_certificates(caveau: Runner, fake_ssh: Path) -> None:
+    with serving(SIGNED, StubResponse(200, b"ssh-ed25519 AAAA\n")) as stub:
         caveau("ssh", f"-address={stub.address}", "-mode=ca", "-role=r", "-host-key-mount-point=hosts/", "127.0.0.1")
-    assert stub.asked[1].path == "/v1/hosts/public_key"
-    logged = Path(f"{program}.log").read_text()
+    assert stub.requests[1].path == "/v1/hosts/public_key"
+    logged = Path(f"{fake_ssh}.log").read_text()
     assert "StrictHostKeyChecking=yes" in logged
     assert logged.endswith("@cert-authority * ssh-ed25519 AAAA\n")
 
 
-def test_a_role_that_does_not_allow_all_extensions_has_its_own(caveau: Runner, program: Path) -> None:
-    with serving(REFUSED, SIGNED) as stub:
+def test_signing_is_retried_with_the_default_extensions_of_the_role(caveau: Runner, fake_ssh: Path) -> None:
+    with serving(REJECTED, SIGNED) as stub:
         result = caveau(
             "ssh", f"-address={stub.address}", "-mode=ca", "-role=r", "-no-exec", "-field=serial_number", "a@b"
         )
     assert (result.code, result.out) == (0, "1f")
-    assert ["extensions" in request.body for request in stub.asked] == [True, False]
+    assert ["extensions" in request.body for request in stub.requests] == [True, False]
 
 
-def test_a_one_time_password(caveau: Runner, program: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_one_time_password(caveau: Runner, fake_ssh: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("shutil.which", lambda name: None)
     with serving(PASSWORD) as stub:
         result = caveau("ssh", f"-address={stub.address}", "-mode=otp", "-role=o", "ann@127.0.0.1")
     assert (result.code, result.out) == (7, "OTP for the session is: one-time\n")
-    assert stub.asked[0].body == {"ip": "127.0.0.1", "username": "ann"}
-    assert Path(f"{program}.log").read_text() == "-p 2222 -o StrictHostKeyChecking=ask ann@127.0.0.1\n"
+    assert stub.requests[0].body == {"ip": "127.0.0.1", "username": "ann"}
+    assert Path(f"{fake_ssh}.log").read_text() == "-p 2222 -o StrictHostKeyChecking=ask ann@127.0.0.1\n"
 
 
 @pytest.mark.parametrize(("arguments", "code", "problem"), [

@@ -83,7 +83,7 @@ def test_the_output_equals_that_of_openbao(caveau: Runner, bao: Runner) -> None:
 
 
 @pytest.mark.usefixtures("at_server", "files")
-def test_the_key_that_arrives_is_the_one_that_was_given(caveau: Runner, client: Client) -> None:
+def test_the_imported_key_matches_the_input(caveau: Runner, client: Client) -> None:
     result = caveau("transit", "import", "cli/keys/arrives", "@lines", "exportable=true")
     assert (result.code, result.err) == (0, "")
     exported = client.read("cli/export/encryption-key/arrives")
@@ -101,7 +101,7 @@ def test_a_key_in_a_file_as_windows_saves_it(caveau: Runner, files: Path) -> Non
 
 
 @pytest.mark.usefixtures("client", "at_server", "files")
-def test_the_hash_that_is_named_is_the_one_that_wraps(caveau: Runner) -> None:
+def test_the_key_is_wrapped_with_the_given_hash_function(caveau: Runner) -> None:
     """``bao`` always wraps with SHA256, whichever hash is given, so its server rejects the key."""
     assert caveau("transit", "import", "cli/keys/hash", "@aes", "hash_function=SHA512").code == 0
 

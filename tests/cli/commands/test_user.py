@@ -7,7 +7,7 @@ import re
 import time
 
 import pytest
-from caveau.cli import second_factor, terminal
+from caveau.cli import mfa_prompt, terminal
 from caveau.framework.totp import Totp
 from caveau.tests.peers import caveau_server
 
@@ -21,7 +21,7 @@ def running():
 
 
 @pytest.fixture
-def as_(caveau, running, monkeypatch):
+def run_as(caveau, running, monkeypatch):
     """A function that runs a command line with a token, checks its exit code, and returns its output."""
     monkeypatch.setenv("VAULT_ADDR", running.address)
 
@@ -43,77 +43,77 @@ def log_in(as_, name, password, options="", code=0):
     return as_("", line, password, code).strip()
 
 
-def test_an_invitation_in_a_namespace(as_):
-    as_("root", "namespace create team")
-    as_("root", "auth enable -namespace=team -path=people userpass")
-    link = link_in(as_("root", "user add -namespace=team ann"))
-    accepted = as_("", "user accept -", f"{link}\nchosen\n")
+def test_an_invitation_in_a_namespace(run_as):
+    run_as("root", "namespace create team")
+    run_as("root", "auth enable -namespace=team -path=people userpass")
+    link = link_in(run_as("root", "user add -namespace=team ann"))
+    accepted = run_as("", "user accept -", f"{link}\nchosen\n")
     assert "caveau login -method=userpass -namespace=team/ -path=people/ username=ann" in accepted
-    assert log_in(as_, "ann", "chosen", "-namespace=team/ -path=people/")
-    assert "not valid" in as_("", f"user accept {link}", "again\n", code=2)
+    assert log_in(run_as, "ann", "chosen", "-namespace=team/ -path=people/")
+    assert "not valid" in run_as("", f"user accept {link}", "again\n", code=2)
 
 
-def test_offboard_has_its_own_exit_code_if_something_remains(as_):
-    as_("root", "auth enable ldap")
-    accessor = as_("root", "read -field=accessor sys/auth/ldap")
-    entity = as_("root", "write -field=id identity/entity name=bob")
-    as_("root", f"write identity/entity-alias name=bob mount_accessor={accessor} canonical_id={entity}")
-    assert "login bob at auth/ldap/: remove the account" in as_("root", "user offboard bob", code=3)
-    assert 'There is no entity called "bob"' in as_("root", "user offboard bob", code=2)
+def test_offboard_has_its_own_exit_code_if_something_remains(run_as):
+    run_as("root", "auth enable ldap")
+    accessor = run_as("root", "read -field=accessor sys/auth/ldap")
+    entity = run_as("root", "write -field=id identity/entity name=bob")
+    run_as("root", f"write identity/entity-alias name=bob mount_accessor={accessor} canonical_id={entity}")
+    assert "login bob at auth/ldap/: remove the account" in run_as("root", "user offboard bob", code=3)
+    assert 'There is no entity called "bob"' in run_as("root", "user offboard bob", code=2)
 
 
-def test_a_household_comes_and_goes(as_, monkeypatch):
+def test_user_lifecycle_in_a_household(run_as, monkeypatch):
     """An administrator, a user with an authenticator app, and a user who is offboarded. No one writes a policy."""
-    as_("root", "auth enable userpass")
-    as_("root", "secrets enable -path=family kv-v2")
-    as_("root", "kv put family/kids/wifi username=guests")
-    as_("root", "kv put family/bank username=ann")
-    as_("root", "write identity/group name=adults")
-    link = link_in(as_("root", "user add Mia"))
-    assert "already a user called mia" in as_("root", "user add mia", code=2)
-    as_("root", "user add -ask-password -group=adults tom", "from the administrator\n")
-    as_("root", "grant add -user=mia family/kids/")
-    as_("root", "grant add -group=adults -level=editor family/")
+    run_as("root", "auth enable userpass")
+    run_as("root", "secrets enable -path=family kv-v2")
+    run_as("root", "kv put family/kids/wifi username=guests")
+    run_as("root", "kv put family/bank username=ann")
+    run_as("root", "write identity/group name=adults")
+    link = link_in(run_as("root", "user add Mia"))
+    assert "already a user called mia" in run_as("root", "user add mia", code=2)
+    run_as("root", "user add -ask-password -group=adults tom", "from the administrator\n")
+    run_as("root", "grant add -user=mia family/kids/")
+    run_as("root", "grant add -group=adults -level=editor family/")
 
-    assert "Set the password of mia" in as_("", f"user accept {link}", "only Mia knows\n")
-    mia, old_phone = log_in(as_, "mia", "only Mia knows"), log_in(as_, "MIA", "only Mia knows")
-    assert [session["current"] for session in json.loads(as_(mia, "user sessions -format=json"))] == [False, True]
-    as_(mia, "user change-password", "only Mia knows\nonly Mia knew\n")
-    as_(old_phone, "token lookup", code=2)
-    laptop = log_in(as_, "mia", "only Mia knew")
-    assert "Revoked sessions: 1" in as_(mia, "user revoke-sessions -all")
-    as_(laptop, "token lookup", code=2)
+    assert "Set the password of mia" in run_as("", f"user accept {link}", "only Mia knows\n")
+    mia, old_phone = log_in(run_as, "mia", "only Mia knows"), log_in(run_as, "MIA", "only Mia knows")
+    assert [session["current"] for session in json.loads(run_as(mia, "user sessions -format=json"))] == [False, True]
+    run_as(mia, "user change-password", "only Mia knows\nonly Mia knew\n")
+    run_as(old_phone, "token lookup", code=2)
+    laptop = log_in(run_as, "mia", "only Mia knew")
+    assert "Revoked sessions: 1" in run_as(mia, "user revoke-sessions -all")
+    run_as(laptop, "token lookup", code=2)
 
-    assert as_(mia, "kv get -field=username family/kids/wifi") == "guests"
-    assert "bank" not in as_(mia, "kv list family")
-    as_(mia, "kv get family/bank", code=2)
-    as_(mia, "kv put family/kids/wifi username=all", code=2)
-    as_("root", "grant add -user=mia -level=editor family/kids/")
-    as_(mia, "kv put family/kids/wifi username=all")
-    as_("root", "grant remove -user=mia family/kids/")
-    as_(mia, "kv get family/kids/wifi", code=2)
+    assert run_as(mia, "kv get -field=username family/kids/wifi") == "guests"
+    assert "bank" not in run_as(mia, "kv list family")
+    run_as(mia, "kv get family/bank", code=2)
+    run_as(mia, "kv put family/kids/wifi username=all", code=2)
+    run_as("root", "grant add -user=mia -level=editor family/kids/")
+    run_as(mia, "kv put family/kids/wifi username=all")
+    run_as("root", "grant remove -user=mia family/kids/")
+    run_as(mia, "kv get family/kids/wifi", code=2)
 
     apps, periods = [], iter(range(2))  # each code is valid once, so the login uses that of the next period
-    monkeypatch.setattr(second_factor, "show_key", lambda key: apps.append(Totp(key["key"])))
-    monkeypatch.setattr(terminal, "ask_hidden", lambda _: apps[0].code(apps[0].counter(time.time()) + next(periods)))
-    assert "Two-factor authentication is on" in as_(mia, "mfa enable", typed="")
+    monkeypatch.setattr(mfa_prompt, "print_totp_key", lambda key: apps.append(Totp(key["key"])))
+    monkeypatch.setattr(terminal, "prompt_hidden", lambda _: apps[0].code(apps[0].counter(time.time()) + next(periods)))
+    assert "Two-factor authentication is on" in run_as(mia, "mfa enable", typed="")
     login = "login -no-store -token-only -method=userpass username=mia password=-"
-    phone = as_("", login, typed="only Mia knew").strip()
+    phone = run_as("", login, typed="only Mia knew").strip()
     assert next(periods, None) is None  # the login prompted for a code
-    as_(phone, "token lookup")
-    as_("root", "user lost-phone mia")
-    as_(phone, "token lookup", code=2)
-    assert "is off" in as_(log_in(as_, "mia", "only Mia knew"), "mfa status")
+    run_as(phone, "token lookup")
+    run_as("root", "user lost-phone mia")
+    run_as(phone, "token lookup", code=2)
+    assert "is off" in run_as(log_in(run_as, "mia", "only Mia knew"), "mfa status")
 
-    tom = log_in(as_, "tom", "from the administrator")
-    link = link_in(as_("root", "user reset-password tom"))
-    as_(tom, "token lookup", code=2)
-    as_("", f"user accept {link}", "only tom knows\n")
-    tom = log_in(as_, "tom", "only tom knows")
-    assert "userpass-tom" in as_("root", "user sessions tom")
-    report = as_("root", "user offboard tom")
+    tom = log_in(run_as, "tom", "from the administrator")
+    link = link_in(run_as("root", "user reset-password tom"))
+    run_as(tom, "token lookup", code=2)
+    run_as("", f"user accept {link}", "only tom knows\n")
+    tom = log_in(run_as, "tom", "only tom knows")
+    assert "userpass-tom" in run_as("root", "user sessions tom")
+    report = run_as("root", "user offboard tom")
     assert "Revoked sessions: 1" in report
     assert "which they could read:\n  family/bank\n  family/kids/wifi\n" in report
-    as_(tom, "token lookup", code=2)
-    log_in(as_, "tom", "only tom knows", code=2)
-    as_("root", "user add tom")
+    run_as(tom, "token lookup", code=2)
+    log_in(run_as, "tom", "only tom knows", code=2)
+    run_as("root", "user add tom")

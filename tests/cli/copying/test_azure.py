@@ -5,24 +5,24 @@ OpenBao has neither, so the source is another namespace of Caveau, and Vault's r
 
 from __future__ import annotations
 
-from caveau.cli.client import Client, Settings, opened
-from caveau.cli.copying.servers import Servers
+from caveau.cli.client import Client, Settings, response_data
+from caveau.cli.copying.servers import ServerPair
 from caveau.cli.transport import parse_address
 from caveau.tests.auth.microsoft import CLIENT, TENANT, azure
 from caveau.tests.engines.azure.conftest import ROLES
 from caveau.tests.peers import caveau_server
 
-from .mounts import copied
+from .mounts import copy_one_mount
 
 
 def test_configuration_and_roles_are_copied(monkeypatch):
     async def raw(servers, path):
         return {"logical/1/config": {"client_secret": "s3cret"}}[path]
 
-    monkeypatch.setattr(Servers, "raw", raw)
+    monkeypatch.setattr(ServerPair, "read_raw", raw)
     with caveau_server() as server, azure() as microsoft:
         root = Client(Settings(parse_address(server.address), token=server.token))
-        old, new = (root.with_(namespace=f"{name}/") for name in ("old", "new"))
+        old, new = (root.with_settings(namespace=f"{name}/") for name in ("old", "new"))
         for client in (old, new):
             root.write(f"sys/namespaces/{client.settings.namespace.strip('/')}", {})
             client.write("sys/mounts/azure", {"type": "azure"})
@@ -32,7 +32,7 @@ def test_configuration_and_roles_are_copied(monkeypatch):
         old.write("azure/roles/web", {"azure_roles": ROLES, "ttl": "1h"})
         old.write("azure/roles/kept", {"azure_roles": ROLES, "persist_app": True})
         old.write("azure/static-roles/shop", {"application_object_id": shop["id"], "defer_initial_creds": True})
-        servers = copied(old, new, "azure")
+        servers = copy_one_mount(old, new, "azure")
         assert servers.written == ["azure/config", "azure/roles/web"]
         assert [problem.partition(":")[0] for problem in servers.problems] == [
             "old/azure/roles/kept",
@@ -41,7 +41,7 @@ def test_configuration_and_roles_are_copied(monkeypatch):
         for client in (old, new):
             client.write("sys/auth/azure", {"type": "azure"})
         old.write("auth/azure/config", {"tenant_id": TENANT, "resource": "https://shop.example.com", "retry_delay": 9})
-        copied(old, new, "auth/azure")
-        assert opened(new.read("auth/azure/config")) == opened(old.read("auth/azure/config"))
-        credentials = opened(new.read("azure/creds/web"))
+        copy_one_mount(old, new, "auth/azure")
+        assert response_data(new.read("auth/azure/config")) == response_data(old.read("auth/azure/config"))
+        credentials = response_data(new.read("azure/creds/web"))
         assert not microsoft.directory.accepts(credentials["client_id"], credentials["client_secret"])

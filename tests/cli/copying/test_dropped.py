@@ -5,10 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from caveau.cli.client import opened
+from caveau.cli.client import response_data
 from caveau.tests.peers import VAULT, caveau_server, vault_server
 
-from .test_round_trip import connected
+from .test_round_trip import make_client
 
 pytestmark = [
     pytest.mark.peer,
@@ -38,7 +38,7 @@ RESTRICTED = {
 
 def test_nothing_is_widened_or_made_exportable_without_consent(caveau, monkeypatch):
     with caveau_server() as source, vault_server() as target:
-        old, new = (connected(server.address, server.token) for server in (source, target))
+        old, new = (make_client(server.address, server.token) for server in (source, target))
         for variable, value in (("ADDR", target.address), ("TOKEN", target.token), ("FROM_TOKEN", source.token)):
             monkeypatch.setenv(f"VAULT_{variable}", value)
         old.write("sys/auth/approle", {"type": "approle"})
@@ -59,7 +59,7 @@ def test_nothing_is_widened_or_made_exportable_without_consent(caveau, monkeypat
         assert "sys/policies/acl/guarded: the new server dropped cas_required\n" in first.err
         assert new.read("sys/policies/acl/guarded")
         assert "copying transit/keys/app makes it exportable" in first.err
-        assert not opened(old.read("transit/keys/app"))["exportable"]
+        assert not response_data(old.read("transit/keys/app"))["exportable"]
 
         # Without this policy, the roles would be allowed what it denies.
         old.write("sys/policies/acl/banned", {"policy": 'path "secret/a" { capabilities = ["deny"] }', "ttl": "1h"})
@@ -68,7 +68,7 @@ def test_nothing_is_widened_or_made_exportable_without_consent(caveau, monkeypat
         assert "auth/approle: its logins could gain access without sys/policies/acl/banned" in second.err
         assert new.read("auth/approle/role/web") is None
         assert "copying transit/keys/app makes it exportable" in second.err
-        assert not opened(new.read("transit/keys/app"))["exportable"]
+        assert not response_data(new.read("transit/keys/app"))["exportable"]
 
         # And without this one, they would need no approval for what their other policy allows.
         old.delete("sys/policies/acl/banned")

@@ -7,37 +7,37 @@ import json
 
 import pytest
 from caveau.cli.client import Client, Settings
-from caveau.cli.copying.everything import enable
+from caveau.cli.copying.namespaces import sync_mount
 from caveau.cli.copying.plugins import copy_plugins
-from caveau.cli.copying.servers import RestrictionLost, Servers
+from caveau.cli.copying.servers import RestrictionLost, ServerPair
 from caveau.cli.http_api import HttpApi
 from caveau.cli.transport import parse_address
-from caveau.server.apply.description import Description
+from caveau.server.apply.api_schema import ApiSchema
 from caveau.tests.auth.google import WEB, google
 from caveau.tests.auth.loopback import only_loopback
-from caveau.tests.peers import NOWHERE, caveau_server
+from caveau.tests.peers import REFUSING_ADDRESS, caveau_server
 
-from .mounts import copied
+from .mounts import copy_one_mount
 
 
-class Old(Client):
+class FakeVault(Client):
     """A fake client that returns canned Vault responses by path, and describes the same API as ``new``."""
 
     def __init__(self, responses, new=None):
-        super().__init__(Settings(parse_address(f"http://{NOWHERE}")))
+        super().__init__(Settings(parse_address(f"http://{REFUSING_ADDRESS}")))
         self.answers = responses
-        self.answer = new and new.answer
+        self.request_data = new and new.response
 
     def read(self, path, query=None):
         return {"data": self.answers[path]} if path in self.answers else None
 
     list = read
 
-    def with_(self, **_):
+    def with_settings(self, **_):
         return self
 
 
-class Ignoring(Old):
+class WriteIgnoringVault(FakeVault):
     """A fake server that accepts every write without a warning."""
 
     def write(self, path, data, **_):
@@ -46,18 +46,18 @@ class Ignoring(Old):
 
 def test_a_role_that_allows_more_than_before_is_reported():
     data = {"auth/approle/role/web": {"bound_cidrs": ["::1"]}}
-    servers = Servers(HttpApi(Old({})), HttpApi(Ignoring(data)), allow_lost_restrictions=True)
+    servers = ServerPair(HttpApi(FakeVault({})), HttpApi(WriteIgnoringVault(data)), allow_lost_restrictions=True)
     written = {"requestBody": {"content": {"application/json": {"schema": {"properties": {"policies": {}}}}}}}
-    servers.known = Description({"paths": {"/auth/approle/role/{name}": {"post": written}}})
+    servers.target_description = ApiSchema({"paths": {"/auth/approle/role/{name}": {"post": written}}})
     role = {"allowed_days": ["monday"], "bound_to": "", "bound_cidrs": ["::1"], "color": "red"}
-    asyncio.run(servers.put("auth/approle/role/web", role))
+    asyncio.run(servers.write_verified("auth/approle/role/web", role))
     assert servers.problems == [
         "auth/approle/role/web: it allows more than before, without allowed_days",
         "auth/approle/role/web: the new server dropped color",
     ]
 
 
-class Forgetting(Old):
+class MaxTtlDroppingVault(FakeVault):
     """A fake server that describes no fields, and stores everything except ``max_ttl``."""
 
     def write(self, path, data, **_):
@@ -69,38 +69,44 @@ class Forgetting(Old):
 
 @pytest.mark.parametrize("before", [{}, {"roles/web": {"policies": ["reader"]}}])
 def test_a_write_is_undone_if_reading_it_back_shows_a_lost_restriction(before):
-    new = Forgetting(dict(before))
+    new = MaxTtlDroppingVault(dict(before))
     with pytest.raises(RestrictionLost, match="does not keep max_ttl"):
-        asyncio.run(Servers(HttpApi(Old({})), HttpApi(new)).put("roles/web", {"policies": ["admin"], "max_ttl": 60}))
+        asyncio.run(
+            ServerPair(HttpApi(FakeVault({})), HttpApi(new)).write_verified(
+                "roles/web", {"policies": ["admin"], "max_ttl": 60}
+            )
+        )
     assert new.answers == before
 
 
-def test_the_longest_lifetime_of_tokens_is_copied():
+def test_the_max_ttl_of_the_token_mount_is_copied():
     tune_path = "sys/mounts/auth/token/tune"
     data = {"default_lease_ttl": 2764800, "max_lease_ttl": 3600}  # the default TTL is the server's
     written = []
 
-    class New(Old):
+    class New(FakeVault):
         def write(self, path, data, **_):
             written.append((path, data))
             self.answers[path] |= data
             return {}
 
-    servers = Servers(HttpApi(Old({tune_path: data})), HttpApi(New({tune_path: {**data, "max_lease_ttl": 2764800}})))
+    servers = ServerPair(
+        HttpApi(FakeVault({tune_path: data})), HttpApi(New({tune_path: {**data, "max_lease_ttl": 2764800}}))
+    )
     mount = {"type": "token", "config": {"default_lease_ttl": 0, "max_lease_ttl": 3600}}
-    asyncio.run(enable(servers, "auth/token", mount, mount))
+    asyncio.run(sync_mount(servers, "auth/token", mount, mount))
     assert written == [(tune_path, {"max_lease_ttl": 3600})]
 
 
 def test_registered_plugins_are_copied_in_all_versions():
     written = {}
 
-    class New(Old):
+    class New(FakeVault):
         def write(self, path, data, **_):
             written[path, data.get("version")] = data
             return {}
 
-    class OldCatalog(Old):
+    class OldCatalog(FakeVault):
         def read(self, path, query=None):
             return super().read(f"{path}?{query['version']}" if query else path)
 
@@ -112,7 +118,7 @@ def test_registered_plugins_are_copied_in_all_versions():
     data = {"command": "k", "args": ["a"], "sha256": "5e", "builtin": False, "name": "kerberos"}
     path = "sys/plugins/catalog/auth/kerberos"
     old = {"sys/plugins/catalog": {"detailed": listed}, path: data, f"{path}?v2": {**data, "version": "v2"}}
-    servers = Servers(HttpApi(OldCatalog(old)), HttpApi(New({})))
+    servers = ServerPair(HttpApi(OldCatalog(old)), HttpApi(New({})))
     asyncio.run(copy_plugins(servers))
     first = {"command": "k", "args": ["a"], "sha256": "5e"}
     assert written == {(path, None): first, (path, "v2"): {**first, "version": "v2"}}
@@ -134,7 +140,7 @@ def test_consul_is_copied_with_its_token():
     with caveau_server() as running:
         new = Client(Settings(parse_address(running.address), token=running.token))
         new.write("sys/mounts/consul", {"type": "consul"})
-        first, second = (copied(Old(responses, new), new, "consul") for _ in range(2))
+        first, second = (copy_one_mount(FakeVault(responses, new), new, "consul") for _ in range(2))
         assert not first.problems
         assert new.read("consul/config/access")["data"]["scheme"] == "https"
         role = new.read("consul/roles/web")["data"]
@@ -163,7 +169,7 @@ def test_access_to_google_cloud_is_copied():
         }  # fmt: skip
         new = Client(Settings(parse_address(running.address), token=running.token))
         new.write("sys/mounts/gcp", {"type": "gcp"})
-        first, second = (copied(Old(responses, new), new, "gcp") for _ in range(2))
+        first, second = (copy_one_mount(FakeVault(responses, new), new, "gcp") for _ in range(2))
         assert not first.problems + second.problems
         assert "gcp/roleset/web" in first.written
         assert "gcp/roleset/web" not in second.written

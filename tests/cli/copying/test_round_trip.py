@@ -11,9 +11,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from caveau.cli.client import APIError, Client, Settings, opened
+from caveau.cli.client import APIError, Client, Settings, response_data
 from caveau.cli.transport import parse_address
-from caveau.tests.peers import CAVEAU, NOWHERE, VAULT, bao_server, server_at, vault_server
+from caveau.tests.peers import CAVEAU, REFUSING_ADDRESS, VAULT, bao_server, server_at, vault_server
 from caveau.tests.waiting import until
 
 from ..conftest import Runner
@@ -38,16 +38,16 @@ OLD = LISTENER + 'storage "raft" {\n  path = "$HOME"\n  node_id = "old"\n  perfo
 NEW = LISTENER + 'storage "sqlite" {\n  path = "$HOME/store"\n}\n'
 SECRET = "secret/data/shop/db"
 IAM = {"auth_type": "iam", "bound_iam_principal_arn": "arn:aws:iam::111122223333:role/a"}
-OF_VAULT = {
+VAULT_ONLY_AUTH = {
     "auth/aws/config/client": {"access_key": "a", "secret_key": "hidden"},
     "auth/aws/role/web": {**IAM, "resolve_aws_unique_ids": False},
     "auth/gcp/role/web": {"type": "gce", "bound_projects": "shop", "bound_labels": "a:b"},
     "auth/gcp/role/people": {"type": "iam", "bound_service_accounts": "a@example.com", "allow_gce_inference": False},
-    "auth/ldap/config": {"url": f"ldap://{NOWHERE}", "binddn": "cn=a", "bindpass": "hidden"},
+    "auth/ldap/config": {"url": f"ldap://{REFUSING_ADDRESS}", "binddn": "cn=a", "bindpass": "hidden"},
     "auth/radius/config": {"host": "127.0.0.1", "secret": "hidden", "unregistered_user_policies": "app"},
 }
 """Auth methods that OpenBao has only as plugins. Nobody connects to anything."""
-FILLED = {
+SEED_DATA = {
     "sys/policies/acl/app": {"policy": 'path "secret/*" { capabilities = ["read"] }'},
     "sys/mounts/secret": {"type": "kv", "options": {"version": "2"}},
     "sys/mounts/old": {"type": "generic"},
@@ -71,21 +71,21 @@ FILLED = {
     "auth/approle/role/web/role-id": {"role_id": "web"},
     "auth/approle/role/web/custom-secret-id": {"secret_id": "secret-of-web"},
     "identity/oidc/scope/groups": {"template": '{"groups": {{identity.entity.groups.names}}}'},
-    **{f"sys/{path.partition('/')[0]}/{path.split('/')[1]}": {"type": path.split("/")[1]} for path in OF_VAULT},
-    **OF_VAULT,
+    **{f"sys/{path.partition('/')[0]}/{path.split('/')[1]}": {"type": path.split("/")[1]} for path in VAULT_ONLY_AUTH},
+    **VAULT_ONLY_AUTH,
 }  # fmt: skip
 
 
-def connected(address: str, token: str) -> Client:
+def make_client(address: str, token: str) -> Client:
     return Client(Settings(parse_address(address), token=token))
 
 
 def unseal(server: Client, key: str) -> None:
     server.write("sys/unseal", {"key": key})
-    until(lambda: not refused(server, "auth/token/lookup-self"))
+    until(lambda: not request_fails(server, "auth/token/lookup-self"))
 
 
-def refused(server: Client, path: str, data: dict[str, Any] | None = None) -> bool:
+def request_fails(server: Client, path: str, data: dict[str, Any] | None = None) -> bool:
     """Return whether a request fails with an API error. It is a write if ``data`` is given, otherwise a read."""
     try:
         server.write(path, data) if data else server.read(path)
@@ -94,17 +94,17 @@ def refused(server: Client, path: str, data: dict[str, Any] | None = None) -> bo
     return False
 
 
-def used(server: Client, ciphertext: str) -> dict[str, Any]:
+def client_results(server: Client, ciphertext: str) -> dict[str, Any]:
     """Use the server as existing clients would, with this ciphertext and a password, and return the results."""
 
     def call(path: str, data: dict[str, Any] | None = None) -> dict[str, Any]:
-        return opened(server.write(path, data) if data else server.read(path))
+        return response_data(server.write(path, data) if data else server.read(path))
 
     login = server.write("auth/userpass/login/ann", {"password": "correct-horse"})
     assert login is not None
     return {
         "secret": call(SECRET)["data"],
-        "earlier version": opened(server.read(SECRET, {"version": 1}))["data"],
+        "earlier version": response_data(server.read(SECRET, {"version": 1}))["data"],
         "plaintext": call("transit/decrypt/app", {"ciphertext": ciphertext})["plaintext"],
         "HMAC": call("transit/hmac/mac", {"input": "aGk="})["hmac"],
         "authority": call("pki/issue/web", {"common_name": "a.example"})["issuing_ca"],
@@ -125,18 +125,20 @@ def test_vault_to_caveau_to_vault_and_openbao_and_back(
     new_home.mkdir()
     with ExitStack() as stack:
         first = stack.enter_context(server_at(home, [VAULT], OLD))
-        init = connected(first.address, "").answer("PUT", "sys/init", body={"secret_shares": 1, "secret_threshold": 1})
+        init = make_client(first.address, "").request_data(
+            "PUT", "sys/init", body={"secret_shares": 1, "secret_threshold": 1}
+        )
         key, root = init["keys"][0], init["root_token"]
-        old = connected(first.address, root)
+        old = make_client(first.address, root)
         unseal(old, key)
-        for path, data in FILLED.items():
+        for path, data in SEED_DATA.items():
             old.write(path, data)
-        until(lambda: not refused(old, SECRET, {"data": {"password": "first"}}))  # the engine needs a moment
+        until(lambda: not request_fails(old, SECRET, {"data": {"password": "first"}}))  # the engine needs a moment
         old.write(SECRET, {"data": {"password": "second"}})
         old.write("pki/root/generate/internal", {"common_name": "Own", "key_type": "ec"})
-        token = old.answer("PUT", "auth/token/create", body={"policies": ["app"]})["auth"]["client_token"]
-        ciphertext = opened(old.write("transit/encrypt/app", {"plaintext": "aGk="}))["ciphertext"]
-        before = used(old, ciphertext)
+        token = old.request_data("PUT", "auth/token/create", body={"policies": ["app"]})["auth"]["client_token"]
+        ciphertext = response_data(old.write("transit/encrypt/app", {"plaintext": "aGk="}))["ciphertext"]
+        before = client_results(old, ciphertext)
 
         snapshot.write_bytes(old.request("GET", "sys/storage/raft/snapshot").body)
         (tmp_path / "keys").write_text(key)
@@ -146,10 +148,10 @@ def test_vault_to_caveau_to_vault_and_openbao_and_back(
         )
         assert (adopted.code, adopted.err) == (0, "")
         second = stack.enter_context(server_at(new_home, CAVEAU, NEW))
-        caveau_client = connected(second.address, root)
+        caveau_client = make_client(second.address, root)
         unseal(caveau_client, key)
-        assert used(caveau_client, ciphertext) == before
-        assert opened(connected(second.address, token).read(SECRET))["data"] == before["secret"]
+        assert client_results(caveau_client, ciphertext) == before
+        assert response_data(make_client(second.address, token).read(SECRET))["data"] == before["secret"]
         caveau_client.write("auth/approle/login", {"role_id": "web", "secret_id": "secret-of-web"})
         caveau_client.write(SECRET, {"data": {"password": "third"}})
         expected = before | {"secret": {"password": "third"}}
@@ -163,10 +165,10 @@ def test_vault_to_caveau_to_vault_and_openbao_and_back(
             missing = ("aws", "gcp", "ldap", "radius") if server is others[1] else ()
             problems = [f"  auth/{name}: plugin not found in the catalog: {name}" for name in missing]
             assert [line for line in copied.err.splitlines() if line.startswith("  ")] == problems
-            target = connected(server.address, server.token)
-            assert used(target, ciphertext) == expected
+            target = make_client(server.address, server.token)
+            assert client_results(target, ciphertext) == expected
             target.write("auth/approle/role/web/custom-secret-id", {"secret_id": "another-secret-of-web"})
             target.write("auth/approle/login", {"role_id": "web", "secret_id": "another-secret-of-web"})
-            assert missing or all(opened(target.read(path)) for path in OF_VAULT)
-            assert missing or not opened(target.read("auth/gcp/role/people"))["allow_gce_inference"]
-        assert opened(connected(first.address, token).read(SECRET))["data"] == expected["secret"]
+            assert missing or all(response_data(target.read(path)) for path in VAULT_ONLY_AUTH)
+            assert missing or not response_data(target.read("auth/gcp/role/people"))["allow_gce_inference"]
+        assert response_data(make_client(first.address, token).read(SECRET))["data"] == expected["secret"]

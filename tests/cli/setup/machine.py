@@ -15,10 +15,10 @@ from typing import Self
 BOOT = Path(__file__).with_name("boot.sh")
 TOOLS = ("unshare", "nsenter", "ip", "systemctl", "useradd")
 _REMOVED_AT_BOOT = ("/etc/systemd/system", "/etc/caveau", "/var/lib/caveau")
-SECONDS = 280  # slightly below the test timeout, so that the error names the hanging command
+TIMEOUT_SECONDS = 280  # slightly below the test timeout, so that the error names the hanging command
 
 
-def missing() -> str:
+def unavailable_reason() -> str:
     """Return the reason why a test machine cannot run here, or an empty string if it can."""
     if os.geteuid():
         return "needs root, to boot systemd in namespaces"
@@ -28,12 +28,12 @@ def missing() -> str:
 class Machine:
     """A test machine, used as a context manager. Its disk is kept in ``directory``, so that it can boot again."""
 
-    def __init__(self, folder: Path) -> None:
-        self._folder = folder
-        folder.mkdir()
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+        directory.mkdir()
         mounts = [line.split() for line in Path("/proc/self/mounts").read_text().splitlines()]
         unified = next(mount[1] for mount in mounts if mount[2] == "cgroup2")
-        self._group = Path(unified, f"caveau-{os.getpid()}-{folder.name}")
+        self._group = Path(unified, f"caveau-{os.getpid()}-{directory.name}")
 
     def __enter__(self) -> Self:
         self.boot()
@@ -45,26 +45,26 @@ class Machine:
     def boot(self) -> None:
         self._group.mkdir(exist_ok=True)
         command = ["unshare", "--mount", "--pid", "--cgroup", "--uts", "--ipc", "--net", "--fork", "--kill-child"]
-        with (self._folder / "console").open("ab") as console:
+        with (self._directory / "console").open("ab") as console:
             self._process = subprocess.Popen(
-                ["sh", "-c", f'echo 0 >{self._group}/cgroup.procs; exec "$@"', "sh", *command, BOOT, self._folder],
+                ["sh", "-c", f'echo 0 >{self._group}/cgroup.procs; exec "$@"', "sh", *command, BOOT, self._directory],
                 stdin=subprocess.DEVNULL, stdout=console, stderr=console,
             )  # fmt: skip
-        deadline = time.monotonic() + SECONDS
+        deadline = time.monotonic() + TIMEOUT_SECONDS
         while "running" not in self.run("systemctl", "is-system-running", check=False):
             if self._process.poll() is not None or time.monotonic() > deadline:
-                raise RuntimeError((self._folder / "console").read_text())
+                raise RuntimeError((self._directory / "console").read_text())
             time.sleep(0.1)
 
-    def get(self, other: Machine, path: str) -> None:
+    def link_from(self, other: Machine, path: str) -> None:
         """Hard-link a file or directory from another machine before the first boot. Neither machine may modify it."""
-        destination = self._folder / "upper" / path
+        destination = self._directory / "upper" / path
         destination.parent.mkdir(parents=True, exist_ok=True)
-        subprocess.run(["cp", "--archive", "--link", other._folder / "upper" / path, destination], check=True)
+        subprocess.run(["cp", "--archive", "--link", other._directory / "upper" / path, destination], check=True)
 
     def created(self, pattern: str) -> set[str]:
         """Return the paths that match ``pattern`` and were created on this machine, not inherited from the host."""
-        upper = self._folder / "upper"
+        upper = self._directory / "upper"
         # The overlay records a deleted file as a character device, and copies the directories above a changed one.
         paths = {f"/{path.relative_to(upper)}" for path in upper.rglob(pattern) if not path.is_char_device()}
         return {path for path in paths if path.startswith(_REMOVED_AT_BOOT) or not os.path.lexists(path)}
@@ -73,7 +73,7 @@ class Machine:
         """Simulate a power failure by killing all processes without warning."""
         self._process.kill()  # unshare, whose child gets the same signal
         self._process.wait()
-        deadline = time.monotonic() + SECONDS
+        deadline = time.monotonic() + TIMEOUT_SECONDS
         for group in sorted(self._group.rglob("*/"), reverse=True):
             while group.is_dir() and time.monotonic() < deadline:
                 with contextlib.suppress(OSError):  # its last processes are still exiting
@@ -90,7 +90,7 @@ class Machine:
         clean = {"HOME": "/root", "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
         result = subprocess.run(
             [*enter, "--", *command], input=text, capture_output=True, text=True, env=clean | environment,
-            timeout=SECONDS, check=False,
+            timeout=TIMEOUT_SECONDS, check=False,
         )  # fmt: skip
         if check and result.returncode:
             raise RuntimeError(f"{command} ends with {result.returncode}:\n{result.stdout}{result.stderr}")

@@ -1,7 +1,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.cli.setup.configuration import permitted
+from caveau.cli.setup.configuration import name_constraints
 
 
 @pytest.mark.parametrize(
@@ -16,12 +16,12 @@ from caveau.cli.setup.configuration import permitted
         ("nas.example.co.uk", "example.co.uk"),
     ],
 )
-def test_the_authority_is_limited_to_the_domains_of_the_home(name, domain):
-    defaults, _ = permitted([])
-    assert permitted([name])[0] == defaults + ([domain] if domain else [])
+def test_the_ca_is_constrained_to_local_and_configured_domains(name, domain):
+    defaults, _ = name_constraints([])
+    assert name_constraints([name])[0] == defaults + ([domain] if domain else [])
 
 
 @pytest.mark.parametrize(("address", "network"), [("192.168.1.5", None), ("fd00::5", None), ("9.9.9.9", "9.9.9.9/32")])
-def test_the_authority_is_limited_to_the_networks_of_the_home(address, network):
-    _, defaults = permitted([])
-    assert permitted([address])[1] == defaults + ([network] if network else [])
+def test_the_ca_is_constrained_to_private_and_configured_networks(address, network):
+    _, defaults = name_constraints([])
+    assert name_constraints([address])[1] == defaults + ([network] if network else [])

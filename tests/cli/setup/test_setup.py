@@ -16,14 +16,14 @@ from caveau.cli.errors import CommandError
 from caveau.cli.setup import plan
 from caveau.cli.setup.site import Site
 from caveau.framework.totp import Totp
-from caveau.tests.cli.setup.machine import Machine, missing
+from caveau.tests.cli.setup.machine import Machine, unavailable_reason
 from caveau.tests.peers import free_port
 
 CAVEAU = Path(sys.executable).with_name("caveau")
 LOG_IN = 'printf %s "$PASSWORD" | caveau login -no-print -method=userpass username=admin password=-'
 
 
-def kept(text: str) -> dict[str, str]:
+def parse_credentials(text: str) -> dict[str, str]:
     """Return the address and credentials that the setup output tells the user to save, by label."""
     return dict(re.findall(r"^(Address|User|Password|Recovery key|Unseal key) +(\S.*)$", text, re.M))
 
@@ -37,10 +37,11 @@ PROCESS = "systemctl", "show", "--property=MainPID", "--value", "caveau"
 @pytest.fixture(scope="module")
 def machine(tmp_path_factory):
     """A machine on which a user has run the setup, logged in, and written a secret."""
-    if problem := missing():
+    if problem := unavailable_reason():
         pytest.skip(problem)
     with Machine(tmp_path_factory.mktemp("machines") / "home") as booted:
-        booted.kept = kept(booted.run("sh", "-c", f"umask 077 && {CAVEAU} setup -yes"))  # as on hardened machines
+        # as on hardened machines
+        booted.kept = parse_credentials(booted.run("sh", "-c", f"umask 077 && {CAVEAU} setup -yes"))
         write = f"{LOG_IN} && caveau kv put -mount=secret wifi a=hunter2"
         booted.run("sh", "-lc", write, PASSWORD=booted.kept["Password"])
         yield booted
@@ -62,7 +63,7 @@ def test_the_server_returns_after_a_power_failure_and_a_crash(machine):
 @pytest.mark.slow
 def test_a_second_setup_changes_nothing(machine):
     before = machine.run(*PROCESS)
-    assert kept(machine.run(CAVEAU, "setup", "-yes")) == {}
+    assert parse_credentials(machine.run(CAVEAU, "setup", "-yes")) == {}
     assert machine.run(*PROCESS) == before
 
 
@@ -76,7 +77,7 @@ def test_the_administrator_may_choose_the_name_that_applications_learn(machine):
 def test_a_forgotten_password_is_replaced(machine):
     guess = "caveau login -no-store -method=userpass username=admin password"
     machine.run("sh", "-lc", f"for n in 1 2 3 4 5; do {guess}=$n; done; true")  # until the lockout
-    credentials = kept(machine.run(CAVEAU, "setup", "-yes", "-new-password"))
+    credentials = parse_credentials(machine.run(CAVEAU, "setup", "-yes", "-new-password"))
     assert credentials["Password"] != machine.kept["Password"]
     assert credentials["Unseal key"] == machine.kept["Unseal key"]
     machine.kept["Password"] = credentials["Password"]
@@ -92,7 +93,7 @@ def test_an_administrator_who_has_lost_password_and_phone_gets_back_in(machine):
     assert "is on" in machine.run("sh", "-lc", "caveau mfa status")
     old_session = machine.run("sh", "-lc", "caveau print token").strip()
 
-    machine.kept["Password"] = kept(machine.run(CAVEAU, "setup", "-yes", "-new-password"))["Password"]
+    machine.kept["Password"] = parse_credentials(machine.run(CAVEAU, "setup", "-yes", "-new-password"))["Password"]
     machine.run("sh", "-lc", LOG_IN, PASSWORD=machine.kept["Password"])
     assert "is off" in machine.run("sh", "-lc", "caveau mfa status")
     assert "403" in machine.run("sh", "-lc", "VAULT_TOKEN=$OLD caveau token lookup 2>&1; true", OLD=old_session)
@@ -101,9 +102,9 @@ def test_an_administrator_who_has_lost_password_and_phone_gets_back_in(machine):
 
 
 @pytest.mark.slow
-def test_an_administrator_who_has_deleted_their_own_rights_gets_them_back(machine):
+def test_setup_restores_a_deleted_admin_policy(machine):
     machine.run("sh", "-lc", "caveau policy delete admin")
-    machine.kept["Password"] = kept(machine.run(CAVEAU, "setup", "-yes", "-new-password"))["Password"]
+    machine.kept["Password"] = parse_credentials(machine.run(CAVEAU, "setup", "-yes", "-new-password"))["Password"]
     machine.run("sh", "-lc", LOG_IN, PASSWORD=machine.kept["Password"])
     assert machine.run("sh", "-lc", READ) == "hunter2"
 
@@ -121,18 +122,18 @@ def test_a_lost_key_file_is_replaced_with_what_the_owner_has_kept(machine):
 
 
 @pytest.mark.slow
-def test_a_new_machine_goes_on_with_a_snapshot(machine, tmp_path):
+def test_a_new_machine_is_restored_from_a_snapshot(machine, tmp_path):
     """Only the snapshot and the credentials that the owner saved remain of the lost machine."""
     machine.run("sh", "-lc", "caveau operator raft snapshot save /root/saved.snap")
     new = Machine(tmp_path / "new")
-    new.get(machine, "root/saved.snap")
-    new.get(machine, "usr/local/lib/caveau")  # to save the time for copying it
-    new.get(machine, "etc/caveau/caveau.hcl")  # as from a backup
+    new.link_from(machine, "root/saved.snap")
+    new.link_from(machine, "usr/local/lib/caveau")  # to save the time for copying it
+    new.link_from(machine, "etc/caveau/caveau.hcl")  # as from a backup
     with new:
         restore = CAVEAU, "setup", "-yes", "-restore=/root/saved.snap"
         new.run(*restore, text="0" * 64, check=False)  # a wrong key must not be stored
         output = new.run(*restore, text=machine.kept["Unseal key"])
-        assert kept(output) == {}
+        assert parse_credentials(output) == {}
         new.run("sh", "-lc", LOG_IN, PASSWORD=machine.kept["Password"])
         assert new.run("sh", "-lc", READ) == "hunter2"
         new.run("systemctl", "restart", "caveau")
@@ -140,7 +141,7 @@ def test_a_new_machine_goes_on_with_a_snapshot(machine, tmp_path):
 
 
 @pytest.mark.slow
-def test_undo_keeps_the_data_until_it_is_told_otherwise(machine):
+def test_undo_keeps_the_data_unless_delete_data_is_set(machine):
     """This must be the last test that uses this machine."""
     machine.run("/usr/local/bin/caveau", "setup", "-undo", "-yes")
     assert machine.run("systemctl", "is-active", "caveau", check=False) == "inactive\n"
@@ -155,19 +156,19 @@ def test_undo_keeps_the_data_until_it_is_told_otherwise(machine):
     assert machine.run("id", "caveau", check=False) == ""
 
 
-def test_a_python_in_a_home_directory_is_refused_before_anything_is_written(monkeypatch, tmp_path):
+def test_a_python_in_a_home_directory_is_rejected_before_anything_is_written(monkeypatch, tmp_path):
     """pyenv and uv install Python there. The service cannot run it, even if Caveau is installed elsewhere."""
     monkeypatch.setattr(sys, "base_prefix", "/root/.pyenv/versions/3.13.1")
     site = Site(tmp_path, tmp_path, system=True, names=(), port=free_port())
     with pytest.raises(CommandError, match="with the Python of the system, in a new folder: /usr/bin/python3"):
-        plan.check(site)
+        plan.check_preconditions(site)
 
 
 # Started manually, on machines without systemd
 
 
 @pytest.fixture
-def by_hand(home):
+def manual_setup(home):
     """A function that runs the setup as a user whose machine has no systemd."""
     if Path("/run/systemd/system").exists():
         pytest.skip("would change this machine's own services")
@@ -183,31 +184,31 @@ def by_hand(home):
     return run
 
 
-MOMENTS = (".config/caveau/unseal.key", ".config/caveau/caveau.hcl", ".local/share/caveau/data/node-id",
+INTERRUPT_POINTS = (".config/caveau/unseal.key", ".config/caveau/caveau.hcl", ".local/share/caveau/data/node-id",
            ".local/share/caveau/snapshots")  # fmt: skip
 
 
 @pytest.mark.slow
-def test_an_interrupted_setup_goes_on_when_it_is_repeated(by_hand, home):
+def test_an_interrupted_setup_resumes(manual_setup, home):
     credentials: dict[str, str] = {}
-    for moment in (*MOMENTS, "Recovery key"):
+    for moment in (*INTERRUPT_POINTS, "Recovery key"):
         with subprocess.Popen(
-            [CAVEAU, "setup", "-yes", f"-port={by_hand.port}"],
-            env=by_hand.environment,
+            [CAVEAU, "setup", "-yes", f"-port={manual_setup.port}"],
+            env=manual_setup.environment,
             stdout=subprocess.PIPE,
             text=True,
         ) as process:
-            if moment in MOMENTS:
+            if moment in INTERRUPT_POINTS:
                 while not (home / moment).exists() and process.poll() is None:
                     time.sleep(0.001)
                 process.kill()
             for line in process.stdout:
-                credentials |= kept(line)
+                credentials |= parse_credentials(line)
                 if moment in line:  # printed, but not yet valid
                     process.kill()
-    result = by_hand("-yes")
+    result = manual_setup("-yes")
     assert result.returncode == 0, result.stderr
-    credentials |= kept(result.stdout)
+    credentials |= parse_credentials(result.stdout)
     command = result.stdout.partition("every boot:\n\n")[2].partition("\n")[0]
     settings = re.search(r"export VAULT_.*", result.stdout)[0]
     script = f"""{command} >log 2>&1 &
@@ -217,27 +218,27 @@ def test_an_interrupted_setup_goes_on_when_it_is_repeated(by_hand, home):
         rm .vault-token; caveau operator generate-root -init 2>refused
         kill $! && wait
     """
-    environment = by_hand.environment | {"PASSWORD": credentials["Password"], "PATH": f"{CAVEAU.parent}:/bin"}
+    environment = manual_setup.environment | {"PASSWORD": credentials["Password"], "PATH": f"{CAVEAU.parent}:/bin"}
     session = subprocess.run(["sh", "-c", script], env=environment, cwd=home, capture_output=True, text=True)
     assert session.stdout == "1", session.stderr
     assert "requires a token for this, in addition to key shares" in (home / "refused").read_text()
 
 
-def test_nothing_happens_before_somebody_has_agreed(by_hand, home):
-    dry_run = by_hand("-dry-run")
+def test_nothing_is_written_without_confirmation(manual_setup, home):
+    dry_run = manual_setup("-dry-run")
     assert dry_run.returncode == 0
     assert str(home / ".config/caveau/caveau.hcl") in dry_run.stdout
-    rejected = by_hand()
+    rejected = manual_setup()
     assert rejected.returncode == 1
     assert "use -yes" in rejected.stderr
     assert list(home.iterdir()) == []
 
 
-def test_a_port_in_use_is_named_with_its_program(by_hand, home):
-    with socket.create_server(("127.0.0.1", by_hand.port)):
-        rejected = by_hand("-yes")
+def test_a_port_in_use_is_reported_with_its_process(manual_setup, home):
+    with socket.create_server(("127.0.0.1", manual_setup.port)):
+        rejected = manual_setup("-yes")
     assert rejected.returncode == 1
-    assert f"Port {by_hand.port} is in use by " in rejected.stderr
+    assert f"Port {manual_setup.port} is in use by " in rejected.stderr
     assert f"(process {os.getpid()})" in rejected.stderr
     assert list(home.iterdir()) == []
 
@@ -246,11 +247,11 @@ def test_a_port_in_use_is_named_with_its_program(by_hand, home):
     (".config/caveau/caveau.hcl", "set up by hand"),
     (".local/share/caveau/data/node-id", "put it back"),
 ])  # fmt: skip
-def test_another_server_is_left_alone(by_hand, home, existing, message):
+def test_another_server_is_left_alone(manual_setup, home, existing, message):
     (home / existing).parent.mkdir(parents=True)
     (home / existing).write_text("mine")
     for arguments in (["-yes"], ["-undo", "-delete-data", "-yes"]):
-        rejected = by_hand(*arguments)
+        rejected = manual_setup(*arguments)
         assert rejected.returncode == 1
         assert message in rejected.stderr or "nothing to undo" in rejected.stderr
     assert (home / existing).read_text() == "mine"
@@ -263,26 +264,26 @@ def test_another_server_is_left_alone(by_hand, home, existing, message):
     (["-delete-data"], "needs -undo"),
     (["-restore=none.snap"], "there is no file"),
 ])  # fmt: skip
-def test_a_mistake_is_explained_before_anything_is_written(by_hand, home, arguments, message):
-    rejected = by_hand("-yes", *arguments)
+def test_usage_errors_are_reported_before_anything_is_written(manual_setup, home, arguments, message):
+    rejected = manual_setup("-yes", *arguments)
     assert rejected.returncode == 1
     assert message in rejected.stderr
     assert list(home.iterdir()) == []
 
 
 @pytest.mark.slow
-def test_what_must_be_kept_can_go_to_a_private_file(by_hand, home):
-    result = by_hand("-yes", f"-save={home / 'keep.txt'}")
+def test_credentials_can_be_saved_to_a_private_file(manual_setup, home):
+    result = manual_setup("-yes", f"-save={home / 'keep.txt'}")
     assert result.returncode == 0, result.stderr
-    credentials = kept((home / "keep.txt").read_text())
+    credentials = parse_credentials((home / "keep.txt").read_text())
     assert set(credentials) == {"Address", "User", "Password", "Recovery key", "Unseal key"}
     assert (home / "keep.txt").stat().st_mode & 0o777 == 0o600
     for secret in ("Password", "Recovery key", "Unseal key"):
         assert credentials[secret] not in result.stdout + result.stderr
     assert not (home / ".config/caveau/admin.password").exists()
-    assert by_hand("-undo", "-yes").returncode == 0
-    again = by_hand("-yes")
-    assert (again.returncode, kept(again.stdout)) == (0, {})
-    gone = by_hand("-undo", "-delete-data", "-yes")
+    assert manual_setup("-undo", "-yes").returncode == 0
+    again = manual_setup("-yes")
+    assert (again.returncode, parse_credentials(again.stdout)) == (0, {})
+    gone = manual_setup("-undo", "-delete-data", "-yes")
     assert gone.returncode == 0, gone.stderr
     assert [path for path in home.rglob("*") if path.is_file()] == [home / "keep.txt"]

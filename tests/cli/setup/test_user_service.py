@@ -8,11 +8,11 @@ from pathlib import Path
 
 import caveau
 import pytest
-from caveau.tests.cli.setup.machine import Machine, missing
-from caveau.tests.cli.setup.test_setup import CAVEAU, READ, kept
+from caveau.tests.cli.setup.machine import Machine, unavailable_reason
+from caveau.tests.cli.setup.test_setup import CAVEAU, READ, parse_credentials
 
 PROCESS = "systemctl --user show --property=MainPID --value caveau"
-SOON = "[Service]\nRestartSec=100ms\n"  # instead of 5 seconds after a crash
+FAST_RESTART = "[Service]\nRestartSec=100ms\n"  # instead of 5 seconds after a crash
 
 
 class Home(Machine):
@@ -36,17 +36,17 @@ class Home(Machine):
 @pytest.fixture(scope="module")
 def machine(tmp_path_factory):
     """A machine on which ann has run the setup, logged in, and written a secret."""
-    if problem := missing():
+    if problem := unavailable_reason():
         pytest.skip(problem)
     with Home(tmp_path_factory.mktemp("machines") / "home") as booted:
         booted.run("useradd", "--create-home", "--shell", "/bin/sh", "ann")
         booted.run("chmod", "a+x", *CAVEAU.parents, *Path(sys.executable).resolve().parents)  # if this is root's home
-        booted.run("install", "-D", "/dev/stdin", "/etc/systemd/user/caveau.service.d/soon.conf", text=SOON)
+        booted.run("install", "-D", "/dev/stdin", "/etc/systemd/user/caveau.service.d/soon.conf", text=FAST_RESTART)
         output = booted.ann(f"{CAVEAU} setup -yes")
         booted.settings = dict(re.findall(r"(VAULT_\w+)=(\S+)", output))
         log_in, write = re.findall(rf"^  ({CAVEAU} .*)", output, re.M)  # the next steps that the setup suggests
         export = re.search(r"export VAULT_.*", output)[0]
-        booted.ann(f"{export}; {log_in} password=- && {write} a=hunter2", kept(output)["Password"])
+        booted.ann(f"{export}; {log_in} password=- && {write} a=hunter2", parse_credentials(output)["Password"])
         yield booted
 
 
@@ -65,7 +65,7 @@ def test_the_server_returns_after_a_power_failure_and_a_crash(machine):
 @pytest.mark.slow
 def test_a_second_setup_changes_nothing_before_an_upgrade(machine):
     before = machine.ann(PROCESS)
-    assert kept(machine.ann(f"{CAVEAU} setup -yes")) == {}
+    assert parse_credentials(machine.ann(f"{CAVEAU} setup -yes")) == {}
     assert machine.ann(PROCESS) == before
 
     version = Path(caveau.__file__).with_name("version.py")
@@ -75,7 +75,7 @@ def test_a_second_setup_changes_nothing_before_an_upgrade(machine):
 
 
 @pytest.mark.slow
-def test_undo_keeps_the_data_until_it_is_told_otherwise(machine):
+def test_undo_keeps_the_data_unless_delete_data_is_set(machine):
     """This must be the last test that uses this machine."""
     machine.run("runuser", "-u", "ann", "--", CAVEAU, "setup", "-undo", "-yes", HOME="/home/ann")  # as with sudo -u
     assert machine.ann("systemctl --user is-active caveau || true") == "inactive\n"

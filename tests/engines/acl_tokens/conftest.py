@@ -11,11 +11,11 @@ from typing import Any
 
 import pytest
 from caveau.framework import Response
-from caveau.tests.acl_servers import AclServer, DescribedConsul, DescribedNomad, described, real
+from caveau.tests.acl_servers import AclServer, FakeConsul, FakeNomad, run_fake_server, run_real_server
 from caveau.tests.server.harness import Server
 
 
-class Tokens:
+class AclHarness:
     """Test harness for the mounted engine and for ``peer``, the Consul or Nomad server that it manages."""
 
     def __init__(self, server: Server, peer: Any) -> None:
@@ -44,10 +44,10 @@ class Tokens:
 
 
 @contextlib.asynccontextmanager
-async def started(peer: AclServer) -> AsyncIterator[Tokens]:
+async def start_harness(peer: AclServer) -> AsyncIterator[AclHarness]:
     """Start Caveau with the engine for ``peer`` mounted, and seal it on exit."""
     server = await Server().start((peer.service.lower(),))
-    yield Tokens(server, peer)
+    yield AclHarness(server, peer)
     with contextlib.suppress(Exception):
         await server.seal()
 
@@ -61,57 +61,57 @@ def real_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[[
         def start(service: str) -> AclServer:
             if not shutil.which(service.lower()):
                 pytest.skip(f"needs {service.lower()}, from conda-forge")
-            return stack.enter_context(real(service, tmp_path_factory.mktemp(service)))
+            return stack.enter_context(run_real_server(service, tmp_path_factory.mktemp(service)))
 
         yield start
 
 
-_BOTH = ["described", pytest.param("real", marks=pytest.mark.long)]
+_SERVER_KINDS = ["described", pytest.param("real", marks=pytest.mark.long)]
 
 
-@pytest.fixture(params=_BOTH)
+@pytest.fixture(params=_SERVER_KINDS)
 def any_consul(request: pytest.FixtureRequest, real_server: Callable[[str], AclServer]) -> Iterator[AclServer]:
     """A fake Consul server and, in long runs, a real one."""
     if request.param == "real":
         yield real_server("Consul")
     else:
-        with described(DescribedConsul) as server:
+        with run_fake_server(FakeConsul) as server:
             server.bootstrap()
             yield server
 
 
-@pytest.fixture(params=_BOTH)
+@pytest.fixture(params=_SERVER_KINDS)
 def any_nomad(request: pytest.FixtureRequest, real_server: Callable[[str], AclServer]) -> Iterator[AclServer]:
     """A fake Nomad server and, in long runs, a real one."""
     if request.param == "real":
         yield real_server("Nomad")
     else:
-        with described(DescribedNomad) as server:
+        with run_fake_server(FakeNomad) as server:
             server.bootstrap()
             yield server
 
 
 @pytest.fixture
-def consul_server() -> Iterator[DescribedConsul]:
-    with described(DescribedConsul) as server:
+def consul_server() -> Iterator[FakeConsul]:
+    with run_fake_server(FakeConsul) as server:
         yield server
 
 
 @pytest.fixture
-def nomad_server() -> Iterator[DescribedNomad]:
-    with described(DescribedNomad) as server:
+def nomad_server() -> Iterator[FakeNomad]:
+    with run_fake_server(FakeNomad) as server:
         yield server
 
 
 @pytest.fixture
-async def consul(consul_server: DescribedConsul) -> AsyncIterator[Tokens]:
+async def consul(consul_server: FakeConsul) -> AsyncIterator[AclHarness]:
     """The engine and a Consul server without tokens. Writing ``config/access`` bootstraps it."""
-    async with started(consul_server) as tokens:
+    async with start_harness(consul_server) as tokens:
         yield tokens
 
 
 @pytest.fixture
-async def nomad(nomad_server: DescribedNomad) -> AsyncIterator[Tokens]:
+async def nomad(nomad_server: FakeNomad) -> AsyncIterator[AclHarness]:
     """The engine and a Nomad server without tokens. Writing ``config/access`` bootstraps it."""
-    async with started(nomad_server) as tokens:
+    async with start_harness(nomad_server) as tokens:
         yield tokens

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 from caveau.framework import Lease, Request
 from caveau.tests.adopting import adopt_mount
-from caveau.tests.engines.acl_tokens.conftest import Tokens
+from caveau.tests.engines.acl_tokens.conftest import AclHarness
 from caveau.tests.server.harness import Server
 
 SECOND = 10**9
@@ -20,7 +20,7 @@ async def server():
     await server.seal()
 
 
-async def test_consul_goes_on(server, consul_server):
+async def test_migrated_consul_mount_works(server, consul_server):
     await asyncio.to_thread(consul_server.bootstrap)
     access = {
         "address": consul_server.address,
@@ -37,8 +37,8 @@ async def test_consul_goes_on(server, consul_server):
         "policy/rules": empty | {"policy": 'key "" {}'},
     }
     report = await adopt_mount(server, "consul", entries, server_version="1.21.0")
-    assert not report.left
-    consul = Tokens(server, consul_server)
+    assert not report.warnings
+    consul = AclHarness(server, consul_server)
     assert (await consul("read", "config/access"))["address"] == consul_server.address
     assert (await consul("read", "roles/old"))["service_identities"] == ("web:dc1,dc2", "api")
     assert (await consul("read", "roles/rules"))["policy"] == "a2V5ICIiIHt9"
@@ -60,7 +60,7 @@ async def test_consul_goes_on(server, consul_server):
     assert engine.adopted_lease("token", {"token": "secret", "role": "rules"})[0] == "legacy"
 
 
-async def test_nomad_goes_on(server, nomad_server):
+async def test_migrated_nomad_mount_works(server, nomad_server):
     await asyncio.to_thread(nomad_server.bootstrap)
     entries = {
         "config/access": {
@@ -72,8 +72,8 @@ async def test_nomad_goes_on(server, nomad_server):
         "role/web": {"policies": ["readonly"], "type": "client", "global": True},
     }
     report = await adopt_mount(server, "nomad", entries, server_version="1.21.0")
-    assert not report.left
-    nomad = Tokens(server, nomad_server)
+    assert not report.warnings
+    nomad = AclHarness(server, nomad_server)
     assert (await nomad("read", "config/access"))["max_token_name_length"] == 64
     response = await nomad.call("read", "creds/web")
     assert response.lease_duration == 600

@@ -7,15 +7,15 @@ import base64
 
 import pytest
 from caveau.framework.errors import CaveauError, InvalidRequest, NotFound
-from caveau.tests.acl_servers import Problem
-from caveau.tests.engines.acl_tokens.conftest import started
-from caveau.tests.peers import NOWHERE
+from caveau.tests.acl_servers import ApiError
+from caveau.tests.engines.acl_tokens.conftest import start_harness
+from caveau.tests.peers import REFUSING_ADDRESS
 
 RULES = base64.b64encode(b'key "shop/" { policy = "read" }').decode()
 
 
 @pytest.fixture
-async def known(consul):
+async def configured(consul):
     """The engine with the role ``web``, after it has bootstrapped Consul."""
     await consul("update", "config/access", address=consul.peer.address)
     consul.peer.token = next(iter(consul.peer.stored.values()))["SecretID"]
@@ -23,8 +23,8 @@ async def known(consul):
     return consul
 
 
-async def test_a_token_ends_with_its_lease(any_consul):
-    async with started(any_consul) as consul:
+async def test_token_is_revoked_when_its_lease_expires(any_consul):
+    async with start_harness(any_consul) as consul:
         await consul("update", "config/access", address=any_consul.address, token=any_consul.token + "\r\n")
         await consul("update", "roles/web", consul_policies="global-management", ttl="1h", local=True)
         response = await consul.call("read", "creds/web")
@@ -39,16 +39,16 @@ async def test_a_token_ends_with_its_lease(any_consul):
 
 
 async def test_a_token_that_was_deleted_in_consul_can_be_revoked(any_consul):
-    async with started(any_consul) as consul:
+    async with start_harness(any_consul) as consul:
         await consul("update", "config/access", address=f"http://{any_consul.address}/", token=any_consul.token)
         await consul("update", "roles/web", token_type="management")
         response = await consul.call("read", "creds/web")
-        await asyncio.to_thread(any_consul.ask, "DELETE", f"acl/token/{response.data['accessor']}")
+        await asyncio.to_thread(any_consul.request, "DELETE", f"acl/token/{response.data['accessor']}")
         await consul.revoke(response)
 
 
 async def test_an_unknown_policy_leaves_no_token_behind(any_consul):
-    async with started(any_consul) as consul:
+    async with start_harness(any_consul) as consul:
         await consul("update", "config/access", address=any_consul.address, token=any_consul.token)
         before = await consul.tokens()
         await consul("update", "roles/web", policies=["nothing"])
@@ -58,38 +58,38 @@ async def test_an_unknown_policy_leaves_no_token_behind(any_consul):
         assert await consul.tokens() == before
 
 
-async def test_clients_learn_whether_to_try_again(known):
+async def test_status_shows_whether_to_retry(configured):
     """Clients retry a request only if the status is 500 or higher."""
     for consul_status, status in ((500, 500), (503, 500), (403, 400)):
 
         def fail(consul_status=consul_status):
-            raise Problem(consul_status, "rpc error: no cluster leader")
+            raise ApiError(consul_status, "rpc error: no cluster leader")
 
-        known.peer.interrupt = fail
+        configured.peer.interrupt = fail
         with pytest.raises(CaveauError, match="no cluster leader") as caught:
-            await known("read", "creds/web")
+            await configured("read", "creds/web")
         assert caught.value.status == status
 
 
-async def test_rules_as_old_versions_know_them(known):
-    known.peer.old = True
-    response = await known.call("update", "roles/old", policy=RULES, lease="30m")
+async def test_legacy_acl_rules(configured):
+    configured.peer.old = True
+    response = await configured.call("update", "roles/old", policy=RULES, lease="30m")
     assert "consul_policies" in response.warnings[0]
-    response = await known.call("read", "creds/old")
+    response = await configured.call("read", "creds/old")
     assert response.lease_duration == 1800
-    assert known.peer.stored[response.data["token"]]["Rules"] == 'key "shop/" { policy = "read" }'
-    await known.revoke(response)
-    assert not await known.accepts(response.data["token"])
+    assert configured.peer.stored[response.data["token"]]["Rules"] == 'key "shop/" { policy = "read" }'
+    await configured.revoke(response)
+    assert not await configured.accepts(response.data["token"])
 
 
-async def test_new_versions_say_that_they_know_no_rules(known):
-    await known("update", "roles/old", policy=RULES)
+async def test_new_versions_reject_legacy_rules(configured):
+    await configured("update", "roles/old", policy=RULES)
     with pytest.raises(InvalidRequest, match=r"removed in Consul 1\.11"):
-        await known("read", "creds/old")
-    await known.settled()
+        await configured("read", "creds/old")
+    await configured.settled()
 
 
-async def test_the_first_token(consul):
+async def test_bootstrap(consul):
     """Consul can be bootstrapped only once, but Terraform resends the request without a token on every change."""
     await consul("update", "config/access", address=consul.peer.address)
     await consul("update", "config/access", address=consul.peer.address, token="", ca_cert="")
@@ -100,21 +100,21 @@ async def test_the_first_token(consul):
     assert config == {"address": consul.peer.address, "scheme": "http", "ca_cert": "", "client_cert": ""}
 
 
-async def test_a_consul_that_somebody_else_has_bootstrapped(consul):
+async def test_already_bootstrapped_consul(consul):
     await asyncio.to_thread(consul.peer.bootstrap)
     with pytest.raises(InvalidRequest, match="bootstrap no longer allowed"):
         await consul("update", "config/access", address=consul.peer.address)
     with pytest.raises(InvalidRequest, match="cannot be reached"):
-        await consul("update", "config/access", address=NOWHERE)
+        await consul("update", "config/access", address=REFUSING_ADDRESS)
     await consul.settled()
     with pytest.raises(InvalidRequest, match="write its address and token to config/access"):
         await consul("read", "config/access")
     await consul.server.call("delete", "sys/mounts/consul")
 
 
-async def test_the_first_token_is_kept_if_its_answer_was_lost(consul):
+async def test_bootstrap_token_is_kept_if_the_response_is_lost(consul):
     def lose():
-        raise Problem(500, "rpc error making call: i/o timeout")
+        raise ApiError(500, "rpc error making call: i/o timeout")
 
     consul.peer.interrupt = lose
     with pytest.raises(CaveauError, match="i/o timeout"):
@@ -125,25 +125,25 @@ async def test_the_first_token_is_kept_if_its_answer_was_lost(consul):
     assert await consul("read", "creds/web")
 
 
-async def test_what_terraform_sends(known):
+async def test_terraform_requests(configured):
     """Version 4 of the provider always sends both policy fields, and reads the role back to compare it."""
     sent = {
         "policies": [], "consul_policies": ["reader"], "consul_roles": [], "service_identities": [],
         "node_identities": [], "max_ttl": 0, "ttl": 600, "token_type": "client", "local": False,
     }  # fmt: skip
     for role in (sent, sent | {"policies": ["reader"], "consul_policies": []}):
-        await known("update", "roles/tf", role)
-        stored = await known("read", "roles/tf")
+        await configured("update", "roles/tf", role)
+        stored = await configured("read", "roles/tf")
         assert stored["consul_policies"] == ("reader",)
         assert stored["ttl"] == 600
         assert "consul_roles" not in stored
-    await known("delete", "roles/tf")
+    await configured("delete", "roles/tf")
     with pytest.raises(NotFound):
-        await known("read", "roles/tf")
+        await configured("read", "roles/tf")
 
 
-async def test_everything_that_a_role_can_say(known):
-    known.peer.enterprise = True
+async def test_all_role_fields(configured):
+    configured.peer.enterprise = True
     fields = {
         "consul_roles": ["ops"],
         "service_identities": ["web:dc1,dc2", "api"],
@@ -151,40 +151,41 @@ async def test_everything_that_a_role_can_say(known):
         "consul_namespace": "shop",
         "partition": "eu",
     }
-    await known("update", "roles/all", fields)
-    stored = await known("read", "roles/all")
+    await configured("update", "roles/all", fields)
+    stored = await configured("read", "roles/all")
     assert stored == fields | {
         "consul_roles": ("ops",),
         "service_identities": ("web:dc1,dc2", "api"),
         "node_identities": ("node1:dc1", "node2:dc2"),
         "local": False, "ttl": 0, "lease": 0, "max_ttl": 0, "token_type": "client",
     }  # fmt: skip
-    response = await known.call("read", "creds/all")
-    token = known.peer.stored[response.data["accessor"]]
+    response = await configured.call("read", "creds/all")
+    token = configured.peer.stored[response.data["accessor"]]
     assert token["Roles"] == [{"Name": "ops"}]
     assert token["ServiceIdentities"] == [
         {"ServiceName": "web", "Datacenters": ["dc1", "dc2"]}, {"ServiceName": "api"}
     ]  # fmt: skip
     assert token["NodeIdentities"][1] == {"NodeName": "node2", "Datacenter": "dc2"}
     assert (response.data["consul_namespace"], response.data["partition"]) == ("shop", "eu")
-    await known("update", "roles/all", consul_policies="reader")  # existing tokens keep their namespace and partition
-    await known.revoke(response)
-    assert not await known.accepts(response.data["token"])
+    # existing tokens keep their namespace and partition
+    await configured("update", "roles/all", consul_policies="reader")
+    await configured.revoke(response)
+    assert not await configured.accepts(response.data["token"])
 
 
-async def test_services_as_the_command_line_sends_them(known):
-    await known("update", "roles/web", service_identities="web:dc1,dc2; api")
-    assert (await known("read", "roles/web"))["service_identities"] == ("web:dc1,dc2", "api")
+async def test_services_as_the_command_line_sends_them(configured):
+    await configured("update", "roles/web", service_identities="web:dc1,dc2; api")
+    assert (await configured("read", "roles/web"))["service_identities"] == ("web:dc1,dc2", "api")
 
 
-async def test_a_renewal_follows_the_role(known):
-    response = await known.call("read", "creds/web")
-    await known("update", "roles/web", consul_policies="reader", ttl="20m", max_ttl="2h")
+async def test_renewal_uses_the_current_role(configured):
+    response = await configured.call("read", "creds/web")
+    await configured("update", "roles/web", consul_policies="reader", ttl="20m", max_ttl="2h")
     renew = {"lease_id": response.lease_id}
-    assert (await known.server.call("update", "sys/leases/renew", renew)).lease_duration == 1200
-    await known("delete", "roles/web")
+    assert (await configured.server.call("update", "sys/leases/renew", renew)).lease_duration == 1200
+    await configured("delete", "roles/web")
     with pytest.raises(InvalidRequest, match="'web' does not exist any more"):
-        await known.server.call("update", "sys/leases/renew", renew)
+        await configured.server.call("update", "sys/leases/renew", renew)
 
 
 @pytest.mark.parametrize(
@@ -195,28 +196,30 @@ async def test_a_renewal_follows_the_role(known):
         ({"token_type": "root"}, "client"),
     ],
 )
-async def test_a_role_that_makes_no_sense(known, role, problem):
+async def test_invalid_role_is_rejected(configured, role, problem):
     with pytest.raises(InvalidRequest, match=problem):
-        await known("update", "roles/bad", role)
+        await configured("update", "roles/bad", role)
     with pytest.raises(NotFound):
-        await known("read", "roles/bad")
+        await configured("read", "roles/bad")
 
 
-async def test_a_consul_that_gets_too_many_requests(known):
-    known.peer.busy = 2
-    response = await known.call("read", "creds/web")
-    known.peer.busy = 2
-    await known.revoke(response)
-    assert not await known.accepts(response.data["token"])
+async def test_rate_limited_requests_are_retried(configured):
+    configured.peer.busy = 2
+    response = await configured.call("read", "creds/web")
+    configured.peer.busy = 2
+    await configured.revoke(response)
+    assert not await configured.accepts(response.data["token"])
 
 
-async def test_revocation_needs_a_token_that_consul_knows(known):
+async def test_revocation_needs_a_valid_management_token(configured):
     """Consul returns the same error for a deleted token as for an invalid management token."""
-    response = await known.call("read", "creds/web")
-    await known("update", "config/access", address=known.peer.address, token="00000000-0000-0000-0000-000000000000")
+    response = await configured.call("read", "creds/web")
+    await configured(
+        "update", "config/access", address=configured.peer.address, token="00000000-0000-0000-0000-000000000000"
+    )
     with pytest.raises(CaveauError, match="ACL not found"):
-        await known.revoke(response)
-    assert await known.accepts(response.data["token"])
-    await known("update", "config/access", address=known.peer.address, token=known.peer.token)
-    await known.revoke(response)
-    assert not await known.accepts(response.data["token"])
+        await configured.revoke(response)
+    assert await configured.accepts(response.data["token"])
+    await configured("update", "config/access", address=configured.peer.address, token=configured.peer.token)
+    await configured.revoke(response)
+    assert not await configured.accepts(response.data["token"])

@@ -3,22 +3,22 @@
 from __future__ import annotations
 
 import pytest
-from caveau.tests.acl_servers import DescribedConsul, DescribedNomad, described
-from caveau.tests.killing import Caveau, give_back, killed_amid
+from caveau.tests.acl_servers import FakeConsul, FakeNomad, run_fake_server
+from caveau.tests.killing import Caveau, kill_during_requests, revoke_all_leases
 
 pytestmark = pytest.mark.long  # the database and LDAP kill tests cover the shared code in every run
 
 
-@pytest.mark.parametrize(("kind", "role"), [(DescribedConsul, "roles/web"), (DescribedNomad, "role/web")])
+@pytest.mark.parametrize(("kind", "role"), [(FakeConsul, "roles/web"), (FakeNomad, "role/web")])
 def test_no_token_is_left_after_a_kill(kind, role, tmp_path):
-    with described(kind) as server:
+    with run_fake_server(kind) as server:
         mount, caveau = server.service.lower(), Caveau(tmp_path)
         with caveau.run():
             caveau("POST", f"sys/mounts/{mount}", type=mount)
             caveau("POST", f"{mount}/config/access", address=f"http://{server.address}")
             caveau("POST", f"{mount}/{role}", policies="reader")
-            responses = killed_amid(caveau, f"{mount}/creds/web", 24)
-        assert len(server.stored) > 12
+            responses = kill_during_requests(caveau, f"{mount}/creds/web", 24)
+        assert len(server.details_to_store) > 12
         with caveau.run():
-            give_back(caveau, f"{mount}/creds/web", responses)
-        assert len(server.stored) == 1  # Caveau's bootstrap token
+            revoke_all_leases(caveau, f"{mount}/creds/web", responses)
+        assert len(server.details_to_store) == 1  # Caveau's bootstrap token

@@ -9,13 +9,13 @@ from uuid import uuid4
 
 import pytest
 from caveau.framework.errors import CaveauError, InvalidRequest, NotFound
-from caveau.tests.acl_servers import Problem
-from caveau.tests.engines.acl_tokens.conftest import started
-from caveau.tests.peers import NOWHERE
+from caveau.tests.acl_servers import ApiError
+from caveau.tests.engines.acl_tokens.conftest import start_harness
+from caveau.tests.peers import REFUSING_ADDRESS
 
 
 @pytest.fixture
-async def known(nomad):
+async def configured(nomad):
     """The engine with the role ``web``, after it has bootstrapped Nomad."""
     await nomad("update", "config/access", address=f"http://{nomad.peer.address}")
     nomad.peer.token = next(iter(nomad.peer.stored.values()))["SecretID"]
@@ -23,8 +23,8 @@ async def known(nomad):
     return nomad
 
 
-async def test_a_token_ends_with_its_lease(any_nomad):
-    async with started(any_nomad) as nomad:
+async def test_token_is_revoked_when_its_lease_expires(any_nomad):
+    async with start_harness(any_nomad) as nomad:
         await nomad("update", "config/access", address=f"http://{any_nomad.address}", token=any_nomad.token)
         await nomad("update", "role/web", policies="readonly")
         await nomad("update", "config/lease", ttl="30m", max_ttl=3600)
@@ -41,7 +41,7 @@ async def test_a_token_ends_with_its_lease(any_nomad):
 
 async def test_a_wrong_token_can_be_replaced(any_nomad):
     """Nomad returns different errors for unknown tokens and for malformed ones."""
-    async with started(any_nomad) as nomad:
+    async with start_harness(any_nomad) as nomad:
         for wrong in ("x", str(uuid4())):
             await nomad("update", "config/access", address=any_nomad.address, token=wrong)
             with pytest.raises(InvalidRequest, match="bootstrap already done"):
@@ -51,7 +51,7 @@ async def test_a_wrong_token_can_be_replaced(any_nomad):
 
 
 @pytest.mark.long
-def test_the_described_nomad_answers_as_the_real_one(real_server, nomad_server):
+def test_fake_nomad_matches_the_real_one(real_server, nomad_server):
     real = real_server("Nomad")
     nomad_server.bootstrap()
     token = {"Name": "one", "Type": "client", "Policies": ["reader"], "Global": False}
@@ -60,7 +60,7 @@ def test_the_described_nomad_answers_as_the_real_one(real_server, nomad_server):
     def send(server, method, path, body=None, secret=""):
         """Send a request, and return the status with either the error or the token's fields."""
         try:
-            result = server.ask(method, path, body, secret)
+            result = server.request(method, path, body, secret)
         except HTTPError as error:
             return error.code, re.sub(r"index: \d+|[\w-]{36}", "", error.read().decode())
         if method == "PUT":
@@ -94,72 +94,72 @@ def test_the_described_nomad_answers_as_the_real_one(real_server, nomad_server):
         assert fake_result == real_result, (method, path)
 
 
-async def test_a_renewal_follows_the_lifetime(known):
-    response = await known.call("read", "creds/web")
-    await known("update", "config/lease", ttl="20m")
+async def test_renewal_uses_the_current_lease_config(configured):
+    response = await configured.call("read", "creds/web")
+    await configured("update", "config/lease", ttl="20m")
     renew = {"lease_id": response.lease_id}
-    assert (await known.server.call("update", "sys/leases/renew", renew)).lease_duration == 1200
-    assert await known("read", "config/lease") == {"ttl": 1200, "max_ttl": 0}
-    await known("delete", "config/lease")
+    assert (await configured.server.call("update", "sys/leases/renew", renew)).lease_duration == 1200
+    assert await configured("read", "config/lease") == {"ttl": 1200, "max_ttl": 0}
+    await configured("delete", "config/lease")
     with pytest.raises(NotFound):
-        await known("read", "config/lease")
-    await known("delete", "role/web")
+        await configured("read", "config/lease")
+    await configured("delete", "role/web")
     with pytest.raises(InvalidRequest, match="'web' does not exist any more"):
-        await known.server.call("update", "sys/leases/renew", renew)
+        await configured.server.call("update", "sys/leases/renew", renew)
 
 
-async def test_a_token_that_was_deleted_in_nomad_can_be_revoked(known):
-    response = await known.call("read", "creds/web")
-    del known.peer.stored[response.data["accessor_id"]]
-    await known.revoke(response)
+async def test_a_token_that_was_deleted_in_nomad_can_be_revoked(configured):
+    response = await configured.call("read", "creds/web")
+    del configured.peer.stored[response.data["accessor_id"]]
+    await configured.revoke(response)
 
 
-async def test_a_token_whose_answer_was_lost_is_deleted(known):
+async def test_token_is_deleted_if_the_response_is_lost(configured):
     """Nomad chooses the accessor, so the token has to be found by its name."""
 
     def lose():
-        raise Problem(500, "rpc error: EOF")
+        raise ApiError(500, "rpc error: EOF")
 
-    known.peer.interrupt = lose
+    configured.peer.interrupt = lose
     with pytest.raises(CaveauError, match="EOF"):
-        await known("read", "creds/web")
-    assert len(known.peer.stored) == 2
-    await known.settled()
-    assert len(known.peer.stored) == 1
+        await configured("read", "creds/web")
+    assert len(configured.peer.stored) == 2
+    await configured.settled()
+    assert len(configured.peer.stored) == 1
 
 
-async def test_long_names_are_shortened(known):
+async def test_long_names_are_shortened(configured):
     """Nomad rejects names longer than 256 bytes, and old versions reject names longer than 64."""
     name = "r" * 300
-    await known("update", f"role/{name}", type="management")
+    await configured("update", f"role/{name}", type="management")
     for length in (256, 64):
-        await known("update", "config/access", max_token_name_length=length % 256)
-        first, second = [await known("read", f"creds/{name}") for _ in range(2)]
-        names = {known.peer.stored[creds["accessor_id"]]["Name"] for creds in (first, second)}
+        await configured("update", "config/access", max_token_name_length=length % 256)
+        first, second = [await configured("read", f"creds/{name}") for _ in range(2)]
+        names = {configured.peer.stored[creds["accessor_id"]]["Name"] for creds in (first, second)}
         assert [len(token_name) for token_name in names] == [length, length]
 
 
-async def test_roles(known):
-    await known("update", "role/web", {"global": True})
-    assert await known("read", "role/web") == {"policies": ("readonly",), "global": True, "type": "client"}
-    await known("update", "role/web", type="management")
-    assert await known("read", "role/web") == {"policies": (), "global": True, "type": "management"}
-    assert await known("list", "role") == {"keys": ["web"]}
+async def test_roles(configured):
+    await configured("update", "role/web", {"global": True})
+    assert await configured("read", "role/web") == {"policies": ("readonly",), "global": True, "type": "client"}
+    await configured("update", "role/web", type="management")
+    assert await configured("read", "role/web") == {"policies": (), "global": True, "type": "management"}
+    assert await configured("list", "role") == {"keys": ["web"]}
     for wrong, problem in (
         ({}, "policies cannot be empty"),
         ({"type": "management", "policies": "x"}, "policies should be empty"),
         ({"type": "root"}, 'must be "client" or "management"'),
     ):
         with pytest.raises(InvalidRequest, match=problem):
-            await known("update", "role/bad", wrong)
-    await known("delete", "role/web")
+            await configured("update", "role/bad", wrong)
+    await configured("delete", "role/web")
     with pytest.raises(NotFound):
-        await known("read", "role/web")
+        await configured("read", "role/web")
     with pytest.raises(InvalidRequest, match='role "web" not found'):
-        await known("read", "creds/web")
+        await configured("read", "creds/web")
 
 
-async def test_what_terraform_sends(nomad):
+async def test_terraform_requests(nomad):
     """The provider omits unset fields, and reads everything back to compare it."""
     await asyncio.to_thread(nomad.peer.bootstrap)
     access = {"address": f"http://{nomad.peer.address}", "token": nomad.peer.token}
@@ -174,39 +174,39 @@ async def test_what_terraform_sends(nomad):
     await nomad.server.call("delete", "sys/mounts/nomad")
 
 
-async def test_settings_that_cannot_work_yet_are_stored_with_a_warning(known):
+async def test_settings_that_cannot_work_yet_are_stored_with_a_warning(configured):
     """As in Vault, the missing settings may be written later."""
     for settings, warning in (
         ({"client_cert": "x"}, "client_cert and client_key have no effect without each other"),
         (
-            {"client_cert": "", "address": f"https://{NOWHERE}"},
+            {"client_cert": "", "address": f"https://{REFUSING_ADDRESS}"},
             "requests there now use the stored token",
         ),
         ({"ca_cert": "x"}, "must contain certificates in PEM"),
     ):
-        assert warning in (await known.call("update", "config/access", settings)).warnings[0]
-    config = await known("read", "config/access")
-    assert (config["address"], config["ca_cert"]) == (f"https://{NOWHERE}", "x")
+        assert warning in (await configured.call("update", "config/access", settings)).warnings[0]
+    config = await configured("read", "config/access")
+    assert (config["address"], config["ca_cert"]) == (f"https://{REFUSING_ADDRESS}", "x")
 
 
-async def test_what_is_shown_of_the_server(known):
-    config = await known("read", "config/access")
+async def test_read_and_delete_access_config(configured):
+    config = await configured("read", "config/access")
     assert config == {
-        "address": f"http://{known.peer.address}", "max_token_name_length": 0, "ca_cert": "", "client_cert": "",
+        "address": f"http://{configured.peer.address}", "max_token_name_length": 0, "ca_cert": "", "client_cert": "",
     }  # fmt: skip
-    await known("delete", "config/access")
+    await configured("delete", "config/access")
     with pytest.raises(NotFound):
-        await known("read", "config/access")
+        await configured("read", "config/access")
     with pytest.raises(InvalidRequest, match="write its address and token"):
-        await known("read", "creds/web")
+        await configured("read", "creds/web")
 
 
-async def test_a_nomad_that_is_gone_blocks_nothing(known):
-    await known("read", "creds/web")
-    await known("update", "config/access", address=NOWHERE, token="x")
+async def test_unreachable_nomad_does_not_block_forced_unmount(configured):
+    await configured("read", "creds/web")
+    await configured("update", "config/access", address=REFUSING_ADDRESS, token="x")
     with pytest.raises(InvalidRequest, match="cannot be reached"):
-        await known("read", "creds/web")
+        await configured("read", "creds/web")
     with pytest.raises(CaveauError, match="cannot be reached"):
-        await known.server.call("delete", "sys/mounts/nomad")
-    await known.server.call("update", "sys/leases/revoke-force/nomad")
-    await known.server.call("delete", "sys/mounts/nomad")
+        await configured.server.call("delete", "sys/mounts/nomad")
+    await configured.server.call("update", "sys/leases/revoke-force/nomad")
+    await configured.server.call("delete", "sys/mounts/nomad")

@@ -13,7 +13,7 @@ from caveau.tests.auth.amazon import ACCOUNT, ENVIRONMENT, Aws, aws
 from caveau.tests.auth.loopback import only_loopback
 from caveau.tests.server.harness import Server
 
-from .strict import Iam
+from .strict import StrictIam
 
 POLICY = {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": "s3:*", "Resource": "*"}]}
 MANAGED = f"arn:aws:iam::{ACCOUNT}:policy/managed"
@@ -22,7 +22,7 @@ MANAGED = f"arn:aws:iam::{ACCOUNT}:policy/managed"
 class Engine:
     """Test harness for the mounted engine and the mock AWS. ``iam`` is the strict middleware in front of ``amazon``."""
 
-    def __init__(self, server: Server, amazon: Aws, iam: Iam) -> None:
+    def __init__(self, server: Server, amazon: Aws, iam: StrictIam) -> None:
         self.server, self.amazon, self.iam = server, amazon, iam
 
     async def __call__(self, op: str, path: str, data: dict[str, Any] | None = None, /, **fields: Any) -> Any:
@@ -50,14 +50,14 @@ class Engine:
 
 
 @pytest.fixture(scope="module")
-def amazon() -> Iterator[tuple[Aws, Iam]]:
+def amazon() -> Iterator[tuple[Aws, StrictIam]]:
     with only_loopback(**ENVIRONMENT), aws() as mock_aws:
         mock_aws.iam.create_policy("", "/", json.dumps(POLICY), "managed", {})
-        yield mock_aws, Iam(mock_aws)
+        yield mock_aws, StrictIam(mock_aws)
 
 
 @pytest.fixture
-async def engine(amazon: tuple[Aws, Iam]) -> AsyncIterator[Engine]:
+async def engine(amazon: tuple[Aws, StrictIam]) -> AsyncIterator[Engine]:
     server = Server()
     server.clock.now = time.time()  # the mock AWS uses the real time
     await server.start(("aws",))

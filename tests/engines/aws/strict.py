@@ -19,7 +19,7 @@ from caveau.tests.auth.amazon import Aws
 _STATUS = {400: "400 Bad Request", 404: "404 Not Found", 409: "409 Conflict", 503: "503 Service Unavailable"}
 
 
-class Iam:
+class StrictIam:
     """The middleware.
 
     ``seen`` records the actions received so far. Set ``refuse`` to inject errors: it takes an action and returns a
@@ -44,7 +44,7 @@ class Iam:
         action, user = params.get("Action", ""), params.get("UserName", "")
         self.seen.append(action)
         self.asked.append(params)
-        error = self.refuse(action) or self._problem(action, user)
+        error = self.refuse(action) or self._find_error(action, user)
         if error:
             status, code = error
             text = f"<ErrorResponse><Error><Code>{code}</Code><Message>as IAM</Message></Error></ErrorResponse>"
@@ -54,17 +54,17 @@ class Iam:
             self._new.add(user)
         if "Marker" in params:  # moto does not know our markers
             start("200 OK", [("Content-Type", "text/xml")])
-            return [_page(self._lists[action], int(params["Marker"]))]
+            return [_paginate(self._lists[action], int(params["Marker"]))]
         start_args: list[Any] = []
         environ["wsgi.input"] = io.BytesIO(body)
         response = b"".join(self._app(environ, lambda *parts: start_args.extend(parts)))
         if action.startswith("List"):
             self._lists[action] = response
-            response = _page(response, 0)
+            response = _paginate(response, 0)
         start(start_args[0], [("Content-Type", "text/xml"), ("Content-Length", str(len(response)))])
         return [response]
 
-    def _problem(self, action: str, user: str) -> tuple[int, str] | None:
+    def _find_error(self, action: str, user: str) -> tuple[int, str] | None:
         """Return the status and error code that the real IAM would return and moto does not, if any."""
         if action != "CreateUser" and user in self._new:
             self._new.remove(user)
@@ -76,7 +76,7 @@ class Iam:
         return None
 
 
-def _page(response: bytes, number: int) -> bytes:
+def _paginate(response: bytes, number: int) -> bytes:
     """Return page ``number`` of a list response: a single item, with a marker for the next one."""
     root = ElementTree.fromstring(re.sub(rb'\sxmlns="[^"]*"', b"", response, count=1))
     result = next((child for child in root if child.tag.endswith("Result")), None)

@@ -44,7 +44,7 @@ async def adopted(amazon):
     await server.seal()
 
 
-async def test_everything_goes_on(adopted):
+async def test_migrated_mount_works(adopted):
     engine, report = adopted
     assert await engine("read", "config/lease") == {"lease": "1h0m0s", "lease_max": "2h0m0s"}
     assert (await engine("read", "config/root"))["rotation_period"] == 86400
@@ -59,12 +59,12 @@ async def test_everything_goes_on(adopted):
     assert response.lease_duration == 3600
     assert engine.users()[0].startswith("vault-root-web-")
     await engine.server.call("update", "sys/leases/revoke", {"lease_id": response.lease_id, "sync": True})
-    skipped = " ".join(str(item) for item in report.left)
+    skipped = " ".join(str(item) for item in report.warnings)
     assert "roles/bad" in skipped
     assert "vault-lost" in skipped
 
 
-async def test_leases_of_the_old_server(adopted):
+async def test_migrated_leases(adopted):
     engine = adopted[0].server.tenant.router.get("aws/").engine
     assert engine.adopted_lease("access_keys", {"username": "vault-x", "is_sts": False}) == (
         "creds",

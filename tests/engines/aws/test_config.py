@@ -6,7 +6,7 @@ import asyncio
 import json
 
 import pytest
-from caveau.engines.aws.config import USERNAMES
+from caveau.engines.aws.config import DEFAULT_USERNAME_TEMPLATE
 from caveau.framework.errors import InvalidRequest, NotFound
 from caveau.tests.engines.aws.conftest import MANAGED, POLICY
 
@@ -16,14 +16,14 @@ async def test_the_configuration_is_shown_without_its_secret(engine):
     assert config == {
         "access_key": engine.amazon.server.access_key, "region": "", "iam_endpoint": engine.amazon.endpoint,
         "sts_endpoint": engine.amazon.endpoint, "sts_region": "", "sts_fallback_endpoints": (),
-        "sts_fallback_regions": (), "max_retries": -1, "username_template": USERNAMES, "role_arn": "",
+        "sts_fallback_regions": (), "max_retries": -1, "username_template": DEFAULT_USERNAME_TEMPLATE, "role_arn": "",
         "identity_token_audience": "", "identity_token_ttl": 0, "rotation_period": 0, "rotation_schedule": "",
         "rotation_window": 0, "disable_automated_rotation": False,
     }  # fmt: skip
 
 
 @pytest.mark.parametrize("name", ["iam_endpoint", "sts_endpoint", "sts_fallback_endpoints"])
-async def test_a_warning_names_another_address_for_the_stored_secret(engine, name):
+async def test_changing_an_endpoint_warns_about_the_stored_secret(engine, name):
     settings = {name: "http://127.0.0.1:1", "sts_fallback_regions": ["x"] if "fallback" in name else []}
     moved = await engine.server.call("update", "aws/config/root", settings)
     assert moved.warnings == [f"{name} has changed: requests there now use the stored secret_key"]
@@ -34,7 +34,7 @@ async def test_a_warning_names_another_address_for_the_stored_secret(engine, nam
     ({"username_template": "{{.Secret}}"}, "there is no .Secret"),
     ({"rotation_schedule": "x"}, "is not a cron expression"),
 ])  # fmt: skip
-async def test_settings_that_make_no_sense_are_refused(engine, settings, problem):
+async def test_invalid_settings_are_rejected(engine, settings, problem):
     with pytest.raises(InvalidRequest, match=problem):
         await engine.configure(**settings)
 
@@ -70,7 +70,7 @@ async def test_the_access_key_is_rotated_on_schedule(engine):
         await engine("update", "config/rotate-root")
 
 
-async def test_what_terraform_does_with_the_engine(engine):
+async def test_terraform_mount_lifecycle(engine):
     """Create, read, update and destroy the mount, without credentials and with settings that it does not know."""
     call = engine.server.call
     await call("update", "sys/mounts/tf", {"type": "aws", "config": {"default_lease_ttl": "0s", "max_lease_ttl": "0s"}})
@@ -88,7 +88,7 @@ async def test_what_terraform_does_with_the_engine(engine):
     await call("delete", "sys/mounts/tf")
 
 
-async def test_what_terraform_does_with_a_role(engine):
+async def test_terraform_role_lifecycle(engine):
     document = json.dumps(POLICY, indent=2)
     settings = {
         "credential_type": "iam_user", "policy_document": document, "iam_groups": ["shop"], "iam_tags": {"a": "b"},
@@ -126,20 +126,20 @@ async def test_what_terraform_does_with_a_role(engine):
     ({"arn": "arn:aws:iam::1:group/x"}, "unable to parse supplied data"),
     ({"arn": "arn:aws:iam::1:role/x", "policy": "{}"}, "only one of policy or arn"),
 ])  # fmt: skip
-async def test_roles_that_make_no_sense_are_refused(engine, settings, problem):
+async def test_invalid_roles_are_rejected(engine, settings, problem):
     with pytest.raises(InvalidRequest, match=problem):
         await engine("update", "roles/new", settings)
     with pytest.raises(NotFound):
         await engine("read", "roles/new")
 
 
-async def test_roles_that_nobody_can_use_yet_have_a_warning(engine):
+async def test_incomplete_roles_get_a_warning(engine):
     for kind, missing in (("assumed_role", "role_arns is missing"), ("iam_user", "New users have no permissions")):
         response = await engine.call("update", f"roles/{kind}", {"credential_type": kind})
         assert missing in response.warnings[0]
 
 
-async def test_a_role_for_users_can_name_a_device(engine):
+async def test_iam_user_role_accepts_mfa_serial_number(engine):
     """The tests of the Terraform provider do this."""
     device = "arn:aws:iam::1:mfa/ann"
     settings = {"credential_type": "iam_user", "policy_arns": MANAGED, "mfa_serial_number": device}

@@ -22,7 +22,7 @@ def group(engine):
     return "shop"
 
 
-async def test_a_user_has_what_its_role_says_and_ends_with_its_lease(engine, group):
+async def test_iam_user_matches_its_role_and_is_deleted_on_expiry(engine, group):
     await engine(
         "update", "roles/web", credential_type="iam_user", policy_document=json.dumps(POLICY, indent=4),
         iam_groups=group, policy_arns=MANAGED, iam_tags=["team=shop", "a=b"], user_path="/apps/",
@@ -56,7 +56,7 @@ async def test_a_user_that_is_gone_can_be_revoked(engine):
     await engine.server.call("update", "sys/leases/revoke", {"lease_id": response.lease_id, "sync": True})
 
 
-async def test_the_lifetime_of_users(engine):
+async def test_iam_user_lease_config(engine):
     await engine("update", "config/lease", lease="30m", lease_max="1h")
     assert await engine("read", "config/lease") == {"lease": "30m0s", "lease_max": "1h0m0s"}
     await engine("update", "roles/web", credential_type="iam_user", policy_arns=MANAGED)
@@ -99,7 +99,7 @@ async def test_an_outage_at_any_step_leaves_no_user(engine, group, step):
     assert not engine.users()
 
 
-async def test_a_user_of_somebody_else_with_the_same_name_stays(engine):
+async def test_existing_user_with_the_same_name_is_kept(engine):
     await engine.configure(username_template="vault-{{.PolicyName}}")
     await engine("update", "roles/web", credential_type="iam_user", policy_arns=MANAGED)
     await asyncio.to_thread(engine.amazon.user, "vault-web")
@@ -111,7 +111,7 @@ async def test_a_user_of_somebody_else_with_the_same_name_stays(engine):
     assert engine.users() == ["vault-web"]
 
 
-async def test_requests_are_repeated_if_aws_gets_too_many(engine):
+async def test_throttled_requests_are_retried(engine):
     await engine("update", "roles/web", credential_type="iam_user", policy_arns=MANAGED)
     actions = []
 
@@ -126,7 +126,7 @@ async def test_requests_are_repeated_if_aws_gets_too_many(engine):
     assert not engine.users()
 
 
-async def test_a_role_of_aws_is_assumed(engine):
+async def test_assumed_role(engine):
     role = await asyncio.to_thread(engine.amazon.role, "ops")
     await engine(
         "update", "roles/ops", credential_type="assumed_role", role_arns=[role, "arn:aws:iam::1:role/x"],
@@ -152,7 +152,7 @@ async def test_a_role_of_aws_is_assumed(engine):
     await engine.server.call("update", "sys/leases/revoke", {"lease_id": response.lease_id, "sync": True})
 
 
-async def test_a_role_of_aws_is_limited_by_the_mount_and_by_groups(engine):
+async def test_assumed_role_is_limited_by_mount_and_groups(engine):
     role = await asyncio.to_thread(engine.amazon.role, "limited")
     limited = {"credential_type": "assumed_role", "role_arns": role, "max_sts_ttl": "12h"}
     await engine("update", "roles/limited", limited)
@@ -181,7 +181,7 @@ async def test_a_federation_token_has_the_policies_of_role_and_groups(engine, gr
     assert engine.iam.asked[-1]["Policy"] == json.dumps(POLICY, separators=(",", ":"))
 
 
-async def test_a_session_token_can_need_a_code(engine):
+async def test_session_token_can_require_mfa(engine):
     await engine("update", "roles/me", credential_type="session_token", mfa_serial_number="arn:aws:iam::1:mfa/ann")
     with pytest.raises(InvalidRequest, match="mfa_code is required"):
         await engine("read", "creds/me")
@@ -191,7 +191,7 @@ async def test_a_session_token_can_need_a_code(engine):
     )  # fmt: skip
 
 
-async def test_paths_decide_for_roles_of_old_clients(engine):
+async def test_path_selects_the_credential_type_of_legacy_roles(engine):
     response = await engine.call("update", "roles/old", {"policy": json.dumps(POLICY)})
     assert "old parameters" in response.warnings[0]
     assert (await engine("read", "roles/old"))["credential_type"] == "iam_user,federation_token"
@@ -207,7 +207,7 @@ async def test_paths_decide_for_roles_of_old_clients(engine):
         await engine("read", "creds/old")
 
 
-async def test_the_next_address_of_sts_is_asked_if_the_first_is_down(engine):
+async def test_sts_fallback_endpoint_is_used(engine):
     await engine.configure(
         sts_endpoint="http://127.0.0.1:1", sts_region="eu-west-1", max_retries=0,
         sts_fallback_endpoints=["http://127.0.0.1:1", engine.amazon.endpoint],

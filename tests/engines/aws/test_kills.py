@@ -7,7 +7,7 @@ import urllib.request
 
 import pytest
 from caveau.tests.auth.amazon import Aws
-from caveau.tests.killing import Caveau, give_back, killed_amid
+from caveau.tests.killing import Caveau, kill_during_requests, revoke_all_leases
 from caveau.tests.waiting import until
 
 from .conftest import MANAGED
@@ -15,7 +15,7 @@ from .conftest import MANAGED
 pytestmark = pytest.mark.long  # the database and LDAP kill tests cover the shared code in every run
 
 
-def finish(aws: Aws) -> None:
+def wait_for_pending_requests(aws: Aws) -> None:
     """Wait until moto has handled all requests of the killed server.
 
     Real clouds are checked again after a few minutes, which this test does not wait for.
@@ -35,9 +35,9 @@ def test_no_user_is_left_after_a_kill(amazon, tmp_path):
         keys = {"access_key": aws.server.access_key, "secret_key": aws.server.secret_key}
         caveau("POST", "aws/config/root", **keys, **endpoints)
         caveau("POST", "aws/roles/web", credential_type="iam_user", policy_arns=MANAGED)
-        responses = killed_amid(caveau, "aws/creds/web", 12)
-    finish(aws)
+        responses = kill_during_requests(caveau, "aws/creds/web", 12)
+    wait_for_pending_requests(aws)
     assert [name for name in aws.iam.users if name.startswith("vault-")]
     with caveau.run():
-        give_back(caveau, "aws/creds/web", responses)
+        revoke_all_leases(caveau, "aws/creds/web", responses)
     assert not [name for name in aws.iam.users if name.startswith("vault-")]

@@ -17,12 +17,12 @@ async def user(engine):
     return "app"
 
 
-def keys(engine, user="app"):
+def access_key_ids(engine, user="app"):
     return [key.access_key_id for key in engine.amazon.iam.users[user].access_keys]
 
 
-async def test_the_access_key_is_replaced_on_time(engine, user):
-    (foreign,) = keys(engine)
+async def test_access_key_is_rotated_on_schedule(engine, user):
+    (foreign,) = access_key_ids(engine)
     role = await engine("update", "static-roles/app", username=user, rotation_period="1h")
     assert role == {
         "name": "app", "id": engine.amazon.iam.users[user].id, "username": user, "rotation_period": 3600,
@@ -30,24 +30,26 @@ async def test_the_access_key_is_replaced_on_time(engine, user):
     }  # fmt: skip
     assert await engine("read", "static-roles/app") == role
     first = await engine("read", "static-creds/app")
-    assert keys(engine) == [foreign, first["access_key"]]
+    assert access_key_ids(engine) == [foreign, first["access_key"]]
     assert first["expiration"] == rfc3339(engine.server.clock.time() + 3600)
     engine.server.clock.advance(3601)
     await engine.server.reap()
     second = await engine("read", "static-creds/app")
-    assert keys(engine) == [first["access_key"], second["access_key"]], "the key before stays until the next time"
+    assert access_key_ids(engine) == [first["access_key"], second["access_key"]], (
+        "the key before stays until the next time"
+    )
     assert second["secret_key"] != first["secret_key"]
     await engine("update", "static-roles/app", rotation_period="2h")
     assert (await engine("read", "static-creds/app"))["expiration"] == rfc3339(engine.server.clock.time() + 7200)
     await engine("delete", "static-roles/app")
-    assert keys(engine) == [first["access_key"]]
+    assert access_key_ids(engine) == [first["access_key"]]
     for path in ("static-roles/app", "static-creds/app"):
         with pytest.raises(NotFound):
             await engine("read", path)
 
 
 @pytest.mark.parametrize("step", ["GetUser", "ListAccessKeys", "DeleteAccessKey", "CreateAccessKey"])
-async def test_a_replacement_that_fails_is_made_up_for(engine, user, step):
+async def test_failed_rotation_is_retried(engine, user, step):
     await engine.configure(max_retries=0)
     await engine("update", "static-roles/app", username=user, rotation_period="1h")
     before = await engine("read", "static-creds/app")
@@ -55,12 +57,14 @@ async def test_a_replacement_that_fails_is_made_up_for(engine, user, step):
     engine.server.clock.advance(3601)
     await engine.server.reap()
     assert await engine("read", "static-creds/app") == before
-    assert before["access_key"] in keys(engine)
+    assert before["access_key"] in access_key_ids(engine)
     engine.iam.reset()
     await engine.recovered()
     engine.server.clock.advance(61)
     await engine.server.reap()
-    assert (await engine("read", "static-creds/app"))["access_key"] == keys(engine)[-1] != before["access_key"]
+    assert (
+        (await engine("read", "static-creds/app"))["access_key"] == access_key_ids(engine)[-1] != before["access_key"]
+    )
     await engine("delete", "static-roles/app")
 
 
@@ -68,21 +72,21 @@ async def test_a_key_that_was_not_stored_is_deleted(engine, user, monkeypatch):
     engine.server.clock.advance(-3601)  # so that the rotation happens at the mock's real time
     await engine("update", "static-roles/app", username=user, rotation_period="1h")
     mount = engine.server.tenant.router.get("aws/").engine
-    keep = mount.keep_static_role
+    keep = mount.store_static_role
 
     async def fail(*args, **kwargs):
-        monkeypatch.setattr(mount, "keep_static_role", keep)
+        monkeypatch.setattr(mount, "store_static_role", keep)
         raise InvalidRequest("the store is down")
 
-    monkeypatch.setattr(mount, "keep_static_role", fail)
+    monkeypatch.setattr(mount, "store_static_role", fail)
     access_key = (await engine("read", "static-creds/app"))["access_key"]
     engine.server.clock.advance(3601)
     await engine.server.reap()
     await engine.recovered(seconds=0)
-    assert keys(engine) == [access_key]
+    assert access_key_ids(engine) == [access_key]
     engine.server.clock.advance(61)
     await engine.server.reap()
-    assert keys(engine) == [access_key, (await engine("read", "static-creds/app"))["access_key"]]
+    assert access_key_ids(engine) == [access_key, (await engine("read", "static-creds/app"))["access_key"]]
 
 
 async def test_a_user_of_another_account(engine, user):
@@ -105,7 +109,7 @@ async def test_a_user_of_another_account(engine, user):
     ({"username": "app", "rotation_period": 59}, "rotation_period must be 60 seconds or more"),
     ({"username": "nobody", "rotation_period": 60}, 'unable to validate username "nobody"'),
 ])  # fmt: skip
-async def test_roles_that_make_no_sense_are_refused(engine, user, settings, problem):
+async def test_invalid_roles_are_rejected(engine, user, settings, problem):
     await engine.configure(max_retries=0)
     with pytest.raises(InvalidRequest, match=problem):
         await engine("update", "static-roles/app", settings)

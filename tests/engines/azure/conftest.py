@@ -61,7 +61,7 @@ def microsoft() -> Iterator[Azure]:
         yield mock_azure
 
 
-async def mounted(server: Server, microsoft: Azure) -> Mount:
+async def build_harness(server: Server, microsoft: Azure) -> Mount:
     """Return a harness for ``server``, and make the mock Azure use the server's clock."""
     microsoft.directory.now = server.clock.time
     return Mount(server, microsoft)
@@ -71,7 +71,7 @@ async def mounted(server: Server, microsoft: Azure) -> Mount:
 async def mount(microsoft: Azure) -> AsyncIterator[Mount]:
     server = Server()
     server.clock.now = microsoft.directory.now()  # so that what is in the mock directory is already valid
-    harness = await mounted(await server.start(("azure",)), microsoft)
+    harness = await build_harness(await server.start(("azure",)), microsoft)
     await harness.configure()
     yield harness
     await harness.server.core.stop()

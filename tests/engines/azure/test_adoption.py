@@ -6,7 +6,7 @@ import pytest
 from caveau.framework.clock import rfc3339
 from caveau.tests.adopting import adopt_mount
 from caveau.tests.auth.microsoft import CLIENT, TENANT
-from caveau.tests.engines.azure.conftest import SCOPE, mounted
+from caveau.tests.engines.azure.conftest import SCOPE, build_harness
 from caveau.tests.server.harness import Server
 
 HOUR = 3600 * 10**9
@@ -18,7 +18,7 @@ async def mount(microsoft):
     """A migrated mount with a configuration and roles whose objects exist in the mock Azure."""
     server = Server()
     server.clock.now = microsoft.directory.now()
-    harness = await mounted(await server.start(), microsoft)
+    harness = await build_harness(await server.start(), microsoft)
     directory = microsoft.directory
     shop, kept = directory.add_application("shop"), directory.add_application("kept")
     static = directory.add_secret(shop, {"displayName": "static"}, "st4tic")
@@ -50,13 +50,13 @@ async def mount(microsoft):
                              "expiration": rfc3339(int(server.clock.now) + 86400)},
     }  # fmt: skip
     report = await adopt_mount(server, "azure", entries, server_version="1.21.0")
-    assert not report.left
+    assert not report.warnings
     await harness.configure()
     yield harness
     await server.core.stop()
 
 
-async def test_roles_go_on(mount):
+async def test_migrated_roles_work(mount):
     assert (await mount("read", "config"))["rotation_period"] == 86400
     for role in ("web", "shop", "kept"):
         response = await mount.server.call("read", f"azure/creds/{role}")
@@ -68,7 +68,7 @@ async def test_roles_go_on(mount):
     assert mount.works(await mount("read", "static-creds/later"))
 
 
-async def test_an_application_that_belonged_to_a_role_still_does(mount):
+async def test_persisted_application_stays_managed_by_its_role(mount):
     authorization = mount.microsoft.authorization
     await mount("update", "roles/kept", azure_roles=[{"role_name": "Contributor", "scope": SCOPE}])
     assert [assignment["role"] for assignment in authorization.assignments.values()] == ["Contributor"]
@@ -77,7 +77,7 @@ async def test_an_application_that_belonged_to_a_role_still_does(mount):
     assert "kept" not in mount.microsoft.directory.named("")
 
 
-async def test_leases_of_the_old_server(mount):
+async def test_migrated_leases(mount):
     engine = mount.server.tenant.router.get("azure/").engine
     common = {"app_object_id": "a", "role": "web"}
     kind, internal = engine.adopted_lease("service_principal", {

@@ -28,18 +28,18 @@ async def test_the_configuration_is_shown_without_the_secret(mount):
     ({"identity_token_audience": "x"}, "only one of 'client_secret' or 'identity_token_audience'"),
     ({"rotation_period": 60, "rotation_schedule": "0 3 * * *"}, "mutually exclusive"),
 ])  # fmt: skip
-async def test_settings_that_are_refused(mount, settings, problem):
+async def test_invalid_settings_are_rejected(mount, settings, problem):
     with pytest.raises(InvalidRequest, match=problem):
         await mount("update", "config", settings)
 
 
-async def test_a_warning_names_another_address_for_the_stored_secret(mount):
+async def test_changing_an_endpoint_warns_about_the_stored_secret(mount):
     url = f"{mount.microsoft.address}/other"
     moved = await mount.server.call("update", "azure/config", {"login_endpoint": url})
     assert moved.warnings == ["login_endpoint has changed: requests there now use the stored client_secret"]
 
 
-async def test_what_terraform_does_with_the_engine(mount):
+async def test_terraform_mount_lifecycle(mount):
     """Create, read and update the mount, with the fields that Terraform always sends."""
     call, schedule = mount.server.call, {"rotation_schedule": "", "rotation_window": 0, "rotation_period": 0}
     await call("update", "sys/mounts/tf", {"type": "azure", "config": {"default_lease_ttl": "", "max_lease_ttl": ""}})
@@ -53,7 +53,7 @@ async def test_what_terraform_does_with_the_engine(mount):
     await call("delete", "sys/mounts/tf")
 
 
-async def test_tokens_that_this_server_does_not_issue(mount):
+async def test_identity_token_settings_have_no_effect(mount):
     response = await mount.server.call(
         "update", "azure/config", {"client_secret": "", "identity_token_audience": "x", "identity_token_ttl": "2h"}
     )
@@ -61,14 +61,14 @@ async def test_tokens_that_this_server_does_not_issue(mount):
 
 
 async def test_the_managed_identity_of_the_server_is_enough(mount, monkeypatch):
-    monkeypatch.setattr(azure_hosts, "OWN_URLS", {mount.microsoft.address})
+    monkeypatch.setattr(azure_hosts, "MICROSOFT_URLS", {mount.microsoft.address})
     monkeypatch.setenv("AZURE_POD_IDENTITY_AUTHORITY_HOST", mount.microsoft.address)
     await mount.configure(client_id="", client_secret="")
     await mount.role()
     assert mount.works(await mount("read", "creds/web"))
 
 
-async def rotated(mount):
+async def finish_rotation(mount):
     """Advance the clock so that a pending root rotation can complete."""
     mount.server.clock.advance(61)
     await mount.server.reap()
@@ -81,9 +81,9 @@ async def test_the_secret_is_replaced_as_soon_as_azure_accepts_the_new_one(mount
     assert len(mount.microsoft.secrets) == 2
     with pytest.raises(InvalidRequest, match="the last rotation waits"):
         await mount("update", "rotate-root")
-    await rotated(mount)
+    await finish_rotation(mount)
     assert len(mount.microsoft.secrets) == 2  # Azure does not accept it yet
-    await rotated(mount)
+    await finish_rotation(mount)
     assert mount.microsoft.secrets[0].startswith("vault-")
     assert len(mount.microsoft.secrets) == 1
     expires_at = parse_rfc3339((await mount("read", "config"))["root_password_expiration_date"])
@@ -92,19 +92,19 @@ async def test_the_secret_is_replaced_as_soon_as_azure_accepts_the_new_one(mount
     await mount.role()
 
 
-async def test_a_secret_that_begins_like_another_one(mount):
+async def test_old_secret_is_kept_if_its_prefix_is_ambiguous(mount):
     application = mount.microsoft.application_of_server
     mount.microsoft.directory.add_secret(application, {"displayName": "other"}, "s3called")
     response = await mount.server.call("update", "azure/rotate-root")
     assert "The old secret stays valid" in response.warnings[0]
-    await rotated(mount)
+    await finish_rotation(mount)
     assert len(mount.microsoft.secrets) == 3
     await mount("update", "rotate-root")  # from now on, its id is known
-    await rotated(mount)
+    await finish_rotation(mount)
     assert len(mount.microsoft.secrets) == 3
 
 
-async def test_the_secret_is_replaced_on_schedule(mount):
+async def test_root_secret_is_rotated_on_schedule(mount):
     await mount("update", "config", rotation_period="30d")
     await mount("update", "config", disable_automated_rotation=True)
     mount.server.clock.advance(31 * 86400)
@@ -120,8 +120,8 @@ async def test_the_secret_is_replaced_on_schedule(mount):
     await mount.server.reap()
     assert mount.microsoft.secrets == ["s3cret"]
     mount.microsoft.meddle = lambda _: None
-    await rotated(mount)
-    await rotated(mount)
+    await finish_rotation(mount)
+    await finish_rotation(mount)
     assert len(mount.microsoft.secrets) == 1
     assert mount.microsoft.secrets != ["s3cret"]
     await mount.role()

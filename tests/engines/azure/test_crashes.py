@@ -8,7 +8,7 @@ import pytest
 from caveau.framework.errors import CaveauError
 from caveau.storage.inmem import InmemStore
 from caveau.tests.auth.microsoft_graph import error
-from caveau.tests.engines.azure.conftest import mounted
+from caveau.tests.engines.azure.conftest import build_harness
 from caveau.tests.server.harness import Server
 
 
@@ -32,13 +32,13 @@ class Crash:
             raise error(500, "ServiceUnavailable")
 
 
-async def restarted(mount, store):
+async def restart(mount, store):
     """Start a new server on ``store``, let it recover all intents, and return its harness."""
     old, mount.microsoft.meddle = mount.server, lambda _: None
     new = Server(store)
     new.clock.now, new.keys, new.root = old.clock.now, old.keys, old.root
     await new.unseal()
-    harness = await mounted(new, mount.microsoft)
+    harness = await build_harness(new, mount.microsoft)
     for _ in range(8):  # Azure is eventually consistent, so missing objects are looked up several times
         new.clock.advance(100)
         await new.reap()
@@ -69,7 +69,7 @@ async def test_a_crash_at_each_step(mount, kind, when):
         if crash.stored is None:  # there is no such step
             break
         await mount.server.core.stop()
-        mount = await restarted(mount, crash.stored)
+        mount = await restart(mount, crash.stored)
         assert not directory.named()
         assert not authorization.assignments
         for static in ("now", "later"):

@@ -15,21 +15,21 @@ async def issue(mount, role="web", **params):
     return await mount.server.call("read", f"azure/creds/{role}", params)
 
 
-def principal(mount, credentials):
+def principal_id(mount, credentials):
     """Return the ID of the service principal that ``credentials`` belong to."""
     principals = mount.microsoft.directory.principals.values()
     return next(entry["id"] for entry in principals if entry["appId"] == credentials["client_id"])
 
 
 @pytest.mark.parametrize("delay", [0, 2])
-async def test_a_service_principal_has_the_rights_of_its_role_until_its_lease_ends(mount, delay):
+async def test_service_principal_has_its_role_assignments_until_expiry(mount, delay):
     group = mount.microsoft.directory.add_group("shop's team")
     await mount.role(azure_groups=[{"group_name": "Shop's team"}], ttl="1h", tags="team:shop, prod")
     mount.microsoft.directory.delay = delay
     response = await issue(mount)
     mount.microsoft.directory.delay = 0
     assert response.lease_duration == 3600
-    id = principal(mount, response.data)
+    id = principal_id(mount, response.data)
     assignments = {("Contributor", SCOPE.lower()), ("Reader", ROLES[1]["scope"])}
     assert mount.microsoft.authorization.of(id) == assignments
     assert group["members"] == {id}
@@ -46,7 +46,7 @@ async def test_a_service_principal_has_the_rights_of_its_role_until_its_lease_en
     assert application["id"] in mount.microsoft.directory.deleted  # where an administrator can restore it
 
 
-async def test_a_service_principal_can_be_deleted_for_ever(mount):
+async def test_service_principal_can_be_deleted_permanently(mount):
     await mount.role(permanently_delete=True)
     response = await issue(mount)
     mount.microsoft.directory.delay = 1
@@ -72,7 +72,7 @@ async def test_an_existing_application_gets_a_secret_for_each_client(mount):
     assert shop["id"] in mount.microsoft.directory.applications
 
 
-async def test_what_somebody_has_deleted_in_azure_can_be_revoked(mount):
+async def test_revocation_succeeds_if_already_deleted_in_azure(mount):
     shop = mount.microsoft.directory.add_application("shop")
     await mount("update", "roles/shop", application_object_id=shop["id"])
     await mount.role()
@@ -85,7 +85,7 @@ async def test_what_somebody_has_deleted_in_azure_can_be_revoked(mount):
 
 
 @pytest.mark.parametrize("role", ["web", "shop"])
-async def test_what_azure_does_not_know_yet_is_deleted_later(mount, role):
+async def test_objects_not_yet_replicated_are_deleted_later(mount, role):
     directory = mount.microsoft.directory
     shop = directory.add_application("shop")
     await mount("update", "roles/shop", application_object_id=shop["id"])
@@ -101,7 +101,7 @@ async def test_what_azure_does_not_know_yet_is_deleted_later(mount, role):
     assert not mount.works(response.data)
 
 
-async def test_locked_resources_do_not_keep_a_lease(mount):
+async def test_locked_resources_do_not_block_revocation(mount):
     await mount.role()
     response = await issue(mount)
 
@@ -115,7 +115,7 @@ async def test_locked_resources_do_not_keep_a_lease(mount):
     assert [assignment["role"] for assignment in mount.microsoft.authorization.assignments.values()] == ["Contributor"]
 
 
-async def test_nobody_gets_the_application_of_the_server(mount):
+async def test_roles_cannot_use_the_root_application(mount):
     root_app = mount.microsoft.application_of_server
     for path in ("roles/own", "static-roles/own"):
         with pytest.raises(InvalidRequest, match="cannot use the application in config"):
@@ -155,7 +155,7 @@ async def test_without_permission_nothing_remains(mount, at, problem):
     assert not mount.microsoft.authorization.assignments
 
 
-async def test_a_busy_azure_is_asked_again(mount):
+async def test_throttled_requests_are_retried(mount):
     mount.microsoft.busy = 2
     await mount.role()
     error_codes = iter(("Directory_ConcurrencyViolation",))
@@ -173,7 +173,7 @@ async def test_an_unknown_role(mount):
         await issue(mount, "x")
 
 
-async def test_an_azure_that_is_gone_does_not_keep_its_mount(mount):
+async def test_failing_azure_does_not_block_forced_unmount(mount):
     await mount.role()
     await issue(mount)
 

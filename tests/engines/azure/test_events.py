@@ -27,7 +27,7 @@ async def test_events(mount):
                 await mount(op, path)
         mount.microsoft.meddle = lambda _: None
         await mount("delete", "roles/web")
-        events = await subscriber.told(8)
+        events = await subscriber.types_and_metadata(8)
     assert [type_ for type_, _ in events] == [
         "azure/config-write", "azure/role-create", "azure/role-update", "azure/creds-create", "azure/rotate",
         "azure/creds-create-fail", "azure/rotate-fail", "azure/role-delete",

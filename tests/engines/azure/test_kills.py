@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from caveau.tests.auth.microsoft import CLIENT, TENANT
-from caveau.tests.killing import Caveau, give_back, killed_amid
+from caveau.tests.killing import Caveau, kill_during_requests, revoke_all_leases
 
 from .conftest import ROLES
 
@@ -18,9 +18,9 @@ def test_no_service_principal_is_left_after_a_kill(microsoft, tmp_path):
         caveau("POST", "sys/mounts/azure", type="azure")
         caveau("POST", "azure/config", tenant_id=TENANT, client_id=CLIENT, client_secret="s3cret", **endpoints)
         caveau("POST", "azure/roles/web", azure_roles=ROLES)
-        responses = killed_amid(caveau, "azure/creds/web", 12)
+        responses = kill_during_requests(caveau, "azure/creds/web", 12)
     assert microsoft.directory.named()
     with caveau.run():
-        give_back(caveau, "azure/creds/web", responses)
+        revoke_all_leases(caveau, "azure/creds/web", responses)
     assert not microsoft.directory.named()
     assert not microsoft.authorization.assignments

@@ -55,14 +55,14 @@ async def test_names_and_ids_are_completed(mount):
     ({"tags": "a b"}, "no spaces"),
     ({}, "must be provided"),
 ])  # fmt: skip
-async def test_roles_that_are_refused(mount, settings, problem):
+async def test_invalid_roles_are_rejected(mount, settings, problem):
     for _ in range(2):
         mount.microsoft.authorization.add_role("Twin")
     with pytest.raises(InvalidRequest, match=problem):
         await mount("update", "roles/x", settings)
 
 
-async def test_a_service_principal_that_belongs_to_a_role(mount):
+async def test_persisted_service_principal(mount):
     directory, authorization = mount.microsoft.directory, mount.microsoft.authorization
     group = directory.add_group("team")
     await mount.role(persist_app=True)
@@ -79,13 +79,13 @@ async def test_a_service_principal_that_belongs_to_a_role(mount):
 
     # The service principal's assignments and groups follow changes to the role.
     changes = {"azure_roles": [{"role_name": "Reader", "scope": SCOPE}], "azure_groups": [{"group_name": "team"}]}
-    mount.microsoft.meddle = lambda step: refuse_once(mount, step)
+    mount.microsoft.meddle = lambda step: deny_first_assignment(mount, step)
     with pytest.raises(InvalidRequest, match="AuthorizationFailed"):
         await mount("update", "roles/web", changes)
     await mount.settled()
     assert len(authorization.of(principal)) == 2
     assert not group["members"]
-    mount.microsoft.meddle = lambda step: refuse_once(mount, step)
+    mount.microsoft.meddle = lambda step: deny_first_assignment(mount, step)
     with pytest.raises(InvalidRequest, match="AuthorizationFailed"):
         await mount("update", "roles/web", changes)
     await mount("update", "roles/web", changes)  # retried immediately, as scripts do
@@ -100,20 +100,20 @@ async def test_a_service_principal_that_belongs_to_a_role(mount):
     await mount.revoke(responses[1].lease_id)
 
 
-def refuse_once(mount, step):
+def deny_first_assignment(mount, step):
     if step.startswith("before PUT"):
         mount.microsoft.meddle = lambda _: None
         raise error(403, "AuthorizationFailed")
 
 
-async def test_an_application_of_clients_instead_of_one_that_belongs_to_the_role(mount):
+async def test_disabling_persist_app_deletes_the_application(mount):
     await mount.role(persist_app=True)
     await mount.role(persist_app=False)
     assert not mount.microsoft.directory.named()
     assert mount.works((await mount.server.call("read", "azure/creds/web")).data)
 
 
-async def test_what_does_not_matter_for_an_existing_application(mount):
+async def test_azure_roles_have_no_effect_on_an_existing_application(mount):
     shop = mount.microsoft.directory.add_application("shop")
     roles = [{"role_name": "Reader", "scope": SCOPE}]
     response = await mount.server.call(

@@ -86,7 +86,7 @@ async def test_terraform_creates_reads_changes_and_imports_a_role(mount, shop):
     assert (await mount("list", "static-roles"))["keys"] == ["shop"]
 
 
-async def test_taking_over_a_secret(mount, shop):
+async def test_importing_a_secret(mount, shop):
     old = mount.microsoft.directory.add_secret(shop, {"displayName": "by hand"}, "by-hand")
     settings = {"application_object_id": shop["id"], "secret_id": old["keyId"], "seamless_rotation": False}
     kept = {**settings, "client_secret": "by-hand\n"}
@@ -126,7 +126,7 @@ async def test_a_token_instead_of_the_secret(mount, shop):
     }  # fmt: skip
 
 
-async def test_another_application(mount, shop):
+async def test_changing_the_application(mount, shop):
     pay = mount.microsoft.directory.add_application("pay")
     await mount("update", "static-roles/x", application_object_id=shop["id"])
     await mount("update", "static-roles/x", application_object_id=pay["id"])
@@ -158,6 +158,6 @@ async def test_an_old_secret_is_removed_later_if_azure_refuses_that_now(mount, s
     ({"application_object_id": "x", "ttl": 60}, "1 hour or more"),
     ({"application_object_id": "x", "ttl": "5h", "rotation_grace_period": "3h"}, "must not exceed"),
 ])  # fmt: skip
-async def test_settings_that_are_refused(mount, settings, problem):
+async def test_invalid_settings_are_rejected(mount, settings, problem):
     with pytest.raises(InvalidRequest, match=problem):
         await mount("update", "static-roles/x", settings)

@@ -18,7 +18,7 @@ _QUORUM = 4
 _QUOTED = "'((?:[^']|'')*)'"
 
 
-class Refused(Exception):
+class CqlError(Exception):
     def __init__(self, code: int, message: str) -> None:
         super().__init__(message)
         self.code = code
@@ -35,31 +35,33 @@ class Session(socketserver.StreamRequestHandler):
                 stream, kind, length = struct.unpack(">2xhBI", header)
                 body = self.rfile.read(length)
                 try:
-                    kind, body = self.answer(kind, body)
-                except Refused as error:
-                    kind, body = 0, struct.pack(">I", error.code) + _string(str(error))
+                    kind, body = self.handle_frame(kind, body)
+                except CqlError as error:
+                    kind, body = 0, struct.pack(">I", error.code) + _encode_string(str(error))
                 self.wfile.write(struct.pack(">BBhBI", 0x84, 0, stream, kind, len(body)) + body)
 
-    def answer(self, kind: int, body: bytes) -> tuple[int, bytes]:
+    def handle_frame(self, kind: int, body: bytes) -> tuple[int, bytes]:
         """Handle a request frame, and return the opcode and body of the response."""
         match kind:
             case 5:
-                versions = _string("CQL_VERSION") + struct.pack(">H", 1) + _string("3.4.7")
-                return _SUPPORTED, struct.pack(">H", 2) + versions + _string("COMPRESSION") + struct.pack(">H", 0)
+                versions = _encode_string("CQL_VERSION") + struct.pack(">H", 1) + _encode_string("3.4.7")
+                return _SUPPORTED, struct.pack(">H", 2) + versions + _encode_string("COMPRESSION") + struct.pack(
+                    ">H", 0
+                )
             case 1:
-                return _AUTHENTICATE, _string("org.apache.cassandra.auth.PasswordAuthenticator")
+                return _AUTHENTICATE, _encode_string("org.apache.cassandra.auth.PasswordAuthenticator")
             case 15:
                 _, name, password = body[4:].decode().split("\0")
                 if self.server.replicas[0].get(name) != password:
-                    raise Refused(_BAD_CREDENTIALS, "Provided username and/or password are incorrect")
+                    raise CqlError(_BAD_CREDENTIALS, "Provided username and/or password are incorrect")
                 return _AUTH_SUCCESS, struct.pack(">i", -1)
             case 7:
                 (length,) = struct.unpack_from(">I", body)
                 (level,) = struct.unpack_from(">H", body, 4 + length)
                 query = body[4 : 4 + length].decode()
                 if " FROM system." in query:  # the driver looks for the hosts of the cluster
-                    return _RESULT, _rows("cluster_name", ["one"] if ".local" in query else [])
-                return _RESULT, _rows("role", self.server.run(query, 2 if level == _QUORUM else 1))
+                    return _RESULT, _encode_rows("cluster_name", ["one"] if ".local" in query else [])
+                return _RESULT, _encode_rows("role", self.server.run(query, 2 if level == _QUORUM else 1))
             case 11:
                 return _READY, b""
         raise AssertionError(kind)
@@ -79,7 +81,7 @@ class Cassandra(socketserver.ThreadingTCPServer):
         super().__init__(("127.0.0.1", 0), Session)
         self.replicas: list[dict[str, str]] = [{"root": "hunter2"} for _ in range(3)]
         self.statements: list[str] = []
-        self.few_rights = False
+        self.limited_permissions = False
         """Whether the root user may only create, alter and drop roles, and grant them permissions."""
 
     @property
@@ -110,19 +112,19 @@ class Cassandra(socketserver.ThreadingTCPServer):
         ):
             if match := re.fullmatch(pattern, statement.strip()):
                 return run(*(group.replace("''", "'") for group in match.groups())) or []
-        raise Refused(_SYNTAX, f"line 1:0 no viable alternative at input '{statement[:20]}' ([{statement}]...)")
+        raise CqlError(_SYNTAX, f"line 1:0 no viable alternative at input '{statement[:20]}' ([{statement}]...)")
 
     def read(self, name: str, replica_count: int) -> list[str]:
-        if self.few_rights:
-            raise Refused(
+        if self.limited_permissions:
+            raise CqlError(
                 _UNAUTHORIZED, "User root has no SELECT permission on <table system_auth.roles> or any of its parents"
             )
         return self.find(name, replica_count)
 
     def roles(self, name: str) -> list[str]:
         if not self.find(name):
-            raise Refused(_INVALID, f"<role {name}> doesn't exist")
-        raise Refused(_UNAUTHORIZED, f"You are not authorized to view roles granted to {name} ")
+            raise CqlError(_INVALID, f"<role {name}> doesn't exist")
+        raise CqlError(_UNAUTHORIZED, f"You are not authorized to view roles granted to {name} ")
 
     def find(self, name: str, replica_count: int = 1) -> list[str]:
         """Return ``[name]`` if one of the first ``replica_count`` replicas has the user, and otherwise an empty
@@ -132,17 +134,17 @@ class Cassandra(socketserver.ThreadingTCPServer):
 
     def create(self, name: str, password: str) -> None:
         if self.find(name):
-            raise Refused(_INVALID, f"{name} already exists")
+            raise CqlError(_INVALID, f"{name} already exists")
         self.write(name, password)
 
     def alter(self, name: str, password: str) -> None:
         if not self.find(name):
-            raise Refused(_INVALID, f"{name} doesn't exist")
+            raise CqlError(_INVALID, f"{name} doesn't exist")
         self.write(name, password)
 
     def drop(self, name: str) -> None:
         if not self.find(name):
-            raise Refused(_INVALID, f"{name} doesn't exist")
+            raise CqlError(_INVALID, f"{name} doesn't exist")
         for replica in self.replicas:
             replica.pop(name, None)
 
@@ -151,12 +153,12 @@ class Cassandra(socketserver.ThreadingTCPServer):
             replica[name] = password
 
 
-def _string(text: str) -> bytes:
+def _encode_string(text: str) -> bytes:
     return struct.pack(">H", len(text.encode())) + text.encode()
 
 
-def _rows(name: str, values: list[str]) -> bytes:
+def _encode_rows(name: str, values: list[str]) -> bytes:
     """Encode a result with one text column."""
-    column = _string("system_auth") + _string("roles") + _string(name) + struct.pack(">H", 0x0D)
+    column = _encode_string("system_auth") + _encode_string("roles") + _encode_string(name) + struct.pack(">H", 0x0D)
     cells = b"".join(struct.pack(">I", len(value.encode())) + value.encode() for value in values)
     return struct.pack(">III", 2, 1, 1) + column + struct.pack(">I", len(values)) + cells

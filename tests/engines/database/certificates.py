@@ -5,11 +5,11 @@ from __future__ import annotations
 import ssl
 from pathlib import Path
 
-from caveau.tests.server.conftest import Authority
+from caveau.tests.server.conftest import CertificateAuthority
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 
-def credential_config(ca: Authority) -> dict[str, str]:
+def credential_config(ca: CertificateAuthority) -> dict[str, str]:
     key = ca.key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
     return {
         "ca_cert": ca.pem.read_text(),
@@ -19,7 +19,7 @@ def credential_config(ca: Authority) -> dict[str, str]:
     }
 
 
-def client_context(ca: Authority, user: dict[str, str], file: Path) -> ssl.SSLContext:
+def client_context(ca: CertificateAuthority, user: dict[str, str], file: Path) -> ssl.SSLContext:
     """Return a TLS context with the client certificate of ``user``, which is written to ``file`` first."""
     file.write_text(user["client_certificate"] + user["private_key"])
     context = ssl.create_default_context(cafile=ca.pem)

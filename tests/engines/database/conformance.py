@@ -12,11 +12,11 @@ import time
 import pytest
 from caveau.engines.database.servers import Credential, DatabaseFailed, DatabaseServer, Refused
 from caveau.framework.errors import CaveauError, InvalidRequest, NotFound
-from caveau.tests.engines.database.cutting import Cutting
+from caveau.tests.engines.database.dropping_proxy import DroppingProxy
 from caveau.tests.server.harness import Server
 
 HOUR = 3600.0
-NASTY = ["""a"b'c""", "a\\", "a;--", "a b", "{{password}}", "$$", "ä"]
+SPECIAL_STRINGS = ["""a"b'c""", "a\\", "a;--", "a b", "{{password}}", "$$", "ä"]
 """User-controlled names and passwords that contain SQL metacharacters."""
 
 
@@ -27,33 +27,33 @@ class Conformance:
     change: bytes
     """A regular expression that matches a password change in the bytes sent to the database."""
 
-    async def test_a_user_lives_from_its_creation_to_its_removal(self, server, create):
+    async def test_user_lifecycle(self, server, create):
         await server.verify()
         assert not await server.exists("someone")
         await server.create(create, "someone", Credential("First-password"), time.time() + HOUR)
         assert await server.exists("someone")
-        assert await server.accepts("someone", "First-password")
-        assert not await server.accepts("someone", "Other-password")
+        assert await server.can_log_in("someone", "First-password")
+        assert not await server.can_log_in("someone", "Other-password")
         await server.set_credential((), "someone", Credential("Other-password"))
-        assert await server.accepts("someone", "Other-password")
-        assert not await server.accepts("someone", "First-password")
+        assert await server.can_log_in("someone", "Other-password")
+        assert not await server.can_log_in("someone", "First-password")
         await server.extend((), "someone", time.time() + 2 * HOUR)
         await server.drop((), "someone")
         assert not await server.exists("someone")
-        assert not await server.accepts("someone", "Other-password")
+        assert not await server.can_log_in("someone", "Other-password")
         await server.drop((), "someone")  # as after a crash
 
-    @pytest.mark.parametrize("text", NASTY)
-    async def test_special_characters_are_only_characters(self, server, create, text):
+    @pytest.mark.parametrize("text", SPECIAL_STRINGS)
+    async def test_special_characters_are_escaped(self, server, create, text):
         password, other = f"{text}-Password", f"Another-{text}"
         if text in self.impossible:
             with pytest.raises((DatabaseFailed, InvalidRequest)):
                 await server.create(create, text, Credential(password), time.time() + HOUR)
             return
         await server.create(create, text, Credential(password), time.time() + HOUR)
-        assert await server.accepts(text, password)
+        assert await server.can_log_in(text, password)
         await server.set_credential((), text, Credential(other))
-        assert await server.accepts(text, other)
+        assert await server.can_log_in(text, other)
         await server.drop((), text)
         assert not await server.exists(text)
 
@@ -73,7 +73,7 @@ class Conformance:
         assert not await server.exists("nobody")
 
     @pytest.mark.parametrize("path", ["rotate-role/app", "rotate-root/db"])
-    async def test_no_password_is_lost_with_the_answer_to_its_change(self, settings, server, create, path):
+    async def test_password_survives_a_lost_response(self, settings, server, create, path):
         """The connection drops after the change is sent, and the database receives it much later."""
         caveau = await Server().start(("database",))
         first, root = "First-password", (settings["username"], settings["password"])
@@ -84,10 +84,10 @@ class Conformance:
             await caveau.call("update", "database/reset/db")
             _, connected = await caveau.tenant.router.get("database/").engine.connect("db")
             creds = (await caveau.call("read", "database/static-creds/app")).data
-            assert await connected.accepts("kept", creds["password"])
+            assert await connected.can_log_in("kept", creds["password"])
             return connected
 
-        async with Cutting(settings, self.change) as proxy:
+        async with DroppingProxy(settings, self.change) as proxy:
             connection = {"plugin_name": self.plugin, "allowed_roles": "*", **proxy.settings}
             await caveau.call("update", "database/config/db", connection)
             role = {"db_name": "db", "username": "kept", "rotation_period": "24h"}
@@ -96,13 +96,13 @@ class Conformance:
             proxy.cutting = True
             with pytest.raises(CaveauError):
                 await caveau.call("update", f"database/{path}")
-            await tried_again(caveau)
+            await wait_for_retry(caveau)
             await proxy.deliver()
             await check_logins()
             caveau.clock.advance(900)
             await caveau.reap()
             root_connection = await check_logins()
-            assert not await root_connection.accepts(*(("kept", first) if path == "rotate-role/app" else root))
+            assert not await root_connection.can_log_in(*(("kept", first) if path == "rotate-role/app" else root))
             await root_connection.set_credential((), root[0], Credential(root[1]))  # other tests need it
             await caveau.seal()
         await server.drop((), "kept")
@@ -117,12 +117,12 @@ class ConformanceWithStatements(Conformance):
     async def test_wrong_statements_do_not_lock_the_root_user_out(self, settings, server):
         with pytest.raises(Refused, match="check root_rotation_statements"):
             await server.set_credential([self.harmless], settings["username"], Credential("Other-password"))
-        assert await server.accepts(settings["username"], settings["password"])
+        assert await server.can_log_in(settings["username"], settings["password"])
         await server.close()
         await server.verify()
 
 
-async def tried_again(caveau: Server) -> None:
+async def wait_for_retry(caveau: Server) -> None:
     """Wait until Caveau has retried the interrupted work at least once."""
     with contextlib.suppress(NotFound):  # no intents are left
         while True:

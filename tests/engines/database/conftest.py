@@ -16,7 +16,9 @@ from caveau.tests.server.harness import Server
 
 PLUGIN = "postgresql-database-plugin"
 CREATE = "CREATE ROLE \"{{name}}\" WITH LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'"
-open_server.__globals__["_plugin"](PLUGIN)  # importing reads files, which tests must not do on the event loop
+open_server.__globals__["_load_plugin_class"](
+    PLUGIN
+)  # imports must not block the event loop of a test
 
 
 class Databases:
@@ -75,7 +77,7 @@ class Databases:
                 await asyncio.sleep(0.01)
 
 
-async def started(cluster: Cluster, root: str) -> Databases:
+async def start_harness(cluster: Cluster, root: str) -> Databases:
     server = Server()
     server.clock.now = time.time()  # the database expires users by its own clock
     await server.start(("database",))
@@ -87,7 +89,7 @@ async def databases(postgresql: Cluster) -> AsyncIterator[Databases]:
     root = f"root{time.monotonic_ns()}"
     harness = Databases(None, postgresql, root)  # type: ignore[arg-type]
     await harness.sql(f"CREATE ROLE {root} LOGIN CREATEROLE PASSWORD 'first'")
-    harness = await started(postgresql, root)
+    harness = await start_harness(postgresql, root)
     await harness.configure()
     yield harness
     with contextlib.suppress(Exception):

@@ -17,14 +17,14 @@ from contextlib import suppress
 _TOKEN = re.compile(r"\[(?P<name>(?:[^\]]|\]\])*)\]|N?'(?P<text>(?:[^']|'')*)'|\w+|\S")
 _MASTER = "master"
 _DEADLOCK = 1205
-_NEEDED = {
+_REQUIRED_PERMISSIONS = {
     "LOGIN": "ALTER ANY LOGIN", "USER": "ALTER ANY USER", "KILL": "ALTER ANY CONNECTION", "GRANT": "CONTROL SCHEMA",
 }  # fmt: skip
 """The permission that a statement requires, by its first or second word."""
-_IN_DATABASE = {"ALTER ANY USER", "CONTROL SCHEMA"}
+_DATABASE_PERMISSIONS = {"ALTER ANY USER", "CONTROL SCHEMA"}
 
 
-class Refused(Exception):
+class SqlError(Exception):
     def __init__(self, number: int, message: str) -> None:
         super().__init__(message)
         self.number = number
@@ -131,7 +131,7 @@ class Session(socketserver.BaseRequestHandler):
         self.server.batches.append(text)
         try:
             rows = self.run(text)
-        except Refused as error:
+        except SqlError as error:
             if error.number == _DEADLOCK:  # a deadlock rolls back the transaction
                 self.logins, self.users = self.server.logins, self.server.users
             self.send(_error(error.number, str(error)) + _done(2))
@@ -143,16 +143,16 @@ class Session(socketserver.BaseRequestHandler):
         cells = b"".join(b"\xd1" + struct.pack("<H", 2 * len(row)) + row.encode("utf-16-le") for row in rows)
         self.send(b"\x81" + column + cells + _done(0x10, len(rows)))
 
-    def may(self, permission: str) -> bool:
+    def has_permission(self, permission: str) -> bool:
         """Return whether the client has a permission in the current database.
 
         Root users have no database-level permissions in master.
         """
-        in_scope = self.database != _MASTER or permission not in _IN_DATABASE
+        in_scope = self.database != _MASTER or permission not in _DATABASE_PERMISSIONS
         return in_scope and permission in self.server.rights.get(self.user, ())
 
     def sees_users(self) -> bool:
-        return self.may("ALTER ANY USER") or self.may("VIEW ANY DEFINITION")
+        return self.has_permission("ALTER ANY USER") or self.has_permission("VIEW ANY DEFINITION")
 
     def transaction(self, kind: int) -> None:
         """Begin, commit or roll back a transaction, depending on the request type ``kind``."""
@@ -182,21 +182,21 @@ class Session(socketserver.BaseRequestHandler):
                 shape.append(token[0])
         name = values[0] if values else ""
         for word in shape[:2]:
-            if word in _NEEDED and not self.may(_NEEDED[word]):
-                raise Refused(15247, "User does not have permission to perform this action.")
+            if word in _REQUIRED_PERMISSIONS and not self.has_permission(_REQUIRED_PERMISSIONS[word]):
+                raise SqlError(15247, "User does not have permission to perform this action.")
         if "WITH PASSWORD" in batch and not _is_complex(values[-1]):
-            raise Refused(15118, "Password validation failed. The password does not meet the policy requirements.")
+            raise SqlError(15118, "Password validation failed. The password does not meet the policy requirements.")
         user = self.database, name
         match " ".join(shape):
             case "SELECT name FROM sys . server_principals WHERE name = ''":
-                return [login for login in self.logins if login == name and self.may("ALTER ANY LOGIN")]
+                return [login for login in self.logins if login == name and self.has_permission("ALTER ANY LOGIN")]
             case "SELECT name FROM sys . database_principals WHERE name = ''":
                 return [name for key in self.users if key == user and self.sees_users()]
             case text if text.startswith("SELECT name FROM sys . database_principals WHERE sid = SUSER_SID ( '' )"):
-                permitted = "fn_my_permissions" not in text or self.may(values[2])
+                permitted = "fn_my_permissions" not in text or self.has_permission(values[2])
                 return [name for key in self.users if key == user and permitted and self.sees_users()]
             case "SELECT session_id FROM sys . dm_exec_sessions WHERE original_login_name = ''":
-                seen = server.sessions if self.may("VIEW SERVER STATE") else {self.number: self}
+                seen = server.sessions if self.has_permission("VIEW SERVER STATE") else {self.number: self}
                 return [str(number) for number, session in seen.items() if session.user == name]
             case text if text.startswith("SELECT name FROM sys . databases WHERE HAS_DBACCESS ( name ) = 1"):
                 return [_MASTER, "shop"]
@@ -208,7 +208,7 @@ class Session(socketserver.BaseRequestHandler):
                 self.logins[name] = values[1]
             case "DROP LOGIN []" if name in self.logins:
                 if any(session.user == name for session in server.sessions.values()):
-                    raise Refused(15434, f"Could not drop login '{name}' as the user is currently logged in.")
+                    raise SqlError(15434, f"Could not drop login '{name}' as the user is currently logged in.")
                 del self.logins[name]
             case "CREATE USER [] FOR LOGIN []":
                 self.users[user] = ""
@@ -223,9 +223,9 @@ class Session(socketserver.BaseRequestHandler):
             case text if text.startswith("KILL "):
                 server.sessions.pop(int(text[5:])).request.shutdown(socket.SHUT_RDWR)
             case text if re.match(r"(CREATE|ALTER|DROP) (LOGIN|USER)", text):
-                raise Refused(15151, f"Cannot alter the user '{name}', because it does not exist.")
+                raise SqlError(15151, f"Cannot alter the user '{name}', because it does not exist.")
             case _:
-                raise Refused(102, f"Incorrect syntax near '{name}'.")
+                raise SqlError(102, f"Incorrect syntax near '{name}'.")
         return None
 
 
@@ -278,7 +278,7 @@ class SqlServer(socketserver.ThreadingTCPServer):
         # The permissions that the documentation grants to root users. Without them, the real server hides other users
         # or denies access.
         on_server = {"ALTER ANY LOGIN", "ALTER ANY CONNECTION", "VIEW SERVER STATE"}
-        self.rights = {"root": on_server | _IN_DATABASE, "owner": _IN_DATABASE}
+        self.rights = {"root": on_server | _DATABASE_PERMISSIONS, "owner": _DATABASE_PERMISSIONS}
         self.sessions: dict[int, Session] = {}
         self.batches: list[str] = []
         self.attempts: list[str] = []  # the users who tried to log in

@@ -16,7 +16,7 @@ HOUR = 3600
 NANOSECONDS = 10**9
 
 
-def text(seconds: float) -> str:
+def go_timestamp(seconds: float) -> str:
     return datetime.fromtimestamp(seconds, UTC).isoformat().replace("+00:00", "123Z")
 
 
@@ -46,7 +46,7 @@ class OldDatabase(Databases):
     def static_role(self, password: str = "of-app"):
         account = {
             "username": self.app, "password": password, "private_key": None, "revoke_user_on_delete": False,
-            "last_vault_rotation": text(self.now - 23 * HOUR), "rotation_period": 24 * HOUR * NANOSECONDS,
+            "last_vault_rotation": go_timestamp(self.now - 23 * HOUR), "rotation_period": 24 * HOUR * NANOSECONDS,
         }  # fmt: skip
         return {
             "db_name": "shop", "statements": {}, "default_ttl": 0, "max_ttl": 0, "credential_type": 0,
@@ -78,7 +78,7 @@ async def test_a_password_whose_change_was_interrupted(old):
     await old.sql(f"ALTER ROLE {old.app} PASSWORD 'new-of-app'")
     change = {
         "credential_type": 0, "new_password": "new-of-app", "new_public_key": None, "new_private_key": None,
-        "role_name": "app", "username": old.app, "last_vault_rotation": text(old.now - 23 * HOUR),
+        "role_name": "app", "username": old.app, "last_vault_rotation": go_timestamp(old.now - 23 * HOUR),
     }  # fmt: skip
     log = {"type": "staticRotationKey", "data": change, "created_at": int(old.now)}
     await old.adopt(**{"wal/1": log})
@@ -114,8 +114,8 @@ async def test_roles_create_users_and_old_leases_remove_theirs(old):
     assert not await old.login(creds["username"], creds["password"])
 
 
-async def test_an_unknown_kind_of_database_is_reported_but_kept(old):
+async def test_unknown_plugin_is_reported_but_kept(old):
     other = {"plugin_name": "oracle-database-plugin", "connection_details": {"username": "x", "password": "made-up"}}
     report = await old.adopt(**{"config/other": other})
-    assert [item.path for item in report.left] == ["database/config/other"]
+    assert [item.path for item in report.warnings] == ["database/config/other"]
     assert (await old("read", "config/other"))["plugin_name"] == "oracle-database-plugin"

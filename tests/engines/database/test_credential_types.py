@@ -10,13 +10,13 @@ import shutil
 
 import asyncpg
 import pytest
-from caveau.engines.database import connections
-from caveau.engines.database.credential_types import new_certificate
+from caveau.engines.database import connection_routes
+from caveau.engines.database.credential_types import issue_client_certificate
 from caveau.engines.database.servers import DatabaseServer
 from caveau.framework import Params
 from caveau.framework.errors import InvalidRequest
 from caveau.tests.engines.database.certificates import client_context, credential_config
-from caveau.tests.server.conftest import Authority
+from caveau.tests.server.conftest import CertificateAuthority
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import padding
 from cryptography.hazmat.primitives.hashes import SHA256
@@ -27,7 +27,7 @@ RULE = "hostssl all +certified 127.0.0.1/32 cert\n"
 
 @pytest.fixture(scope="module")
 def authority(tmp_path_factory):
-    return Authority(tmp_path_factory.mktemp("authority"))
+    return CertificateAuthority(tmp_path_factory.mktemp("authority"))
 
 
 @pytest.fixture(scope="module")
@@ -106,7 +106,7 @@ async def test_the_root_user_logs_in_with_a_certificate(databases, certified, au
         await databases("update", "config/pg", settings)
 
 
-REFUSED = [
+INVALID_CONFIGS = [
     ({"ca_cert": ""}, "needs ca_cert"),
     ({"ca_cert": "x"}, "provided certificate data"),
     ({"ca_private_key": "x"}, "provided private key"),
@@ -118,18 +118,18 @@ REFUSED = [
 ]
 
 
-async def test_settings_for_certificates_that_are_refused(databases, config):
+async def test_invalid_certificate_settings_are_rejected(databases, config):
     role = {"db_name": "pg", "credential_type": "client_certificate", "creation_statements": "x"}
-    for change, message in REFUSED:
+    for change, message in INVALID_CONFIGS:
         with pytest.raises(InvalidRequest, match=message):
             await databases("update", "roles/web", role, credential_config={**config, **change})
     with pytest.raises(InvalidRequest, match="at most 64 characters"):
-        await new_certificate({**config, "key_bits": 256, "signature_bits": 256}, "x" * 65, 0.0, 60.0)
+        await issue_client_certificate({**config, "key_bits": 256, "signature_bits": 256}, "x" * 65, 0.0, 60.0)
     with pytest.raises(InvalidRequest, match="ca_cert of the role expired"):
-        await new_certificate({**config, "key_bits": 256, "signature_bits": 256}, "x", 4e9, 4e9 + 60)
+        await issue_client_certificate({**config, "key_bits": 256, "signature_bits": 256}, "x", 4e9, 4e9 + 60)
 
 
-class Keys(DatabaseServer):
+class RsaKeyDatabase(DatabaseServer):
     """A database whose users log in with RSA keys."""
 
     settings = Params
@@ -146,7 +146,7 @@ class Keys(DatabaseServer):
     async def exists(self, username):
         return username in self.users
 
-    async def accepts(self, username, secret):
+    async def can_log_in(self, username, secret):
         signature = load_pem_private_key(secret.encode(), None).sign(b"login", padding.PKCS1v15(), SHA256())
         try:
             load_pem_public_key(self.users[username].encode()).verify(signature, b"login", padding.PKCS1v15(), SHA256())
@@ -171,29 +171,31 @@ class Keys(DatabaseServer):
 
 
 async def test_users_with_rsa_keys(databases, monkeypatch):
-    real = connections.open_server
+    real = connection_routes.open_server
     monkeypatch.setattr(
-        connections, "open_server", lambda plugin, *rest: Keys({}) if plugin == "keys" else real(plugin, *rest)
+        connection_routes,
+        "open_server",
+        lambda plugin, *rest: RsaKeyDatabase({}) if plugin == "keys" else real(plugin, *rest),
     )
     await databases("update", "config/keys", plugin_name="keys", allowed_roles="*")
     role = {"db_name": "keys", "credential_type": "rsa_private_key"}
     await databases("update", "roles/web", role, creation_statements="x")
     assert (await databases("read", "roles/web"))["credential_config"] == {"format": "pkcs8", "key_bits": 2048}
     user = await databases("read", "creds/web")
-    server = Keys({})
-    assert await server.accepts(user["username"], user["rsa_private_key"])
+    server = RsaKeyDatabase({})
+    assert await server.can_log_in(user["username"], user["rsa_private_key"])
     await databases("update", "static-roles/app", role, username=user["username"], rotation_period="1h")
     first = await databases("read", "static-creds/app")
     await databases("update", "rotate-role/app")
     second = await databases("read", "static-creds/app")
-    assert not await server.accepts(user["username"], first["rsa_private_key"])
-    assert await server.accepts(user["username"], second["rsa_private_key"])
+    assert not await server.can_log_in(user["username"], first["rsa_private_key"])
+    assert await server.can_log_in(user["username"], second["rsa_private_key"])
     for config in ({"key_bits": "1024"}, {"format": "pkcs1"}):
         with pytest.raises(InvalidRequest, match="credential_config"):
             await databases("update", "roles/web", credential_config=config)
 
 
-async def test_a_database_without_rsa_keys_refuses_them(databases):
+async def test_database_without_rsa_support_rejects_keys(databases):
     role = {"db_name": "pg", "credential_type": "rsa_private_key"}
     await databases("update", "roles/web", role, creation_statements="x")
     with pytest.raises(InvalidRequest, match="unsupported credential_type"):

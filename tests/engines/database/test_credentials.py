@@ -9,9 +9,9 @@ import json
 import pytest
 from caveau.engines.database.servers.postgresql import PostgreSql
 from caveau.framework.errors import CaveauError, InvalidRequest
-from caveau.tests.engines.database.conformance import tried_again
+from caveau.tests.engines.database.conformance import wait_for_retry
 from caveau.tests.engines.database.conftest import CREATE
-from caveau.tests.peers import NOWHERE
+from caveau.tests.peers import REFUSING_ADDRESS
 
 
 @pytest.fixture
@@ -25,7 +25,7 @@ async def issue(databases):
     return read
 
 
-async def test_a_user_ends_with_its_lease(databases, issue):
+async def test_user_is_dropped_when_its_lease_expires(databases, issue):
     response = await issue()
     user = response.data
     assert user["username"].startswith("v-root-web-")
@@ -57,7 +57,7 @@ async def test_renewal_reaches_the_database(databases, issue):
     assert response.data["username"] not in await databases.users()
 
 
-async def test_a_role_that_is_not_allowed_any_more_renews_nothing(databases, issue):
+async def test_disallowed_role_cannot_renew(databases, issue):
     response = await issue()
     await databases("update", "config/pg", allowed_roles="other")
     with pytest.raises(InvalidRequest, match='"web" is not an allowed role'):
@@ -67,7 +67,7 @@ async def test_a_role_that_is_not_allowed_any_more_renews_nothing(databases, iss
 
 
 @pytest.mark.parametrize(("path", "work"), [("renew", "extend"), ("revoke", "drop")])
-async def test_a_role_may_be_changed_during_the_work_for_a_lease(databases, issue, monkeypatch, path, work):
+async def test_role_can_change_during_renewal_or_revocation(databases, issue, monkeypatch, path, work):
     real = getattr(PostgreSql, work)
 
     async def meanwhile(*arguments):
@@ -81,7 +81,7 @@ async def test_a_role_may_be_changed_during_the_work_for_a_lease(databases, issu
     await databases.server.call("update", "sys/leases/revoke-prefix/database", {"sync": True})
 
 
-async def test_what_a_person_is_called_is_no_statement(databases, issue):
+async def test_display_name_cannot_inject_sql(databases, issue):
     await databases("update", "config/pg", username_template="{{.DisplayName}}{{random 20}}")
     token = await databases.server.token(["root"], display_name='x"; DROP ROLE caveau; --')
     response = await issue(token=token)
@@ -107,7 +107,7 @@ async def test_two_requests_for_the_same_name(databases, issue):
     await databases.server.call("update", "sys/leases/revoke-prefix/database", {"sync": True})
 
 
-async def test_wrong_statements_leave_nobody_behind(databases, issue):
+async def test_failing_statements_leave_no_user(databases, issue):
     before = await databases.users()
     await databases("update", "roles/web", creation_statements=[CREATE, "GRANT nothing TO {{name}}"])
     with pytest.raises(CaveauError, match="does not exist"):
@@ -124,10 +124,10 @@ async def test_a_user_is_removed_if_its_lease_cannot_be_stored(databases, issue,
         raise InvalidRequest("no lease")
 
     with monkeypatch.context() as patch:
-        patch.setattr(databases.server.tenant.leases, "give", fail)
+        patch.setattr(databases.server.tenant.leases, "issue", fail)
         with pytest.raises(InvalidRequest, match="no lease"):
             await issue()
-    await tried_again(databases.server)
+    await wait_for_retry(databases.server)
     await databases("update", "roles/web", rollback_statements="")  # wrong statements can be corrected
     databases.server.clock.advance(900)
     await databases.server.reap()
@@ -135,7 +135,7 @@ async def test_a_user_is_removed_if_its_lease_cannot_be_stored(databases, issue,
     assert await databases.users() == before
 
 
-async def test_statements_of_a_role_can_be_corrected_to_end_its_users(databases, issue):
+async def test_corrected_revocation_statements_are_used(databases, issue):
     await databases("update", "roles/web", revocation_statements="DROP ROLE nobody_of_this_name")
     response = await issue()
     revoke = {"lease_id": response.lease_id, "sync": True}
@@ -146,7 +146,7 @@ async def test_statements_of_a_role_can_be_corrected_to_end_its_users(databases,
     assert response.data["username"] not in await databases.users()
 
 
-async def test_statements_for_another_database_do_not_end_users_of_the_old_one(databases, issue):
+async def test_statements_for_a_new_database_are_not_used_on_the_old_one(databases, issue):
     response = await issue()
     await databases.configure("new")
     await databases("update", "roles/web", db_name="new", revocation_statements="DROP ROLE nobody_of_this_name")
@@ -154,9 +154,9 @@ async def test_statements_for_another_database_do_not_end_users_of_the_old_one(d
     assert response.data["username"] not in await databases.users()
 
 
-async def test_a_database_that_is_gone_does_not_keep_its_mount(databases, issue):
+async def test_unreachable_database_does_not_block_forced_unmount(databases, issue):
     response = await issue()
-    await databases("update", "config/pg", connection_url=f"postgres://a@{NOWHERE}/x", verify_connection=False)
+    await databases("update", "config/pg", connection_url=f"postgres://a@{REFUSING_ADDRESS}/x", verify_connection=False)
     with pytest.raises(CaveauError):
         await databases.server.call("delete", "sys/mounts/database")
     await databases.server.call("update", "sys/leases/revoke-force/database")
@@ -172,7 +172,7 @@ async def test_only_allowed_roles(databases, issue):
         await issue()
 
 
-async def test_many_at_once_share_the_connections(databases, issue):
+async def test_concurrent_requests_share_connections(databases, issue):
     responses = await asyncio.gather(*(issue() for _ in range(20)))
     ((used,),) = await databases.sql(f"SELECT count(*) FROM pg_stat_activity WHERE usename = '{databases.root}'")
     assert used <= 4

@@ -9,13 +9,13 @@ from caveau.engines.database.servers.postgresql import PostgreSql
 from caveau.framework.errors import CaveauError, InvalidRequest
 from caveau.server.events import subscription
 from caveau.tests.engines.database.conftest import CREATE, PLUGIN
-from caveau.tests.peers import NOWHERE
+from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.server.cluster.fake import cluster
 from caveau.tests.server.overhttp import serving
 from caveau.tests.server.subscribing import subscribed
 
 # The policy from HashiCorp's documentation of the Vault Secrets Operator, for static and dynamic credentials.
-OPERATOR = """
+OPERATOR_POLICY = """
 path "sys/mounts/*" { capabilities = ["read"] }
 path "database/*" { capabilities = ["read", "list", "subscribe"] subscribe_event_types = ["database*", "lease*"] }
 path "sys/events/subscribe/database*" { capabilities = ["read"] }
@@ -31,15 +31,15 @@ async def user(databases):
     return name
 
 
-def about(type_, path, data_path="", modified="true", **details):
+def expected_event(type_, path, data_path="", modified="true", **details):
     """Build the expected type and metadata of an event."""
     paths = {"path": f"database/{path}", "data_path": f"database/{data_path or path}"}
     return f"database/{type_}", {**paths, "operation": type_, "modified": modified, **details}
 
 
-def password(type_, name="app", **details):
+def password_event(type_, name="app", **details):
     """Build the expected event for the password of a static role."""
-    return about(type_, f"rotate-role/{name}", f"static-creds/{name}", name=name, **details)
+    return expected_event(type_, f"rotate-role/{name}", f"static-creds/{name}", name=name, **details)
 
 
 async def test_settings(databases):
@@ -54,17 +54,17 @@ async def test_settings(databases):
             await databases("delete", "roles/web")
             await databases("delete", "config/other")
         await databases("update", "rotate-root/pg")
-        assert await subscriber.told(10) == [
-            about("config-write", "config/other", name="other"),
-            about("reset", "reset/other", "config/other", "false", name="other"),
-            about("reload-connection", f"reload/{PLUGIN}", "config/other", name="other"),
-            about("reload-connection", f"reload/{PLUGIN}", "config/pg", name="pg"),
-            about("reload", f"reload/{PLUGIN}", plugin_name=PLUGIN),
-            about("role-create", "roles/web", name="web"),
-            about("role-update", "roles/web", name="web"),
-            about("role-delete", "roles/web", name="web"),
-            about("config-delete", "config/other", name="other"),
-            about("root-rotate", "rotate-root/pg", "config/pg", name="pg"),
+        assert await subscriber.types_and_metadata(10) == [
+            expected_event("config-write", "config/other", name="other"),
+            expected_event("reset", "reset/other", "config/other", "false", name="other"),
+            expected_event("reload-connection", f"reload/{PLUGIN}", "config/other", name="other"),
+            expected_event("reload-connection", f"reload/{PLUGIN}", "config/pg", name="pg"),
+            expected_event("reload", f"reload/{PLUGIN}", plugin_name=PLUGIN),
+            expected_event("role-create", "roles/web", name="web"),
+            expected_event("role-update", "roles/web", name="web"),
+            expected_event("role-delete", "roles/web", name="web"),
+            expected_event("config-delete", "config/other", name="other"),
+            expected_event("root-rotate", "rotate-root/pg", "config/pg", name="pg"),
         ]
 
 
@@ -82,13 +82,13 @@ async def test_credentials(databases, user):
             await databases("delete", "static-roles/app")
             events = [orjson.loads(await lines.content.readline())["data"] for _ in range(10)]
     assert [(event["event_type"], event["event"]["metadata"]) for event in events] == [
-        about("role-create", "roles/web", name="web"),
-        about("creds-create", "creds/web", name="web"),
-        password("static-creds-create"),
-        about("static-role-create", "static-roles/app", name="app"),
-        about("static-role-update", "static-roles/app", name="app"),
-        *[password("static-creds-create"), password("rotate")] * 2,
-        about("static-role-delete", "static-roles/app", name="app"),
+        expected_event("role-create", "roles/web", name="web"),
+        expected_event("creds-create", "creds/web", name="web"),
+        password_event("static-creds-create"),
+        expected_event("static-role-create", "static-roles/app", name="app"),
+        expected_event("static-role-update", "static-roles/app", name="app"),
+        *[password_event("static-creds-create"), password_event("rotate")] * 2,
+        expected_event("static-role-delete", "static-roles/app", name="app"),
     ]
 
 
@@ -111,13 +111,13 @@ async def test_failures(databases, user, monkeypatch):
         server.clock.advance(61)
         await server.reap()
         failed = {"modified": "false"}
-        assert await subscriber.told(9) == [
-            *[password("static-creds-create-fail", **failed), password("rotate-fail", **failed)] * 2,
-            about("root-rotate-fail", "rotate-root/pg", "config/pg", name="pg", **failed),
-            password("static-creds-create-fail", "new", **failed),
-            about("creds-create-fail", "creds/web", name="web", **failed),
-            password("static-creds-create"),
-            password("rotate"),
+        assert await subscriber.types_and_metadata(9) == [
+            *[password_event("static-creds-create-fail", **failed), password_event("rotate-fail", **failed)] * 2,
+            expected_event("root-rotate-fail", "rotate-root/pg", "config/pg", name="pg", **failed),
+            password_event("static-creds-create-fail", "new", **failed),
+            expected_event("creds-create-fail", "creds/web", name="web", **failed),
+            password_event("static-creds-create"),
+            password_event("rotate"),
         ]
 
 
@@ -138,11 +138,14 @@ async def test_a_password_that_is_only_stored_later(databases, user, monkeypatch
         monkeypatch.setattr(PostgreSql, "set_credential", lost)
         with pytest.raises(CaveauError, match="closed"):
             await databases("update", "rotate-role/app")
-        assert await subscriber.told(2) == [password("rotate-fail", modified="false"), password("rotate")]
+        assert await subscriber.types_and_metadata(2) == [
+            password_event("rotate-fail", modified="false"),
+            password_event("rotate"),
+        ]
         assert await databases.works("app")
 
 
-async def test_the_operator_updates_credentials_at_once(databases, user):
+async def test_secrets_operator_instant_updates(databases, user):
     """Act as the Vault Secrets Operator does with ``instantUpdates``.
 
     It looks up the mount type, subscribes to the events of that type and of leases, and reads a secret again after an
@@ -151,13 +154,13 @@ async def test_the_operator_updates_credentials_at_once(databases, user):
     server = databases.server
     await databases("update", "static-roles/app", db_name="pg", username=user, rotation_period="1h")
     await databases("update", "roles/web", db_name="pg", creation_statements=CREATE, default_ttl="1h")
-    await server.policy("operator", OPERATOR)
+    await server.policy("operator", OPERATOR_POLICY)
     token = await server.token(["operator"])
 
     async with serving(server) as client:
 
         async def read(path):
-            response = await client.ask("GET", f"/v1/{path}", token=token)
+            response = await client.request("GET", f"/v1/{path}", token=token)
             assert response.status == 200
             return response.json["data"]
 
@@ -185,7 +188,7 @@ async def test_the_operator_updates_credentials_at_once(databases, user):
             assert await databases.login(reissued["username"], reissued["password"])
 
 
-async def test_only_about_what_the_subscriber_may_read(databases, user):
+async def test_subscriber_gets_events_only_for_readable_paths(databases, user):
     server = databases.server
     await databases("update", "static-roles/app", db_name="pg", username=user, rotation_period="1h")
     await databases("update", "roles/web", db_name="pg", creation_statements=CREATE, default_ttl="1h")
@@ -209,11 +212,15 @@ async def test_only_about_what_the_subscriber_may_read(databases, user):
 
 async def test_a_connection_is_reset_where_it_is_used(monkeypatch):
     """In a cluster, the active node resets the connection, whichever node receives the request."""
-    monkeypatch.setattr(subscription, "_CHECK_SECONDS", 0.05)
+    monkeypatch.setattr(subscription, "_TOKEN_CHECK_INTERVAL_SECONDS", 0.05)
     async with cluster() as two:
         active, standby = two.nodes
         await active.ask("POST", "sys/mounts/database", {"type": "database"})
-        settings = {"plugin_name": PLUGIN, "connection_url": f"postgres://root@{NOWHERE}/x", "verify_connection": False}
+        settings = {
+            "plugin_name": PLUGIN,
+            "connection_url": f"postgres://root@{REFUSING_ADDRESS}/x",
+            "verify_connection": False,
+        }
         await active.ask("POST", "database/config/pg", settings)
         async with subscribed(standby.client, "database/reload*") as subscriber:
             await standby.ask("POST", f"database/reload/{PLUGIN}")

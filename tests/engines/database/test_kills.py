@@ -25,7 +25,7 @@ class Proxy(socketserver.ThreadingTCPServer):
     daemon_threads = True
 
     def __init__(self, port):
-        super().__init__(("127.0.0.1", 0), Link)
+        super().__init__(("127.0.0.1", 0), ProxyConnection)
         self.port, self.pid, self.step = port, 0, ""
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
@@ -36,20 +36,20 @@ class Proxy(socketserver.ThreadingTCPServer):
             os.kill(self.pid, signal.SIGKILL)
 
 
-class Link(socketserver.BaseRequestHandler):
+class ProxyConnection(socketserver.BaseRequestHandler):
     """One proxied connection, which reports the steps of a rotation to the proxy."""
 
     def handle(self):
         self.changing = False
         with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", self.server.port)) as upstream:
-            threading.Thread(target=self.answer, args=(upstream,), daemon=True).start()
+            threading.Thread(target=self.forward_responses, args=(upstream,), daemon=True).start()
             while data := self.request.recv(1 << 16):
                 if b"ALTER ROLE" in data and b"PASSWORD" in data:
                     self.changing = True
                     self.server.reach("before")
                 upstream.sendall(data)
 
-    def answer(self, upstream):
+    def forward_responses(self, upstream):
         with contextlib.suppress(OSError):
             while data := upstream.recv(1 << 16):
                 done = self.changing and b"COMMIT" in data
@@ -103,7 +103,7 @@ def kill(caveau, path, step, delay=0.0):
         killer.join()
 
 
-def check(caveau, postgresql):
+def check_logins(caveau, postgresql):
     """Log in with the static and dynamic credentials that the server returns now."""
     login(postgresql, caveau("GET", "database/static-creds/app")["data"])
     login(postgresql, caveau("GET", "database/creds/web")["data"])
@@ -115,10 +115,10 @@ def test_one_kill_of_each_kind(caveau, postgresql):
         prepare(caveau)
         kill(caveau, "database/rotate-role/app", "done")
     with caveau.run():
-        check(caveau, postgresql)
+        check_logins(caveau, postgresql)
         kill(caveau, "database/rotate-root/pg", "done")
     with caveau.run():
-        check(caveau, postgresql)
+        check_logins(caveau, postgresql)
 
 
 @pytest.mark.long
@@ -132,8 +132,8 @@ def test_many_kills(caveau, postgresql):
         step, delay = (*STEPS, "")[number // 2 % 4], random.uniform(0, 0.06)
         with caveau.run():
             if number:
-                check(caveau, postgresql)
+                check_logins(caveau, postgresql)
             print(number, path, step or f"{delay * 1000:.1f} ms", flush=True)
             kill(caveau, path, step, delay)
     with caveau.run():
-        check(caveau, postgresql)
+        check_logins(caveau, postgresql)

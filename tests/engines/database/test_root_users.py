@@ -5,16 +5,16 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from caveau.engines.accounts import changes
+from caveau.engines.accounts import rotation
 from caveau.engines.database.servers import DatabaseFailed
 from caveau.engines.database.servers.postgresql import PostgreSql
 from caveau.framework.errors import CaveauError, InvalidRequest
 from caveau.tests.engines.database.conftest import CREATE
 
-END = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '{}'"
+TERMINATE_SESSIONS = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '{}'"
 
 
-async def changed(databases):
+async def root_password_changed(databases):
     """Return whether the root password has changed since the previous call."""
     ((stored,),) = await databases.sql(f"SELECT rolpassword FROM pg_authid WHERE rolname = '{databases.root}'")
     before, databases.stored = getattr(databases, "stored", stored), stored
@@ -29,46 +29,46 @@ async def pass_time(databases, seconds):
 async def test_after_each_period(databases):
     await databases("update", "config/pg", rotation_period="1h")
     assert (await databases("read", "config/pg"))["rotation_period"] == 3600
-    await changed(databases)
+    await root_password_changed(databases)
     await pass_time(databases, 3599)
-    assert not await changed(databases)
+    assert not await root_password_changed(databases)
     for _ in range(2):
         await pass_time(databases, 3601)
-        assert await changed(databases)
+        assert await root_password_changed(databases)
         await databases("update", "reset/pg")
     await databases("update", "rotate-root/pg")
-    await changed(databases)
+    await root_password_changed(databases)
     await pass_time(databases, 3500)  # the period has restarted
-    assert not await changed(databases)
+    assert not await root_password_changed(databases)
     await databases("update", "config/pg", disable_automated_rotation=True)
     await pass_time(databases, 7200)
-    assert not await changed(databases)
+    assert not await root_password_changed(databases)
     await databases("update", "config/pg", disable_automated_rotation=False)
     await pass_time(databases, 3601)
-    assert await changed(databases)
+    assert await root_password_changed(databases)
 
 
 async def test_by_schedule_and_only_in_its_window(databases, monkeypatch):
     await databases("update", "config/pg", rotation_schedule="0 3 * * *", rotation_window="1h")
     until_three = 86400 - (databases.server.clock.now - 3 * 3600) % 86400
-    await changed(databases)
+    await root_password_changed(databases)
     with monkeypatch.context() as patch:
         patch.setattr(PostgreSql, "verify", _unreachable)
         await pass_time(databases, until_three + 1)
-    assert not await changed(databases)
+    assert not await root_password_changed(databases)
     await pass_time(databases, 61)  # the next attempt
-    assert await changed(databases)
+    assert await root_password_changed(databases)
     await pass_time(databases, 86400 + 3700)  # the server was down for too long
-    assert not await changed(databases)
+    assert not await root_password_changed(databases)
     await pass_time(databases, 86400 - 3700)
-    assert await changed(databases)
+    assert await root_password_changed(databases)
 
 
 async def _unreachable(*_):
     raise CaveauError("unreachable")
 
 
-async def test_settings_that_are_refused(databases):
+async def test_invalid_settings_are_rejected(databases):
     for settings, message in [
         ({"rotation_period": 4}, "5 seconds or more"),
         ({"rotation_period": 60, "rotation_schedule": "* * * * *"}, "mutually exclusive"),
@@ -94,12 +94,14 @@ async def test_the_connection_works_until_an_interrupted_change_is_completed(dat
     await databases("update", "roles/web", db_name="pg", creation_statements=CREATE)
 
     async def lost(_, statements, username, credential):
-        await databases.sql(f"ALTER ROLE {username} PASSWORD '{credential.password}'; {END.format(username)}")
+        await databases.sql(
+            f"ALTER ROLE {username} PASSWORD '{credential.password}'; {TERMINATE_SESSIONS.format(username)}"
+        )
         raise DatabaseFailed("the connection was lost")
 
     with monkeypatch.context() as patch:
         patch.setattr(PostgreSql, "set_credential", lost)
-        patch.setattr(changes, "complete", _unreachable)
+        patch.setattr(rotation, "complete_rotation", _unreachable)
         with pytest.raises(DatabaseFailed):
             await databases("update", "rotate-root/pg")
         await databases("read", "creds/web")
@@ -122,13 +124,13 @@ async def test_other_settings_are_written_during_a_change(databases, monkeypatch
     await databases("update", "reset/pg")
 
 
-async def test_several_requests_at_once(databases):
+async def test_concurrent_rotations(databases):
     for _ in range(3):
         await asyncio.gather(*(databases("update", "rotate-root/pg") for _ in range(5)))
         await databases("update", "reset/pg")
 
 
-async def test_the_connections_to_the_database_stay(databases):
+async def test_database_connections_are_reused(databases):
     await databases("update", "roles/web", db_name="pg", creation_statements=CREATE)
     for _ in range(3):
         await databases("read", "creds/web")

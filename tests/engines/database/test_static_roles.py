@@ -6,7 +6,7 @@ import asyncio
 
 import asyncpg
 import pytest
-from caveau.engines.accounts import Pending
+from caveau.engines.accounts import PendingPasswords
 from caveau.engines.database.servers import DatabaseFailed
 from caveau.engines.database.servers.postgresql import PostgreSql
 from caveau.framework.errors import CaveauError, InvalidRequest
@@ -24,20 +24,20 @@ async def app(databases):
     return name
 
 
-async def shown(databases):
+async def read_creds(databases):
     return await databases("read", "static-creds/app")
 
 
 async def test_the_password_changes_on_time(databases, app):
-    first = await shown(databases)
+    first = await read_creds(databases)
     assert (first["username"], first["ttl"], first["rotation_period"]) == (app, 3600, 3600)
     assert await databases.works("app")
     databases.server.clock.advance(3599)
     await databases.server.reap()
-    assert (await shown(databases))["password"] == first["password"]
+    assert (await read_creds(databases))["password"] == first["password"]
     databases.server.clock.advance(2)
     await databases.server.reap()
-    second = await shown(databases)
+    second = await read_creds(databases)
     assert second["password"] != first["password"]
     assert second["ttl"] == 3600
     assert await databases.works("app")
@@ -45,45 +45,45 @@ async def test_the_password_changes_on_time(databases, app):
 
 
 async def test_by_request_and_by_schedule(databases, app):
-    before = await shown(databases)
+    before = await read_creds(databases)
     await databases("update", "rotate-role/app")
-    after = await shown(databases)
+    after = await read_creds(databases)
     assert after["password"] != before["password"]
     await databases("update", "static-roles/app", rotation_schedule="0 3 ? * SUN", rotation_window="1h")
-    now = await shown(databases)
+    now = await read_creds(databases)
     assert now["password"] == after["password"]
     assert (now["rotation_schedule"], now["rotation_window"]) == ("0 3 ? * SUN", 3600)
     databases.server.clock.advance(now["ttl"] + 3700)  # too late: the window is over
     await databases.server.reap()
-    missed = await shown(databases)
+    missed = await read_creds(databases)
     assert missed["password"] == now["password"]
     assert 6 * 86400 < missed["ttl"] < 7 * 86400
     databases.server.clock.advance(missed["ttl"] + 1)
     await databases.server.reap()
-    assert (await shown(databases))["password"] != now["password"]
+    assert (await read_creds(databases))["password"] != now["password"]
     assert await databases.works("app")
 
 
 async def test_the_password_stays_if_the_statements_do_not_change_it(databases, app):
-    before = await shown(databases)
+    before = await read_creds(databases)
     await databases("update", "static-roles/app", rotation_statements=["SELECT 1"])
     with pytest.raises(DatabaseFailed, match="check rotation_statements"):
         await databases("update", "rotate-role/app")
     await databases.settled()
-    assert (await shown(databases))["password"] == before["password"]
+    assert (await read_creds(databases))["password"] == before["password"]
     assert await databases.works("app")
 
 
 async def test_a_database_that_is_down_gets_the_new_password_later(databases, app, monkeypatch):
-    first = await shown(databases)
+    first = await read_creds(databases)
     databases.server.clock.advance(3601)
     with monkeypatch.context() as patch:
         patch.setattr(PostgreSql, "exists", _unreachable)
         await databases.server.reap()
-    assert (await shown(databases))["password"] == first["password"]
+    assert (await read_creds(databases))["password"] == first["password"]
     databases.server.clock.advance(61)
     await databases.server.reap()
-    assert (await shown(databases))["password"] != first["password"]
+    assert (await read_creds(databases))["password"] != first["password"]
     assert await databases.works("app")
 
 
@@ -91,7 +91,7 @@ async def _unreachable(*_):
     raise CaveauError("unreachable")
 
 
-async def test_attempts_at_a_database_that_does_not_answer_leave_one_new_password(databases, app, monkeypatch):
+async def test_retries_reuse_the_same_new_password(databases, app, monkeypatch):
     """Otherwise, each read of the password would try all candidates, and the database could lock the user out."""
     tried = []
 
@@ -108,12 +108,12 @@ async def test_attempts_at_a_database_that_does_not_answer_leave_one_new_passwor
     assert len(tried) > 5
     assert len(set(tried)) == 1
     await databases.server.reap()
-    assert (await shown(databases))["password"] == tried[0]
+    assert (await read_creds(databases))["password"] == tried[0]
     assert await databases.works("app")
 
 
 async def test_deleting_a_role_leaves_the_user_alone(databases, app):
-    user = await shown(databases)
+    user = await read_creds(databases)
     await databases("delete", "static-roles/app")
     databases.server.clock.advance(3601)
     await databases.server.reap()
@@ -161,7 +161,7 @@ async def test_a_server_that_dies_locks_nobody_out(databases, app, monkeypatch, 
     await asyncio.gather(request, return_exceptions=True)
 
 
-REFUSED = [
+INVALID_SETTINGS = [
     ({"username": "x"}, "cannot update static account username"),
     ({"rotation_period": 4}, "must be 5 seconds or more"),
     ({"rotation_period": 60, "rotation_schedule": "* * * * *"}, "mutually exclusive"),
@@ -175,8 +175,8 @@ REFUSED = [
 ]
 
 
-async def test_settings_that_are_refused(databases, app):
-    for settings, message in REFUSED:
+async def test_invalid_settings_are_rejected(databases, app):
+    for settings, message in INVALID_SETTINGS:
         with pytest.raises(InvalidRequest, match=message):
             await databases("update", "static-roles/app", settings)
     assert await databases.works("app")
@@ -230,7 +230,7 @@ async def test_a_database_that_finishes_the_change_after_a_crash(databases, app,
     await other.close()
 
 
-async def test_a_database_that_refuses_to_wait_for_an_earlier_attempt(databases, app, monkeypatch):
+async def test_lock_timeout_behind_an_earlier_attempt(databases, app, monkeypatch):
     """A lock timeout says nothing about the earlier attempt, which may still succeed."""
     other, real = await asyncpg.connect(databases.cluster.url("postgres")), PostgreSql.set_credential
     await databases.sql(f"ALTER ROLE {databases.root} SET lock_timeout = '10ms'; SELECT 1")
@@ -252,15 +252,15 @@ async def test_a_database_that_refuses_to_wait_for_an_earlier_attempt(databases,
     await other.close()
 
 
-async def test_several_requests_at_once(databases, app):
+async def test_concurrent_rotations(databases, app):
     for _ in range(3):
         await asyncio.gather(*(databases("update", "rotate-role/app") for _ in range(5)))
         assert await databases.works("app")
 
 
-async def test_a_change_that_ends_while_the_password_is_read(databases, app, monkeypatch):
+async def test_rotation_that_finishes_during_a_read(databases, app, monkeypatch):
     """After a restart, an interrupted rotation is completed while applications read the password."""
-    real, begun = Pending.passwords, []
+    real, begun = PendingPasswords.passwords, []
 
     async def late(*arguments):
         if not begun:
@@ -268,7 +268,7 @@ async def test_a_change_that_ends_while_the_password_is_read(databases, app, mon
             await databases("update", "rotate-role/app")
         return await real(*arguments)
 
-    monkeypatch.setattr(Pending, "passwords", late)
+    monkeypatch.setattr(PendingPasswords, "passwords", late)
     assert await databases.works("app")
     assert begun
 
@@ -276,17 +276,17 @@ async def test_a_change_that_ends_while_the_password_is_read(databases, app, mon
 async def test_a_role_that_is_no_longer_allowed_shows_no_password(databases, app):
     await databases.configure(allowed_roles="others", verify_connection=False)
     with pytest.raises(InvalidRequest, match='"app" is not an allowed role'):
-        await shown(databases)
+        await read_creds(databases)
 
 
-async def test_a_new_schedule_does_not_change_the_password_at_once(databases, app):
+async def test_new_schedule_does_not_rotate_immediately(databases, app):
     await databases("update", "static-roles/app", rotation_period="720h")
-    before = await shown(databases)
+    before = await read_creds(databases)
     databases.server.clock.advance(10 * 86400)
     await databases("update", "static-roles/app", rotation_schedule="0 3 * * SUN")
-    assert (await shown(databases))["ttl"] >= 0
+    assert (await read_creds(databases))["ttl"] >= 0
     await databases.server.reap()
-    assert (await shown(databases))["password"] == before["password"]
+    assert (await read_creds(databases))["password"] == before["password"]
 
 
 @pytest.fixture
@@ -308,25 +308,25 @@ async def test_the_password_of_a_running_application_stays_until_it_is_due(datab
         running["skip_import_rotation"] = True
     response = await databases.server.call("update", "database/static-roles/app", {**running, "password": "in-use\n"})
     assert not response.warnings
-    user = await shown(databases)
+    user = await read_creds(databases)
     assert (user["password"], user["ttl"]) == ("in-use", 3600)
     assert await databases.works("app")
     databases.server.clock.advance(3601)
     await databases.server.reap()
-    assert (await shown(databases))["password"] != "in-use"
+    assert (await read_creds(databases))["password"] != "in-use"
     assert await databases.works("app")
     response = await databases.server.call("update", "database/static-roles/app", {**running, "password": "in-use"})
     assert "does not accept the password" in response.warnings[0]
     assert await databases.works("app")  # even though the initial setup script has run again
 
 
-async def test_a_password_that_nobody_has_told(databases, running):
+async def test_unknown_password_before_the_first_rotation(databases, running):
     running["skip_import_rotation"] = True
     response = await databases.server.call("update", "database/static-roles/app", running)
     assert "unknown until its first change" in response.warnings[0]
     assert await databases.login(running["username"], "in-use")
     with pytest.raises(InvalidRequest, match="change it with rotate-role/app"):
-        await shown(databases)
+        await read_creds(databases)
     await databases("update", "static-roles/app", password="in-use")
     assert await databases.works("app")
     await databases("update", "rotate-role/app")
@@ -335,11 +335,11 @@ async def test_a_password_that_nobody_has_told(databases, running):
 
 
 async def test_a_role_moves_to_another_connection_with_its_password(databases, app):
-    before = await shown(databases)
+    before = await read_creds(databases)
     await databases.configure("renamed")
     response = await databases.server.call("update", "database/static-roles/app", {"db_name": "renamed"})
     assert response is None or not response.warnings
-    assert (await shown(databases))["password"] == before["password"]
+    assert (await read_creds(databases))["password"] == before["password"]
     await databases("update", "rotate-role/app")
     assert await databases.works("app")
 

@@ -12,7 +12,7 @@ import pytest
 from caveau.tests.peers import caveau_server, clean_environment
 from caveau.tests.tools import require_for_script
 
-PROGRAM = Path(sys.executable).parent / "caveau"
+BINARY = Path(sys.executable).parent / "caveau"
 CONNECT = """
 vault secrets enable database
 vault write database/config/postgresql \
@@ -32,7 +32,7 @@ def shell(postgresql, tmp_path):
     """
     postgresql.psql("DROP ROLE IF EXISTS teacher")
     postgresql.psql("CREATE ROLE teacher SUPERUSER LOGIN PASSWORD 'rootpassword'")
-    (tmp_path / "vault").symlink_to(PROGRAM)
+    (tmp_path / "vault").symlink_to(BINARY)
     with caveau_server() as server:
         environment = clean_environment(tmp_path) | {
             "VAULT_ADDR": server.address, "VAULT_TOKEN": server.token, "POSTGRES_URL": f"127.0.0.1:{postgresql.port}",

@@ -54,7 +54,7 @@ class Cloud:
         return not self.created and [*self.keys[SERVER]] == ["first"] and policies == self.others
 
 
-async def settled(server):
+async def wait_for_recovery(server):
     """Wait until all intents of failed requests are recovered."""
     async with asyncio.timeout(60):
         while await server.tenant.intents.all():
@@ -75,7 +75,7 @@ def cloud(google_cloud):
     return Cloud(google_cloud)
 
 
-async def prepare(server, cloud):
+async def mount_and_configure(server, cloud):
     cloud.google.now = server.clock.time
     await server.call("update", "sys/mounts/gcp", {"type": "gcp"})
     endpoints = cloud.endpoints(*SERVICES)
@@ -85,6 +85,6 @@ async def prepare(server, cloud):
 @pytest.fixture
 async def server(cloud):
     server = await Server().start()
-    await prepare(server, cloud)
+    await mount_and_configure(server, cloud)
     yield server
     await server.seal()

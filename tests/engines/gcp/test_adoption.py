@@ -77,7 +77,7 @@ async def adopted(cloud):
     await server.seal()
 
 
-async def test_everything_goes_on(adopted, cloud):
+async def test_migrated_mount_works(adopted, cloud):
     server, report = adopted
     config = (await server.call("read", "gcp/config")).data
     assert (config["ttl"], config["max_ttl"], config["rotation_period"]) == (3600, 7200, 86400)
@@ -87,7 +87,7 @@ async def test_everything_goes_on(adopted, cloud):
     cloud.may_impersonate.add(WEB)
     assert (await server.call("read", "gcp/impersonated-account/web/token")).data["token_ttl"] == 600
     assert (await server.call("read", "gcp/static-account/keys/key")).lease_duration == 3600
-    skipped = " ".join(str(item) for item in report.left)
+    skipped = " ".join(str(item) for item in report.warnings)
     assert "static-account/odd" in skipped
     assert "1 changes were interrupted" in skipped
     await server.call("delete", "gcp/roleset/web")
@@ -95,7 +95,7 @@ async def test_everything_goes_on(adopted, cloud):
     assert cloud.policies[TOPIC]["bindings"] == cloud.others[TOPIC]
 
 
-async def test_keys_of_the_old_server_end_with_their_leases(adopted, cloud):
+async def test_migrated_key_leases_can_be_renewed_and_revoked(adopted, cloud):
     server, mount = adopted[0], adopted[0].tenant.router.get("gcp/")
     cloud.add_key(WEB, "k2")
     stored = {

@@ -21,12 +21,12 @@ async def test_the_configuration_is_shown_without_the_private_key(server, cloud)
     }  # fmt: skip
 
 
-async def test_a_warning_names_another_address_for_the_stored_key(server, cloud):
+async def test_changing_an_endpoint_warns_about_the_stored_key(server, cloud):
     moved = await server.call("update", "gcp/config", {"custom_endpoint": {"iam": "http://127.0.0.1:1"}})
     assert moved.warnings == ["custom_endpoint has changed: requests there now use the stored credentials"]
 
 
-async def test_the_key_is_replaced(server, cloud):
+async def test_root_key_rotation(server, cloud):
     new = (await server.call("update", "gcp/config/rotate-root")).data["private_key_id"]
     assert cloud.keys[SERVER].keys() == {"first", new}
     server.clock.advance(61)
@@ -40,7 +40,7 @@ async def test_settings_without_effect_have_a_warning(server):
     assert "identity_token_audience has no effect" in response.warnings[0]
 
 
-async def test_what_terraform_does_with_the_engine(server, cloud):
+async def test_terraform_mount_lifecycle(server, cloud):
     """Create, read, update and destroy the mount, with the settings that Terraform sends for Vault Enterprise."""
     await server.call("update", "sys/mounts/tf", {"type": "gcp", "config": {"default_lease_ttl": "0s"}})
     with pytest.raises(NotFound):
@@ -60,7 +60,7 @@ async def test_what_terraform_does_with_the_engine(server, cloud):
     ("roleset/web", {"project": "shop"}),
     ("static-account/web", {"service_account_email": WEB}),
 ])  # fmt: skip
-async def test_what_terraform_does_with_accounts(server, cloud, path, settings):
+async def test_terraform_account_lifecycle(server, cloud, path, settings):
     """Terraform must see no changes after an apply. It resends all settings when one has changed."""
     resource = "//pubsub.googleapis.com/projects/shop/topics/orders"
     roles = ["roles/pubsub.publisher", "roles/pubsub.viewer"]

@@ -9,10 +9,10 @@ import itertools
 import pytest
 from caveau.framework.errors import InvalidRequest
 from caveau.tests.auth.google import WEB
-from caveau.tests.auth.google_iam import refusal
-from caveau.tests.killing import Caveau, give_back, killed_amid
+from caveau.tests.auth.google_iam import google_error
+from caveau.tests.killing import Caveau, kill_during_requests, revoke_all_leases
 
-from .conftest import BINDINGS, PROJECT, SERVICES, settled
+from .conftest import BINDINGS, PROJECT, SERVICES, wait_for_recovery
 
 ROLESET = {"project": "shop", "bindings": BINDINGS, "token_scopes": "a"}
 STATIC = {"service_account_email": WEB, "bindings": BINDINGS, "token_scopes": "a"}
@@ -26,13 +26,13 @@ async def test_nothing_is_left_wherever_google_fails(server, cloud, path, settin
 
         def fail(step, steps=steps, number=number):
             if next(steps) == number:
-                raise refusal(403, "PERMISSION_DENIED") if step.startswith("before") else ConnectionError
+                raise google_error(403, "PERMISSION_DENIED") if step.startswith("before") else ConnectionError
 
         cloud.google.watch = fail
         with contextlib.suppress(InvalidRequest):
             await server.call("update", f"gcp/{path}", settings)
         cloud.google.watch = lambda step: None
-        await settled(server)
+        await wait_for_recovery(server)
         await server.call("delete", f"gcp/{path}")  # the request succeeds if it did not need the lost response
         assert cloud.is_untouched()
         assert not cloud.keys[WEB]
@@ -47,21 +47,21 @@ def test_no_key_is_left_after_a_kill(cloud, tmp_path):
         caveau("POST", "sys/mounts/gcp", type="gcp")
         caveau("POST", "gcp/config", credentials=cloud.credentials(), custom_endpoint=cloud.endpoints(*SERVICES))
         caveau("POST", "gcp/static-account/web", service_account_email=WEB, secret_type="service_account_key")
-        responses = killed_amid(caveau, "gcp/static-account/web/key", 10)
+        responses = kill_during_requests(caveau, "gcp/static-account/web/key", 10)
     assert cloud.keys[WEB]
     with caveau.run():
-        give_back(caveau, "gcp/static-account/web/key", responses)
+        revoke_all_leases(caveau, "gcp/static-account/web/key", responses)
     assert not cloud.keys[WEB]
 
 
-async def test_a_second_attempt_keeps_the_roles_that_the_first_one_has_given(server, cloud):
+async def test_retry_keeps_the_roles_granted_by_the_first_attempt(server, cloud):
     """This must hold even if the first attempt is rolled back afterwards."""
     seen = []
 
     def fail(step):
         seen.append(step)
         if any("/keys" in seen_step for seen_step in seen):  # the roles have been granted by now
-            raise refusal(403, "PERMISSION_DENIED")
+            raise google_error(403, "PERMISSION_DENIED")
 
     cloud.google.watch = fail
     with pytest.raises(InvalidRequest, match="PERMISSION_DENIED"):
@@ -71,7 +71,7 @@ async def test_a_second_attempt_keeps_the_roles_that_the_first_one_has_given(ser
             await asyncio.sleep(0.01)  # until Google has denied the rollback too
     cloud.google.watch = lambda step: None
     await server.call("update", "gcp/static-account/web", STATIC)
-    await settled(server)
+    await wait_for_recovery(server)
     assert f"serviceAccount:{WEB}" in cloud.members(PROJECT, "roles/viewer")
     await server.call("delete", "gcp/static-account/web")
     assert cloud.is_untouched()

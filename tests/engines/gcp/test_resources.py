@@ -53,7 +53,7 @@ def test_names_of_resources(name, service, path):
         "projects/" + "x" * 3000,
     ],
 )
-def test_names_that_no_token_is_sent_for(name):
+def test_invalid_resource_names_are_rejected(name):
     with pytest.raises(InvalidRequest, match="invalid resource"):
         parse(name)
 
@@ -96,7 +96,7 @@ async def test_datasets_have_a_list_instead_of_a_policy(server, cloud):
     assert cloud.datasets[policy_path]["access"] == others
 
 
-async def test_changes_by_others_at_the_same_time_are_kept(server, cloud):
+async def test_concurrent_policy_changes_are_kept(server, cloud):
     new = {"role": "roles/browser", "members": ["user:bob@example.com"]}
 
     def interfere(step):

@@ -8,13 +8,13 @@ import json
 import pytest
 from caveau.framework.errors import InvalidRequest, NotFound
 
-from .conftest import BINDINGS, PROJECT, TOPIC, settled
+from .conftest import BINDINGS, PROJECT, TOPIC, wait_for_recovery
 
 TOKENS = {"project": "shop", "bindings": BINDINGS, "token_scopes": "https://www.googleapis.com/auth/cloud-platform"}
 KEYS = {"project": "shop", "bindings": BINDINGS, "secret_type": "service_account_key"}
 
 
-async def shown(server, name="web"):
+async def read_roleset(server, name="web"):
     return (await server.call("read", f"gcp/roleset/{name}")).data
 
 
@@ -28,7 +28,7 @@ async def test_a_roleset_has_an_account_with_its_roles(server, cloud):
     assert cloud.members(PROJECT, "roles/viewer") == ["user:ada@example.com", member]
     assert cloud.members(TOPIC, "projects/shop/roles/reader") == [member]
     assert cloud.policies[PROJECT]["bindings"][1] == cloud.others[PROJECT][1], "with its condition"
-    assert await shown(server, "Web_1") == {
+    assert await read_roleset(server, "Web_1") == {
         "secret_type": "access_token", "project": "shop", "service_account_project": "shop",
         "service_account_email": email, "token_scopes": (TOKENS["token_scopes"],),
         "bindings": {
@@ -41,7 +41,7 @@ async def test_a_roleset_has_an_account_with_its_roles(server, cloud):
     await server.call("delete", "gcp/roleset/Web_1")
     assert cloud.is_untouched()
     with pytest.raises(NotFound):
-        await shown(server, "Web_1")
+        await read_roleset(server, "Web_1")
 
 
 async def test_new_bindings_lead_to_a_new_account(server, cloud):
@@ -54,23 +54,20 @@ async def test_new_bindings_lead_to_a_new_account(server, cloud):
     }})  # fmt: skip
     encoded = base64.b64encode(same.encode()).decode()
     await server.call("update", "gcp/roleset/web", {"bindings": encoded, "token_scopes": ["a", "b"]})
-    assert (await shown(server))["service_account_email"] == old
-    assert (await shown(server))["token_scopes"] == ("a", "b")
+    assert (await read_roleset(server))["service_account_email"] == old
+    assert (await read_roleset(server))["token_scopes"] == ("a", "b")
     # write back what was read
-    await server.call("update", "gcp/roleset/web", json.loads(json.dumps(await shown(server))))
-    assert (await shown(server))["service_account_email"] == old
+    await server.call("update", "gcp/roleset/web", json.loads(json.dumps(await read_roleset(server))))
+    assert (await read_roleset(server))["service_account_email"] == old
     less = 'resource "projects/shop/topics/orders" { roles = ["roles/pubsub.publisher"] }'
     await server.call("update", "gcp/roleset/web", {"bindings": less})
     (new,) = cloud.created
-    assert (
-        new != old == (await shown(server))["service_account_email"]
-        or new == (await shown(server))["service_account_email"]
-    )
+    assert old != new == (await read_roleset(server))["service_account_email"]
     assert cloud.policies[PROJECT]["bindings"] == cloud.others[PROJECT]
     assert cloud.members(TOPIC, "roles/pubsub.publisher") == [f"serviceAccount:{new}"]
     server.clock.advance(1)
     await server.call("update", "gcp/roleset/web/rotate")
-    assert [*cloud.created] == [(await shown(server))["service_account_email"]] != [new]
+    assert [*cloud.created] == [(await read_roleset(server))["service_account_email"]] != [new]
 
 
 @pytest.mark.parametrize(("changes", "problem"), [
@@ -91,13 +88,13 @@ async def test_new_bindings_lead_to_a_new_account(server, cloud):
 async def test_a_roleset_that_cannot_be_created_leaves_nothing(server, cloud, changes, problem):
     with pytest.raises(InvalidRequest, match=problem):
         await server.call("update", "gcp/roleset/web", TOKENS | changes)
-    await settled(server)
+    await wait_for_recovery(server)
     assert cloud.is_untouched()
     with pytest.raises(NotFound):
-        await shown(server)
+        await read_roleset(server)
 
 
-async def test_what_never_changes(server, cloud):
+async def test_immutable_fields(server, cloud):
     await server.call("update", "gcp/roleset/web", KEYS)
     for changes, problem in (
         ({"secret_type": "access_token"}, "cannot change secret_type"),
@@ -117,9 +114,9 @@ async def test_the_old_account_is_removed_later_if_google_refuses_it_now(server,
     response = await server.call("delete", "gcp/roleset/web")
     assert "could not be removed yet" in response.warnings[0]
     with pytest.raises(NotFound):
-        await shown(server)
+        await read_roleset(server)
     cloud.google.locked = set()
-    await settled(server)
+    await wait_for_recovery(server)
     assert cloud.is_untouched()
 
 
@@ -138,15 +135,15 @@ async def test_names_of_accounts_follow_a_template(server, cloud):
     template = "caveau-{{.RoleName | truncate 8}}-{{random 8 | lowercase}}"
     await server.call("update", "gcp/config", {"username_template": template})
     await server.call("update", "gcp/roleset/web", TOKENS)
-    assert cloud.accounts[(await shown(server))["service_account_email"]]["email"].startswith("caveau-web-")
+    assert cloud.accounts[(await read_roleset(server))["service_account_email"]]["email"].startswith("caveau-web-")
     with pytest.raises(InvalidRequest, match="ids of service accounts have 6 to 30"):
         await server.call("update", "gcp/config", {"username_template": "{{.RoleName | uppercase}}"})
 
 
-async def test_an_account_of_somebody_else_with_the_same_name_survives(server, cloud):
+async def test_existing_account_with_the_same_name_is_kept(server, cloud):
     email = f"vaultweb-{int(server.clock.time())}@shop.iam.gserviceaccount.com"
     cloud.add_account(email)
     with pytest.raises(InvalidRequest, match="ALREADY_EXISTS"):
         await server.call("update", "gcp/roleset/web", TOKENS)
-    await settled(server)
+    await wait_for_recovery(server)
     assert cloud.created == [email]

@@ -8,16 +8,16 @@ import json
 import pytest
 from caveau.framework.errors import CaveauError, InvalidRequest
 from caveau.tests.auth.google import WEB
-from caveau.tests.auth.google_iam import refusal
+from caveau.tests.auth.google_iam import google_error
 
-from .conftest import settled
-from .test_rolesets import KEYS, TOKENS, shown
+from .conftest import wait_for_recovery
+from .test_rolesets import KEYS, TOKENS, read_roleset
 
 
 async def test_access_tokens(server, cloud):
     cloud.google.delay = 1
     await server.call("update", "gcp/roleset/web", TOKENS)
-    (key,) = cloud.keys[(await shown(server))["service_account_email"]]
+    (key,) = cloud.keys[(await read_roleset(server))["service_account_email"]]
     for op, path in (("read", "gcp/roleset/web/token"), ("update", "gcp/roleset/web/token"), ("read", "gcp/token/web")):
         response = await server.call(op, path)
         now = int(server.clock.time())
@@ -29,9 +29,9 @@ async def test_access_tokens(server, cloud):
         await server.call("read", "gcp/roleset/other/token")
 
 
-async def test_tokens_are_there_while_google_learns_of_a_new_key(server, cloud):
+async def test_tokens_are_issued_while_a_new_key_propagates(server, cloud):
     await server.call("update", "gcp/roleset/web", TOKENS)
-    keys = cloud.keys[(await shown(server))["service_account_email"]]
+    keys = cloud.keys[(await read_roleset(server))["service_account_email"]]
     (old,) = keys
     cloud.google.delay = 1000
     await server.call("update", "gcp/roleset/web/rotate-key")
@@ -50,7 +50,7 @@ async def test_tokens_are_there_while_google_learns_of_a_new_key(server, cloud):
 async def test_a_key_is_deleted_with_its_lease(server, cloud):
     await server.call("update", "gcp/config", {"ttl": "1h", "max_ttl": "2h"})
     await server.call("update", "gcp/roleset/web", KEYS)
-    keys = cloud.keys[(await shown(server))["service_account_email"]]
+    keys = cloud.keys[(await read_roleset(server))["service_account_email"]]
     first = await server.call("read", "gcp/roleset/web/key")
     second = await server.call("update", "gcp/key/web", {"ttl": "10m", "key_type": "TYPE_PKCS12_FILE"})
     assert (first.lease_duration, second.lease_duration) == (3600, 600)
@@ -67,7 +67,7 @@ async def test_a_key_is_deleted_with_its_lease(server, cloud):
     assert not keys
 
 
-async def test_a_lease_ends_with_the_bindings_of_its_key(server, cloud):
+async def test_lease_cannot_be_renewed_after_the_account_is_rotated(server, cloud):
     await server.call("update", "gcp/roleset/web", KEYS)
     lease = (await server.call("read", "gcp/roleset/web/key")).lease_id
     server.clock.advance(1)
@@ -79,7 +79,7 @@ async def test_a_lease_ends_with_the_bindings_of_its_key(server, cloud):
     assert cloud.is_untouched()
 
 
-async def test_an_account_has_ten_keys(server, cloud):
+async def test_account_is_limited_to_ten_keys(server, cloud):
     await server.call("update", "gcp/roleset/web", KEYS)
     leases = [(await server.call("read", "gcp/roleset/web/key")).lease_id for _ in range(10)]
     with pytest.raises(InvalidRequest, match="has 10 keys already"):
@@ -89,7 +89,7 @@ async def test_an_account_has_ten_keys(server, cloud):
     await server.call("read", "gcp/roleset/web/key")
 
 
-async def test_only_the_key_that_nobody_got_is_deleted(server, cloud):
+async def test_only_the_orphaned_key_is_deleted(server, cloud):
     """The other keys of the service account must remain."""
     account = {"service_account_email": WEB, "secret_type": "service_account_key"}
     await server.call("update", "gcp/static-account/web", account)
@@ -105,7 +105,7 @@ async def test_only_the_key_that_nobody_got_is_deleted(server, cloud):
     cloud.google.watch = lose
     with pytest.raises(InvalidRequest, match="Google cannot be reached"):
         await server.call("read", "gcp/static-account/web/key")
-    await settled(server)
+    await wait_for_recovery(server)
     assert cloud.keys[WEB] == before
     await server.call("update", "sys/leases/revoke", {"lease_id": issued.lease_id})
     assert [*cloud.keys[WEB]] == ["colleague"]
@@ -119,7 +119,7 @@ async def test_the_mount_can_be_removed_when_google_is_gone(server, cloud):
     await server.call("read", "gcp/static-account/web/key")
 
     def deny(step):
-        raise refusal(403, "PERMISSION_DENIED", "the project was deleted")
+        raise google_error(403, "PERMISSION_DENIED", "the project was deleted")
 
     cloud.google.watch = deny
     with pytest.raises(CaveauError, match="the project was deleted"):

@@ -12,14 +12,14 @@ ACCOUNT = {"service_account_email": WEB, "token_scopes": "a,b", "bindings": BIND
 MEMBER = f"serviceAccount:{WEB}"
 
 
-async def shown(server, path="static-account/web"):
+async def read_account(server, path="static-account/web"):
     return (await server.call("read", f"gcp/{path}")).data
 
 
-async def test_a_static_account_loses_only_what_it_has_got_here(server, cloud):
+async def test_static_account_loses_only_the_roles_granted_by_the_engine(server, cloud):
     cloud.policies[PROJECT]["bindings"][0]["members"].append(MEMBER)  # granted outside of Caveau
     await server.call("update", "gcp/static-account/web", ACCOUNT)
-    assert await shown(server) == {
+    assert await read_account(server) == {
         "secret_type": "access_token", "service_account_email": WEB, "service_account_project": "shop",
         "token_scopes": ("a", "b"),
         "bindings": {
@@ -36,7 +36,7 @@ async def test_a_static_account_loses_only_what_it_has_got_here(server, cloud):
         "roles/pubsub.publisher", "roles/pubsub.viewer",
     }  # fmt: skip
     await server.call("update", "gcp/static-account/web", {"bindings": "", "token_scopes": ["c"]})  # as Terraform
-    assert "bindings" not in await shown(server)
+    assert "bindings" not in await read_account(server)
     assert [*cloud.keys[WEB]] == [key]
     await server.call("delete", "gcp/static-account/web")
     assert cloud.members(PROJECT, "roles/viewer") == ["user:ada@example.com", MEMBER]
@@ -44,10 +44,10 @@ async def test_a_static_account_loses_only_what_it_has_got_here(server, cloud):
     assert WEB in cloud.accounts
     assert not cloud.keys[WEB]
     with pytest.raises(NotFound):
-        await shown(server)
+        await read_account(server)
 
 
-async def test_static_accounts_that_are_refused(server, cloud):
+async def test_invalid_static_accounts_are_rejected(server, cloud):
     for changes, problem in (
         ({"service_account_email": ""}, "email is required"),
         ({"service_account_email": "gone@shop.iam.gserviceaccount.com"}, "should exist"),
@@ -69,7 +69,7 @@ async def test_impersonated_accounts_need_no_keys(server, cloud):
     with pytest.raises(InvalidRequest, match="non-empty token_scopes"):
         await server.call("update", path, {"service_account_email": WEB})
     await server.call("update", path, {"service_account_email": WEB, "token_scopes": "a", "ttl": "30m"})
-    assert await shown(server, "impersonated-account/web") == {
+    assert await read_account(server, "impersonated-account/web") == {
         "service_account_email": WEB, "service_account_project": "shop", "token_scopes": ("a",), "ttl": 1800,
     }  # fmt: skip
     with pytest.raises(InvalidRequest, match=r"iam\.serviceAccounts\.getAccessToken"):

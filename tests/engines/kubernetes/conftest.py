@@ -14,22 +14,22 @@ LIST_PODS = {"apiGroups": [""], "resources": ["pods"], "verbs": ["list"]}
 
 
 @pytest.fixture(scope="module")
-def shared() -> Iterator[Api]:
+def shared_api() -> Iterator[Api]:
     with kubernetes_api() as fake_api:
         yield fake_api
 
 
 @pytest.fixture
-def api(shared: Api) -> Api:
-    shared.down, shared.crowded, shared.longest = False, 0, 1 << 32
-    shared.asked.clear()
-    shared.accounts.clear()
-    shared.objects.stored.clear()
-    shared.namespaces.clear()
-    return furnished(shared)
+def api(shared_api: Api) -> Api:
+    shared_api.down, shared_api.throttled_requests, shared_api.max_token_seconds = False, 0, 1 << 32
+    shared_api.request_log.clear()
+    shared_api.accounts.clear()
+    shared_api.objects.stored.clear()
+    shared_api.namespaces.clear()
+    return populate(shared_api)
 
 
-def furnished(api: Api) -> Api:
+def populate(api: Api) -> Api:
     """Add the namespaces, the service accounts ``web`` and ``caveau``, the role ``list-pods`` and Caveau's
     permissions.
     """

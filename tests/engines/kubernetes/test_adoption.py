@@ -9,7 +9,7 @@ from caveau.framework import Lease
 from caveau.tests.adopting import adopt_mount
 from caveau.tests.server.harness import Server
 
-from .test_credentials import claims, new
+from .test_credentials import claims, created_objects
 
 HOUR = 3600 * 10**9
 
@@ -32,13 +32,13 @@ async def adopted(api):
     await server.seal()
 
 
-async def test_everything_goes_on(adopted):
+async def test_migrated_mount_works(adopted):
     server, report = adopted
     assert (await server.call("list", "kubernetes/roles")).data == {"keys": ["bad", "web"]}
     assert (await server.call("read", "kubernetes/roles/web")).data["token_max_ttl"] == 7200
     response = await server.call("update", "kubernetes/creds/web")
     assert (response.lease_duration, claims(response)["sub"]) == (3600, "system:serviceaccount:shop:web")
-    skipped = " ".join(map(str, report.left))
+    skipped = " ".join(map(str, report.warnings))
     assert "rules is not a list" in skipped
     assert "delete the role shop/v-lost" in skipped
 
@@ -47,7 +47,7 @@ async def test_everything_goes_on(adopted):
     ("Role", False, ("roles", "rolebindings")),
     ("ClusterRole", True, ("clusterroles", "clusterrolebindings")),
 ])  # fmt: skip
-async def test_the_end_of_an_old_lease_removes_its_objects(adopted, api, kind, wide, resources):
+async def test_revoking_a_migrated_lease_removes_its_objects(adopted, api, kind, wide, resources):
     engine = adopted[0].tenant.router.get("kubernetes/").engine
     for resource in ("serviceaccounts", *resources):
         api.objects.add(resource, "" if resource.startswith("cluster") else "shop", "v-old", rules=[])
@@ -56,5 +56,5 @@ async def test_the_end_of_an_old_lease_removes_its_objects(adopted, api, kind, w
         **dict.fromkeys(("created_service_account", "created_role_binding", "created_role"), "v-old"),
     })  # fmt: skip
     await engine.remove(None, Lease(lease_kind, internal=internal))
-    assert (lease_kind, new(api)) == ("creds", {})
+    assert (lease_kind, created_objects(api)) == ("creds", {})
     assert engine.adopted_lease("other", {}) is None

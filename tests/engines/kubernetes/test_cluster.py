@@ -30,19 +30,19 @@ async def server(kubernetes):
     await server.seal()
 
 
-def objects(kubernetes):
+def list_objects(kubernetes):
     """Return the path and name of every object of the kinds that the engine can create."""
     lists = ["/api/v1/serviceaccounts", *LISTS]
     return {(path, item["metadata"]["name"]) for path in lists for item in kubernetes("GET", path)["items"]}
 
 
-async def may_list_pods(kubernetes, response, namespace, *, expected):
+async def wait_for_pod_access(kubernetes, response, namespace, *, expected):
     """Wait until the token's access to pods matches ``expected``. RBAC changes take a moment to propagate."""
     path, token = f"/api/v1/namespaces/{namespace}/pods", response.data["service_account_token"]
     await asyncio.to_thread(until, lambda: (kubernetes.status(path, token) == 200) == expected)
 
 
-async def test_the_documented_rights_are_enough(server):
+async def test_documented_permissions_are_sufficient(server):
     assert (await server.call("read", "kubernetes/check")).data["missing"] == []
 
 
@@ -53,14 +53,14 @@ async def test_the_documented_rights_are_enough(server):
     ({**GENERATED, "kubernetes_role_type": "ClusterRole"}, True),
     ({**BOUND, "kubernetes_role_name": "system:aggregate-to-view", "kubernetes_role_type": "ClusterRole"}, True),
 ])  # fmt: skip
-async def test_a_new_account_has_its_rights_until_its_lease_ends(server, kubernetes, role, wide):
-    before = await asyncio.to_thread(objects, kubernetes)
+async def test_new_account_has_its_permissions_until_revoked(server, kubernetes, role, wide):
+    before = await asyncio.to_thread(list_objects, kubernetes)
     response = await create(server, role, cluster_role_binding=wide)
-    await may_list_pods(kubernetes, response, "shop", expected=True)
-    await may_list_pods(kubernetes, response, "test", expected=wide)
+    await wait_for_pod_access(kubernetes, response, "shop", expected=True)
+    await wait_for_pod_access(kubernetes, response, "test", expected=wide)
     await revoke(server, response)
-    assert await asyncio.to_thread(objects, kubernetes) == before
-    await may_list_pods(kubernetes, response, "shop", expected=False)
+    assert await asyncio.to_thread(list_objects, kubernetes) == before
+    await wait_for_pod_access(kubernetes, response, "shop", expected=False)
 
 
 async def test_an_existing_account(server, kubernetes):
@@ -77,7 +77,7 @@ async def test_an_existing_account(server, kubernetes):
 
 async def test_nothing_is_left_of_a_failed_request(server, kubernetes):
     """Kubernetes accepts the name for the role, but not for the account."""
-    before = await asyncio.to_thread(objects, kubernetes)
+    before = await asyncio.to_thread(list_objects, kubernetes)
     with pytest.raises(InvalidRequest, match=r"failed to create RoleBinding 'a\.\.b': .* 422: .*subdomain"):
         await create(server, {**GENERATED, "name_template": "a..b"})
-    await asyncio.to_thread(until, lambda: objects(kubernetes) == before)
+    await asyncio.to_thread(until, lambda: list_objects(kubernetes) == before)

@@ -7,7 +7,7 @@ import asyncio
 import jwt
 import pytest
 from caveau.framework.errors import InvalidRequest
-from caveau.tests.peers import NOWHERE
+from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.server.harness import Server
 
 RULES = """
@@ -31,7 +31,7 @@ async def create(server, role, **request):
     return await server.call("update", "kubernetes/creds/r", request)
 
 
-def new(api):
+def created_objects(api):
     """Return the names of the objects that the engine has created, by resource type."""
     initial_names = {"caveau", "web", "list-pods", "rights-of-caveau"}
     return {key.resource: key.name for key in api.objects.stored if key.name not in initial_names}
@@ -54,7 +54,7 @@ async def test_a_token_of_an_existing_account(server, api):
     assert (token_claims["exp"] - token_claims["iat"], token_claims["aud"]) == (3600, ["vault"])
     assert (response.lease_duration, response.renewable) == (3600, False)
     await revoke(server, response)
-    assert "serviceaccounts" not in new(api)
+    assert "serviceaccounts" not in created_objects(api)
     assert "web" in api.objects.names("serviceaccounts")
 
 
@@ -70,15 +70,15 @@ async def test_an_account_with_an_existing_role(server, api):
     response = await create(server, {**BOUND, "extra_labels": {"team": "a"}, "extra_annotations": "b=c"})
     name = response.data["service_account_name"]
     assert name.startswith("v-root-r-")
-    assert new(api) == {"serviceaccounts": name, "rolebindings": name}
-    assert api.objects.may(f"system:serviceaccount:shop:{name}", "list", "", "pods", "shop")
-    assert not api.objects.may(f"system:serviceaccount:shop:{name}", "list", "", "pods", "test")
+    assert created_objects(api) == {"serviceaccounts": name, "rolebindings": name}
+    assert api.objects.is_allowed(f"system:serviceaccount:shop:{name}", "list", "", "pods", "shop")
+    assert not api.objects.is_allowed(f"system:serviceaccount:shop:{name}", "list", "", "pods", "test")
     for obj in api.objects.stored.values():
         if obj["metadata"]["name"] == name:
             assert obj["metadata"]["labels"] == {"app.kubernetes.io/managed-by": "Caveau", "team": "a"}
             assert obj["metadata"]["annotations"] == {"b": "c"}
     await revoke(server, response)
-    assert new(api) == {}
+    assert created_objects(api) == {}
 
 
 @pytest.mark.parametrize(("kind", "wide", "objects"), [
@@ -89,19 +89,19 @@ async def test_an_account_with_an_existing_role(server, api):
 async def test_an_account_with_a_role_of_its_own(server, api, kind, wide, objects):
     response = await create(server, {**GENERATED, "kubernetes_role_type": kind}, cluster_role_binding=wide)
     user = f"system:serviceaccount:shop:{response.data['service_account_name']}"
-    assert new(api).keys() == objects
-    assert api.objects.may(user, "list", "", "pods", "shop")
-    assert api.objects.may(user, "list", "", "pods", "test") == wide
+    assert created_objects(api).keys() == objects
+    assert api.objects.is_allowed(user, "list", "", "pods", "shop")
+    assert api.objects.is_allowed(user, "list", "", "pods", "test") == wide
     await revoke(server, response)
-    assert new(api) == {}
+    assert created_objects(api) == {}
 
 
-async def test_what_somebody_else_has_deleted_is_no_obstacle(server, api):
+async def test_revocation_succeeds_if_objects_are_already_deleted(server, api):
     response = await create(server, GENERATED)
     for stale_key in [key for key in api.objects.stored if key.resource == "roles" and key.name != "list-pods"]:
         del api.objects.stored[stale_key]
     api.objects.collect()
-    assert new(api) == {}
+    assert created_objects(api) == {}
     await revoke(server, response)
 
 
@@ -110,11 +110,11 @@ async def test_an_expired_lease_removes_the_account(server, api):
     api.down = True
     server.clock.advance(1201)
     await server.reap()
-    assert new(api)
+    assert created_objects(api)
     api.down = False
     server.clock.advance(3600)
     await server.reap()
-    assert new(api) == {}
+    assert created_objects(api) == {}
 
 
 @pytest.mark.parametrize(("role", "request_", "ttl", "valid", "warning"), [
@@ -132,7 +132,7 @@ async def test_lifetimes(server, role, request_, ttl, valid, warning):
 
 
 async def test_a_cluster_that_limits_tokens_limits_the_lease(server, api):
-    api.longest = 3600
+    api.max_token_seconds = 3600
     response = await create(server, EXISTING, ttl="24h")
     assert response.lease_duration == 3600
     assert response.warnings == ["the API server limits the lifetime of tokens to 1h0m0s"]
@@ -160,7 +160,7 @@ async def test_only_allowed_namespaces_get_tokens(server, role, namespace, allow
             await create(server, role, kubernetes_namespace=namespace)
 
 
-async def test_names_are_such_that_kubernetes_accepts_them(server, api):
+async def test_names_are_valid_in_kubernetes(server, api):
     """Caveau allows underscores and capital letters in names, but Kubernetes does not."""
     await server.call("update", "kubernetes/roles/My_Role", BOUND)
     name = (await server.call("update", "kubernetes/creds/My_Role")).data["service_account_name"]
@@ -176,19 +176,19 @@ async def test_a_name_that_exists_already_stays_with_its_owner(server, api):
     assert all(
         "add {{random 20}} to the name_template" in str(outcome) for outcome in outcomes if outcome is not response
     )
-    await settled(server)
-    assert new(api) == {"serviceaccounts": "shop", "rolebindings": "shop"}
+    await wait_for_recovery(server)
+    assert created_objects(api) == {"serviceaccounts": "shop", "rolebindings": "shop"}
     with pytest.raises(InvalidRequest, match="already exists"):  # the account, and not its binding
         await create(server, {**role, "name_template": "web"})
-    await settled(server)
+    await wait_for_recovery(server)
     api.objects.collect()
     assert "web" in api.objects.names("serviceaccounts")
     assert "web" not in api.objects.names("rolebindings")
 
 
-async def settled(server):
+async def wait_for_recovery(server):
     """Wait until the server has rolled back all failed requests."""
-    await asyncio.gather(*server.tenant.running("recover "))
+    await asyncio.gather(*server.tenant.running_tasks("recover "))
     assert not await server.tenant.intents.all()
 
 
@@ -196,7 +196,7 @@ async def settled(server):
 async def test_an_outage_at_any_step_leaves_nothing(server, api, monkeypatch, broken):
     """The steps are a dry run, the role, the binding, the account and the token."""
     await server.call("update", "kubernetes/roles/r", GENERATED)
-    handle, posts = api.answer, []
+    handle, posts = api.handle, []
 
     def failing(method, path, *args):
         if method == "POST":
@@ -206,16 +206,16 @@ async def test_an_outage_at_any_step_leaves_nothing(server, api, monkeypatch, br
                 return 504, {"message": "timeout"}
         return handle(method, path, *args)
 
-    monkeypatch.setattr(api, "answer", failing)
+    monkeypatch.setattr(api, "handle", failing)
     with pytest.raises(InvalidRequest, match="504: timeout"):
         await server.call("update", "kubernetes/creds/r")
-    await settled(server)
+    await wait_for_recovery(server)
     api.objects.collect()
-    assert new(api) == {}
+    assert created_objects(api) == {}
     assert len(posts) == broken
 
 
-async def test_rights_that_caveau_lacks_are_named(server, api):
+async def test_errors_name_missing_permissions(server, api):
     rules = '{"rules": [{"apiGroups": [""], "resources": ["secrets"], "verbs": ["get"]}]}'
     with pytest.raises(InvalidRequest, match=r"(?s)403: .* not currently held:.*secrets"):
         await create(server, {**GENERATED, "generated_role_rules": rules})
@@ -225,17 +225,17 @@ async def test_rights_that_caveau_lacks_are_named(server, api):
         await create(server, BOUND, cluster_role_binding=True)
     with pytest.raises(InvalidRequest, match="role 'none' does not exist"):
         await server.call("update", "kubernetes/creds/none")
-    assert new(api) == {}
+    assert created_objects(api) == {}
 
 
-async def test_an_api_server_with_too_many_requests_is_asked_again(server, api):
-    api.crowded = 1
+async def test_rate_limited_requests_are_retried(server, api):
+    api.throttled_requests = 1
     assert (await create(server, EXISTING)).data["service_account_name"] == "web"
 
 
 async def test_the_mount_can_be_removed_without_the_cluster(server):
     await create(server, GENERATED)
-    unreachable = {"kubernetes_host": f"https://{NOWHERE}", "service_account_jwt": "x"}
+    unreachable = {"kubernetes_host": f"https://{REFUSING_ADDRESS}", "service_account_jwt": "x"}
     await server.call("update", "kubernetes/config", unreachable)
     await server.call("update", "sys/leases/revoke-force/kubernetes")
     await server.call("delete", "sys/mounts/kubernetes")
@@ -245,4 +245,4 @@ async def test_the_mount_can_be_removed_without_the_cluster(server):
 async def test_a_mount_is_removed_with_all_it_has_created(server: Server, api):
     await create(server, GENERATED)
     await server.call("delete", "sys/mounts/kubernetes")
-    assert new(api) == {}
+    assert created_objects(api) == {}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.tests.killing import Caveau, give_back, killed_amid
+from caveau.tests.killing import Caveau, kill_during_requests, revoke_all_leases
 
 from .test_credentials import GENERATED
 
@@ -17,9 +17,9 @@ def test_no_account_outlives_the_server(api, tmp_path):
         caveau("PUT", "kubernetes/config", kubernetes_host=api.address, kubernetes_ca_cert=api.ca,
                service_account_jwt=api.token("caveau", "caveau", seconds=7200))  # fmt: skip
         caveau("PUT", "kubernetes/roles/r", **GENERATED)
-        responses = killed_amid(caveau, "kubernetes/creds/r", 12, "POST")
+        responses = kill_during_requests(caveau, "kubernetes/creds/r", 12, "POST")
     assert set(api.objects.stored) > before
     with caveau.run():
-        give_back(caveau, "kubernetes/creds/r", responses)
+        revoke_all_leases(caveau, "kubernetes/creds/r", responses)
     api.objects.collect()
     assert set(api.objects.stored) == before

@@ -16,12 +16,12 @@ async def write(server, **role):
     return await server.call("update", "kubernetes/roles/r", role)
 
 
-async def test_terraform_finds_what_it_has_written(server, api):
+async def test_terraform_reads_back_what_it_wrote(server, api):
     """Send the create, read, update and delete requests of Terraform's engine and role resources."""
     async with serving(server) as client:
 
         async def send(method, path, **body):
-            response = await client.ask(method, f"/v1/{path}", body or None)
+            response = await client.request(method, f"/v1/{path}", body or None)
             return response.status, response.json.get("data") if response.body else None
 
         assert await send("POST", "sys/mounts/k8s", type="kubernetes") == (204, None)
@@ -57,7 +57,7 @@ async def test_terraform_finds_what_it_has_written(server, api):
     ({"allowed_kubernetes_namespace_selector": "team: shop"}, "only matchLabels and matchExpressions"),
     ({"allowed_kubernetes_namespace_selector": "matchLabels: {team: 1}"}, "matchLabels has names and texts"),
 ])  # fmt: skip
-async def test_roles_that_make_no_sense(server, change, problem):
+async def test_invalid_roles_are_rejected(server, change, problem):
     with pytest.raises(InvalidRequest, match=problem):
         await write(server, **{**ROLE, **change})
     with pytest.raises(NotFound):
@@ -73,7 +73,7 @@ async def test_roles_that_make_no_sense(server, change, problem):
     ("rules:\n- verbs: [", "in line 3"),
     ("a: &a [x, x]\nb: &b [*a, *a]\n" + "c: [" + "*b, " * 6000 + "*b]", "more than 20,000 values"),
 ])  # fmt: skip
-async def test_rules_that_are_none(server, rules, problem):
+async def test_invalid_rules_are_rejected(server, rules, problem):
     with pytest.raises(InvalidRequest, match=f"failed to parse 'generated_role_rules' .*{problem}"):
         await write(server, **{**RULES, "generated_role_rules": rules})
 
@@ -86,7 +86,7 @@ async def test_rules_that_are_none(server, rules, problem):
     ({"generated_role_rules": "rules: [{verbs: [get], nonResourceURLs: [/x]}]",
       "allowed_kubernetes_namespace_selector": "{}"}, "allows all namespaces"),
 ])  # fmt: skip
-async def test_what_is_unwise_is_accepted_with_a_warning(server, change, warning):
+async def test_questionable_roles_are_accepted_with_a_warning(server, change, warning):
     assert re.search(warning, "\n".join((await write(server, **{**RULES, **change})).warnings))
 
 
@@ -99,7 +99,7 @@ async def test_settings_of_newer_vaults(server):
         await write(server, kubernetes_role_name="", generated_role_rules='{"rules": []}')
 
 
-async def test_a_list_in_pages(server):
+async def test_list_pagination(server):
     with pytest.raises(NotFound):
         await server.call("list", "kubernetes/roles")
     for name in ("a", "B", "c"):

@@ -10,19 +10,19 @@ import pytest
 from caveau.framework.errors import NotFound
 from caveau.tests.adopting import AWARE_UUID, adopt_mount, protobuf
 
-DONE = protobuf({1: {1: 1_700_000_000}, 2: 1})
+UPGRADE_DONE = protobuf({1: {1: 1_700_000_000}, 2: 1})
 ANN = {1: "userpass-ann", 3: "e-1", 4: "e-1"}
 UNKNOWN = {"created_by": None, "deleted_by": None}
 CREATED, NOW = 1_700_000_000, 1_750_000_000  # NOW is the server's clock
 
 
-def version_2(entries: dict[str, Any], upgrading: bytes | None = DONE) -> dict[str, Any]:
+def v2_entries(entries: dict[str, Any], upgrading: bytes | None = UPGRADE_DONE) -> dict[str, Any]:
     """Return ``entries`` under the storage keys of a Vault KV version 2 mount, with its salt and upgrade marker."""
     stored = {f"{AWARE_UUID}/{key}": value for key, value in {"salt": b"salty", **entries}.items()}
     return stored | ({f"{AWARE_UUID}/upgrading": upgrading} if upgrading else {})
 
 
-def data(path: str, number: int, text: bytes) -> dict[str, bytes]:
+def version_entry(path: str, number: int, text: bytes) -> dict[str, bytes]:
     """Return the storage entry that Vault writes for one version of a secret."""
     name = hashlib.sha256(f"salty{path}|{number}".encode()).hexdigest()
     return {f"versions/{name[:3]}/{name[3:]}": protobuf({1: text, 2: {1: CREATED}})}
@@ -44,11 +44,11 @@ async def test_versions_keep_their_times_and_states(server):
         3: 5, 4: 2, 5: {1: CREATED - 1}, 6: {1: CREATED + 5}, 7: 4, 8: 1, 9: {1: 3600},
         10: [{1: "owner", 2: "ann"}], 11: {1: "token", 2: "update", 4: "hash="}, 400: 1, 401: 7,
     })  # fmt: skip
-    stored = {n: data("ann/db", n, b'{"password":"p%d","a":"\\u003c"}' % n) for n in (2, 3, 5)}
+    stored = {n: version_entry("ann/db", n, b'{"password":"p%d","a":"\\u003c"}' % n) for n in (2, 3, 5)}
     report = await adopt_mount(
-        server, "kv", version_2({"metadata/encrypted": metadata, **stored[2], **stored[3], **stored[5]}), version="2"
+        server, "kv", v2_entries({"metadata/encrypted": metadata, **stored[2], **stored[3], **stored[5]}), version="2"
     )
-    assert not report.left
+    assert not report.warnings
     ann = {"actor": "userpass-ann", "client_id": "e-1", "entity_id": "e-1"}
     assert await read(server, "kv/metadata/ann/db") == {
         "cas_required": True, "created_time": "2023-11-14T22:13:19Z", "current_metadata_version": 7,
@@ -79,7 +79,7 @@ async def test_versions_keep_their_times_and_states(server):
 async def test_settings_of_the_mount_and_secrets_without_versions(server):
     config = protobuf({1: 7, 2: 1, 3: {1: -1}, 400: 1})
     await adopt_mount(
-        server, "kv", version_2({"config": config, "metadata/x": protobuf({1: "empty", 5: {1: CREATED}})}), version="2"
+        server, "kv", v2_entries({"config": config, "metadata/x": protobuf({1: "empty", 5: {1: CREATED}})}), version="2"
     )
     assert await read(server, "kv/config") == {
         "cas_required": True, "delete_version_after": "-1s", "max_versions": 7, "metadata_cas_required": True,
@@ -89,15 +89,15 @@ async def test_settings_of_the_mount_and_secrets_without_versions(server):
 
 async def test_a_version_without_its_data_is_reported(server):
     metadata = protobuf({1: "a", 2: [{1: 1, 2: {1: {1: CREATED}}}], 3: 1, 5: {1: CREATED}})
-    report = await adopt_mount(server, "kv", version_2({"metadata/x": metadata}), version="2")
-    assert [item.path for item in report.left] == ["kv/data/a?version=1"]
+    report = await adopt_mount(server, "kv", v2_entries({"metadata/x": metadata}), version="2")
+    assert [item.path for item in report.warnings] == ["kv/data/a?version=1"]
     assert (await server.call("read", "kv/data/a")).status == 404
 
 
 @pytest.mark.parametrize("upgrading", [None, protobuf({1: {1: CREATED}})])
-async def test_a_change_from_version_1_that_was_interrupted_is_completed(server, upgrading):
+async def test_interrupted_upgrade_from_version_1_is_completed(server, upgrading):
     metadata = protobuf({1: "a", 2: [{1: 1, 2: {1: {1: CREATED}}}], 3: 1, 5: {1: CREATED}})
-    changed = version_2({"metadata/x": metadata, **data("a", 1, b'{"from":"2"}')}, upgrading)
+    changed = v2_entries({"metadata/x": metadata, **version_entry("a", 1, b'{"from":"2"}')}, upgrading)
     await adopt_mount(server, "kv", {**changed, "a": {"from": "1"}, "deep/b": {"from": "1"}}, version="2")
     assert (await read(server, "kv/data/a"))["data"] == {"from": "2"}
     assert (await read(server, "kv/data/deep/b"))["data"] == {"from": "1"}
@@ -106,7 +106,7 @@ async def test_a_change_from_version_1_that_was_interrupted_is_completed(server,
 
 async def test_version_1(server):
     report = await adopt_mount(server, "kv", {"a/b": b'{"ttl":"30m","n":12345678901234567890123}', "G": {"x": "y"}})
-    assert not report.left
+    assert not report.warnings
     response = await server.call("read", "kv/a/b")
     assert response.lease_duration == 1800
     assert orjson.dumps(response.data) == b'{"ttl":"30m","n":12345678901234567890123}'

@@ -40,7 +40,7 @@ async def test_who_has_created_and_deleted_versions(kv2, ann):
     assert await _authors(kv2) == (deleted, {"1": (wrote, deleted), "2": (patched, latest)})
 
 
-async def test_undeleted_versions_were_deleted_by_nobody(kv2, ann):
+async def test_undelete_clears_deleted_by(kv2, ann):
     await kv2("update", "data/a", data={})
     await kv2("delete", "data/a")
     kv2.client = ann
@@ -49,7 +49,7 @@ async def test_undeleted_versions_were_deleted_by_nobody(kv2, ann):
     assert await _authors(kv2) == (ANN | {"operation": "undelete"}, {"1": (created, None)})
 
 
-async def test_settings_and_destroying_do_not_change_who_was_last(kv2, ann):
+async def test_settings_and_destroy_do_not_change_last_updated_by(kv2, ann):
     await kv2("update", "data/a", data={})
     before = await _authors(kv2)
     kv2.client = ann

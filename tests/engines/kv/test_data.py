@@ -18,7 +18,7 @@ def _version(number, *, created=START, deletion=None, destroyed=False, custom=No
     }
 
 
-async def test_writing_answers_with_the_version(kv2):
+async def test_write_returns_the_version(kv2):
     response = await kv2("update", "data/a/b", data={"x": 1})
     assert (response.status, response.data) == (200, _version(1))
 
@@ -45,7 +45,7 @@ async def test_reading_an_earlier_version(kv2):
 @pytest.mark.parametrize(
     ("path", "version"), [("data/nothing", 0), ("data/a", 99), ("data/", 0), ("data/a/", 0), ("data/dir", 0)]
 )
-async def test_reading_what_never_was(kv2, path, version):
+async def test_reading_a_nonexistent_secret(kv2, path, version):
     await kv2("update", "data/a", data={"x": 1})
     await kv2("update", "data/dir/x", data={"x": 1})
     with pytest.raises(NotFound) as error:
@@ -53,7 +53,7 @@ async def test_reading_what_never_was(kv2, path, version):
     assert error.value.messages == []
 
 
-async def test_a_version_that_is_no_number(kv2):
+async def test_non_numeric_version(kv2):
     with pytest.raises(InvalidRequest, match='"version"'):
         await kv2("read", "data/a", version="x")
 
@@ -171,14 +171,14 @@ def test_merge_patch(target, change, result):
 
 
 @pytest.mark.parametrize("settings_only", [False, True])
-async def test_patching_what_is_not_there_answers_404_without_a_body(kv2, settings_only):
+async def test_patching_a_missing_secret_returns_404_without_a_body(kv2, settings_only):
     if settings_only:
         await kv2("update", "metadata/a", max_versions=1)
     response = await kv2("patch", "data/a", data={"x": 1}, options={"cas": 0})
     assert (response.status, response.body, response.data) == (404, b"", None)
 
 
-async def test_patching_a_deleted_version_answers_404_with_what_it_is(kv2):
+async def test_patching_a_deleted_version_returns_404_with_metadata(kv2):
     await kv2("update", "data/a", data={"x": 1})
     await kv2("delete", "data/a")
     response = await kv2("patch", "data/a", data={"x": 2})
@@ -188,7 +188,7 @@ async def test_patching_a_deleted_version_answers_404_with_what_it_is(kv2):
     assert (response.status, response.data) == (404, _version(1, deletion=START, destroyed=True))
 
 
-async def test_a_deleted_version_answers_404_with_what_it_is(kv2):
+async def test_deleted_version_returns_404_with_metadata(kv2):
     await kv2("update", "metadata/a", custom_metadata={"k": "v"})
     await kv2("update", "data/a", data={"x": 1})
     await kv2("update", "data/a", data={"x": 2})
@@ -204,7 +204,7 @@ async def test_a_deleted_version_answers_404_with_what_it_is(kv2):
 
 
 @pytest.mark.parametrize("path", ["data/nothing", "data/settings", "data/", "data/a/"])
-async def test_deleting_what_is_not_there(kv2, path):
+async def test_deleting_a_missing_secret(kv2, path):
     await kv2("update", "metadata/settings", max_versions=1)
     await kv2("update", "data/a", data={})
     before = await kv2.keys()
@@ -262,7 +262,7 @@ async def test_a_lower_limit_takes_effect_with_the_next_write(kv2):
         ("-5m", "0", None),
     ],
 )
-async def test_versions_delete_themselves(kv2, mount_seconds, secret_seconds, lifetime):
+async def test_delete_version_after(kv2, mount_seconds, secret_seconds, lifetime):
     await kv2("update", "config", delete_version_after=mount_seconds)
     await kv2("update", "metadata/a", delete_version_after=secret_seconds)
     response = await kv2("update", "data/a", data={"x": 1})
@@ -275,7 +275,7 @@ async def test_versions_delete_themselves(kv2, mount_seconds, secret_seconds, li
     assert (response.data["data"] is None) == (lifetime is not None)
 
 
-async def test_existence_tells_create_from_update(kv2):
+async def test_existence_check(kv2):
     for path in ("a", "a/", ""):
         assert not await kv2.exists(f"data/{path}")
     await kv2("update", "data/a", data={})
@@ -286,7 +286,7 @@ async def test_existence_tells_create_from_update(kv2):
     assert not await kv2.exists("data/a")
 
 
-async def test_secrets_inside_secrets_do_not_touch_each_other(kv2):
+async def test_nested_secrets_are_independent(kv2):
     for path in ("a", "a/1", "a/1/1"):
         for number in (1, 2):
             await kv2("update", f"data/{path}", data={"at": path, "n": number})
@@ -298,19 +298,19 @@ async def test_secrets_inside_secrets_do_not_touch_each_other(kv2):
 
 async def test_a_version_destroyed_between_the_two_reads_of_a_read_is_a_404(kv2):
     await kv2("update", "data/a", data={"x": 1})
-    engine, real = kv2.engine, kv2.engine.data
+    engine, real = kv2.engine, kv2.engine.load_data
 
     async def late(storage, path, number):
-        engine.data = real
+        engine.load_data = real
         await kv2("update", "destroy/a", versions=[1])
         return await real(storage, path, number)
 
-    engine.data = late
+    engine.load_data = late
     response = await kv2("read", "data/a")
     assert (response.status, response.data["metadata"]["destroyed"]) == (404, True)
 
 
-async def test_lost_data_is_an_error_and_no_empty_secret(kv2):
+async def test_lost_data_is_an_error_not_an_empty_secret(kv2):
     await kv2("update", "data/a", data={"x": 1})
 
     async def lose(txn):
@@ -345,7 +345,7 @@ async def test_subkeys_show_names_without_values(kv2, depth, subkeys):
 
 
 @pytest.mark.parametrize("data", [None, {}])
-async def test_subkeys_of_nothing(kv2, data):
+async def test_subkeys_of_empty_data(kv2, data):
     await kv2("update", "data/a", data=data)
     assert (await kv2("read", "subkeys/a")).data["subkeys"] == data
 
@@ -369,7 +369,7 @@ async def test_subkeys_of_a_deleted_version(kv2):
 
 
 @pytest.mark.parametrize("path", ["nothing", "a/", ""])
-async def test_subkeys_of_what_is_not_there(kv2, path):
+async def test_subkeys_of_a_missing_secret(kv2, path):
     await kv2("update", "data/a", data={})
     with pytest.raises(NotFound):
         await kv2("read", f"subkeys/{path}")

@@ -56,7 +56,7 @@ async def test_a_new_secret_is_not_overwritten(server):
     assert await value(server) == "new"
 
 
-async def test_nothing_is_left_when_the_time_is_over(server):
+async def test_deleted_secret_is_purged_after_the_retention_period(server):
     await write(server, "old")
     await server.call("delete", "kv-v2/metadata/team/app")
     server.clock.advance(DAY / 2)
@@ -70,7 +70,7 @@ async def test_nothing_is_left_when_the_time_is_over(server):
     assert not await server.tenant.store.keys(server.tenant.router.get("kv-v2/").prefix, "", 10)
 
 
-async def test_a_deleted_secret_can_be_destroyed_at_once(server):
+async def test_deleted_secret_can_be_purged_immediately(server):
     await write(server, "one")
     await server.call("delete", "kv-v2/metadata/team/app")
     await server.call("delete", "kv-v2/deleted/team/app")
@@ -80,7 +80,7 @@ async def test_a_deleted_secret_can_be_destroyed_at_once(server):
 # Destroyed versions stay destroyed
 
 
-async def stored(server, value: str) -> bool:
+async def is_stored(server, value: str) -> bool:
     """Return whether a value is anywhere in storage."""
     return any(orjson.dumps({"v": value}) in entry for entry in (await server.plain()).values())
 
@@ -89,7 +89,7 @@ async def test_a_destroyed_version_of_a_deleted_secret_does_not_come_back(server
     await write(server, "first", "second")
     await server.call("delete", "kv-v2/metadata/team/app")
     await server.call("update", "kv-v2/destroy/team/app", {"versions": [1]})
-    assert not await stored(server, "first")
+    assert not await is_stored(server, "first")
     await server.call("update", "kv-v2/restore/team/app")
     assert await value(server) == "second"
     versions = (await server.call("read", "kv-v2/metadata/team/app")).data["versions"]
@@ -110,10 +110,14 @@ async def test_versions_of_an_older_secret_with_the_same_name_are_destroyed_too(
     await server.call("delete", "kv-v2/metadata/team/app")
     await write(server, "new")
     await server.call("update", "kv-v2/destroy/team/app", {"versions": [2]})
-    assert (await stored(server, "older"), await stored(server, "old"), await value(server)) == (True, False, "new")
+    assert (await is_stored(server, "older"), await is_stored(server, "old"), await value(server)) == (
+        True,
+        False,
+        "new",
+    )
     await server.call("update", "kv-v2/destroy/team/app", {"versions": [1]})
-    assert not await stored(server, "older")
-    assert not await stored(server, "new")
+    assert not await is_stored(server, "older")
+    assert not await is_stored(server, "new")
 
 
 async def test_a_secret_that_is_deleted_twice_is_gone(server):
@@ -136,14 +140,14 @@ async def test_a_moved_secret_leaves_nothing_behind(server):
     await write(server, "one")
     await server.call("update", "sys/move", {"from": "kv-v2/team/app", "to": "kv-v2/team/web"})
     await server.call("update", "kv-v2/destroy/team/web", {"versions": [1]})
-    assert not await stored(server, "one")
+    assert not await is_stored(server, "one")
 
 
 async def test_limits_of_versions_also_count_for_a_deleted_secret(server):
     await server.call("update", "kv-v2/metadata/team/app", {"max_versions": 2, "delete_version_after": "1h"})
     await write(server, "first", "second", "third")
     await server.call("delete", "kv-v2/metadata/team/app")
-    assert not await stored(server, "first")
+    assert not await is_stored(server, "first")
     server.clock.advance(3601)
     await server.call("update", "kv-v2/restore/team/app")
     assert (await server.call("read", "kv-v2/data/team/app")).data["data"] is None
@@ -170,12 +174,13 @@ async def test_a_deleted_secret_has_the_same_permissions_as_before(server, op, p
     await server.policy("undo", UNDO)
     await server.policy("there", f'path "kv-v2/{other}" {{ capabilities = ["{capability}"] }}')
     limited_token = await server.token(["undo"])
-    missing = await refusal(server, op, f"kv-v2/{path}x", limited_token)
-    assert await refusal(server, op, f"kv-v2/{path}", limited_token) == missing.replace("x", "")  # it reveals nothing
+    missing = await denial_message(server, op, f"kv-v2/{path}x", limited_token)
+    # it reveals nothing
+    assert await denial_message(server, op, f"kv-v2/{path}", limited_token) == missing.replace("x", "")
     await server.call(op, f"kv-v2/{path}", token=await server.token(["undo", "there"]))
 
 
-async def refusal(server, op: str, path: str, token: str) -> str:
+async def denial_message(server, op: str, path: str, token: str) -> str:
     """Return the message with which a request is denied."""
     with pytest.raises(PermissionDenied) as refused:
         await server.call(op, path, token=token)

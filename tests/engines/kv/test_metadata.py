@@ -4,7 +4,7 @@ import asyncio
 
 import orjson
 import pytest
-from caveau.framework import slices
+from caveau.framework import cooperative_yield
 from caveau.framework.clock import rfc3339
 from caveau.framework.errors import InvalidRequest, NotFound
 
@@ -110,7 +110,7 @@ async def test_writing_no_setting_does_nothing(kv2, given):
     assert await _metadata(kv2) == NEW
 
 
-async def test_patching_what_is_not_there_answers_404_without_a_body(kv2):
+async def test_patching_missing_metadata_returns_404_without_a_body(kv2):
     response = await kv2("patch", "metadata/a", max_versions=1)
     assert (response.status, response.body) == (404, b"")
 
@@ -226,7 +226,7 @@ async def test_settings_of_the_mount_cannot_be_disabled_for_a_secret(kv2, op, na
 
 
 @pytest.mark.parametrize("path", ["nothing", "", "a/", "d"])
-async def test_reading_what_is_not_there(kv2, path):
+async def test_reading_missing_metadata(kv2, path):
     await kv2("update", "data/a", data={})
     await kv2("update", "data/d/x", data={})
     with pytest.raises(NotFound):
@@ -244,7 +244,7 @@ async def test_deleting_removes_everything(kv2):
     assert (await kv2("update", "data/a", data={})).data["version"] == 1
 
 
-async def test_existence_tells_create_from_update(kv2):
+async def test_existence_check(kv2):
     assert not await kv2.exists("metadata/a")
     await kv2("update", "metadata/a", max_versions=1)
     assert await kv2.exists("metadata/a")
@@ -289,7 +289,7 @@ async def test_listing_nothing(kv2, top, folder, page):
         await kv2("list", top + folder, page)
 
 
-async def test_a_limit_that_is_no_number(kv2):
+async def test_non_numeric_limit(kv2):
     with pytest.raises(InvalidRequest, match='"limit"'):
         await kv2("list", "metadata", limit="x")
 
@@ -343,8 +343,8 @@ async def test_a_folder_does_not_show_the_metadata_of_the_secret_of_its_name(kv2
 
 
 @pytest.mark.parametrize(("op", "path", "least"), [("list", "detailed-metadata/f", 10), ("scan", "metadata", 20)])
-async def test_other_requests_are_answered_during_a_long_listing(kv2, monkeypatch, op, path, least):
-    monkeypatch.setattr(slices, "_SECONDS", 0.0)
+async def test_long_listing_yields_to_other_requests(kv2, monkeypatch, op, path, least):
+    monkeypatch.setattr(cooperative_yield, "_TIME_SLICE_SECONDS", 0.0)
     for number in range(20):
         await kv2("update", f"data/f/{number}", data={})
         await kv2("update", f"data/{number}/a", data={})

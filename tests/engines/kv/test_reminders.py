@@ -21,7 +21,7 @@ class Subscriber:
             details = orjson.loads(event.text)["data"]["event"]["metadata"]
             self.seen.append((details["data_path"], details["days"]))
 
-    def end(self, why: str = "") -> None: ...
+    def abort(self, why: str = "") -> None: ...
 
 
 @pytest.fixture
@@ -38,7 +38,7 @@ def reminders(server) -> list[tuple[str, str]]:
     return subscriber.seen
 
 
-async def expire(server, days: int, path: str = "app") -> list[str]:
+async def set_expiry(server, days: int, path: str = "app") -> list[str]:
     """Set a secret's ``expires`` date to ``days`` from now, and return the warnings."""
     date = datetime.fromtimestamp(server.clock.time() + days * DAY, UTC).isoformat()
     metadata = {"custom_metadata": {"expires": date}}
@@ -53,14 +53,14 @@ async def pass_days(server, days: int) -> None:
 
 
 async def test_reminders_come_before_and_at_the_date(server, reminders):
-    await expire(server, 40)
+    await set_expiry(server, 40)
     await pass_days(server, 45)
     assert reminders == [("kv-v2/data/app", days) for days in ("30", "7", "1", "0")]
 
 
 async def test_only_the_last_date_counts(server, reminders):
-    await expire(server, 10)
-    await expire(server, 20)
+    await set_expiry(server, 10)
+    await set_expiry(server, 20)
     await pass_days(server, 12)
     assert reminders == []
     await server.call("delete", "kv-v2/metadata/app")
@@ -69,13 +69,13 @@ async def test_only_the_last_date_counts(server, reminders):
 
 
 async def test_a_moved_secret_keeps_its_reminders(server, reminders):
-    await expire(server, 10)
+    await set_expiry(server, 10)
     await server.call("update", "sys/move", {"from": "kv-v2/app", "to": "kv-v2/team/web"})
     await pass_days(server, 12)
     assert reminders == [("kv-v2/data/team/web", days) for days in ("7", "1", "0")]
 
 
-async def test_a_wrong_date_is_noticed(server):
+async def test_invalid_date_gets_a_warning(server):
     response = await server.call("update", "kv-v2/metadata/app", {"custom_metadata": {"expires": "next summer"}})
     assert "not a date" in response.warnings[0]
-    assert not await expire(server, 10)
+    assert not await set_expiry(server, 10)

@@ -12,7 +12,7 @@ def test_the_option_version_chooses_the_engine(options, engine):
 
 
 @pytest.mark.parametrize("version", ["3", "abc", "01", "-1"])
-def test_other_versions_are_refused(version):
+def test_other_versions_are_rejected(version):
     with pytest.raises(InvalidRequest, match=version):
         factory(Context(options={"version": version}))
 
@@ -55,7 +55,7 @@ async def test_a_field_named_path_is_a_field_like_any_other(kv1):
         ({"ttl": 10**400}, 2764800),
     ],
 )
-async def test_ttl_in_the_data_tells_when_to_read_again(kv1, fields, seconds):
+async def test_ttl_in_the_data_sets_the_lease_duration(kv1, fields, seconds):
     await kv1("update", "a", fields)
     response = await kv1("read", "a")
     assert response.lease_duration == seconds
@@ -89,7 +89,7 @@ async def test_bad_writes(kv1, path, fields, message):
 
 
 @pytest.mark.parametrize("path", ["", "a", "d/", "d"])
-async def test_reading_what_is_not_there(kv1, path):
+async def test_reading_a_missing_secret(kv1, path):
     await kv1("update", "d/x", x=1)
     with pytest.raises(NotFound) as error:
         await kv1("read", path)
@@ -154,7 +154,7 @@ async def test_lists_are_not_paged(kv1):
     assert response.warnings == ["Endpoint ignored these unrecognized parameters: [after limit]"]
 
 
-async def test_existence_tells_create_from_update(kv1):
+async def test_existence_check(kv1):
     assert not await kv1.exists("a")
     assert not await kv1.exists("")
     await kv1("update", "a", x=1)

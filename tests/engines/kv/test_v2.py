@@ -103,7 +103,7 @@ async def test_upgraded_secrets_are_read_as_version_1(upgraded):
         await upgraded("read", "data/a", version=2)
 
 
-async def test_the_time_of_the_upgrade_stays(upgraded):
+async def test_upgrade_time_survives_a_remount(upgraded):
     upgraded.clock.advance(100)
     await upgraded.remount(factory, version="2")
     assert (await upgraded("read", "metadata/a")).data["created_time"] == rfc3339(START + 10)
@@ -169,19 +169,19 @@ async def test_a_mount_that_was_never_version_1_keeps_no_time_of_upgrade(kv2):
 
 
 async def test_a_secret_moved_while_it_is_read_is_found(upgraded):
-    storage = _MovedMeanwhile(upgraded)
+    storage = _ConcurrentlyUpgradedView(upgraded)
     secret = await upgraded.engine.find(storage, "a")
     assert secret.current_version == 1
     assert storage.moved
 
 
 async def test_data_moved_while_it_is_read_is_found(upgraded):
-    storage = _MovedMeanwhile(upgraded)
+    storage = _ConcurrentlyUpgradedView(upgraded)
     assert b'"at":"a"' in await upgraded.engine.data(storage, "a", 1)
     assert storage.moved
 
 
-class _MovedMeanwhile:
+class _ConcurrentlyUpgradedView:
     """A storage view in which the secret ``a`` is upgraded to version 2 right after the first read."""
 
     def __init__(self, mount):

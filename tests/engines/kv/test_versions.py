@@ -57,7 +57,7 @@ async def test_deleting_again_keeps_the_time(secret):
     assert (await _versions(secret))[1] == (rfc3339(START), False)
 
 
-async def test_deleting_what_would_delete_itself_later(secret):
+async def test_deleting_a_version_scheduled_for_deletion(secret):
     await secret("update", "config", delete_version_after="1h")
     await secret("update", "data/a", data={})
     secret.clock.advance(5)
@@ -96,7 +96,7 @@ async def test_versions_must_be_numbers(secret, op, versions):
 
 
 @pytest.mark.parametrize("op", ["delete", "undelete", "destroy"])
-async def test_secrets_that_do_not_exist_are_passed_over(secret, op):
+async def test_missing_secrets_are_ignored(secret, op):
     before = await secret.keys()
     assert (await secret("update", f"{op}/nothing", versions=[1])).status == 204
     assert await secret.keys() == before

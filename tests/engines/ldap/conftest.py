@@ -108,7 +108,7 @@ class Accounts:
 
 
 @contextlib.asynccontextmanager
-async def started(ldap: Directory, *mounts: str) -> AsyncIterator[Accounts]:
+async def start_harness(ldap: Directory, *mounts: str) -> AsyncIterator[Accounts]:
     """Start a server with ``mounts``, and create an empty subtree in the directory."""
     server = Server()
     server.clock.now = time.time()
@@ -127,6 +127,6 @@ async def started(ldap: Directory, *mounts: str) -> AsyncIterator[Accounts]:
 
 @pytest.fixture
 async def accounts(ldap: Directory) -> AsyncIterator[Accounts]:
-    async with started(ldap, "ldap") as harness:
+    async with start_harness(ldap, "ldap") as harness:
         await harness.configure()
         yield harness

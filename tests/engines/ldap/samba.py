@@ -17,7 +17,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from caveau.tests.auth.directory import certificates
-from caveau.tests.peers import START_SECONDS
+from caveau.tests.peers import START_TIMEOUT_SECONDS
 
 REALM, BASE = "house.example", "DC=house,DC=example"
 ADMINISTRATOR, PASSWORD = f"CN=Administrator,CN=Users,{BASE}", "Adm1n-passw0rd"
@@ -86,15 +86,15 @@ def domain(home: Path) -> Iterator[Domain]:
             stdin=subprocess.PIPE, stdout=log, stderr=log,
         )  # fmt: skip
     try:
-        _await(process, address, home / "log")
+        _wait_until_listening(process, address, home / "log")
         yield Domain(address, (home / "ca.pem").read_text())
     finally:
         process.terminate()
         process.communicate()
 
 
-def _await(process: subprocess.Popen[bytes], address: str, log: Path) -> None:
-    deadline = time.monotonic() + START_SECONDS
+def _wait_until_listening(process: subprocess.Popen[bytes], address: str, log: Path) -> None:
+    deadline = time.monotonic() + START_TIMEOUT_SECONDS
     while time.monotonic() < deadline and process.poll() is None:
         with contextlib.suppress(OSError), socket.create_connection((address, 636), 1):
             return

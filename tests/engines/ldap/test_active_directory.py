@@ -50,7 +50,7 @@ def samba(tmp_path_factory):
             controller = stack.enter_context(domain(tmp_path_factory.mktemp("samba")))
         except FileNotFoundError as error:
             pytest.skip(str(error))
-        add(controller, "manager", PASSWORD)
+        add_user(controller, "manager", PASSWORD)
         with administrator(controller) as admin:
             assert admin.extend.microsoft.add_members_to_groups([MANAGER], [f"CN=Domain Admins,{USERS}"])
         yield controller
@@ -62,7 +62,7 @@ def administrator(samba):
     return ldap3.Connection(ldap3.Server(samba.tls_url, get_info=ldap3.NONE), ADMINISTRATOR, PASSWORD)
 
 
-def add(samba, name, password, **attributes):
+def add_user(samba, name, password, **attributes):
     from ldap3 import MODIFY_REPLACE
 
     with administrator(samba) as admin:
@@ -110,7 +110,7 @@ class Accounts:
 
     async def add(self, name):
         """Create a user directly in the directory, bypassing the engine."""
-        await asyncio.to_thread(add, self.samba, name, "F1rst-password", userPrincipalName=f"{name}@{REALM}")
+        await asyncio.to_thread(add_user, self.samba, name, "F1rst-password", userPrincipalName=f"{name}@{REALM}")
 
 
 @pytest.fixture
@@ -135,7 +135,7 @@ async def test_a_static_role(accounts):
     assert first["password"] == second["last_password"]
 
 
-async def test_an_account_for_an_hour(accounts):
+async def test_dynamic_account(accounts):
     await accounts("update", "role/web", creation_ldif=CREATION, deletion_ldif=DELETION)
     response = await accounts.server.call("read", "ldap/creds/web")
     name = f"{response.data['username']}@{REALM}"
@@ -155,7 +155,7 @@ async def test_a_library(accounts):
     assert not await accounts.login(checked_out["service_account_name"], checked_out["password"])
 
 
-async def test_the_account_that_manages_the_others(accounts):
+async def test_root_rotation(accounts):
     await accounts.add("other")
     for _ in range(2):
         await accounts("update", "rotate-root")

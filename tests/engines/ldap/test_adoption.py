@@ -8,13 +8,13 @@ from caveau.framework.clock import rfc3339
 from caveau.framework.errors import InvalidRequest
 from caveau.tests.adopting import adopt_mount
 from caveau.tests.auth.directory import MANAGER, MANAGER_PASSWORD
-from caveau.tests.engines.ldap.conftest import started
+from caveau.tests.engines.ldap.conftest import start_harness
 
 HOUR = 3600
 SECOND = 10**9
 
 
-class Old:
+class VaultMount:
     """The Vault storage entries of an ldap mount that manages the accounts ``app``, ``one`` and ``two``."""
 
     def __init__(self, accounts):
@@ -53,15 +53,15 @@ class Old:
 
     async def adopt(self, **entries):
         report = await adopt_mount(self.accounts.server, "ldap", self.entries | entries, server_version="1.21.0")
-        assert not report.left
+        assert not report.warnings
         return self.accounts
 
 
 @pytest.fixture
 async def old(ldap):
-    async with started(ldap) as accounts:
+    async with start_harness(ldap) as accounts:
         await accounts.add("app", "one", "two")
-        yield Old(accounts)
+        yield VaultMount(accounts)
 
 
 async def test_passwords_stay_until_they_are_due(old):
@@ -89,7 +89,7 @@ async def test_a_change_that_was_interrupted(old):
     assert await accounts.works("team/app")
 
 
-async def test_accounts_that_clients_have(old):
+async def test_migrated_check_outs_and_leases(old):
     """Leases that the old server issued are revoked by the new one."""
     accounts = await old.adopt()
     engine = accounts.server.tenant.router.get("ldap/").engine

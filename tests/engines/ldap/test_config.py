@@ -8,12 +8,12 @@ import json
 import pytest
 from caveau.engines.ldap.directory import Directory
 from caveau.framework.errors import CaveauError, InvalidRequest, NotFound
-from caveau.framework.ldap.connection import NoAnswer
+from caveau.framework.ldap.connection import NoResponse
 from caveau.tests.auth.directory import MANAGER, MANAGER_PASSWORD
-from caveau.tests.peers import NOWHERE
+from caveau.tests.peers import REFUSING_ADDRESS
 
 
-async def test_what_is_shown(accounts):
+async def test_read_and_delete_config(accounts):
     config = await accounts("read", "config")
     assert (config["binddn"], config["userattr"], config["schema"]) == (MANAGER, "uid", "openldap")
     assert MANAGER_PASSWORD not in json.dumps(config)
@@ -26,7 +26,7 @@ async def test_what_is_shown(accounts):
     assert (await accounts("read", "config"))["userattr"] == "userPrincipalName"
 
 
-async def test_settings_that_make_no_sense_are_refused(accounts):
+async def test_invalid_settings_are_rejected(accounts):
     for settings, problem in (
         ({"binddn": ""}, "binddn is required"),
         ({"schema": "x"}, "unsupported schema"),
@@ -67,30 +67,30 @@ async def test_the_bind_password_changes_on_time(accounts):
 async def test_others_use_the_directory_during_a_change(accounts, monkeypatch):
     await accounts.add("app")
     await accounts("update", "static-role/app", username="app", rotation_period="1h")
-    real, loop = Directory.set_own_password, asyncio.get_running_loop()
+    real, loop = Directory.set_bind_password, asyncio.get_running_loop()
 
     def meanwhile(self, new):
         real(self, new)
         asyncio.run_coroutine_threadsafe(accounts("update", "rotate-role/app"), loop).result()
 
-    monkeypatch.setattr(Directory, "set_own_password", meanwhile)
+    monkeypatch.setattr(Directory, "set_bind_password", meanwhile)
     await accounts("update", "rotate-root")
     await accounts("update", "rotate-role/app")
     assert await accounts.works("app")
 
 
 @pytest.mark.parametrize("changed", [True, False])
-async def test_a_change_of_the_bind_password_without_an_answer(accounts, monkeypatch, changed):
+async def test_bind_password_rotation_with_a_lost_response(accounts, monkeypatch, changed):
     await accounts.add("app")
-    real = Directory.set_own_password
+    real = Directory.set_bind_password
 
     def lost(self, new):
-        monkeypatch.setattr(Directory, "set_own_password", real)
+        monkeypatch.setattr(Directory, "set_bind_password", real)
         if changed:
             real(self, new)
-        raise NoAnswer("the connection was lost")
+        raise NoResponse("the connection was lost")
 
-    monkeypatch.setattr(Directory, "set_own_password", lost)
+    monkeypatch.setattr(Directory, "set_bind_password", lost)
     with pytest.raises(CaveauError, match="did not answer"):
         await accounts("update", "rotate-root")
     await accounts("update", "static-role/app", username="app", rotation_period="1h")
@@ -99,11 +99,11 @@ async def test_a_change_of_the_bind_password_without_an_answer(accounts, monkeyp
     assert await accounts.works("app")
 
 
-async def test_a_directory_that_is_gone_does_not_keep_its_mount(accounts):
+async def test_unreachable_directory_does_not_block_forced_unmount(accounts):
     role = {"creation_ldif": accounts.creation, "deletion_ldif": accounts.deletion}
     await accounts("update", "role/web", role)
     await accounts("read", "creds/web")
-    await accounts("update", "config", url=f"ldap://{NOWHERE}", bindpass="x")
+    await accounts("update", "config", url=f"ldap://{REFUSING_ADDRESS}", bindpass="x")
     with pytest.raises(CaveauError):
         await accounts.server.call("delete", "sys/mounts/ldap")
     await accounts.server.call("update", "sys/leases/revoke-force/ldap")

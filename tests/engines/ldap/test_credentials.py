@@ -8,7 +8,7 @@ import base64
 import pytest
 from caveau.engines.ldap.directory import Directory
 from caveau.framework.errors import CaveauError, InvalidRequest, NotFound
-from caveau.framework.ldap.connection import NoAnswer
+from caveau.framework.ldap.connection import NoResponse
 from caveau.tests.auth.directory import PEOPLE
 
 
@@ -24,7 +24,7 @@ async def issue(accounts):
     return read
 
 
-async def test_an_account_ends_with_its_lease(accounts, issue):
+async def test_account_is_deleted_when_its_lease_expires(accounts, issue):
     response = await issue()
     account = response.data
     assert account["username"].startswith("v_root_team_web_")
@@ -66,7 +66,7 @@ async def test_a_group_of_the_account(accounts, issue):
     assert await accounts.entries() == ["first"]
 
 
-async def test_half_an_account_is_removed(accounts, issue):
+async def test_partially_created_account_is_removed(accounts, issue):
     """The second change fails, so the first one is undone."""
     broken = accounts.creation + f"\ndn: cn=none,{accounts.place}\nchangetype: delete"
     await accounts("update", "role/team/web", creation_ldif=broken)
@@ -94,12 +94,12 @@ async def test_two_requests_for_the_same_name(accounts, issue):
     assert await accounts.login("app", created.data["password"])
 
 
-async def test_a_directory_that_creates_the_account_without_an_answer(accounts, issue, monkeypatch):
+async def test_account_is_removed_if_the_response_is_lost(accounts, issue, monkeypatch):
     real = Directory.apply
 
     def lost(self, changes):
         real(self, changes)
-        raise NoAnswer("the connection was lost")
+        raise NoResponse("the connection was lost")
 
     monkeypatch.setattr(Directory, "apply", lost)
     with pytest.raises(CaveauError, match="did not answer"):
@@ -120,7 +120,7 @@ async def test_a_corrected_role_removes_accounts(accounts, issue):
     assert await accounts.entries() == []
 
 
-async def test_the_name_of_a_client_does_not_choose_the_place(accounts, issue):
+async def test_display_name_cannot_inject_into_the_dn(accounts, issue):
     call = accounts.server.call
     await accounts.server.policy("creds", 'path "ldap/creds/*" { capabilities = ["read"] }')
     await call("update", "sys/auth/ldap", {"type": "ldap"})
@@ -132,7 +132,7 @@ async def test_the_name_of_a_client_does_not_choose_the_place(accounts, issue):
     assert await accounts.entries() == [response.data["username"]]
 
 
-async def test_roles_that_make_no_sense_are_refused(accounts):
+async def test_invalid_roles_are_rejected(accounts):
     good = {"creation_ldif": accounts.creation, "deletion_ldif": accounts.deletion}
     for settings, problem in (
         ({"creation_ldif": ""}, "missing creation_ldif"),

@@ -10,43 +10,53 @@ from threading import Timer
 
 import pytest
 from caveau.tests.auth.directory import BASE, MANAGER, MANAGER_PASSWORD
-from caveau.tests.killing import Caveau, give_back, killed_amid
+from caveau.tests.killing import Caveau, kill_during_requests, revoke_all_leases
 
-PLACE = f"ou=killed,{BASE}"
+SUBTREE_DN = f"ou=killed,{BASE}"
 CREATION = (
-    f"dn: uid={{{{.Username}}}},{PLACE}\nobjectClass: inetOrgPerson\ncn: x\nsn: x\nuserPassword: {{{{.Password}}}}"
+    f"dn: uid={{{{.Username}}}},{SUBTREE_DN}\nobjectClass: inetOrgPerson\ncn: x\nsn: x\nuserPassword: {{{{.Password}}}}"
 )
-DELETION = f"dn: uid={{{{.Username}}}},{PLACE}\nchangetype: delete"
-COUNT = int(os.environ.get("CAVEAU_CREDENTIALS", "60"))
+DELETION = f"dn: uid={{{{.Username}}}},{SUBTREE_DN}\nchangetype: delete"
+ACCOUNT_COUNT = int(os.environ.get("CAVEAU_CREDENTIALS", "60"))
 """The number of accounts to request."""
-DELAYS = (0.003, 0.01) if "CAVEAU_CREDENTIALS" not in os.environ else [number / 1000 for number in range(30)]
+KILL_DELAYS_SECONDS = (
+    (0.003, 0.01) if "CAVEAU_CREDENTIALS" not in os.environ else [number / 1000 for number in range(30)]
+)
 """The delays, in seconds, after which the server is killed while it rotates passwords."""
 
 
 @pytest.fixture
 def caveau(tmp_path, ldap):
     with ldap.admin() as admin:
-        assert admin.add(PLACE, "organizationalUnit"), admin.result
+        assert admin.add(SUBTREE_DN, "organizationalUnit"), admin.result
         for name in ("app", "ops"):
-            assert admin.add(f"uid={name},{PLACE}", "inetOrgPerson", {"cn": name, "sn": name, "userPassword": "first"})
+            assert admin.add(
+                f"uid={name},{SUBTREE_DN}", "inetOrgPerson", {"cn": name, "sn": name, "userPassword": "first"}
+            )
     yield Caveau(tmp_path)
     with ldap.admin() as admin:
-        admin.search(PLACE, "(uid=*)", attributes=["uid"])
+        admin.search(SUBTREE_DN, "(uid=*)", attributes=["uid"])
         for name in [entry["dn"] for entry in admin.response]:
             admin.delete(name)
-        admin.delete(PLACE)
+        admin.delete(SUBTREE_DN)
     ldap.set_password(MANAGER, MANAGER_PASSWORD)
 
 
 def configure(caveau, ldap):
-    settings = {"url": ldap.url, "binddn": MANAGER, "bindpass": MANAGER_PASSWORD, "userdn": PLACE, "userattr": "uid"}
+    settings = {
+        "url": ldap.url,
+        "binddn": MANAGER,
+        "bindpass": MANAGER_PASSWORD,
+        "userdn": SUBTREE_DN,
+        "userattr": "uid",
+    }
     caveau("PUT", "sys/mounts/ldap", type="ldap")
     caveau("PUT", "ldap/config", **settings)
 
 
 def entries(ldap):
     with ldap.admin() as admin:
-        results = admin.extend.standard.paged_search(PLACE, "(uid=*)", attributes=["uid"], paged_size=500)
+        results = admin.extend.standard.paged_search(SUBTREE_DN, "(uid=*)", attributes=["uid"], paged_size=500)
         return sorted(entry["attributes"]["uid"][0] for entry in results)
 
 
@@ -56,14 +66,15 @@ def test_no_account_is_left_when_many_are_requested(caveau, ldap):
         configure(caveau, ldap)
         caveau("PUT", "ldap/role/web", creation_ldif=CREATION, deletion_ldif=DELETION)
         begin = time.monotonic()
-        responses = killed_amid(caveau, "ldap/creds/web", COUNT)
+        responses = kill_during_requests(caveau, "ldap/creds/web", ACCOUNT_COUNT)
         print(
-            f"{len(responses)} of {COUNT} answered in {time.monotonic() - begin:.1f} s; {len(entries(ldap)) - 2} "
+            f"{len(responses)} of {ACCOUNT_COUNT} answered in {time.monotonic() - begin:.1f} s; "
+            f"{len(entries(ldap)) - 2} "
             "entries"
         )
     with caveau.run():
         begin = time.monotonic()
-        lost = give_back(caveau, "ldap/creds/web", responses)
+        lost = revoke_all_leases(caveau, "ldap/creds/web", responses)
         print(f"{lost} more had a lease; all are gone after {time.monotonic() - begin:.1f} s")
     assert entries(ldap) == ["app", "ops"]
 
@@ -87,7 +98,7 @@ def test_no_password_is_lost(caveau, ldap):
         configure(caveau, ldap)
         caveau("PUT", "ldap/static-role/app", username="app", rotation_period="24h")
         caveau("PUT", "ldap/library/ops", service_account_names="ops")
-    for delay in DELAYS:
+    for delay in KILL_DELAYS_SECONDS:
         with caveau.run(), ThreadPoolExecutor() as threads:
             check()
             killer = Timer(delay, caveau.kill)
@@ -101,7 +112,7 @@ def test_no_password_is_lost(caveau, ldap):
 def can_log_in(ldap, name, password):
     import ldap3
 
-    connection = ldap3.Connection(ldap3.Server(ldap.url, get_info=ldap3.NONE), f"uid={name},{PLACE}", password)
+    connection = ldap3.Connection(ldap3.Server(ldap.url, get_info=ldap3.NONE), f"uid={name},{SUBTREE_DN}", password)
     is_bound = connection.bind()
     connection.unbind()
     return is_bound

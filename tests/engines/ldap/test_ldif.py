@@ -32,17 +32,17 @@ member: CN={{.Username}},OU=Apps,DC=corp,DC=example
 """
 
 
-def filled(text, **fields):
+def render(text, **fields):
     return [
         (rendered.kind, rendered.dn, rendered.parts)
-        for rendered in (change.fill(fields, 0.0) for change in parse(text))
+        for rendered in (change.render(fields, 0.0) for change in parse(text))
     ]
 
 
 def test_an_account_of_active_directory():
     dn = "CN=app,OU=Apps,DC=corp,DC=example"
     password = 'p"ä\\'
-    assert filled(ACTIVE_DIRECTORY, Username="app", Password=password) == [
+    assert render(ACTIVE_DIRECTORY, Username="app", Password=password) == [
         ("add", dn, [("add", "objectClass", [b"top", b"user"]), ("add", "sAMAccountName", [b"app"])]),
         ("modify", dn, [("replace", "unicodePwd", [f'"{password}"'.encode("utf-16-le")]),
                         ("replace", "userAccountControl", [b"66048"])]),
@@ -51,25 +51,25 @@ def test_an_account_of_active_directory():
 
 
 def test_braces_that_are_never_closed_are_text():
-    assert filled("dn: uid={{.Username}} {{ b\nchangetype: delete", Username="a") == [("delete", "uid=a {{ b", [])]
+    assert render("dn: uid={{.Username}} {{ b\nchangetype: delete", Username="a") == [("delete", "uid=a {{ b", [])]
 
 
 def test_the_forms_of_a_file():
     lines = "\ufeffversion: 1", "# who", "dn: uid=a,", " dc=x", "objectClass: person", "cn:: w6Q=", "   ", ""
     text = "\r\n".join((*lines, "dn: uid=b", "changetype: delete", ""))
-    assert filled(text) == [
+    assert render(text) == [
         ("add", "uid=a,dc=x", [("add", "objectClass", [b"person"]), ("add", "cn", ["ä".encode()])]),
         ("delete", "uid=b", []),
     ]
     indented = "\n    dn: uid=b\n    changetype: delete\n  "
-    assert filled(indented) == [("delete", "uid=b", [])]
+    assert render(indented) == [("delete", "uid=b", [])]
 
 
 @pytest.mark.parametrize("value", ["x\ncn: other", " leading", ": y", "<file:///x", base64.b64encode(b"x").decode()])
 def test_a_value_stays_a_value(value):
     """Whatever a password contains, it is not read as LDIF."""
     text = "dn: uid=a\nobjectClass: person\nuserPassword: {{.Password}}"
-    assert filled(text, Password=value)[0][2][1] == ("add", "userPassword", [value.encode()])
+    assert render(text, Password=value)[0][2][1] == ("add", "userPassword", [value.encode()])
 
 
 @pytest.mark.parametrize(("text", "problem"), [
@@ -83,6 +83,6 @@ def test_a_value_stays_a_value(value):
     ("dn: uid={{.Nobody}}\ncn: x", "there is no .Nobody"),
     ("dn: uid=a\ncn:: {{.Username}}", "does not result in base64"),
 ])  # fmt: skip
-def test_mistakes_are_named(text, problem):
+def test_error_messages(text, problem):
     with pytest.raises(InvalidRequest, match=problem):
-        filled(text, Username="not base64")
+        render(text, Username="not base64")

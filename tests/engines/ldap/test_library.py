@@ -9,14 +9,14 @@ from caveau.engines.ldap.directory import Directory
 from caveau.framework.errors import CaveauError, InvalidRequest, NotFound
 from caveau.framework.ldap.connection import DirectoryError
 
-LEND = 'path "ldap/library/*" { capabilities = ["read", "update"] }'
+LIBRARY_POLICY = 'path "ldap/library/*" { capabilities = ["read", "update"] }'
 
 
 @pytest.fixture
 async def library(accounts):
     await accounts.add("one", "two")
     await accounts("update", "library/team/ops", service_account_names=["one", "two"], ttl="1h", max_ttl="2h")
-    await accounts.server.policy("lend", LEND)
+    await accounts.server.policy("lend", LIBRARY_POLICY)
     return accounts
 
 
@@ -41,7 +41,7 @@ async def test_each_client_gets_another_account(library):
     )
 
 
-async def test_an_account_comes_back_with_its_lease(library):
+async def test_account_is_checked_in_when_its_lease_expires(library):
     response = await library.call("update", "library/team/ops/check-out", ttl=60)
     assert response.lease_duration <= 60 or response.lease is None
     library.server.clock.advance(61)
@@ -50,7 +50,7 @@ async def test_an_account_comes_back_with_its_lease(library):
     assert not await library.login("one", response.data["password"])
 
 
-async def test_an_old_lease_takes_an_account_from_nobody(library):
+async def test_stale_lease_does_not_affect_the_next_borrower(library):
     first = await library.call("update", "library/team/ops/check-out")
     await library("update", "library/team/ops/check-in")
     second = await library("update", "library/team/ops/check-out")
@@ -111,7 +111,7 @@ async def test_an_account_under_another_name(library):
         await library("update", "library/new", service_account_names="b 1")
 
 
-async def test_what_is_refused(library):
+async def test_invalid_requests_are_rejected(library):
     for settings, problem in (
         ({}, "must be provided"),
         ({"service_account_names": "one"}, "already managed"),

@@ -9,7 +9,7 @@ import re
 import pytest
 from caveau.engines.ldap.directory import Directory
 from caveau.framework.errors import CaveauError, InvalidRequest, NotFound
-from caveau.framework.ldap.connection import NoAnswer
+from caveau.framework.ldap.connection import NoResponse
 from caveau.tests.auth.directory import active_directory
 from ldap3.extend import StandardExtendedOperations
 
@@ -108,7 +108,7 @@ async def test_changes_only_on_request(accounts):
     assert (await accounts("read", "static-role/app"))["next_vault_rotation"]
 
 
-async def test_what_is_refused(accounts):
+async def test_invalid_requests_are_rejected(accounts):
     await accounts.add("app")
     for settings, problem in (
         ({}, "username is a required field"),
@@ -130,7 +130,7 @@ async def test_what_is_refused(accounts):
             await accounts(op, path)
 
 
-async def test_the_own_account_is_no_role(accounts):
+async def test_bind_account_cannot_be_a_role(accounts):
     """Otherwise, the engine would lose its own password. ``binddn`` can be spelled in several ways."""
     await accounts.add("app")
     await accounts.configure(binddn=accounts.dn("app").replace(",", ", "), bindpass="first")
@@ -142,7 +142,7 @@ async def test_the_own_account_is_no_role(accounts):
 
 
 @pytest.mark.parametrize("changed", [True, False])
-async def test_a_change_without_an_answer(accounts, monkeypatch, changed):
+async def test_rotation_with_a_lost_response(accounts, monkeypatch, changed):
     """The role returns a working password whether or not the directory has applied the change."""
     await accounts.add("app")
     await accounts("update", "static-role/app", username="app", rotation_period="1h")
@@ -152,7 +152,7 @@ async def test_a_change_without_an_answer(accounts, monkeypatch, changed):
         monkeypatch.setattr(Directory, "set_password", real)
         if changed:
             real(self, username, dn, new)
-        raise NoAnswer("the connection was lost")
+        raise NoResponse("the connection was lost")
 
     monkeypatch.setattr(Directory, "set_password", lost)
     with pytest.raises(CaveauError, match="did not answer"):
@@ -177,7 +177,7 @@ async def test_readers_never_get_an_old_password(accounts, monkeypatch):
 
 
 @pytest.mark.parametrize(("code", "changed"), [(2, True), (19, False)])
-async def test_a_directory_without_the_operation_for_passwords(accounts, monkeypatch, code, changed):
+async def test_directory_without_the_password_modify_operation(accounts, monkeypatch, code, changed):
     """The engine falls back to writing the attribute, unless the operation exists and only rejects the password."""
 
     def refuse(self, *_):

@@ -33,7 +33,7 @@ class System:
         return await self.store.run(lambda txn: work(PrefixView(txn, "m/")))
 
 
-class Mounted:
+class PkiMount:
     """A mount with shortcuts: ``post`` and ``get`` return only the response data, and ``raw`` only the body."""
 
     def __init__(self, mount):
@@ -70,7 +70,7 @@ def certificate(data) -> x509.Certificate:
 
 @pytest.fixture
 async def pki(mount):
-    harness = Mounted(mount(Pki))
+    harness = PkiMount(mount(Pki))
     yield harness
     await harness.engine.cleanup()
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from caveau.tests.adopting import adopt_mount
-from caveau.tests.engines.pki.old import ISSUER, OldAuthority, revoked, serial, stored
+from caveau.tests.engines.pki.vault_storage import ISSUER, VaultCa, certificate_entry, revocation_entry, serial
 from cryptography import x509
 
 ROLE = {
@@ -19,16 +19,16 @@ ROLE = {
 
 @pytest.fixture
 async def old(server):
-    return await OldAuthority(server).start()
+    return await VaultCa(server).start()
 
 
 async def crl(server):
     return x509.load_der_x509_crl((await server.call("read", "pki/crl")).body)
 
 
-async def test_the_authority_issues_for_its_roles(server, old):
+async def test_migrated_ca_issues_for_its_roles(server, old):
     report = await adopt_mount(server, "pki", {**old.entries(), "role/web": ROLE})
-    assert not report.left
+    assert not report.warnings
     issuer = (await server.call("read", f"pki/issuer/{ISSUER}")).data
     assert (issuer["issuer_name"], issuer["leaf_not_after_behavior"]) == ("own", "truncate")
     assert issuer["usage"] == "crl-signing,issuing-certificates,ocsp-signing,read-only"
@@ -45,9 +45,17 @@ async def test_certificates_can_be_revoked_and_stay_revoked(server, old):
     first, second = await old.issue(), await old.issue()
     numbers = {"issuer_id_crl_map": {ISSUER: "some-crl"}, "crl_number_map": {"some-crl": 41}}
     report = await adopt_mount(
-        server, "pki", {**old.entries(), **stored(first), **stored(second), **revoked(first), "crls/config": numbers}
+        server,
+        "pki",
+        {
+            **old.entries(),
+            **certificate_entry(first),
+            **certificate_entry(second),
+            **revocation_entry(first),
+            "crls/config": numbers,
+        },
     )
-    assert not report.left
+    assert not report.warnings
     certificate_data = (await server.call("read", f"pki/cert/{serial(first, ':')}")).data
     assert (certificate_data["revocation_time"], certificate_data["issuer_id"]) == (1749905211, ISSUER)
     before = await crl(server)
@@ -85,16 +93,16 @@ async def test_settings(server, old):
 async def test_a_mount_from_before_several_issuers(server, old):
     bundle = {"private_key": old.root["private_key"], "certificate": old.root["certificate"], "ca_chain": None}
     older = {"allowed_domains": "example.com,example.org", "ttl": "1h", "allow_subdomains": True, "key_type": "ec"}
-    assert not (await adopt_mount(server, "pki", {"config/ca_bundle": bundle, "role/web": older})).left
+    assert not (await adopt_mount(server, "pki", {"config/ca_bundle": bundle, "role/web": older})).warnings
     role = (await server.call("read", "pki/roles/web")).data
     assert (role["allowed_domains"], role["ttl"]) == (["example.com", "example.org"], 3600)
     await server.call("update", "pki/issue/web", {"common_name": "a.example.org"})
 
 
-async def test_what_cannot_be_read_is_reported(server, old):
+async def test_unreadable_entries_are_reported(server, old):
     damaged = {"id": "x", "name": "x", "private_key": "made-up-secret"}
     roles = {"role/web": {"ttl": "soon"}, "role/newer": {**ROLE, "allowed_moons": ["io"]}}
     report = await adopt_mount(server, "pki", {**old.entries(), "config/key/x": damaged, **roles})
-    assert {item.path for item in report.left} == {"pki/key/x", "pki/roles/newer", "pki/roles/web"}
-    assert "it would allow more than before: this server does not know allowed_moons" in str(report.left)
-    assert "made-up" not in str(report.left)
+    assert {item.path for item in report.warnings} == {"pki/key/x", "pki/roles/newer", "pki/roles/web"}
+    assert "it would allow more than before: this server does not know allowed_moons" in str(report.warnings)
+    assert "made-up" not in str(report.warnings)

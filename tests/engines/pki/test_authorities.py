@@ -19,16 +19,16 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from cryptography.x509.name import _ASN1Type
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from .conftest import YEAR, Mounted, certificate
+from .conftest import YEAR, PkiMount, certificate
 
-REFUSED = pytest.raises
+raises = pytest.raises
 
 
 def extension(cert, kind):
     return cert.extensions.get_extension_for_class(kind).value
 
 
-async def intermediate(pki, **extra):
+async def create_intermediate(pki, **extra):
     """Create an intermediate CA under the default issuer in the same mount, and return its ID."""
     csr = (await pki.post("intermediate/generate/internal", common_name="Intermediate", key_type="ec"))["csr"]
     signed = await pki.post("root/sign-intermediate", csr=csr, common_name="Intermediate", ttl="1000h", **extra)
@@ -38,7 +38,7 @@ async def intermediate(pki, **extra):
     return id_
 
 
-async def test_a_root_says_what_it_is(pki):
+async def test_root_certificate_fields(pki):
     data = await pki.root(
         organization="Örg Ltd", country="DE", permitted_dns_domains=".example.com,example.org", max_path_length=1,
         alt_names="ca.example.com", issuer_name="one", key_name="k",
@@ -61,7 +61,7 @@ async def test_a_root_says_what_it_is(pki):
 
 
 @pytest.mark.parametrize("side", ["permitted", "excluded"])
-async def test_an_authority_is_limited_to_some_names(ca, side):
+async def test_ca_name_constraints(ca, side):
     limits = {
         f"{side}_dns_domains": ["example.com"], f"{side}_ip_ranges": "192.0.2.0/24, 2001:db8::/32",
         f"{side}_email_addresses": ".example.com,a@example.org", f"{side}_uri_domains": "example.com",
@@ -87,13 +87,13 @@ async def test_an_authority_is_limited_to_some_names(ca, side):
         ("permitted_dns_domains", "ü.de"),
     ],
 )
-async def test_limits_that_no_client_could_check(ca, field, value):
-    with REFUSED(InvalidRequest, match=f"^{field}: "):
+async def test_invalid_name_constraints_are_rejected(ca, field, value):
+    with raises(InvalidRequest, match=f"^{field}: "):
         await ca.root(**{field: value})
 
 
 async def test_leaves_of_an_intermediate_come_with_the_whole_chain(ca):
-    id_ = await intermediate(ca)
+    id_ = await create_intermediate(ca)
     await ca.post("roles/int", allow_any_name=True, key_type="ec", issuer_ref=id_)
     data = await ca.issue("int")
     chain = [certificate(item) for item in data["ca_chain"]]
@@ -116,7 +116,7 @@ async def test_without_a_default_issuer_only_a_new_one_becomes_it(pki):
 
 
 async def test_the_default_issuer_in_all_forms(ca):
-    id_ = await intermediate(ca)
+    id_ = await create_intermediate(ca)
     await ca.post("config/issuers", default=id_)
     issuer_pem = (await ca.get("cert/ca"))["certificate"]
     chain = (await ca.raw("ca_chain")).decode()
@@ -128,9 +128,9 @@ async def test_the_default_issuer_in_all_forms(ca):
     assert await ca.raw("ca") == await ca.raw("cert/ca/raw") == certificate(issuer_pem).public_bytes(Encoding.DER)
 
 
-async def test_phones_of_apple_get_a_profile(ca):
+async def test_apple_configuration_profile(ca):
     """The profile contains the root, which the device must trust, and the intermediates below it."""
-    await ca.post("config/issuers", default=await intermediate(ca))
+    await ca.post("config/issuers", default=await create_intermediate(ca))
     raw = await ca.raw("ca/profile")
     profile = plistlib.loads(raw)
     issuer, root = profile["PayloadContent"]
@@ -149,7 +149,7 @@ async def test_a_cross_signed_root_is_part_of_the_chain(ca):
     crossed = (await ca.post("root/sign-intermediate", csr=csr, use_csr_values=True, ttl="1000h"))["certificate"]
     await ca.post("issuers/import/cert", pem_bundle=crossed)
     await ca.post("config/issuers", default="new")
-    id_ = await intermediate(ca)
+    id_ = await create_intermediate(ca)
     chain = [certificate(item) for item in (await ca.get(f"issuer/{id_}"))["ca_chain"]]
     pairs = [(item.subject.rfc4514_string(), item.issuer.rfc4514_string()) for item in chain]
     assert pairs == [
@@ -160,7 +160,7 @@ async def test_a_cross_signed_root_is_part_of_the_chain(ca):
     assert [certificate(item) for item in (await ca.issue("direct"))["ca_chain"]] == chain[1:]
 
 
-async def test_a_request_may_ask_for_key_usages(ca):
+async def test_csr_can_request_key_usages(ca):
     generated = await ca.post(
         "intermediate/generate/internal", common_name="A", key_type="ec", key_usage="CertSign,CRLSign"
     )
@@ -168,7 +168,7 @@ async def test_a_request_may_ask_for_key_usages(ca):
     assert (usage.key_cert_sign, usage.crl_sign, usage.digital_signature) == (True, True, False)
 
 
-async def test_an_authority_gets_the_limits_that_its_request_asks_for(ca):
+async def test_intermediate_gets_the_constraints_in_its_csr(ca):
     limits = [
         x509.NameConstraints([x509.DNSName("example.com")], None),
         x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]),
@@ -197,7 +197,7 @@ async def test_an_authority_gets_the_limits_that_its_request_asks_for(ca):
     assert extension(cert, x509.ExtendedKeyUsage) == x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH])
 
 
-async def test_an_authority_is_signed_under_the_name_in_its_request(ca):
+async def test_intermediate_subject_defaults_to_the_csr(ca):
     generated = await ca.post(
         "intermediate/generate/internal", common_name="Lower", serial_number="7", organization="Old"
     )
@@ -211,7 +211,7 @@ async def test_an_authority_is_signed_under_the_name_in_its_request(ca):
         assert certificate(signed).subject.rfc4514_string() == name
 
 
-async def test_an_authority_without_a_name_in_its_request_gets_that_of_the_call(ca):
+async def test_intermediate_csr_without_subject_uses_the_parameters(ca):
     nameless = x509.CertificateSigningRequestBuilder(x509.Name([]))
     csr = nameless.sign(ec.generate_private_key(ec.SECP256R1()), hashes.SHA256()).public_bytes(Encoding.PEM).decode()
     signed = await ca.post(
@@ -222,20 +222,20 @@ async def test_an_authority_without_a_name_in_its_request_gets_that_of_the_call(
     assert names.get_values_for_type(x509.DNSName) == ["ca.example.com"]
 
 
-async def test_an_issuer_without_room_below_it_signs_no_others(pki):
+async def test_max_path_length_is_enforced(pki):
     await pki.root(max_path_length=0)
-    with REFUSED(InvalidRequest, match="maximum path length of zero"):
-        await intermediate(pki)
+    with raises(InvalidRequest, match="maximum path length of zero"):
+        await create_intermediate(pki)
     await pki("delete", "root")
     await pki.root(max_path_length=1)
-    with REFUSED(InvalidRequest, match="not below that of the issuer"):
-        await intermediate(pki, max_path_length=1)
-    id_ = await intermediate(pki)
+    with raises(InvalidRequest, match="not below that of the issuer"):
+        await create_intermediate(pki, max_path_length=1)
+    id_ = await create_intermediate(pki)
     cert = certificate(await pki.get(f"issuer/{id_}"))
     assert extension(cert, x509.BasicConstraints).path_length == 0
 
 
-async def test_a_root_is_followed_by_another_without_a_pause(ca):
+async def test_root_rotation(ca):
     old = (await ca.issue())["issuing_ca"]
     new = await ca.post("root/rotate/internal", common_name="Next Root", key_type="ec", ttl="1000h")
     assert new["issuer_name"] == "next"
@@ -263,13 +263,13 @@ async def test_the_default_follows_the_latest_issuer(ca):
     assert (await ca.get("config/issuers"))["default"] == latest["issuer_id"]
 
 
-async def test_how_an_issuer_is_used(ca):
+async def test_issuer_usage_and_not_after_behavior(ca):
     ca.engine.context.system.max_ttl = lambda: 20 * YEAR
     await ca("patch", "issuer/default", usage="read-only,crl-signing", issuer_name="first")
-    with REFUSED(InvalidRequest, match="does not have the required usage issuing-certificates"):
+    with raises(InvalidRequest, match="does not have the required usage issuing-certificates"):
         await ca.issue()
     await ca("patch", "issuer/first", usage="issuing-certificates")
-    with REFUSED(InvalidRequest, match="beyond the expiration of the CA certificate"):
+    with raises(InvalidRequest, match="beyond the expiration of the CA certificate"):
         await ca.issue(ttl="", not_after="2050-01-01T00:00:00Z")
     expires_at = (await ca.root(common_name="x"))["expiration"]
     await ca("patch", "issuer/first", leaf_not_after_behavior="truncate")
@@ -278,21 +278,21 @@ async def test_how_an_issuer_is_used(ca):
     assert (await ca.issue(ttl="", not_after="2050-01-01T00:00:00Z"))["expiration"] == ca.clock.time() + 20 * YEAR
 
 
-async def test_an_issuer_can_limit_how_long_the_authorities_below_it_last(ca):
+async def test_issuer_can_limit_intermediate_lifetimes(ca):
     ca.engine.context.system.max_ttl = lambda: 20 * YEAR
     csr = (await ca.post("intermediate/generate/internal", common_name="below"))["csr"]
     body = {"csr": csr, "common_name": "below", "ttl": 15 * YEAR}
     for behavior, limited in (("err", None), ("truncate", True), ("permit", False)):
         await ca("patch", "issuer/default", leaf_not_after_behavior=behavior)
         if limited is None:
-            with REFUSED(InvalidRequest, match="beyond the expiration of the CA certificate"):
+            with raises(InvalidRequest, match="beyond the expiration of the CA certificate"):
                 await ca.post("root/sign-intermediate", **body, enforce_leaf_not_after_behavior=True)
             continue
         signed = await ca.post("root/sign-intermediate", **body, enforce_leaf_not_after_behavior=True)
         assert (signed["expiration"] < ca.clock.time() + 15 * YEAR) == limited
 
 
-async def test_an_authority_does_not_outlive_its_issuer_by_accident(ca):
+async def test_intermediate_does_not_outlive_its_issuer(ca):
     """Clients would reject its certificates as soon as the issuer expires."""
     ca.engine.context.system.max_ttl = lambda: 20 * YEAR
     csr = (await ca.post("intermediate/generate/internal", common_name="below"))["csr"]
@@ -304,33 +304,33 @@ async def test_an_authority_does_not_outlive_its_issuer_by_accident(ca):
         assert (await ca.post("root/sign-intermediate", **body))["expiration"] == expires_at
     await ca("patch", "issuer/default", leaf_not_after_behavior="always_enforce_err")
     for enforced in (True, False):
-        with REFUSED(InvalidRequest, match="beyond the expiration of the CA certificate"):
+        with raises(InvalidRequest, match="beyond the expiration of the CA certificate"):
             await ca.post("root/sign-intermediate", **body, enforce_leaf_not_after_behavior=enforced)
 
 
-async def test_a_revoked_issuer_is_in_the_crl_of_who_issued_it(ca):
-    id_ = await intermediate(ca)
+async def test_revoked_issuer_is_in_its_parents_crl(ca):
+    id_ = await create_intermediate(ca)
     await ca.post("roles/int", allow_any_name=True, key_type="ec", issuer_ref=id_)
     await ca.issue("int")
     issuer = await ca.post(f"issuer/{id_}/revoke")
     assert issuer["revoked"]
-    with REFUSED(InvalidRequest, match="required usage"):
+    with raises(InvalidRequest, match="required usage"):
         await ca.issue("int")
-    with REFUSED(InvalidRequest, match="unable to modify its usage"):
+    with raises(InvalidRequest, match="unable to modify its usage"):
         await ca("patch", f"issuer/{id_}", usage="issuing-certificates")
     (entry,) = x509.load_der_x509_crl(await ca.raw("crl"))
     assert entry.serial_number == certificate(issuer).serial_number
 
 
 async def test_a_revoked_issuer_keeps_its_manual_chain(ca):
-    id_ = await intermediate(ca)
+    id_ = await create_intermediate(ca)
     await ca("patch", f"issuer/{id_}", manual_chain="self")
     assert len((await ca.post(f"issuer/{id_}/revoke"))["ca_chain"]) == 1
 
 
 async def test_a_bundle_may_contain_something_twice(ca, mount):
     root = await ca.root(exported="exported", common_name="x")
-    other = Mounted(mount(Pki))
+    other = PkiMount(mount(Pki))
     twice = "\n".join([root["certificate"], root["private_key"]] * 2)
     data = await other.post("issuers/import/bundle", pem_bundle=twice)
     (issuer,), (key,) = data["imported_issuers"], data["imported_keys"]
@@ -347,12 +347,12 @@ async def test_a_self_issued_certificate_is_signed_as_it_is(ca, mount):
     assert signed.subject == certificate(self_issued).subject
     assert signed.public_key() == certificate(self_issued).public_key()
     leaf = await ca.issue()
-    with REFUSED(InvalidRequest, match="not a CA certificate"):
+    with raises(InvalidRequest, match="not a CA certificate"):
         await ca.post("root/sign-self-issued", certificate=leaf["certificate"])
 
 
-async def test_what_another_mount_has_can_be_imported(ca, mount):
-    other = Mounted(mount(Pki))
+async def test_ca_of_another_mount_can_be_imported(ca, mount):
+    other = PkiMount(mount(Pki))
     root = await other.root(exported="exported")
     both = f"{root['private_key']}\n{root['certificate']}"
     leaf = await other.post("roles/any", allow_any_name=True, key_type="ec") and await other.issue()
@@ -365,7 +365,7 @@ async def test_what_another_mount_has_can_be_imported(ca, mount):
     assert entry.serial_number == certificate(leaf).serial_number
 
 
-async def test_a_renewed_or_cross_signed_authority_keeps_its_name_and_key_identifier(ca, mount):
+async def test_renewed_or_cross_signed_ca_keeps_subject_and_key_identifier(ca, mount):
     """Many CAs encode these differently from Caveau. Clients can build the chain only if every byte stays the same."""
     common = x509.NameAttribute(NameOID.COMMON_NAME, "Old", _ASN1Type.PrintableString)
     key, name = (
@@ -379,7 +379,7 @@ async def test_a_renewed_or_cross_signed_authority_keeps_its_name_and_key_identi
     )
     text = builder.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM).decode()
     text += key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
-    old = Mounted(mount(Pki))
+    old = PkiMount(mount(Pki))
     await old.post("config/ca", pem_bundle=text)
     subject = {"common_name": "Old", "country": "DE"}
     csr = (await old.post("intermediate/cross-sign", **subject))["csr"]
@@ -392,7 +392,7 @@ async def test_a_renewed_or_cross_signed_authority_keeps_its_name_and_key_identi
         assert signed.subject.public_bytes() == name.public_bytes()
 
 
-async def test_an_authority_that_may_not_sign_crls(ca, mount):
+async def test_ca_without_crl_sign_usage(ca, mount):
     """Clients reject CRLs from an issuer whose certificate lacks the key usage cRLSign."""
     key, name = ec.generate_private_key(ec.SECP256R1()), x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "Old")])
     now = datetime.now(UTC)
@@ -403,20 +403,20 @@ async def test_an_authority_that_may_not_sign_crls(ca, mount):
     )
     text = builder.sign(key, hashes.SHA256()).public_bytes(Encoding.PEM).decode()
     text += key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
-    old = Mounted(mount(Pki))
+    old = PkiMount(mount(Pki))
     assert "lacks the key usage cRLSign" in (await old("update", "config/ca", pem_bundle=text)).warnings[-1]
     usage = "issuing-certificates,ocsp-signing,read-only"
     assert (await old.get("issuer/default"))["usage"] == usage
     assert (await old.post("issuer/default", issuer_name="old"))["usage"] == usage
     for refused in (old.post("issuer/old", usage="crl-signing"), old.raw("issuer/old/crl/der")):
-        with REFUSED(InvalidRequest, match="lacks the key usage cRLSign"):
+        with raises(InvalidRequest, match="lacks the key usage cRLSign"):
             await refused
     assert (await old("read", "crl")).status == 204
     assert (await old.get("crl/rotate"))["success"]
 
 
 async def test_a_signed_certificate_for_another_mount_is_reported(ca, mount):
-    response = await Mounted(mount(Pki))(
+    response = await PkiMount(mount(Pki))(
         "update", "intermediate/set-signed", certificate=(await ca.root())["certificate"]
     )
     assert "belongs to a key of this mount" in response.warnings[-1]
@@ -424,7 +424,7 @@ async def test_a_signed_certificate_for_another_mount_is_reported(ca, mount):
 
 async def test_a_key_that_does_not_fit_is_reported(ca, mount):
     roots = [await ca.root(exported="exported", common_name=name) for name in ("a", "b")]
-    other = Mounted(mount(Pki))
+    other = PkiMount(mount(Pki))
     text = f"{roots[0]['private_key']}\n{roots[1]['certificate']}"
     mixed = await other("update", "issuers/import/bundle", pem_bundle=text)
     assert "belongs to none of the issuers" in mixed.warnings[-1]
@@ -433,7 +433,7 @@ async def test_a_key_that_does_not_fit_is_reported(ca, mount):
     assert all(again.data["mapping"].values())
 
 
-async def test_an_old_authority_with_a_weak_key_completes_chains(ca):
+async def test_ca_with_a_weak_key_completes_chains(ca):
     """Its certificate can be imported, but not its key."""
     key, name = rsa.generate_private_key(65537, 1024), x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "Old")])
     now = datetime.now(UTC)
@@ -442,11 +442,11 @@ async def test_an_old_authority_with_a_weak_key_completes_chains(ca):
     text = builder.public_bytes(Encoding.PEM).decode()
     assert (await ca.post("issuers/import/cert", pem_bundle=text))["imported_issuers"]
     private = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
-    with REFUSED(InvalidRequest, match="RSA keys < 2048 bits are unsafe"):
+    with raises(InvalidRequest, match="RSA keys < 2048 bits are unsafe"):
         await ca.post("issuers/import/bundle", pem_bundle=text + private)
 
 
-async def test_nothing_is_imported_by_half(ca):
+async def test_import_is_atomic(ca):
     root = await ca.root(exported="exported", common_name="x")
     before = await ca.keys()
     raw = await ca.view.get("authorities")
@@ -465,7 +465,7 @@ async def test_nothing_is_imported_by_half(ca):
             "import takes certificates and private keys",
         ),
     ):
-        with REFUSED(InvalidRequest, match=problem):
+        with raises(InvalidRequest, match=problem):
             await ca.post("issuers/import/bundle", pem_bundle=text)
     assert await ca.view.get("authorities") == raw
     assert len(await ca.keys()) == len(before) + 1  # the leaf
@@ -473,7 +473,7 @@ async def test_nothing_is_imported_by_half(ca):
 
 async def test_terraform_notices_that_an_issuer_was_deleted(ca):
     """Terraform recreates a root if it gets status 500 with this message."""
-    with REFUSED(InvalidRequest, match="^unable to find PKI issuer for reference: gone$") as refused:
+    with raises(InvalidRequest, match="^unable to find PKI issuer for reference: gone$") as refused:
         await ca.raw("issuer/gone/pem")
     assert refused.value.response.status == 500
     assert str(refused.value).encode() in refused.value.response.body
@@ -481,7 +481,7 @@ async def test_terraform_notices_that_an_issuer_was_deleted(ca):
 
 async def test_an_unknown_issuer_or_key_is_not_found(ca):
     for op, path in (("read", "issuer/x"), ("update", "issuer/x"), ("read", "issuer/x/crl"), ("read", "key/x")):
-        with REFUSED(InvalidRequest, match="unable to find PKI") as refused:
+        with raises(InvalidRequest, match="unable to find PKI") as refused:
             await ca(op, path)
         assert refused.value.status == 404
     for path, body in (
@@ -490,22 +490,22 @@ async def test_an_unknown_issuer_or_key_is_not_found(ca):
         ("issuer/default", {}),
     ):
         await ca("patch", "roles/any", issuer_ref="x")
-        with REFUSED(InvalidRequest, match="unable to find PKI") as refused:
+        with raises(InvalidRequest, match="unable to find PKI") as refused:
             await ca("update", path, {**body, "manual_chain": "x"})
         assert refused.value.status == 400
 
 
 async def test_an_issuer_without_a_key_has_no_crl(ca, mount):
     """``vault pki health-check`` skips it if the error says so."""
-    other = Mounted(mount(Pki))
+    other = PkiMount(mount(Pki))
     await other.root()
     await ca.post("issuers/import/cert", pem_bundle=(await other.get("issuer/default"))["certificate"])
     (keyless,) = [id_ for id_, info in (await ca("list", "issuers")).data["key_info"].items() if not info["key_id"]]
-    with REFUSED(InvalidRequest, match=f"^unable to find CRL for issuer {keyless}"):
+    with raises(InvalidRequest, match=f"^unable to find CRL for issuer {keyless}"):
         await ca.get(f"issuer/{keyless}/crl")
 
 
-async def test_names_are_taken_once(ca):
+async def test_issuer_and_key_names_are_unique(ca):
     await ca.root(issuer_name="a", key_name="k", common_name="x")
     for body, problem in (
         ({"issuer_name": "a"}, "issuer name already in use"),
@@ -513,21 +513,21 @@ async def test_names_are_taken_once(ca):
         ({"issuer_name": "default"}, "reserved keyword"),
         ({"issuer_name": "a/b"}, "invalid characters"),
     ):
-        with REFUSED(InvalidRequest, match=problem):
+        with raises(InvalidRequest, match=problem):
             await ca.root(**body)
 
 
-async def test_keys_that_issuers_need_stay(ca):
+async def test_key_in_use_cannot_be_deleted(ca):
     id_ = (await ca.get("config/keys"))["default"]
-    with REFUSED(InvalidRequest, match="Key in Use by Issuer"):
+    with raises(InvalidRequest, match="Key in Use by Issuer"):
         await ca("delete", f"key/{id_}")
     await ca("delete", "issuer/default")
     await ca("delete", f"key/{id_}")
-    with REFUSED(NotFound):
+    with raises(NotFound):
         await ca("list", "keys")
 
 
-async def test_a_path_that_does_not_lead_to_the_mount_is_pointed_out(ca):
+async def test_wrong_cluster_path_gets_a_warning(ca):
     """Otherwise, ACME clients only report a 403."""
     ca.mount.engine.context = Context(mount_point="ca/", namespace="home/")
     for path, right in (("/v1/ca", False), ("", False), ("/v1/home/ca", True), ("/v1/home/ca/", True)):
@@ -552,11 +552,11 @@ async def test_urls_are_filled_in(ca):
     (point,) = extension(cert, x509.CRLDistributionPoints)
     assert point.full_name == [x509.UniformResourceIdentifier("http://example.com/v1/pki/crl")]
     await ca("patch", "issuer/default", crl_distribution_points="http://other.example.com/crl")
-    with REFUSED(x509.ExtensionNotFound):
+    with raises(x509.ExtensionNotFound):
         extension(certificate(await ca.issue()), x509.AuthorityInformationAccess)
 
 
-async def intermediates(server):
+async def sign_two_intermediates(server):
     """Mount pki with a root and a role, and sign two intermediates. Only the first is imported."""
     await server.call("update", "sys/mounts/pki", {"type": "pki"})
 
@@ -575,7 +575,7 @@ async def intermediates(server):
 
 async def test_an_issuer_whose_certificate_is_revoked_issues_nothing(server):
     """This holds however it was revoked, even if it is imported only afterwards."""
-    post, signed, first = await intermediates(server)
+    post, signed, first = await sign_two_intermediates(server)
     for data in signed:
         response = await post("revoke", serial_number=data["serial_number"])
         assert bool(response.warnings) == (data is signed[0])
@@ -589,7 +589,7 @@ async def test_an_issuer_whose_certificate_is_revoked_issues_nothing(server):
 
 @pytest.mark.parametrize("field", ["certificate", "serial_number"])
 async def test_permission_to_revoke_certificates_cannot_disable_an_issuer(server, field):
-    post, signed, issuer = await intermediates(server)
+    post, signed, issuer = await sign_two_intermediates(server)
     await server.policy("leaves", 'path "pki/revoke" { capabilities = ["update"] }')
     await server.policy("issuers", 'path "pki/issuer/+/revoke" { capabilities = ["update"] }')
     token = await server.token(["leaves"])
@@ -611,7 +611,7 @@ def with_other_signature(text):
 
 
 async def test_an_issuer_is_recognized_with_another_signature(server):
-    post, signed, issuer = await intermediates(server)
+    post, signed, issuer = await sign_two_intermediates(server)
     await server.policy("leaves", 'path "pki/revoke" { capabilities = ["update"] }')
     token, altered = await server.token(["leaves"]), with_other_signature(signed[0]["certificate"])
     with pytest.raises(PermissionDenied, match=f"pki/issuer/{issuer}/revoke"):

@@ -75,7 +75,7 @@ async def test_the_mount_limits_how_long_certificates_last(ca, decide):
     assert "the certificate ends earlier" in response.warnings[0]
 
 
-async def test_what_a_template_can_contain(decide):
+async def test_template_fields(decide):
     issued = certificate((await decide(output(
         f"{CN}, KeyUsage: KeyUsage.KeyUsageDigitalSignature + KeyUsage.KeyUsageKeyAgreement, ExtKeyUsage:"
         " [ExtKeyUsage.ExtKeyUsageServerAuth], IPAddresses: [net.IP{IP: b'\\012\\000\\000\\001'}], URIs: [url.URL{"
@@ -155,7 +155,7 @@ async def test_roles(ca, decide):
         await ca("update", "cel/issue/r")
 
 
-async def test_programs_that_need_too_much(ca, decide):
+async def test_resource_limits(ca, decide):
     doubled = [(f"v{number + 1}", f"v{number} + v{number}") for number in range(12)]
     with pytest.raises(InvalidRequest, match="more than 1 MiB"):
         await decide("v12", variables=[("v0", "'" + "x" * 1000 + "'"), *doubled])

@@ -13,7 +13,7 @@ DELTAS = ("crl/delta", "cert/delta-crl", "issuer/default/crl/delta", "issuer/def
 
 
 @pytest.fixture
-def ask(ca):
+def fetch(ca):
     async def ask(path, since=""):
         """Return the status and ``Last-Modified``."""
         headers = {"if-modified-since": since} if since else {}
@@ -25,20 +25,20 @@ def ask(ca):
 
 
 @pytest.mark.parametrize("path", CERTIFICATES + CRLS + DELTAS)
-async def test_what_has_not_changed_is_not_sent_again(ca, clock, ask, path):
-    assert await ask(path) == (200, None)  # it could still change within this second
+async def test_unchanged_resource_returns_304(ca, clock, fetch, path):
+    assert await fetch(path) == (200, None)  # it could still change within this second
     clock.advance(60)
-    status, modified = await ask(path)
+    status, modified = await fetch(path)
     assert status == 200
-    assert await ask(path, modified) == (304, modified)
+    assert await fetch(path, modified) == (304, modified)
     for older in (formatdate(clock.time() - 100, usegmt=True), "yesterday", ""):
-        assert await ask(path, older) == (200, modified)
+        assert await fetch(path, older) == (200, modified)
     if path in CERTIFICATES:
         await ca.post("config/issuers", default=(await ca.root(common_name="Next"))["issuer_id"])
     else:
         await ca.post("revoke", serial_number=(await ca.issue())["serial_number"])
     now = formatdate(clock.time(), usegmt=True)
-    assert await ask(path, now) == (200, None)
+    assert await fetch(path, now) == (200, None)
     clock.advance(60)
-    assert (await ask(path, now))[0] == (await ask(path, modified))[0] == 200
-    assert (await ask(path, formatdate(clock.time(), usegmt=True)))[0] == 304
+    assert (await fetch(path, now))[0] == (await fetch(path, modified))[0] == 200
+    assert (await fetch(path, formatdate(clock.time(), usegmt=True)))[0] == 304

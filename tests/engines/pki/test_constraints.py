@@ -42,7 +42,7 @@ async def test_an_issuer_signs_only_names_that_its_constraints_allow(pki, limits
 
 
 @pytest.mark.parametrize("use_csr_values", [True, False])
-async def test_so_does_it_for_intermediates(pki, use_csr_values):
+async def test_constraints_apply_to_intermediates(pki, use_csr_values):
     """Clients would reject all certificates below it. Vault's CSRs include the common name as a DNS name."""
     await pki.root(permitted_dns_domains="example.com")
     names = {"common_name": "Web", "alt_names": "web"}
@@ -103,7 +103,7 @@ async def test_another_root_is_cross_signed_within_the_limits_of_the_issuer(pki)
         await pki.post("issuer/names/sign-self-issued", certificate=other)
 
 
-async def test_limits_that_are_empty_by_accident_are_refused(pki):
+async def test_accidentally_empty_constraints_are_rejected(pki):
     """For example, ``"$A,$B"`` when these shell variables are not set."""
     for name in ("permitted_dns_domains", "excluded_ip_ranges", "permitted_uri_domains"):
         with pytest.raises(InvalidRequest, match="only empty items"):

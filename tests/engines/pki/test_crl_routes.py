@@ -38,7 +38,7 @@ async def revoke(pki):
 
 
 @pytest.mark.parametrize("kind", ["rsa", "ec", "ed25519", "mldsa"])
-async def test_a_crl_has_what_was_revoked(pki, clock, kind):
+async def test_crl_lists_revoked_certificates(pki, clock, kind):
     root = certificate(await pki.root(key_type=kind))
     await pki.post("roles/any", allow_any_name=True, key_type="ec")
     empty = await crl(pki)
@@ -63,7 +63,7 @@ async def test_a_crl_has_a_limited_size(ca):
     assert serials(await crl(ca)) == revoked
 
 
-async def test_it_is_built_again_only_when_something_changed_or_it_ends(ca, clock):
+async def test_crl_is_rebuilt_only_on_change_or_expiry(ca, clock):
     first = await ca.raw("crl")
     clock.advance(HOUR)
     assert await ca.raw("crl") == first
@@ -101,7 +101,7 @@ async def test_an_issuer_that_signs_no_more_crls_keeps_its_last_one(ca, clock):
     assert len(serials(await crl(ca))) == 2
 
 
-async def test_a_crl_is_kept_while_the_key_does_not_answer(ca, clock, monkeypatch, caplog):
+async def test_crl_is_kept_while_the_key_is_unavailable(ca, clock, monkeypatch, caplog):
     """For example, a key in an external KMS."""
     kept, issued, key_requests = await ca.raw("crl"), await ca.issue(ttl="100h"), []
 
@@ -126,7 +126,7 @@ async def test_clients_with_a_slow_clock_accept_a_new_crl(ca, clock):
     assert (await crl(ca)).last_update_utc.timestamp() == clock.time() - 30
 
 
-async def test_many_who_ask_share_one_and_nothing_is_lost_meanwhile(ca):
+async def test_concurrent_requests_share_one_crl_and_lose_no_revocation(ca):
     revoked = {await revoke(ca) for _ in range(3)}
     paths = ("crl", "crl/delta", "issuer/default/crl/der")
     assert len(set(await asyncio.gather(*(ca.raw(path) for path in paths * 5)))) == 2
@@ -136,7 +136,7 @@ async def test_many_who_ask_share_one_and_nothing_is_lost_meanwhile(ca):
     assert await ca.raw("crl/delta") == await ca.raw("crl/delta")
 
 
-async def test_delta_crls_tell_what_changed_meanwhile(ca, clock):
+async def test_delta_crls_list_new_revocations(ca, clock):
     old = await revoke(ca)
     await ca.post("config/crl", auto_rebuild=True, enable_delta=True)
     whole = await crl(ca)
@@ -157,7 +157,7 @@ async def test_delta_crls_tell_what_changed_meanwhile(ca, clock):
 
 async def test_a_delta_crl_has_what_was_revoked_while_the_complete_one_was_built(ca, clock, monkeypatch):
     await ca.post("config/crl", auto_rebuild=True, enable_delta=True)
-    list_revoked, late = ca.engine._revoked, []
+    list_revoked, late = ca.engine._list_revocations, []
 
     async def slowly(storage, issuer):
         entries = await list_revoked(storage, issuer)
@@ -166,14 +166,14 @@ async def test_a_delta_crl_has_what_was_revoked_while_the_complete_one_was_built
         return entries
 
     with monkeypatch.context() as patch:
-        patch.setattr(ca.engine, "_revoked", slowly)
+        patch.setattr(ca.engine, "_list_revocations", slowly)
         assert serials(await crl(ca)) == set()
     clock.advance(15 * 60)
     assert serials(await crl(ca, "crl/delta")) == set(late) != set()
 
 
 @pytest.fixture
-def old(clock):
+def legacy_ca(clock):
     """Return a function that signs certificates with an external CA, without an authority key identifier."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "Old")])
@@ -189,22 +189,22 @@ def old(clock):
     return signed
 
 
-async def test_certificates_are_listed_although_one_with_a_weak_key_was_revoked(ca, old):
-    await ca.post("issuers/import/cert", pem_bundle=old(7))
+async def test_certificates_are_listed_although_one_with_a_weak_key_was_revoked(ca, legacy_ca):
+    await ca.post("issuers/import/cert", pem_bundle=legacy_ca(7))
     for number, weak in enumerate((rsa.generate_private_key(65537, 1024), dsa.generate_private_key(1024)), 8):
-        await ca.post("revoke", certificate=old(number, weak.public_key()))
+        await ca.post("revoke", certificate=legacy_ca(number, weak.public_key()))
     key_info = (await ca("list", "certs/detailed")).data["key_info"]
     assert [key_info[serial]["key_type"] for serial in ("08", "09")] == ["rsa", "unknown"]
 
 
-async def test_certificates_that_do_not_tell_the_key_of_their_issuer_are_in_its_crl(pki, clock, old, monkeypatch):
-    await pki.post("issuers/import/bundle", pem_bundle=old(7) + old.key)
-    leaf, other = (old(number, ec.generate_private_key(ec.SECP256R1()).public_key()) for number in (8, 9))
+async def test_certificates_without_authority_key_id_are_in_the_crl(pki, clock, legacy_ca, monkeypatch):
+    await pki.post("issuers/import/bundle", pem_bundle=legacy_ca(7) + legacy_ca.key)
+    leaf, other = (legacy_ca(number, ec.generate_private_key(ec.SECP256R1()).public_key()) for number in (8, 9))
     await pki.post("revoke", certificate=leaf)
     assert serials(await crl(pki)) == {8}
 
     with monkeypatch.context() as earlier:  # store the revocation as older versions did
-        earlier.setattr(issuance, "known_authority", lambda authorities, certificate, named: named)
+        earlier.setattr(issuance, "resolve_authority_id", lambda authorities, certificate, named: named)
         revoked_at = (await pki.post("revoke", certificate=other))["revocation_time"]
     assert serials(await crl(pki)) == {8}
     clock.advance(5)
@@ -212,7 +212,7 @@ async def test_certificates_that_do_not_tell_the_key_of_their_issuer_are_in_its_
     assert serials(await crl(pki)) == {8, 9}
 
 
-async def test_each_issuer_lists_its_own(ca):
+async def test_each_issuer_has_its_own_crl(ca):
     await ca.root(common_name="Second", issuer_name="second")
     await ca.post("roles/second", allow_any_name=True, key_type="ec", issuer_ref="second")
     mine = await revoke(ca)
@@ -228,13 +228,13 @@ async def test_a_new_certificate_of_the_same_key_and_name_has_the_same_crl(ca):
     assert serials(await crl(ca, "issuer/again/crl/der")) == {revoked}
 
 
-async def test_disabled_ones_are_empty(ca):
+async def test_disabled_crl_is_empty(ca):
     await revoke(ca)
     await ca.post("config/crl", disable=True)
     assert serials(await crl(ca)) == set()
 
 
-async def test_settings_that_are_refused(ca):
+async def test_invalid_settings_are_rejected(ca):
     for body, problem in (
         ({"expiry": "x"}, "given expiry could not be decoded"),
         ({"expiry": "0"}, "must be greater than 0"),
@@ -246,7 +246,7 @@ async def test_settings_that_are_refused(ca):
     assert (await ca.get("config/crl"))["expiry"] == "72h"
 
 
-async def test_crls_of_several_clusters_become_one(ca):
+async def test_resign_crls_merges_them(ca):
     first, text = await revoke(ca), (await ca.get("issuer/default/crl"))["crl"]
     second, later = await revoke(ca), (await ca.get("issuer/default/crl"))["crl"]
     data = await ca.post("issuer/default/resign-crls", crls=[text, later], crl_number=99)
@@ -258,7 +258,7 @@ async def test_crls_of_several_clusters_become_one(ca):
         await ca.post("issuer/other/resign-crls", crls=text)
 
 
-async def test_a_crl_of_ones_own_choice(ca):
+async def test_sign_revocation_list(ca):
     revoked = {"serial_number": "01:02", "revocation_time": "2025-01-01T00:00:00Z",
                "extensions": [{"id": "2.5.29.21", "value": "CgEB\n"}]}  # fmt: skip
     data = await ca.post("issuer/default/sign-revocation-list", crl_number=7, revoked_certs=[revoked])
@@ -282,11 +282,11 @@ async def test_resigning_a_crl_with_a_malformed_entry_extension(ca):
         await ca.post("issuer/default/resign-crls", crls=[malformed["crl"]])
 
 
-async def test_revoke_with_key_validates_only_the_key_of_the_certificate(ca, old):
+async def test_revoke_with_key_validates_only_the_key_of_the_certificate(ca, legacy_ca):
     key = RSA_WITH_COMPOSITE_FACTOR
     text = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
-    await ca.post("issuers/import/cert", pem_bundle=old(7))
+    await ca.post("issuers/import/cert", pem_bundle=legacy_ca(7))
     with pytest.raises(InvalidRequest, match="not that of the certificate"):
-        await ca.post("revoke-with-key", certificate=old(8, RSA.public_key()), private_key=text)
+        await ca.post("revoke-with-key", certificate=legacy_ca(8, RSA.public_key()), private_key=text)
     with pytest.raises(InvalidRequest, match="do not belong together"):
-        await ca.post("revoke-with-key", certificate=old(9, key.public_key()), private_key=text)
+        await ca.post("revoke-with-key", certificate=legacy_ca(9, key.public_key()), private_key=text)

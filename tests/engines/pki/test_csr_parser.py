@@ -61,16 +61,16 @@ def test_the_version_that_older_clients_send(rsa_key):
 
 def check(raw: bytes) -> None:
     """Assert that the CSR parses and verifies, and that a tampered copy does not verify."""
-    parsed = csr_parser.read(raw)
-    assert (parsed.names.common_name, parsed.is_signed()) == ("app.example.com", True)
-    assert not csr_parser.read(raw.replace(b"app.example.com", b"abc.example.com")).is_signed()
+    parsed = csr_parser.parse_csr(raw)
+    assert (parsed.names.common_name, parsed.has_valid_signature()) == ("app.example.com", True)
+    assert not csr_parser.parse_csr(raw.replace(b"app.example.com", b"abc.example.com")).has_valid_signature()
 
 
-def test_names_that_are_no_uris():
+def test_invalid_uri_is_rejected():
     """Many clients reject the whole certificate because of one invalid URI."""
     names = x509.SubjectAlternativeName([x509.UniformResourceIdentifier("spiffe://example.com/a b")])
     csr = x509.CertificateSigningRequestBuilder(x509.Name([])).add_extension(names, False).sign(RSA, hashes.SHA256())
-    parsed = csr_parser.read(csr.public_bytes(Encoding.DER))
+    parsed = csr_parser.parse_csr(csr.public_bytes(Encoding.DER))
     with pytest.raises(InvalidRequest, match="not a valid URI"):
         _ = parsed.names
 
@@ -79,9 +79,9 @@ def test_unknown_signature_algorithm():
     raw = request(ec.generate_private_key(ec.SECP256R1()), hashes.SHA256())
     changed = raw.replace(raw_der.oid("1.2.840.10045.4.3.2"), raw_der.oid("1.2.840.10045.4.3.127"))
     with pytest.raises(InvalidRequest, match="unsupported signature algorithm"):
-        csr_parser.read(changed).is_signed()
+        csr_parser.parse_csr(changed).has_valid_signature()
 
 
 def test_unsupported_key():
     with pytest.raises(InvalidRequest, match="unsupported kind of key"):
-        csr_parser.read(request(dsa.generate_private_key(2048), hashes.SHA256()))
+        csr_parser.parse_csr(request(dsa.generate_private_key(2048), hashes.SHA256()))

@@ -131,9 +131,10 @@ async def test_a_crl_encoded_in_chunks_equals_one_encoded_whole(monkeypatch, key
     begins, ends = datetime(2049, 12, 31, tzinfo=UTC), datetime(2050, 1, 2, tzinfo=UTC)
     issuer = Issuer("", "", await self_signed(key, options, begins, ends))
     entries = [
-        crl_builder.entry(f"{number << 150:x}.{number << 30}{'.4' * (number % 2)}") for number in range(1, count + 1)
+        crl_builder.build_entry(f"{number << 150:x}.{number << 30}{'.4' * (number % 2)}")
+        for number in range(1, count + 1)
     ]
-    contents = crl_builder.List(7, begins.timestamp(), ends.timestamp(), entries)
+    contents = crl_builder.CrlContents(7, begins.timestamp(), ends.timestamp(), entries)
     whole = x509.load_der_x509_crl(crl_builder.sign(contents, issuer, key, algorithm(key, **options)))
     monkeypatch.setattr(crl_builder, "_ENTRIES_PER_CHUNK", 3)
     chunked = x509.load_der_x509_crl(crl_builder.sign(contents, issuer, key, algorithm(key, **options)))
@@ -144,4 +145,4 @@ async def test_a_crl_encoded_in_chunks_equals_one_encoded_whole(monkeypatch, key
 
 @pytest.mark.parametrize("serial", [0, (1 << 160) - 1])
 def test_nonconforming_serial_numbers_can_be_revoked(serial):
-    assert crl_builder.entry(f"{serial:x}.1700000000").serial_number == serial
+    assert crl_builder.build_entry(f"{serial:x}.1700000000").serial_number == serial

@@ -101,7 +101,7 @@ async def test_the_request_of_cert_manager(ca):
     assert response.data["ca_chain"] == [response.data["issuing_ca"]]
 
 
-async def test_answers_say_which_key_has_signed(ca):
+async def test_responses_include_the_authority_key_id(ca):
     """Clients need this to find the issuer, even after a new one is added."""
     data = await ca.issue()
     identifier = certificate(data).extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value.key_identifier
@@ -112,7 +112,7 @@ async def test_answers_say_which_key_has_signed(ca):
     assert signed["authority_key_id"] == identifier.hex(":")
 
 
-async def test_a_request_is_signed_with_the_names_that_the_role_takes(ca):
+async def test_role_decides_whether_csr_names_are_used(ca):
     request = csr(x509.DNSName("san.example.com"))
     await ca.post("roles/own", allow_any_name=True, key_type="any", use_csr_common_name=False, use_csr_sans=False)
     data = await ca.post("sign/own", csr=request, common_name="x.example.com", alt_names="y.example.com")
@@ -127,7 +127,7 @@ async def test_a_request_is_signed_with_the_names_that_the_role_takes(ca):
     ]
 
 
-async def test_names_that_a_request_lacks_come_from_the_call(ca):
+async def test_names_missing_from_the_csr_come_from_parameters(ca):
     params = {"common_name": "a.example.com", "alt_names": "b.example.com"}
     for path in ("sign/any", "sign-verbatim"):
         leaf = certificate(await ca.post(path, csr=csr(subject=x509.Name([])), **params))
@@ -138,7 +138,7 @@ async def test_names_that_a_request_lacks_come_from_the_call(ca):
     assert names_of(leaf).get_values_for_type(x509.DNSName) == ["b.example.com"]
 
 
-async def test_a_name_in_a_request_that_no_program_would_understand_is_reported(ca):
+async def test_invalid_name_in_a_csr_gets_a_warning(ca):
     response = await ca("update", "sign/any", csr=csr(x509.DNSName("a b.example.com")))
     assert names_of(certificate(response.data)).get_values_for_type(x509.DNSName) == ["leaf.example.com"]
     assert "'a b.example.com' was left out" in response.warnings[0]
@@ -177,7 +177,7 @@ async def test_a_certificate_is_found_by_the_serial_number_that_openssl_shows(ca
     assert (await ca.get(f"cert/{serial}"))["revocation_time"]
 
 
-async def test_verbatim_keeps_what_the_request_says_but_not_that_it_is_an_authority(ca):
+async def test_verbatim_keeps_csr_values_except_basic_constraints(ca):
     usage = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CODE_SIGNING])
     request = csr(x509.DNSName("any.thing"), extensions=[usage, x509.BasicConstraints(True, None)])
     response = await ca("update", "sign-verbatim", csr=request, ttl="1h")
@@ -191,7 +191,7 @@ async def test_verbatim_keeps_what_the_request_says_but_not_that_it_is_an_author
         leaf.extensions.get_extension_for_class(x509.BasicConstraints)
 
 
-async def test_requests_that_are_refused(ca):
+async def test_invalid_csrs_are_rejected(ca):
     good = csr()
     broken = x509.load_pem_x509_csr(good.encode()).public_bytes(Encoding.DER)
     broken = broken[:-3] + bytes([broken[-3] ^ 1]) + broken[-2:]
@@ -225,11 +225,11 @@ async def test_requests_that_are_refused(ca):
     ],
     ids=["Windows", "UTF-16", "escaped", "with text", "old label"],
 )
-async def test_requests_as_people_save_them(ca, spoilt):
+async def test_csr_encoding_variants_are_accepted(ca, spoilt):
     assert certificate(await ca.post("sign/any", csr=spoilt(csr()))).public_key() == KEY.public_key()
 
 
-async def test_a_common_name_without_checks_does_not_become_a_host_that_the_role_refuses(ca):
+async def test_unvalidated_common_name_cannot_become_a_forbidden_san(ca):
     await ca.post("roles/d", allowed_domains="example.com", allow_subdomains=True, cn_validations="disabled")
     with pytest.raises(InvalidRequest, match=r"subject alternate name www\.example\.org not allowed by this role"):
         await ca.issue("d", common_name="www.example.org")
@@ -237,7 +237,7 @@ async def test_a_common_name_without_checks_does_not_become_a_host_that_the_role
     assert names_of(alone).get_values_for_type(x509.DNSName) == ["a.example.com"]
 
 
-async def test_requests_with_a_repeated_extension_or_an_unknown_version_are_refused(ca):
+async def test_csr_with_duplicate_extension_or_unknown_version_is_rejected(ca):
     twice = [x509.UnrecognizedExtension(x509.ObjectIdentifier(f"1.2.3.{arc}"), b"\5\0") for arc in (4, 5)]
     content = x509.load_pem_x509_csr(csr(extensions=twice).encode()).tbs_certrequest_bytes
     for old, new in ((raw_der.oid("1.2.3.5"), raw_der.oid("1.2.3.4")), (raw_der.integer(0), raw_der.integer(5))):
@@ -270,7 +270,7 @@ async def test_a_role_with_a_url_as_domain_is_reported(ca):
     assert warning.startswith("No name matches https://example.org")
 
 
-async def test_roles_whose_certificates_could_not_be_encoded_are_refused(ca):
+async def test_roles_with_unencodable_values_are_rejected(ca):
     with pytest.raises(InvalidRequest, match="valid oid"):
         await ca.post("roles/long", ext_key_usage_oids=["1.2" + f".{9**39}" * 28])
     with pytest.raises(InvalidRequest, match="must be a URL in ASCII"):
@@ -296,7 +296,7 @@ async def test_other_requests_run_while_many_certificates_are_listed(ca):
     assert turns > 2
 
 
-async def test_many_blocks_without_an_end_are_refused_at_once(ca):
+async def test_many_unterminated_pem_blocks_are_rejected_quickly(ca):
     with pytest.raises(InvalidRequest, match="is missing"):
         await ca.post("sign/any", csr="-----BEGIN A-----" * 60_000)  # searching for each block's end would take an hour
 

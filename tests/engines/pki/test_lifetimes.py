@@ -10,23 +10,23 @@ from .conftest import YEAR
 from .test_issue_routes import csr
 
 DAY = 86400
-FAR = "2034-01-01T00:00:00Z"
+FAR_FUTURE = "2034-01-01T00:00:00Z"
 """A distant date that is still before the issuer of ``ca`` expires."""
 
 
-async def test_a_client_cannot_ask_for_more_than_the_role_allows(ca):
+async def test_role_max_ttl_caps_the_lifetime(ca):
     await ca.post("roles/daily", allow_any_name=True, key_type="any", max_ttl="24h")
     soon = await ca("update", "issue/daily", common_name="a.example.com", not_after="2025-06-16T00:00:00Z")
     assert soon.data["expiration"] < ca.clock.time() + DAY
     assert not soon.warnings
     for path, body in (("issue/daily", {}), ("sign/daily", {"csr": csr()}), ("sign-verbatim/daily", {"csr": csr()})):
-        for lifetime in ({"ttl": "9000h"}, {"not_after": FAR}):
+        for lifetime in ({"ttl": "9000h"}, {"not_after": FAR_FUTURE}):
             response = await ca("update", path, common_name="a.example.com", **body, **lifetime)
             assert response.data["expiration"] == ca.clock.time() + DAY
             assert "maximum TTL" in response.warnings[0] or "maxTTL" in response.warnings[0]
 
 
-async def test_a_role_may_limit_the_end_to_its_usual_lifetime(ca):
+async def test_not_after_bound_ttl_limited(ca):
     await ca.post(
         "roles/short", allow_any_name=True, key_type="ec", ttl="1h", max_ttl="24h", not_after_bound="ttl-limited"
     )
@@ -41,11 +41,11 @@ async def test_a_role_may_limit_the_end_to_its_usual_lifetime(ca):
 
 async def test_without_a_role_the_mount_limits_certificates(ca):
     ca.engine.context.system.max_ttl = lambda: YEAR
-    response = await ca("update", "sign-verbatim", csr=csr(), not_after=FAR)
+    response = await ca("update", "sign-verbatim", csr=csr(), not_after=FAR_FUTURE)
     assert response.data["expiration"] == ca.clock.time() + YEAR
 
 
-async def test_a_role_may_set_an_end_of_its_own(ca):
+async def test_role_can_set_not_after(ca):
     """Devices get certificates that never expire (IEEE 802.1AR), regardless of the mount's maximum TTL."""
     ca.engine.context.system.max_ttl = lambda: DAY
     await ca("patch", "issuer/default", leaf_not_after_behavior="permit")
@@ -81,7 +81,7 @@ async def test_an_expired_root_is_signed_with_a_warning(ca):
     assert "the certificate expired at" in signed.warnings[0]
 
 
-async def test_a_certificate_that_has_ended_serves_nobody(ca):
+async def test_already_expired_certificate_is_rejected(ca):
     for path in ("issue/any", "root/generate/internal"):
         with pytest.raises(InvalidRequest, match="expired from the beginning"):
             await ca.post(path, common_name="a", not_before="2020-01-01T00:00:00Z", not_after="2021-01-01T00:00:00Z")

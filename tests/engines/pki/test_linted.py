@@ -80,7 +80,7 @@ def openssl(tmp_path):
 
 
 @pytest.mark.parametrize("kind", KINDS)
-async def test_nothing_is_wrong(pki, lint, openssl, kind):
+async def test_linters_report_no_findings(pki, lint, openssl, kind):
     # Imported here because it takes seconds, which every process that collects the tests would pay.
     from pkilint.bin import lint_crl, lint_ocsp_response, lint_pkix_cert
 

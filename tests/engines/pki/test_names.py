@@ -7,7 +7,7 @@ from ipaddress import ip_address
 import pytest
 from caveau.engines.pki.fields import NameFields
 from caveau.engines.pki.name_policy import check
-from caveau.engines.pki.names import Names, OtherName, asked, email_address, host_name
+from caveau.engines.pki.names import Names, OtherName, email_address, host_name, requested_names
 from caveau.engines.pki.role_fields import ALLOW_ALL, RoleFields
 from caveau.framework.errors import InvalidRequest
 from cryptography import x509
@@ -121,7 +121,7 @@ ALLOWED = {
 
 
 @pytest.mark.parametrize("case", ALLOWED)
-def test_what_a_role_allows(case):
+def test_names_allowed_by_a_role(case):
     fields, allowed, refused = ALLOWED[case]
     role = RoleFields(**{"allowed_domains": ["example.com"], **fields})
 
@@ -160,9 +160,9 @@ def test_without_a_role_every_name_is_allowed(names):
         ({"alt_names": ",".join(f"{n}.example.com" for n in range(1001))}, "at most 1000 names"),
     ],
 )
-def test_names_that_no_certificate_has(fields, problem):
+def test_invalid_names_are_rejected(fields, problem):
     with pytest.raises(InvalidRequest, match=problem):
-        asked(NameFields(**fields))
+        requested_names(NameFields(**fields))
 
 
 @pytest.mark.parametrize(
@@ -175,7 +175,7 @@ def test_names_that_no_certificate_has(fields, problem):
         ({"uri_sans": "example.com"}, "has no scheme"),
     ],
 )
-async def test_names_that_programs_do_not_understand_are_reported(ca, fields, problem):
+async def test_unusable_names_get_a_warning(ca, fields, problem):
     await ca.post("roles/any", allow_any_name=True, key_type="ec", allowed_uri_sans="*")
     response = await ca("update", "issue/any", common_name="a.example.com", **fields)
     named = certificate(response.data).extensions.get_extension_for_class(x509.SubjectAlternativeName).value
@@ -226,7 +226,7 @@ async def test_a_long_host_name_is_only_an_alternative_name(ca):
         ("postal_code", "1" * 41, "may have only 40"),
     ],
 )
-async def test_parts_of_subjects_that_some_programs_refuse_are_reported(ca, field, value, problem):
+async def test_nonconforming_subject_attributes_get_a_warning(ca, field, value, problem):
     for path, body in (("roles/r", {}), ("root/generate/internal", {"common_name": "x", "key_type": "ec"})):
         response = await ca("update", path, {**body, field: value})
         assert [problem in warning for warning in response.warnings].count(True) == 1
@@ -257,7 +257,7 @@ async def test_the_parts_of_a_subject_have_the_order_of_vault(ca):
     assert (leaf.subject.rfc4514_string(), root.subject.rfc4514_string()) == (f"UID=v,UID=u,{expected}", expected)
 
 
-async def test_the_name_of_an_authority_that_looks_like_a_host(ca):
+async def test_ca_common_name_that_looks_like_a_host(ca):
     """As in Vault, it also becomes a SAN, unless clients would then reject the whole chain."""
 
     def hosts(data):

@@ -17,14 +17,14 @@ SUCCESSFUL, MALFORMED, UNAUTHORIZED = (
 )  # fmt: skip
 
 
-def question(leaf, issuer, algorithm=None, nonce=b""):
+def build_request(leaf, issuer, algorithm=None, nonce=b""):
     builder = ocsp.OCSPRequestBuilder().add_certificate(leaf, issuer, algorithm or hashes.SHA1())
     if nonce:
         builder = builder.add_extension(OCSPNonce(nonce), False)
     return builder.build().public_bytes(Encoding.DER)
 
 
-async def ask(pki, body, status=200):
+async def send_request(pki, body, status=200):
     """Send an OCSP request with GET, and return the parsed response."""
     response = await pki("read", f"ocsp/{base64.b64encode(body).decode()}")
     assert response.status in (0, status)
@@ -37,37 +37,37 @@ async def test_a_certificate_is_good_until_it_is_revoked(pki, clock, kind, algor
     root = certificate(await pki.root(key_type=kind))
     await pki.post("roles/any", allow_any_name=True, key_type="ec")
     data = await pki.issue()
-    body = question(certificate(data), root, algorithm)
+    body = build_request(certificate(data), root, algorithm)
     for _ in range(2):
-        ocsp_response = await ask(pki, body)
+        ocsp_response = await send_request(pki, body)
         assert ocsp_response.certificate_status == ocsp.OCSPCertStatus.GOOD
         assert ocsp_response.next_update_utc.timestamp() == clock.time() + 12 * 3600
     clock.advance(5)
     await pki.post("revoke", serial_number=data["serial_number"])
-    ocsp_response = await ask(pki, body)
+    ocsp_response = await send_request(pki, body)
     assert ocsp_response.certificate_status == ocsp.OCSPCertStatus.REVOKED
     assert ocsp_response.revocation_time_utc.timestamp() == clock.time()
     assert ocsp_response.serial_number == certificate(data).serial_number
 
 
-async def test_a_nonce_comes_back(ca):
+async def test_nonce_is_echoed(ca):
     data = await ca.issue()
     leaf, root = certificate(data), certificate(data["issuing_ca"])
     for nonce in (b"first", b"second"):
-        ocsp_response = await ask(ca, question(leaf, root, nonce=nonce))
+        ocsp_response = await send_request(ca, build_request(leaf, root, nonce=nonce))
         assert ocsp_response.extensions.get_extension_for_class(OCSPNonce).value.nonce == nonce
 
 
 async def test_certificates_of_others_are_unknown(ca):
     other = certificate(await ca.root(common_name="Other"))
-    stranger = question(other, other)
+    stranger = build_request(other, other)
     ids = (await ca("list", "issuers")).data["key_info"]
     (id_,) = [id_ for id_, info in ids.items() if not info["is_default"]]
     await ca("delete", f"issuer/{id_}")
-    assert (await ask(ca, stranger)).certificate_status == ocsp.OCSPCertStatus.UNKNOWN
+    assert (await send_request(ca, stranger)).certificate_status == ocsp.OCSPCertStatus.UNKNOWN
 
 
-async def test_what_is_no_request(ca):
+async def test_malformed_requests(ca):
     for path in ("ocsp/", "ocsp/x", "ocsp/AAAA"):
         response = await ca("read", path)
         assert response.status == 400
@@ -77,13 +77,15 @@ async def test_what_is_no_request(ca):
 async def test_requests_that_are_too_long_or_have_a_negative_serial_number(ca):
     data = await ca.issue()
     leaf, root = certificate(data), certificate(data["issuing_ca"])
-    body = question(leaf, root)
+    body = build_request(leaf, root)
     number = leaf.serial_number.to_bytes(20, "big")
     negative = body.replace(number, bytes([number[0] | 0x80]) + number[1:])
-    padded = next(text for size in range(1900, 2048) if len(text := question(leaf, root, nonce=b"x" * size)) == 2048)
-    assert (await ask(ca, padded)).response_status == SUCCESSFUL
+    padded = next(
+        text for size in range(1900, 2048) if len(text := build_request(leaf, root, nonce=b"x" * size)) == 2048
+    )
+    assert (await send_request(ca, padded)).response_status == SUCCESSFUL
     for broken in (negative, padded + b"more"):
-        assert (await ask(ca, broken, 400)).response_status == MALFORMED
+        assert (await send_request(ca, broken, 400)).response_status == MALFORMED
 
 
 async def test_a_serial_number_that_another_issuer_revoked_is_good(ca):
@@ -96,16 +98,16 @@ async def test_a_serial_number_that_another_issuer_revoked_is_good(ca):
     builder = ocsp.OCSPRequestBuilder().add_certificate_by_hash(
         name.finalize(), key, certificate(data).serial_number, hashes.SHA1()
     )
-    ocsp_response = await ask(ca, builder.build().public_bytes(Encoding.DER))
+    ocsp_response = await send_request(ca, builder.build().public_bytes(Encoding.DER))
     assert ocsp_response.certificate_status == ocsp.OCSPCertStatus.GOOD
 
 
 async def test_it_can_be_turned_off(ca):
     data = await ca.issue()
-    body = question(certificate(data), certificate(data["issuing_ca"]))
-    assert (await ask(ca, body)).response_status == SUCCESSFUL
+    body = build_request(certificate(data), certificate(data["issuing_ca"]))
+    assert (await send_request(ca, body)).response_status == SUCCESSFUL
     await ca.post("config/crl", ocsp_disable=True)
-    assert (await ask(ca, body, 401)).response_status == UNAUTHORIZED
+    assert (await send_request(ca, body, 401)).response_status == UNAUTHORIZED
     await ca.post("config/crl", ocsp_disable=False)
     await ca("patch", "issuer/default", usage="issuing-certificates,read-only")
-    assert (await ask(ca, body, 401)).response_status == UNAUTHORIZED
+    assert (await send_request(ca, body, 401)).response_status == UNAUTHORIZED

@@ -16,12 +16,12 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, pkcs7
 from cryptography.x509.oid import NameOID
 
-from .conftest import Mounted
+from .conftest import PkiMount
 from .raw_der import algorithm, oid, sequence, tlv
 
 KEY = ec.generate_private_key(ec.SECP256R1())
 NAME = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "a.example.com")])
-AUTHORITY = x509.BasicConstraints(True, None), True
+CA_CONSTRAINT = x509.BasicConstraints(True, None), True
 STAPLE = x509.TLSFeature([x509.TLSFeatureType.status_request]), False
 
 
@@ -34,7 +34,7 @@ def signed(label, content, old, new):
     return f"-----BEGIN {label}-----\n{base64.b64encode(der).decode()}\n-----END {label}-----\n"
 
 
-DAMAGES = {
+CORRUPTIONS = {
     "a name of an unknown type": (b"\x0c\x0da.example.com", b"\x15\x0da.example.com"),
     "a name that is no UTF-8": (b"\x0c\x0da.example.com", b"\x0c\x0da.example.\xffom"),
     "an unknown kind of key": (b"\x2a\x86\x48\xce\x3d\x02\x01", b"\x2a\x86\x48\xce\x3d\x02\x7f"),
@@ -43,9 +43,9 @@ DAMAGES = {
 }
 
 
-@pytest.mark.parametrize("damage", DAMAGES.values(), ids=DAMAGES)
-async def test_damages_behind_a_valid_signature(ca, damage):
-    csr = x509.CertificateSigningRequestBuilder(NAME).add_extension(*AUTHORITY).add_extension(*STAPLE)
+@pytest.mark.parametrize("damage", CORRUPTIONS.values(), ids=CORRUPTIONS)
+async def test_corruption_with_a_valid_signature(ca, damage):
+    csr = x509.CertificateSigningRequestBuilder(NAME).add_extension(*CA_CONSTRAINT).add_extension(*STAPLE)
     csr = csr.sign(KEY, hashes.SHA256())
     text = signed("CERTIFICATE REQUEST", csr.tbs_certrequest_bytes, *damage)
     for path in ("sign/any", "sign-verbatim", "root/sign-intermediate"):
@@ -53,7 +53,7 @@ async def test_damages_behind_a_valid_signature(ca, damage):
             await ca.post(path, csr=text, use_csr_values=True)
     now = datetime.now(UTC)
     builder = x509.CertificateBuilder(NAME, NAME, KEY.public_key(), 7, now, now + timedelta(9))
-    builder = builder.add_extension(*AUTHORITY).add_extension(*STAPLE)
+    builder = builder.add_extension(*CA_CONSTRAINT).add_extension(*STAPLE)
     text = signed("CERTIFICATE", builder.sign(KEY, hashes.SHA256()).tbs_certificate_bytes, *damage)
     for path in ("root/sign-self-issued", "revoke", "issuers/import/cert"):
         with pytest.raises(InvalidRequest, match="cannot be read"):
@@ -64,7 +64,7 @@ async def test_damages_behind_a_valid_signature(ca, damage):
 async def test_a_chain_in_one_block_is_imported(ca, mount, label):
     roots = [x509.load_pem_x509_certificate((await ca.root(common_name=name))["certificate"].encode()) for name in "ab"]
     chain = pkcs7.serialize_certificates(roots, Encoding.DER)
-    other = Mounted(mount(Pki))
+    other = PkiMount(mount(Pki))
     data = await other.post("issuers/import/cert", pem_bundle=encode(chain, label))
     assert len(data["imported_issuers"]) == 2
     with pytest.raises(InvalidRequest, match="chain in PEM block 1 cannot be read"):
@@ -75,7 +75,7 @@ async def test_a_certificate_that_openssl_trusts_is_imported(ca, mount):
     text = (await ca.root())["certificate"]
     trust = sequence(sequence(oid("1.3.6.1.5.5.7.3.1")))
     der = x509.load_pem_x509_certificate(text.encode()).public_bytes(Encoding.DER)
-    other = Mounted(mount(Pki))
+    other = PkiMount(mount(Pki))
     (id_,) = (await other.post("issuers/import/cert", pem_bundle=encode(der + trust, "TRUSTED CERTIFICATE")))["mapping"]
     assert (await other.get(f"issuer/{id_}"))["certificate"].strip() == text
 
@@ -83,7 +83,7 @@ async def test_a_certificate_that_openssl_trusts_is_imported(ca, mount):
 async def test_the_reason_is_named_if_a_subject_has_an_old_encoding(ca):
     now = datetime.now(UTC)
     builder = x509.CertificateBuilder(NAME, NAME, KEY.public_key(), 7, now, now + timedelta(9)).add_extension(
-        *AUTHORITY
+        *CA_CONSTRAINT
     )
     text = signed(
         "CERTIFICATE", builder.sign(KEY, hashes.SHA256()).tbs_certificate_bytes, b"\x0c\x0da.ex", b"\x14\x0dM\xfcll"
@@ -92,7 +92,7 @@ async def test_the_reason_is_named_if_a_subject_has_an_old_encoding(ca):
         await ca.post("issuers/import/cert", pem_bundle=text)
 
 
-async def test_an_rsa_key_whose_numbers_do_not_belong_together(ca):
+async def test_inconsistent_rsa_key_is_rejected(ca):
     good = RSA.private_numbers()
     other = rsa.RSAPrivateNumbers(
         good.p, good.q, good.d + 2, good.dmp1, good.dmq1, good.iqmp, good.public_numbers

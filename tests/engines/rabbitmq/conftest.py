@@ -46,7 +46,7 @@ class Broker:
 @pytest.fixture
 async def broker(rabbitmq: RabbitMq) -> AsyncIterator[Broker]:
     harness = Broker(await Server().start(("rabbitmq",)), rabbitmq)
-    await asyncio.to_thread(rabbitmq.admin, harness.root)
+    await asyncio.to_thread(rabbitmq.create_admin, harness.root)
     await harness("update", "config/connection", harness.settings)
     await harness("update", "roles/web", tags="management", vhosts={"/": {"read": ".*"}})
     yield harness

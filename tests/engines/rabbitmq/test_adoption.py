@@ -11,7 +11,7 @@ from caveau.tests.server.harness import Server
 HOUR = 3600 * 10**9
 
 
-async def test_everything_goes_on(rabbitmq):
+async def test_migrated_mount_works(rabbitmq):
     server = await Server().start()
     permissions = {"configure": "", "write": "", "read": ".*"}
     report = await adopt_mount(server, "rabbitmq", {
@@ -21,7 +21,7 @@ async def test_everything_goes_on(rabbitmq):
         "role/web": {"tags": "management", "vhosts": {"/": permissions}, "vhost_topics": None},
         "role/bad": {"tags": "", "vhosts": "x"},
     }, server_version="1.21.0")  # fmt: skip
-    assert [str(item) for item in report.left if "roles/bad" in str(item)]
+    assert [str(item) for item in report.warnings if "roles/bad" in str(item)]
     assert (await server.call("read", "rabbitmq/config/lease")).data == {"ttl": 3600, "max_ttl": 7200}
     assert (await server.call("read", "rabbitmq/roles/web")).data["vhosts"] == {"/": permissions}
     response = await server.call("read", "rabbitmq/creds/web")

@@ -6,7 +6,7 @@ import pytest
 from caveau.framework.errors import InvalidRequest, UnsupportedOperation
 
 
-async def test_wrong_settings_are_refused(broker):
+async def test_invalid_settings_are_rejected(broker):
     for changes, problem in (
         ({"connection_uri": ""}, "missing connection_uri"),
         ({"username": ""}, "missing username"),

@@ -7,10 +7,10 @@ from urllib.parse import quote
 
 import pytest
 from caveau.framework.errors import CaveauError, InvalidRequest
-from caveau.tests.peers import NOWHERE
+from caveau.tests.peers import REFUSING_ADDRESS
 
 
-async def test_a_user_has_the_rights_of_its_role(broker):
+async def test_user_has_the_permissions_of_its_role(broker):
     await broker("update", "roles/shop", tags="management, monitoring",
                  vhosts='{"/": {"configure": "", "write": "shop.*", "read": ".*"}}',
                  vhost_topics='{"/": {"amq.topic": {"write": "^orders", "read": ".*"}}}')  # fmt: skip
@@ -30,7 +30,7 @@ async def test_a_user_has_the_rights_of_its_role(broker):
     assert (topics["exchange"], topics["write"], topics["read"]) == ("amq.topic", "^orders", ".*")
 
 
-async def test_a_user_ends_with_its_lease(broker):
+async def test_user_is_deleted_when_its_lease_expires(broker):
     await broker("update", "config/lease", ttl="1h", max_ttl="3h")
     response = await broker.server.call("read", "rabbitmq/creds/web")
     lease = {"lease_id": response.lease_id}
@@ -48,7 +48,7 @@ async def test_a_user_ends_with_its_lease(broker):
     assert not await broker.login(response.data)
 
 
-async def test_names_are_no_paths(broker):
+async def test_usernames_are_escaped_in_paths(broker):
     name = f"../users/{broker.root}?x#é%2F"
     await broker("update", "config/connection", username_template=name + "{{random 9}}")
     response = await broker.server.call("read", "rabbitmq/creds/web")
@@ -76,7 +76,7 @@ async def test_two_requests_for_the_same_name(broker):
     assert await broker.login(creds)
 
 
-async def test_an_unknown_virtual_host_leaves_nobody_behind(broker):
+async def test_unknown_vhost_leaves_no_user(broker):
     before = await broker.users()
     await broker("update", "roles/lost", vhosts={"nowhere": {"read": ".*"}})
     with pytest.raises(InvalidRequest, match="vhost_or_user_not_found"):
@@ -91,11 +91,11 @@ async def test_a_user_that_is_gone_counts_as_removed(broker):
     await broker.server.call("update", "sys/leases/revoke", {"lease_id": response.lease_id, "sync": True})
 
 
-async def test_a_user_remains_known_while_rabbitmq_is_away(broker):
+async def test_lease_is_kept_while_rabbitmq_is_unreachable(broker):
     """A proxy with no RabbitMQ behind it also returns 404, which must not count as a deleted user."""
     response = await broker.server.call("read", "rabbitmq/creds/web")
     lease = {"lease_id": response.lease_id, "sync": True}
-    for wrong_uri in (f"http://{NOWHERE}", f"{broker.node.uri}/api"):
+    for wrong_uri in (f"http://{REFUSING_ADDRESS}", f"{broker.node.uri}/api"):
         await broker(
             "update", "config/connection", broker.settings | {"connection_uri": wrong_uri}, verify_connection=False
         )
@@ -108,7 +108,7 @@ async def test_a_user_remains_known_while_rabbitmq_is_away(broker):
 
 async def test_the_mount_can_be_removed_without_rabbitmq(broker):
     name = (await broker("read", "creds/web"))["username"]
-    unreachable = broker.settings | {"connection_uri": f"http://{NOWHERE}", "verify_connection": False}
+    unreachable = broker.settings | {"connection_uri": f"http://{REFUSING_ADDRESS}", "verify_connection": False}
     await broker("update", "config/connection", unreachable)
     await broker.server.call("update", "sys/leases/revoke-force/rabbitmq")
     await broker.server.call("delete", "sys/mounts/rabbitmq")

@@ -14,7 +14,7 @@ def roles(mount):
     return mount(RabbitMq)
 
 
-async def test_rights_are_a_map_or_its_text(roles):
+async def test_permissions_can_be_a_map_or_json(roles):
     await roles("update", "roles/a", tags="", vhosts='{"/": {"Read": ".*", "write": null}}', vhost_topics="")
     assert (await roles("read", "roles/a")).data == {
         "tags": "", "vhosts": {"/": {"configure": "", "write": "", "read": ".*"}}, "vhost_topics": {},
@@ -34,7 +34,7 @@ async def test_rights_are_a_map_or_its_text(roles):
     [{}, {"tags": ""}, {"vhost_topics": {"/": {"a": FULL}}}, {"vhosts": "x"}, {"vhosts": "{"}, {"vhosts": {"/": 1}},
      {"vhosts": {"/": {"read": 1}}}, {"tags": "a", "vhost_topics": {"/": {"amq.topic": ".*"}}}],
 )  # fmt: skip
-async def test_wrong_rights_are_refused(roles, given):
+async def test_invalid_permissions_are_rejected(roles, given):
     with pytest.raises(InvalidRequest):
         await roles("update", "roles/a", given)
     with pytest.raises(NotFound):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from caveau.engines.rabbitmq.management import Management
+from caveau.engines.rabbitmq.management import ManagementClient
 from caveau.framework.errors import CaveauError, InvalidRequest
 
 
@@ -34,7 +34,7 @@ async def test_the_password_changes_on_schedule(broker):
 @pytest.mark.parametrize("done", [False, True])
 async def test_an_interrupted_change_is_completed(broker, monkeypatch, done):
     """``done`` is whether RabbitMQ has already applied the new password."""
-    real = Management.change_password
+    real = ManagementClient.change_password
 
     async def interrupted(self, *arguments):
         if done:
@@ -42,7 +42,7 @@ async def test_an_interrupted_change_is_completed(broker, monkeypatch, done):
         monkeypatch.undo()
         raise InvalidRequest("interrupted")
 
-    monkeypatch.setattr(Management, "change_password", interrupted)
+    monkeypatch.setattr(ManagementClient, "change_password", interrupted)
     with pytest.raises(InvalidRequest, match="interrupted"):
         await broker("update", "rotate-root")
     assert await broker.login(await broker("read", "creds/web"))  # before the recovery has finished
@@ -51,7 +51,7 @@ async def test_an_interrupted_change_is_completed(broker, monkeypatch, done):
     assert await broker.login(await broker("read", "creds/web"))
 
 
-async def test_changes_and_users_at_the_same_time(broker):
+async def test_concurrent_rotations_and_user_creation(broker):
     changes = [broker("update", "rotate-root") for _ in range(3)]
     users = [broker("read", "creds/web") for _ in range(12)]
     assert not [result for result in await asyncio.gather(*changes, *users, return_exceptions=True) if
@@ -65,7 +65,7 @@ async def test_a_password_that_was_set_in_the_meantime_stays(broker, monkeypatch
         raise InvalidRequest("interrupted")
 
     with monkeypatch.context() as patch:
-        patch.setattr(Management, "change_password", interrupted)
+        patch.setattr(ManagementClient, "change_password", interrupted)
         with pytest.raises(InvalidRequest, match="interrupted"):
             await broker("update", "rotate-root")
         await asyncio.to_thread(broker.node.admin, broker.root, "second")

@@ -11,13 +11,16 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_ssh_public_identity
 
 
-def line(key) -> str:
+def public_key_line(key) -> str:
     """Return the content of the ``.pub`` file for a private key."""
     return key.public_key().public_bytes(Encoding.OpenSSH, PublicFormat.OpenSSH).decode() + " ann@example.com\n"
 
 
-ED25519, EC = line(ed25519.Ed25519PrivateKey.generate()), line(ec.generate_private_key(ec.SECP384R1()))
-RSA = line(rsa_keys.RSA)
+ED25519, EC = (
+    public_key_line(ed25519.Ed25519PrivateKey.generate()),
+    public_key_line(ec.generate_private_key(ec.SECP384R1())),
+)
+RSA = public_key_line(rsa_keys.RSA)
 
 
 class System:
@@ -40,7 +43,7 @@ class System:
         return None if "{{" in template else template
 
 
-class Mounted:
+class SshMount:
     def __init__(self, mount):
         self.mount = mount
         self.system = mount.engine.context.system = System()
@@ -65,6 +68,6 @@ class Mounted:
 
 @pytest.fixture
 def ssh(mount):
-    harness = Mounted(mount(Ssh))
+    harness = SshMount(mount(Ssh))
     asyncio.run(harness("update", "config/ca", key_type="ed25519"))
     return harness

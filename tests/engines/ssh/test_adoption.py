@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 
 import pytest
-from caveau.engines.ssh.keys import private_text, public_text
+from caveau.engines.ssh.keys import encode_private_key, encode_public_key
 from caveau.framework import Lease, Request
 from caveau.framework.errors import InvalidRequest
 from caveau.storage.prefix import PrefixView
@@ -26,18 +26,19 @@ def key() -> Ed25519PrivateKey:
     return Ed25519PrivateKey.generate()
 
 
-async def test_an_authority_of_vault_signs(server, key):
+async def test_migrated_vault_ca_signs(server, key):
     ca_entries = {
-        "config/ca_private_key": {"key": private_text(key)}, "config/ca_public_key": {"key": public_text(key)},
-    }  # fmt: skip
+        "config/ca_private_key": {"key": encode_private_key(key)},
+        "config/ca_public_key": {"key": encode_public_key(key)},
+    }
     entries = {**ca_entries, "roles/admins": CA, "roles/newer": {**CA, "allowed_moons": "io"}}
     report = await adopt_mount(server, "ssh", entries, server_version="1.13.2")
-    assert [item.path for item in report.left] == ["ssh/roles/newer"]
+    assert [item.path for item in report.warnings] == ["ssh/roles/newer"]
     assert (await server.call("list", "ssh/roles")).data["keys"] == ["admins"]
-    assert (await server.call("read", "ssh/public_key")).body.decode() == public_text(key)
+    assert (await server.call("read", "ssh/public_key")).body.decode() == encode_public_key(key)
     role = (await server.call("read", "ssh/roles/admins")).data
     assert (role["ttl"], role["not_before_duration"], role["default_extensions"]) == (3600, 30, {"permit-pty": ""})
-    signed = await server.call("update", "ssh/sign/admins", {"public_key": public_text(key)})
+    signed = await server.call("update", "ssh/sign/admins", {"public_key": encode_public_key(key)})
     assert signed.data["signed_key"].startswith("ssh-ed25519-cert-v01@openssh.com ")
 
 
@@ -47,15 +48,15 @@ async def test_several_issuers_of_openbao(server, key):
         f"config/issuer/{id_}": {
             "id": id_,
             "name": name,
-            "public_key": public_text(private_key),
-            "private_key": private_text(private_key),
+            "public_key": encode_public_key(private_key),
+            "private_key": encode_private_key(private_key),
             "version": 1,
         }
         for id_, name, private_key in (("one", "", key), ("two", "other", other))
     }
     await adopt_mount(server, "ssh", {**issuers, "config/issuers": {"default": "two"}})
-    assert (await server.call("read", "ssh/public_key")).body.decode() == public_text(other)
-    assert (await server.call("read", "ssh/issuer/one")).data["public_key"] == public_text(key)
+    assert (await server.call("read", "ssh/public_key")).body.decode() == encode_public_key(other)
+    assert (await server.call("read", "ssh/issuer/one")).data["public_key"] == encode_public_key(key)
 
 
 async def test_one_time_passwords(server):
@@ -65,7 +66,7 @@ async def test_one_time_passwords(server):
 
     entries = {"salt": b"salty", "roles/machines": OTP, "config/zeroaddress": {"roles": ["machines"]}}
     report = await adopt_mount(server, "ssh", {**entries, **stored("first"), **stored("second")})
-    assert not report.left
+    assert not report.warnings
     assert (await server.call("read", "ssh/config/zeroaddress")).data == {"roles": ["machines"]}
     response = await server.call("update", "ssh/verify", {"otp": "first"}, token="")
     assert response.data == {"username": "ubuntu", "ip": "10.1.2.3", "role_name": "machines"}

@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.serialization import (
     PrivateFormat,
 )  # fmt: skip
 
-from .conftest import ED25519, line
+from .conftest import ED25519, public_key_line
 
 FORMATS = PrivateFormat.OpenSSH, PrivateFormat.PKCS8, PrivateFormat.TraditionalOpenSSL
 
@@ -32,23 +32,25 @@ def pem(key, form=PrivateFormat.OpenSSH, encryption=None) -> str:
 async def test_an_imported_key_signs_and_is_not_shown(ssh, key, form):
     await ssh("delete", "config/ca")
     private = pem(key, form)
-    response = await ssh("update", "config/ca", private_key=private, public_key=f" {line(key)}", issuer_name="mine")
-    assert response.data["public_key"] == line(key)
+    response = await ssh(
+        "update", "config/ca", private_key=private, public_key=f" {public_key_line(key)}", issuer_name="mine"
+    )
+    assert response.data["public_key"] == public_key_line(key)
     await ssh.remount(Ssh)
     responses = [response.data, (await ssh("read", "config/ca")).data, (await ssh("list", "issuers")).data]
     assert private.splitlines()[1] not in str(responses)
-    assert (await ssh("read", "public_key")).body == line(key).encode()
+    assert (await ssh("read", "public_key")).body == public_key_line(key).encode()
     again = await ssh("update", "issuers/import/mine", private_key=private)
     assert again.data == response.data
     assert again.warnings
 
 
-async def test_keys_whose_line_ends_a_shell_has_escaped(ssh):
+async def test_keys_with_escaped_newlines(ssh):
     await ssh("delete", "config/ca")
     key = ed25519.Ed25519PrivateKey.generate()
-    private, public = (text.replace("\n", "\\n") for text in (pem(key), line(key)))
+    private, public = (text.replace("\n", "\\n") for text in (pem(key), public_key_line(key)))
     response = await ssh("update", "config/ca", private_key=private, public_key=public)
-    assert response.data["public_key"] == line(key)
+    assert response.data["public_key"] == public_key_line(key)
 
 
 @pytest.mark.parametrize(("fields", "problem"), [
@@ -64,7 +66,7 @@ async def test_keys_whose_line_ends_a_shell_has_escaped(ssh):
     ({"key_type": "ec", "key_bits": 300}, "unknown ECDSA"),
     ({"key_type": "dsa"}, "unknown ssh key pair algorithm"),
 ])  # fmt: skip
-async def test_keys_that_are_refused(ssh, fields, problem):
+async def test_invalid_keys_are_rejected(ssh, fields, problem):
     await ssh("delete", "config/ca")
     with pytest.raises(InvalidRequest, match=problem) as refused:
         await ssh("update", "config/ca", fields)
@@ -75,7 +77,7 @@ async def test_keys_that_are_refused(ssh, fields, problem):
     {}, {"generate_signing_key": True}, {"key_type": "ed25519", "issuer_name": "new"},
     {"private_key": pem(ed25519.Ed25519PrivateKey.generate())},
 ])  # fmt: skip
-async def test_a_second_authority_does_not_replace_the_one_that_hosts_trust(ssh, fields):
+async def test_second_ca_does_not_replace_the_first(ssh, fields):
     trusted = (await ssh("read", "public_key")).body
     with pytest.raises(InvalidRequest, match="keys are already configured"):
         await ssh("update", "config/ca", fields)
@@ -85,7 +87,7 @@ async def test_a_second_authority_does_not_replace_the_one_that_hosts_trust(ssh,
     assert (await ssh("update", "config/ca", fields)).data["public_key"].encode() != trusted
 
 
-async def test_the_same_authority_can_be_written_again(ssh):
+async def test_same_ca_can_be_written_again(ssh):
     """Some clients write the whole configuration every time."""
     key = pem(ed25519.Ed25519PrivateKey.generate())
     await ssh("delete", "config/ca")
@@ -118,7 +120,7 @@ async def test_a_role_can_name_one_of_several_issuers(ssh):
 @pytest.mark.parametrize(("name", "problem"), [
     ("default", "reserved"), ("a b", "invalid characters"), ("taken", "already in use"),
 ])  # fmt: skip
-async def test_names_of_issuers_that_are_refused(ssh, name, problem):
+async def test_invalid_issuer_names_are_rejected(ssh, name, problem):
     await ssh("update", "issuers/import/taken", key_type="ed25519")
     with pytest.raises(InvalidRequest, match=problem):
         await ssh("update", "issuers/import", issuer_name=name, key_type="ed25519")

@@ -71,7 +71,7 @@ def test_a_user_logs_in_to_a_host_with_certificates_on_both_sides(ssh, folder):
     assert "Host key verification failed" in output
 
 
-def test_a_certificate_that_is_expired_or_for_another_user_is_refused(ssh, folder):
+def test_expired_or_wrong_user_certificate_is_rejected(ssh, folder):
     sign(ssh, folder, "user", valid_principals="somebody-else")
     assert "Permission denied (publickey)" in login(folder)[1]
     ssh.clock.advance(-7200)
@@ -79,7 +79,7 @@ def test_a_certificate_that_is_expired_or_for_another_user_is_refused(ssh, folde
     assert "Permission denied (publickey)" in login(folder)[1]
 
 
-def test_ssh_keygen_shows_what_a_certificate_says(ssh, folder):
+def test_ssh_keygen_shows_the_certificate_fields(ssh, folder):
     role = {"allowed_users": "*", "default_extensions": {"permit-pty": ""}, "key_id_format": "{{role_name}}"}
     asyncio.run(ssh.role(**role, default_critical_options={"force-command": "uptime"}))
     sign(ssh, folder, "user", valid_principals="ann,bob")

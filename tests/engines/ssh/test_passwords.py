@@ -31,17 +31,17 @@ async def test_a_password_is_accepted_once(otp):
     ]
 
 
-async def test_the_machine_finds_its_own_address(otp):
+async def test_ipv4_mapped_address_is_normalized(otp):
     creds = (await otp("update", "creds/o", ip="::ffff:10.0.0.1")).data
     assert (await otp("update", "verify", otp=creds["key"])).data["ip"] == creds["ip"] == "10.0.0.1"
 
 
-async def test_port_0_is_the_usual_one(ssh):
+async def test_port_0_means_22(ssh):
     await ssh("update", "roles/o", ROLE, port=0)
     assert (await ssh("update", "creds/o", ip="10.0.0.1")).data["port"] == 22
 
 
-async def test_a_password_ends_with_its_lease(otp):
+async def test_password_is_revoked_with_its_lease(otp):
     creds = (await otp("update", "creds/o", ip="10.0.0.1", username="bob")).data
     [name] = [key for key in await otp.keys() if key.startswith("otp/")]
     lease = Lease("otp", internal={"name": name})
@@ -54,7 +54,7 @@ async def test_a_password_ends_with_its_lease(otp):
     ({}, "Missing ip"), ({"ip": "x"}, "Invalid IP"), ({"ip": "11.0.0.1"}, "does not belong"),
     ({"ip": "10.1.0.1"}, "does not belong"), ({"ip": "10.0.0.1", "username": "root"}, "allowed users"),
 ])  # fmt: skip
-async def test_what_the_role_does_not_allow_is_refused(otp, wanted, problem):
+async def test_requests_outside_the_role_are_rejected(otp, wanted, problem):
     with pytest.raises(InvalidRequest, match=problem):
         await otp("update", "creds/o", wanted)
 
@@ -78,6 +78,6 @@ async def test_a_role_for_certificates_issues_no_passwords(otp):
         await otp("update", "creds/r", ip="10.0.0.1", username="ann")
 
 
-async def test_a_limit_that_is_empty_by_accident_is_refused(ssh):
+async def test_accidentally_empty_cidr_list_is_rejected(ssh):
     with pytest.raises(InvalidRequest, match="exclude_cidr_list has only empty items"):
         await ssh("update", "roles/r", ROLE, exclude_cidr_list=",")

@@ -18,7 +18,7 @@ def encoded(type_: str, *values: bytes) -> str:
     return f"{type_} {base64.b64encode(blob).decode()}"
 
 
-async def test_a_certificate_says_what_its_role_allows(ssh):
+async def test_certificate_matches_its_role(ssh):
     await ssh.role(
         allowed_users="ann,bob", default_user="ann", ttl="10m", not_before_duration="1m", max_ttl="1h",
         default_extensions={"permit-pty": ""}, default_critical_options={"source-address": "10.0.0.0/8"},
@@ -60,7 +60,7 @@ async def test_a_certificate_says_what_its_role_allows(ssh):
     ({"default_user": "ann", "allowed_user_key_lengths": {"rsa": 2048}}, {}, "type ed25519 is not allowed"),
     ({"default_user": "ann", "allowed_user_key_lengths": {"rsa": 3072}}, {"public_key": RSA}, "invalid size: 2048"),
 ])  # fmt: skip
-async def test_what_the_role_does_not_allow_is_refused(ssh, role, wanted, problem):
+async def test_requests_outside_the_role_are_rejected(ssh, role, wanted, problem):
     await ssh.role(**{"allowed_users": role.get("default_user", "")} | role)
     with pytest.raises(InvalidRequest, match=problem):
         await ssh("update", "sign/r", {"public_key": ED25519, **wanted})
@@ -72,7 +72,7 @@ async def test_what_the_role_does_not_allow_is_refused(ssh, role, wanted, proble
     lambda line: f'"{line.strip()}"',
     lambda line: line.replace("\n", "\\n"),
 ], ids=["alone", "Windows", "quoted", "escaped"])  # fmt: skip
-async def test_public_keys_as_people_send_them(ssh, written):
+async def test_public_key_encoding_variants_are_accepted(ssh, written):
     await ssh.role(default_user="ann", allowed_users="ann")
     for key in (ED25519, EC):
         signed = await ssh.sign(written(key))
@@ -87,7 +87,7 @@ async def test_a_role_that_allows_unsupported_keys_has_a_warning(ssh):
     assert (await ssh("read", "roles/r")).data["allowed_user_key_lengths"] == {"rsa": [2048], "dsa": [1024]}
 
 
-async def test_the_names_of_a_host_whose_client_gives_none(ssh):
+async def test_default_host_principals(ssh):
     limits = {"allow_user_certificates": False, "allow_host_certificates": True}
     for role, expected in (
         ({"allowed_domains": "lan,example.com", "allow_subdomains": True}, [b"*.lan", b"*.example.com"]),
@@ -102,7 +102,7 @@ async def test_the_names_of_a_host_whose_client_gives_none(ssh):
             await ssh.sign(cert_type="host")
 
 
-async def test_a_certificate_that_some_versions_of_openssh_refuse_has_a_warning(ssh):
+async def test_certificate_without_principals_gets_a_warning(ssh):
     await ssh.role(allow_empty_principals=True, default_user="")
     (warning,) = (await ssh("update", "sign/r", public_key=ED25519)).warnings
     assert "refuses certificates without principals" in warning
@@ -123,19 +123,19 @@ async def test_identity_templates(ssh):
     await ssh.role(allowed_users="{{name}},dev-{{team}}", allowed_users_template=True, default_user="{{name}}",
                    default_user_template=True, default_extensions={"login@github.com": "{{name}}", "x": "{{none}}"},
                    default_extensions_template=True)  # fmt: skip
-    ssh.system.values = {"name": "ann", "team": "web"}
+    ssh.system.read_values = {"name": "ann", "team": "web"}
     certificate = await ssh.sign()
     assert certificate.valid_principals == [b"ann"]
     assert certificate.extensions == {b"login@github.com": b"ann"}
     assert (await ssh.sign(valid_principals="dev-web")).valid_principals == [b"dev-web"]
-    ssh.system.values = {"name": "ann,root"}
+    ssh.system.read_values = {"name": "ann,root"}
     with pytest.raises(PermissionDenied, match="forbidden value"):
         await ssh.sign(valid_principals="root")
     for name in ("root ", "\troot", "root\N{NO-BREAK SPACE}"):
-        ssh.system.values = {"name": name}
+        ssh.system.read_values = {"name": name}
         with pytest.raises(PermissionDenied, match="surrounding whitespace"):
             await ssh.sign(valid_principals="root")
-    ssh.system.values = {}  # a client without an entity
+    ssh.system.read_values = {}  # a client without an entity
     with pytest.raises(InvalidRequest, match="not configured"):
         await ssh.sign(valid_principals="{{name}}")
 
@@ -157,7 +157,7 @@ async def test_certificates_of_hosts(ssh, role, allowed, refused):
             await ssh.sign(**request)
 
 
-async def test_a_key_on_a_security_key_stays_one(ssh):
+async def test_security_key_type_is_preserved(ssh):
     await ssh.role(allowed_users="ann", default_user="ann", allowed_user_key_lengths={"ed25519": 0})
     key = encoded("sk-ssh-ed25519@openssh.com", base64.b64decode(ED25519.split()[1])[-32:], b"ssh:")
     signed = (await ssh("update", "sign/r", public_key=key)).data["signed_key"]

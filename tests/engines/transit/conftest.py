@@ -24,7 +24,7 @@ class System:
         return await self.store.run(lambda txn: work(PrefixView(txn, "m/")))
 
 
-class Keys:
+class TransitMount:
     """A mounted transit engine, with shortcuts for common requests."""
 
     def __init__(self, mount):
@@ -64,4 +64,4 @@ def b64(raw: bytes) -> str:
 
 @pytest.fixture
 def transit(mount):
-    return Keys(mount(Transit))
+    return TransitMount(mount(Transit))

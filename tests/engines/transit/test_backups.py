@@ -20,21 +20,21 @@ async def backup(transit, name="k"):
     return (await transit("read", f"backup/{name}")).data["backup"]
 
 
-def opened(text):
+def decode_backup(text):
     return json.loads(base64.b64decode(text))
 
 
-def closed(archive):
+def encode_backup(archive):
     return base64.b64encode(json.dumps(archive).encode()).decode()
 
 
-async def shown(transit, name="k"):
+async def read_key(transit, name="k"):
     key = (await transit("read", f"keys/{name}")).data
     return {n: v for n, v in key.items() if n not in ("name", "restore_info")}
 
 
 @pytest.mark.parametrize("type_", sorted(KEY_TYPES.keys() - {"rsa-3072", "rsa-4096"}))
-async def test_a_key_of_each_kind_comes_back_as_it_was(transit, type_):
+async def test_every_key_type_round_trips(transit, type_):
     await transit("update", "keys/k", SETTINGS, type=type_, key_size=48 if type_ == "hmac" else 0)
     await transit("update", "keys/k/rotate")
     text = await backup(transit)
@@ -42,9 +42,9 @@ async def test_a_key_of_each_kind_comes_back_as_it_was(transit, type_):
     await transit("update", "restore/copy", backup=text)
     after = await transit.key("copy")
     assert after.versions == before.versions
-    assert await shown(transit, "copy") == await shown(transit)
+    assert await read_key(transit, "copy") == await read_key(transit)
     assert after.restore_info == {"time": "2025-06-15T15:06:40Z", "version": 2}
-    assert opened(await backup(transit, "copy"))["archived_keys"] == opened(text)["archived_keys"]
+    assert decode_backup(await backup(transit, "copy"))["archived_keys"] == decode_backup(text)["archived_keys"]
 
 
 @pytest.mark.parametrize(
@@ -60,7 +60,7 @@ async def test_a_key_of_each_kind_comes_back_as_it_was(transit, type_):
 async def test_settings_come_back_too(transit, settings):
     await transit("update", "keys/k", SETTINGS | settings)
     await transit("update", "restore/copy", backup=await backup(transit))
-    assert await shown(transit, "copy") == await shown(transit)
+    assert await read_key(transit, "copy") == await read_key(transit)
     assert (await transit.key("copy")).versions == (await transit.key()).versions
 
 
@@ -72,11 +72,11 @@ async def test_settings_come_back_too(transit, settings):
         ("rsa-2048", RSA),
     ],
 )
-async def test_public_halves_alone(transit, type_, key):
+async def test_public_only_keys(transit, type_, key):
     pem = key.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
     await transit("update", "keys/k/import", SETTINGS, type=type_, public_key=pem)
     await transit("update", "restore/copy", backup=await backup(transit))
-    assert await shown(transit, "copy") == await shown(transit)
+    assert await read_key(transit, "copy") == await read_key(transit)
 
 
 async def test_versions_that_cannot_decrypt_are_archived(transit):
@@ -84,11 +84,11 @@ async def test_versions_that_cannot_decrypt_are_archived(transit):
     for _ in range(3):
         await transit("update", "keys/k/rotate")
     key = await transit.key()
-    await _change(transit, key.changed(min_decryption_version=3))
-    archive = opened(await backup(transit))
+    await _store_key(transit, key.changed(min_decryption_version=3))
+    archive = decode_backup(await backup(transit))
     assert list(archive["policy"]["keys"]) == ["3", "4"]
     assert [entry["key"] is not None for entry in archive["archived_keys"]["keys"]] == [False, *[True] * 4]
-    await transit("update", "restore/copy", backup=closed(archive))
+    await transit("update", "restore/copy", backup=encode_backup(archive))
     assert (await transit.key("copy")).versions == key.versions
 
 
@@ -97,27 +97,27 @@ async def test_trimmed_versions_are_gone(transit):
     for _ in range(2):
         await transit("update", "keys/k/rotate")
     key = await transit.key()
-    await _change(transit, key.changed(min_decryption_version=3, min_encryption_version=3))
+    await _store_key(transit, key.changed(min_decryption_version=3, min_encryption_version=3))
     await transit("update", "keys/k/trim", min_available_version=2)
-    archive = opened(await backup(transit))
+    archive = decode_backup(await backup(transit))
     assert (archive["policy"]["archive_min_version"], len(archive["archived_keys"]["keys"])) == (2, 2)
-    await transit("update", "restore/copy", backup=closed(archive))
+    await transit("update", "restore/copy", backup=encode_backup(archive))
     assert list((await transit.key("copy")).versions) == [3, 2]
-    assert await shown(transit, "copy") == await shown(transit)
+    assert await read_key(transit, "copy") == await read_key(transit)
 
 
 async def test_versions_missing_in_a_backup_are_not_available(transit):
     """For example, a backup whose archived keys were removed."""
     await transit("update", "keys/k", SETTINGS)
     await transit("update", "keys/k/rotate")
-    await _change(transit, (await transit.key()).changed(min_decryption_version=2))
-    archive = opened(await backup(transit))
+    await _store_key(transit, (await transit.key()).changed(min_decryption_version=2))
+    archive = decode_backup(await backup(transit))
     del archive["archived_keys"]
-    await transit("update", "restore/copy", backup=closed(archive))
+    await transit("update", "restore/copy", backup=encode_backup(archive))
     assert (await transit("read", "keys/copy")).data["min_available_version"] == 2
 
 
-async def _change(transit, key):
+async def _store_key(transit, key):
     await transit.store.run(lambda txn: _save(transit, txn, key))
 
 
@@ -175,9 +175,9 @@ async def test_a_key_knows_of_its_last_backup(transit):
 
 async def test_hmac_keys_of_vault_have_another_number(transit):
     await transit("update", "keys/k", SETTINGS, type="hmac", key_size=32)
-    archive = opened(await backup(transit))
+    archive = decode_backup(await backup(transit))
     archive["policy"]["type"] = 11
-    await transit("update", "restore/copy", backup=closed(archive))
+    await transit("update", "restore/copy", backup=encode_backup(archive))
     assert (await transit("read", "keys/copy")).data["type"] == "hmac"
 
 
@@ -185,7 +185,7 @@ def _entry(archive):
     return archive["policy"]["keys"]["1"]
 
 
-DAMAGE = {
+CORRUPTIONS = {
     "no policy": lambda a: a.pop("policy"),
     "policy null": lambda a: a.update(policy=None),
     "policy text": lambda a: a.update(policy="x"),
@@ -218,14 +218,14 @@ DAMAGE = {
 }
 
 
-@pytest.mark.parametrize("damage", DAMAGE)
-async def test_a_damaged_backup_is_refused_without_telling_its_secrets(transit, damage):
+@pytest.mark.parametrize("damage", CORRUPTIONS)
+async def test_corrupt_backup_is_rejected_without_leaking_secrets(transit, damage):
     await transit("update", "keys/k", SETTINGS)
-    archive = opened(await backup(transit))
+    archive = decode_backup(await backup(transit))
     secret = _entry(archive)["key"]
-    DAMAGE[damage](archive)
+    CORRUPTIONS[damage](archive)
     with pytest.raises(InvalidRequest) as error:
-        await transit("update", "restore", backup=closed(archive), force=True)
+        await transit("update", "restore", backup=encode_backup(archive), force=True)
     assert secret not in str(error.value)
     assert (await transit.key()).restore_info is None
 
@@ -233,33 +233,33 @@ async def test_a_damaged_backup_is_refused_without_telling_its_secrets(transit, 
 JUNK = (None, True, 0, -1, 2, 2**64, 10**400, 1.5, "", "x", "AAAA", "\ud800", [], {}, [1], {"1": 1}, ["AAAA"], [[]])
 
 
-def _places(value, path=()):
+def _json_paths(value, path=()):
     """Yield the path of every value in a nested JSON document."""
     yield path
     if isinstance(value, dict | list):
         for step in value if isinstance(value, dict) else range(len(value)):
-            yield from _places(value[step], (*path, step))
+            yield from _json_paths(value[step], (*path, step))
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("type_", ["aes256-gcm96", "hmac", "ed25519", "ecdsa-p256", "rsa-2048"])
-async def test_with_anything_anywhere_a_backup_is_restored_or_refused(transit, type_):
+async def test_fuzzed_backup_is_restored_or_rejected(transit, type_):
     await transit("update", "keys/k", SETTINGS, type=type_, key_size=32 if type_ == "hmac" else 0)
     text = await backup(transit)
-    for path in [*_places(opened(text))][1:]:
+    for path in [*_json_paths(decode_backup(text))][1:]:
         for junk in JUNK:
-            archive = opened(text)
+            archive = decode_backup(text)
             parent = archive
             for step in path[:-1]:
                 parent = parent[step]
             parent[path[-1]] = junk
             with contextlib.suppress(InvalidRequest):
-                await transit("update", "restore/copy", backup=closed(archive), force=True)
+                await transit("update", "restore/copy", backup=encode_backup(archive), force=True)
                 assert (await transit("read", "keys/copy")).data["name"] == "copy"
 
 
 COMPOSITE = RSA_WITH_COMPOSITE_FACTOR.private_numbers()
-RSA_DAMAGE = {
+RSA_CORRUPTIONS = {
     "factor not prime": lambda key: key.update(
         N=COMPOSITE.public_numbers.n, D=COMPOSITE.d, Primes=[COMPOSITE.p, COMPOSITE.q]
     ),
@@ -274,13 +274,13 @@ RSA_DAMAGE = {
 }
 
 
-@pytest.mark.parametrize("damage", RSA_DAMAGE)
+@pytest.mark.parametrize("damage", RSA_CORRUPTIONS)
 async def test_a_damaged_rsa_key(transit, damage):
     await transit("update", "keys/k", SETTINGS, type="rsa-2048")
-    archive = opened(await backup(transit))
-    RSA_DAMAGE[damage](_entry(archive)["rsa_key"])
+    archive = decode_backup(await backup(transit))
+    RSA_CORRUPTIONS[damage](_entry(archive)["rsa_key"])
     with pytest.raises(InvalidRequest):
-        await transit("update", "restore/copy", backup=closed(archive))
+        await transit("update", "restore/copy", backup=encode_backup(archive))
 
 
 @pytest.mark.parametrize(
@@ -297,14 +297,14 @@ async def test_a_damaged_rsa_key(transit, damage):
 )
 async def test_a_damaged_pair(transit, type_, changes):
     await transit("update", "keys/k", SETTINGS, type=type_)
-    archive = opened(await backup(transit))
+    archive = decode_backup(await backup(transit))
     _entry(archive).update(changes)
     with pytest.raises(InvalidRequest):
-        await transit("update", "restore/copy", backup=closed(archive))
+        await transit("update", "restore/copy", backup=encode_backup(archive))
 
 
 @pytest.mark.parametrize("text", ["", "x", "eHg=", "W10=", "bnVsbA==", "MQ==", base64.b64encode(b"[" * 9999).decode(),
                                   base64.b64encode(b"9" * 9999).decode(), "\u00e9"])  # fmt: skip
-async def test_invalid_backups_are_refused(transit, text):
+async def test_invalid_backups_are_rejected(transit, text):
     with pytest.raises(InvalidRequest):
         await transit("update", "restore", backup=text)

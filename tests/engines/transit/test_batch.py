@@ -48,7 +48,7 @@ async def test_items_have_contexts_and_data_of_their_own(transit):
         ("decrypt/k", [{}], r"'\[0\].ciphertext' missing ciphertext to decrypt"),
     ],
 )
-async def test_a_batch_of_several_kinds_is_refused(transit, sealed, path, items, problem):
+async def test_inconsistent_batch_is_rejected(transit, sealed, path, items, problem):
     with pytest.raises(InvalidRequest, match=problem):
         await transit("update", path, batch_input=items)
 
@@ -72,7 +72,7 @@ async def test_some_items_of_a_batch_can_fail(transit, sealed, path, code, statu
     assert (await transit("update", path, batch_input=[bad, bad], **extra)).status == 400
 
 
-async def test_rewrapping_answers_200_whatever_fails(transit, sealed):
+async def test_rewrap_returns_200_despite_failures(transit, sealed):
     response = await transit("update", "rewrap/k", batch_input=[{"ciphertext": sealed}, {}, {"ciphertext": "x"}])
     assert response.status == 200
     assert [result.get("error") for result in response.data["batch_results"]] == [
@@ -86,7 +86,7 @@ async def test_rewrapping_answers_200_whatever_fails(transit, sealed):
     [([], "missing batch input"), ("x", "expected a map, got 'string'"), ([5], r"\[0\] expected a map, got 'number'"),
      ([None], "got 'null'"), ({"a": 1}, "expected a list, got object")],
 )  # fmt: skip
-async def test_invalid_batches_are_refused(transit, sealed, path, items, problem):
+async def test_invalid_batches_are_rejected(transit, sealed, path, items, problem):
     with pytest.raises(InvalidRequest, match=problem):
         await transit("update", path, batch_input=items)
 
@@ -96,7 +96,7 @@ async def test_invalid_batches_are_refused(transit, sealed, path, items, problem
     [{"plaintext": ["a"]}, {"plaintext": {}}, {"plaintext": _A, "key_version": "x"},
      {"plaintext": _A, "key_version": 9}, {"plaintext": _A, "associated_data": []}],
 )  # fmt: skip
-async def test_an_item_that_is_wrong_spoils_no_other(transit, sealed, item):
+async def test_invalid_item_does_not_affect_the_others(transit, sealed, item):
     response = await transit("update", "encrypt/k", batch_input=[item, {"plaintext": _A}])
     bad, good = response.data["batch_results"]
     assert response.status == 400
@@ -130,6 +130,6 @@ async def test_a_slow_batch_does_not_delay_other_requests(monkeypatch):
         return turns[-1]
 
     items = [{"reference": str(n)} for n in range(5)]
-    response = await batch.answer(items, lambda item: {}, thread=thread)
+    response = await batch.process_batch(items, lambda item: {}, thread=thread)
     assert turns == [[item] for item in items]
     assert response.data["batch_results"] == items

@@ -12,9 +12,9 @@ from caveau.engines.transit.keytypes import KEY_TYPES, pkcs8
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from .published import lines
+from .published_vectors import read_lines
 
-_AEADS = sorted(name for name, kind in KEY_TYPES.items() if kind.converges)
+_AEADS = sorted(name for name, kind in KEY_TYPES.items() if kind.supports_convergent)
 
 
 @pytest.mark.parametrize("kind", _AEADS)
@@ -63,7 +63,7 @@ async def test_ciphertexts_are_decrypted_as_one_by_one(transit, kind):
     assert orjson.loads(orjson.dumps(response["batch_results"])) == expected
 
 
-async def test_ciphertexts_that_need_a_look(transit):
+async def test_unusual_ciphertexts_take_the_regular_path(transit):
     await transit("update", "keys/k")
     first = await transit.encrypt()
     await transit("update", "keys/k/rotate")
@@ -92,7 +92,7 @@ async def test_batches_are_signed_as_one_by_one(transit, more):
 async def test_signatures_match_published_vectors(transit):
     await transit("update", "keys/k", type="ed25519")
     key = await transit.key()
-    for line in lines("asymmetric/Ed25519/sign.input")[::64]:  # the first is of RFC 8032
+    for line in read_lines("asymmetric/Ed25519/sign.input")[::64]:  # the first is of RFC 8032
         secret, _, message, signed, _ = line.split(":")
         material = pkcs8(Ed25519PrivateKey.from_private_bytes(bytes.fromhex(secret)[:32]))
         key = key.changed(versions={1: replace(key.latest, material=material)})

@@ -39,7 +39,7 @@ def certificate(public, *, authority: bool = False, constrained: bool = True) ->
     return builder.sign(ISSUER, hashes.SHA256()).public_bytes(Encoding.PEM).decode()
 
 
-AUTHORITY = certificate(ISSUER.public_key(), authority=True)
+CA_CERTIFICATE = certificate(ISSUER.public_key(), authority=True)
 
 
 async def public_of(transit, number="1"):
@@ -82,7 +82,7 @@ async def test_a_request_takes_name_and_extensions_from_a_template(transit):
     (ExtensionOID.SUBJECT_ALTERNATIVE_NAME, "3004a3020500"), (ExtensionOID.TLS_FEATURE, "3000"),
     (ExtensionOID.TLS_FEATURE, "300302017f"),
 ])  # fmt: skip
-async def test_a_template_with_an_unreadable_extension_is_refused(transit, oid, value):
+async def test_template_with_an_unreadable_extension_is_rejected(transit, oid, value):
     await transit("update", "keys/k", type="ed25519")
     extension = x509.UnrecognizedExtension(oid, bytes.fromhex(value))
     template = (
@@ -108,7 +108,7 @@ async def test_a_request_for_another_version(transit):
 async def test_the_certificates_of_a_key_are_shown_with_it(transit, kind):
     await transit("update", "keys/k", type=kind)
     leaf = certificate(await public_of(transit))
-    for chain in (leaf, leaf + AUTHORITY, certificate(await public_of(transit), constrained=False)):
+    for chain in (leaf, leaf + CA_CERTIFICATE, certificate(await public_of(transit), constrained=False)):
         data = (await transit("update", "keys/k/set-certificate", certificate_chain=chain)).data
         assert data["certificate_chain"] == data["certificate-chain"] == chain
         assert (await transit("read", "keys/k")).data["keys"]["1"]["certificate_chain"] == chain.strip()
@@ -121,7 +121,7 @@ async def test_the_certificates_of_a_key_are_shown_with_it(transit, kind):
         await transit("update", "keys/k/set-certificate", certificate_chain=leaf)
 
 
-async def test_chains_that_are_refused(transit):
+async def test_invalid_chains_are_rejected(transit):
     await transit("update", "keys/k", type="ecdsa-p256")
     public = await public_of(transit)
     leaf = certificate(public)
@@ -130,7 +130,7 @@ async def test_chains_that_are_refused(transit):
         ("x", "could not decode a PEM block"),
         (leaf[:100], "could not decode a PEM block"),
         (leaf.replace("CERTIFICATE", "THING"), "could not decode a PEM block"),
-        (AUTHORITY + leaf, "first element is not a valid leaf certificate"),
+        (CA_CERTIFICATE + leaf, "first element is not a valid leaf certificate"),
         (certificate(public, authority=True), "first element is not a valid leaf certificate"),
         (leaf + leaf, "last element is not a valid CA certificate"),
         (certificate(ISSUER.public_key()), "does not match the selected key version"),
@@ -159,10 +159,10 @@ async def test_keys_without_certificates(transit, path, body, problem):
 
 @pytest.mark.parametrize(
     "template",
-    ["x", AUTHORITY[:80], "-----BEGIN CERTIFICATE REQUEST-----\nAAAA\n-----END CERTIFICATE REQUEST-----\n"],
+    ["x", CA_CERTIFICATE[:80], "-----BEGIN CERTIFICATE REQUEST-----\nAAAA\n-----END CERTIFICATE REQUEST-----\n"],
     ids=["no PEM", "half a certificate", "no request"],
 )
-async def test_templates_that_are_refused(transit, template):
+async def test_invalid_templates_are_rejected(transit, template):
     await transit("update", "keys/k", type="ed25519")
     with pytest.raises(InvalidRequest, match="could not decode PEM CSR"):
         await transit("update", "keys/k/csr", csr=template)

@@ -122,7 +122,7 @@ async def test_the_cache_is_bounded(transit):
     assert (await transit("update", "cache-config")).data == {"size": 0}
 
 
-async def test_a_changed_key_is_used_at_once(transit):
+async def test_changed_key_is_used_immediately(transit):
     """This holds even if storage was changed without the engine's involvement, as on a standby node."""
     await transit("update", "keys/k")
     sealed = await transit.encrypt()

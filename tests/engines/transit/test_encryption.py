@@ -7,7 +7,7 @@ import re
 import secrets
 
 import pytest
-from caveau.engines.transit.encryption import Symmetric
+from caveau.engines.transit.encryption import SymmetricCipher
 from caveau.engines.transit.encryption_routes import decrypt, encrypt, rewrap
 from caveau.engines.transit.keytypes import KEY_TYPES
 from caveau.engines.transit.named_key import Key, Version
@@ -17,20 +17,20 @@ from cryptography.hazmat.primitives.asymmetric.padding import PKCS1v15
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from .published import records
+from .published_vectors import read_records
 
-_AEADS = sorted(name for name, kind in KEY_TYPES.items() if kind.converges)
+_AEADS = sorted(name for name, kind in KEY_TYPES.items() if kind.supports_convergent)
 _CREATED = "2025-06-15T15:06:40Z"
 _bytes = bytes.fromhex
 
 
 @pytest.mark.parametrize("bits", [128, 256])
-def test_aes_gcm_is_that_of_nist(bits):
+def test_aes_gcm_matches_nist_vectors(bits):
     good = bad = 0
-    for _, case in records(f"ciphers/AES/GCM/gcmDecrypt{bits}.rsp"):
+    for _, case in read_records(f"ciphers/AES/GCM/gcmDecrypt{bits}.rsp"):
         if len(case.get("IV", "")) != 24 or len(case["Tag"]) != 32:
             continue
-        cipher = Symmetric(f"aes{bits}-gcm96", _bytes(case["Key"]), b"")
+        cipher = SymmetricCipher(f"aes{bits}-gcm96", _bytes(case["Key"]), b"")
         sealed = _bytes(case["IV"] + case["CT"] + case["Tag"])
         if "PT" in case:
             assert cipher.open(sealed, _bytes(case["AAD"])) == _bytes(case["PT"])
@@ -42,12 +42,12 @@ def test_aes_gcm_is_that_of_nist(bits):
     assert min(good, bad) > 100
 
 
-def test_chacha20_poly1305_is_that_of_openssl():
+def test_chacha20_poly1305_matches_openssl_vectors():
     count = 0
-    for _, case in records("ciphers/ChaCha20Poly1305/openssl.txt"):
+    for _, case in read_records("ciphers/ChaCha20Poly1305/openssl.txt"):
         if len(case.get("IV", "")) != 24 or len(case["Tag"]) != 32:
             continue
-        cipher = Symmetric("chacha20-poly1305", _bytes(case["Key"]), b"")
+        cipher = SymmetricCipher("chacha20-poly1305", _bytes(case["Key"]), b"")
         sealed = _bytes(case["IV"] + case["Ciphertext"] + case["Tag"])
         if "Result" in case:
             with pytest.raises(InvalidRequest):
@@ -58,9 +58,9 @@ def test_chacha20_poly1305_is_that_of_openssl():
     assert count > 3
 
 
-def test_xchacha20_poly1305_is_that_of_its_draft():
+def test_xchacha20_poly1305_matches_its_draft():
     """draft-irtf-cfrg-xchacha-03, appendix A.3.1."""
-    cipher = Symmetric("xchacha20-poly1305", bytes(range(0x80, 0xA0)), b"")
+    cipher = SymmetricCipher("xchacha20-poly1305", bytes(range(0x80, 0xA0)), b"")
     sealed = _bytes(
         "404142434445464748494a4b4c4d4e4f5051525354555657"
         "bd6d179d3e83d43b9576579493c0e939572a1700252bfaccbed2902c21396cbb731c7f1b0b4aa6440bf3a82f4eda7e39ae64c6708c54c216"
@@ -73,8 +73,8 @@ def test_xchacha20_poly1305_is_that_of_its_draft():
     )
 
 
-def test_keys_are_derived_as_rfc_5869_says():
-    blocks = [block for _, block in records("KDF/rfc-5869-HKDF-SHA256.txt")]
+def test_key_derivation_matches_rfc_5869():
+    blocks = [block for _, block in read_records("KDF/rfc-5869-HKDF-SHA256.txt")]
     third = blocks.index({"COUNT": "3"})
     case = blocks[third + 1] | blocks[third + 2]
     assert not case["salt"]
@@ -96,7 +96,7 @@ _base64 = st.binary(max_size=100).map(lambda raw: base64.b64encode(raw).decode()
 @given(key=st.sampled_from(_KEYS), plaintext=st.binary(max_size=300), context=_base64.filter(bool), data=_base64,
        number=st.integers(0, 2))  # fmt: skip
 @settings(deadline=None, max_examples=40)
-def test_whatever_is_encrypted_is_decrypted_and_nothing_else(key, plaintext, context, data, number):
+def test_encryption_round_trips_and_authenticates(key, plaintext, context, data, number):
     sealed = encrypt(key, plaintext, context, data, number)
     assert sealed["key_version"] == (number or 2)
     assert decrypt(key, sealed["ciphertext"], context, data) == plaintext
@@ -116,14 +116,14 @@ def test_whatever_is_encrypted_is_decrypted_and_nothing_else(key, plaintext, con
 @given(key=st.sampled_from(_KEYS), text=st.text(), context=st.text(max_size=8),
        head=st.sampled_from(["", "vault:", "vault:v", "vault:v1:", "vault:v2:AAAA"]))  # fmt: skip
 @settings(deadline=None, max_examples=40)
-def test_whatever_else_is_refused(key, text, context, head):
+def test_arbitrary_ciphertexts_are_rejected(key, text, context, head):
     with pytest.raises(InvalidRequest):
         decrypt(key, head + text, context, "")
 
 
 @settings(deadline=None, max_examples=300)
 @given(st.text(alphabet="AQgw+/=\n\r !-_é", max_size=12))
-def test_base64_is_what_its_alphabet_says(text):
+def test_base64_decoding_is_strict(text):
     bare = text.replace("\n", "").replace("\r", "")
     if re.fullmatch("([A-Za-z0-9+/]{4})*([A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?", bare):
         assert decode(text) == base64.b64decode(bare)
@@ -132,7 +132,7 @@ def test_base64_is_what_its_alphabet_says(text):
             decode(text)
 
 
-def test_programs_that_only_know_the_older_padding_of_rsa():
+def test_rsa_pkcs1v15_padding():
     type_ = KEY_TYPES["rsa-2048"]
     key = Key("k", type_, {1: Version(type_, type_.generate(0), b"", _CREATED)}, latest_version=1)
     text = key.versions[1].public.encrypt(b"hello", PKCS1v15())

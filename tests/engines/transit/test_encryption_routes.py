@@ -6,7 +6,7 @@ import pytest
 from caveau.engines.transit.keytypes import KEY_TYPES
 from caveau.framework.errors import InvalidRequest, PermissionDenied
 
-_AEADS = sorted(name for name, kind in KEY_TYPES.items() if kind.converges)
+_AEADS = sorted(name for name, kind in KEY_TYPES.items() if kind.supports_convergent)
 _CIPHERS = [*_AEADS, "rsa-2048"]
 _NO_CIPHERS = ["ed25519", "ecdsa-p256", "aes128-cmac"]
 _A, _B = "YQ==", "Yg=="
@@ -27,7 +27,7 @@ async def test_encrypted_text_can_be_decrypted(transit, kind):
 
 
 @pytest.mark.parametrize("kind", _CIPHERS)
-async def test_a_changed_ciphertext_is_refused(transit, kind):
+async def test_tampered_ciphertext_is_rejected(transit, kind):
     await transit("update", "keys/k", type=kind)
     sealed = bytearray(_body(await transit.encrypt(b"secret")))
     for index in range(0, len(sealed), 16 if kind == "rsa-2048" else 1):
@@ -59,7 +59,7 @@ async def test_associated_data_is_not_for_rsa(transit):
             await problem
 
 
-async def test_rsa_takes_as_much_as_fits(transit):
+async def test_rsa_plaintext_size_limit(transit):
     await transit("update", "keys/k", type="rsa-2048")
     assert await transit.decrypt(await transit.encrypt(bytes(190))) == bytes(190)
     with pytest.raises(InvalidRequest, match="message too long for RSA key size"):
@@ -80,7 +80,7 @@ async def test_derived_keys_encrypt_each_context_with_its_own(transit, kind):
 
 
 @pytest.mark.parametrize("kind", _AEADS)
-async def test_convergent_keys_encrypt_the_same_to_the_same(transit, kind):
+async def test_convergent_encryption_is_deterministic(transit, kind):
     await transit("update", "keys/k", type=kind, derived=True, convergent_encryption=True)
     sealed = await transit.encrypt(context=_A)
     assert sealed == await transit.encrypt(context=_A)
@@ -94,11 +94,11 @@ async def test_convergent_keys_encrypt_the_same_to_the_same(transit, kind):
 async def test_many_contexts_do_not_stay_in_memory(transit):
     await transit("update", "keys/k", derived=True)
     sealed = [await transit.encrypt(context=base64.b64encode(b"%d" % n).decode()) for n in range(200)]
-    assert len((await transit.key()).latest.kept) < 100
+    assert len((await transit.key()).latest.cache) < 100
     assert await transit.decrypt(sealed[0], context=base64.b64encode(b"0").decode()) == b"secret"
 
 
-async def test_the_latest_version_encrypts_unless_another_is_asked_for(transit):
+async def test_latest_version_encrypts_by_default(transit):
     await transit("update", "keys/k")
     old = await transit.encrypt()
     await transit("update", "keys/k/rotate")
@@ -117,7 +117,7 @@ async def test_the_latest_version_encrypts_unless_another_is_asked_for(transit):
         await transit.decrypt(old.replace("vault:v1", "vault:v2"))
 
 
-async def test_the_minimum_versions_are_kept(transit):
+async def test_minimum_versions_are_enforced(transit):
     await transit("update", "keys/k")
     old = await transit.encrypt()
     await transit("update", "keys/k/rotate")
@@ -144,7 +144,7 @@ async def test_the_minimum_versions_are_kept(transit):
     ],
 )  # fmt: skip
 @pytest.mark.parametrize("kind", _AEADS)
-async def test_invalid_ciphertexts_are_refused(transit, kind, ciphertext, problem):
+async def test_invalid_ciphertexts_are_rejected(transit, kind, ciphertext, problem):
     await transit("update", "keys/k", type=kind)
     for path in ("decrypt/k", "rewrap/k"):
         with pytest.raises(
@@ -166,7 +166,7 @@ async def test_base64_may_be_in_lines(transit, text, plaintext):
 @pytest.mark.parametrize(
     ("text", "place"), [("YQ", 0), ("!!", 0), ("YQ--", 2), ("YWJjYQ", 4), ("YQ==YQ==", 4), ("YQ==x", 4), ("ü", 0)]
 )
-async def test_invalid_base64_is_refused(transit, text, place):
+async def test_invalid_base64_is_rejected(transit, text, place):
     await transit("update", "keys/k", derived=True)
     for field in ("plaintext", "context", "associated_data"):
         with pytest.raises(InvalidRequest, match=f"illegal base64 data at input byte {place}$"):
@@ -224,7 +224,7 @@ async def test_impossible_data_keys(transit):
             await transit("update", path, body)
 
 
-async def test_softly_deleted_keys_are_of_no_use(transit):
+async def test_soft_deleted_keys_cannot_be_used(transit):
     await transit("update", "keys/k")
     sealed = await transit.encrypt()
     await transit("delete", "keys/k/soft-delete")
@@ -235,7 +235,7 @@ async def test_softly_deleted_keys_are_of_no_use(transit):
     assert await transit.decrypt(sealed) == b"secret"
 
 
-async def test_only_clients_that_may_decrypt_learn_whether_the_older_padding_fits(server):
+async def test_pkcs1v15_rewrap_requires_decrypt_permission(server):
     await server.call("update", "sys/mounts/transit", {"type": "transit"})
     await server.call("update", "transit/keys/k", {"type": "rsa-2048"})
     body = {"plaintext": _A, "padding_scheme": "pkcs1v15"}

@@ -83,13 +83,13 @@ async def test_keys_for_macs(transit):
         ("ed25519", "certificate-chain", "", "does not have a certificate chain"),
     ],
 )
-async def test_exports_of_missing_parts_are_refused(transit, type_, kind, format_, problem):
+async def test_exports_of_missing_parts_are_rejected(transit, type_, kind, format_, problem):
     await transit("update", "keys/k", type=type_, exportable=True)
     with pytest.raises(InvalidRequest, match=problem):
         await export(transit, kind, format=format_)
 
 
-async def test_only_public_halves_of_keys_that_are_not_exportable(transit):
+async def test_non_exportable_key_exports_only_its_public_key(transit):
     await transit("update", "keys/k", type="ed25519")
     assert await export(transit, "public-key")
     for kind in ("signing-key", "hmac-key"):
@@ -117,7 +117,7 @@ async def test_versions(transit):
             await transit("read", f"export/encryption-key/k/{version}")
 
 
-async def test_a_softly_deleted_key_is_not_exported(transit):
+async def test_soft_deleted_key_is_not_exported(transit):
     await transit("update", "keys/k", exportable=True)
     await transit("delete", "keys/k/soft-delete")
     with pytest.raises(InvalidRequest, match="soft-deleted"):
@@ -136,9 +136,9 @@ async def destination(transit):
 @pytest.mark.parametrize("type_", sorted(KEY_TYPES.keys() - {"rsa-3072", "rsa-4096"}))
 async def test_a_wrapped_key_is_what_the_destination_imports(transit, destination, monkeypatch, type_):
     await transit("update", "keys/k", type=type_, exportable=True, key_size=48 if type_ == "hmac" else 0)
-    kind = next(k for k in ("encryption-key", "signing-key", "cmac-key", "hmac-key") if _has(type_, k))
+    kind = next(k for k in ("encryption-key", "signing-key", "cmac-key", "hmac-key") if _supports_export(type_, k))
     private = base64.b64decode(await export(transit, "encryption-key", "destination", format="der"))
-    monkeypatch.setattr(transit.engine, "_own", _returning(load_der_private_key(private, None)))
+    monkeypatch.setattr(transit.engine, "_get_wrapping_key", _returning(load_der_private_key(private, None)))
     for hash_ in ("SHA256", "sha512"):
         data = (await transit("read", "byok-export/destination/k", hash=hash_)).data
         assert (data["name"], data["type"]) == ("k", type_)
@@ -154,7 +154,7 @@ async def test_a_public_key_has_no_key_to_wrap(transit, destination):
     assert (await transit("read", "byok-export/destination/k")).data["keys"] == {}
 
 
-def _has(type_, kind):
+def _supports_export(type_, kind):
     key_type = KEY_TYPES[type_]
     return {"encryption-key": key_type.encrypts, "signing-key": key_type.signs, "cmac-key": "cmac" in type_}.get(
         kind, True
@@ -182,7 +182,7 @@ def _returning(value):
         ("gone/k", "soft-deleted"),
     ],
 )
-async def test_exports_of_unsuitable_keys_are_refused(transit, destination, path, problem):
+async def test_exports_of_unsuitable_keys_are_rejected(transit, destination, path, problem):
     await transit("update", "keys/k", exportable=True)
     await transit("update", "keys/fixed")
     await transit("update", "keys/pair", type="ed25519")

@@ -78,7 +78,7 @@ async def test_the_wrapping_key_is_rsa_4096_and_stays(transit):
         await transit("read", "keys/wrapping-key")
 
 
-async def test_clients_that_ask_again_get_the_wrapping_key_that_is_being_created(transit, monkeypatch):
+async def test_concurrent_requests_share_one_wrapping_key_generation(transit, monkeypatch):
     begun, proceed = threading.Event(), threading.Event()
     created = []
 
@@ -99,7 +99,7 @@ async def test_clients_that_ask_again_get_the_wrapping_key_that_is_being_created
 
 
 @pytest.mark.parametrize("kind", sorted(SYMMETRIC))
-async def test_symmetric_keys_come_in_as_they_are(transit, wrapped, kind):
+async def test_symmetric_keys_are_imported_unchanged(transit, wrapped, kind):
     key = os.urandom(SYMMETRIC[kind])
     response = await transit("update", "keys/k/import", type=kind, ciphertext=await wrapped(key), exportable=True)
     assert response.status == 204
@@ -111,7 +111,7 @@ async def test_symmetric_keys_come_in_as_they_are(transit, wrapped, kind):
 
 
 @pytest.mark.parametrize("kind", sorted(PAIRS))
-async def test_key_pairs_come_in_as_pkcs_8(transit, wrapped, kind):
+async def test_key_pairs_are_imported_as_pkcs_8(transit, wrapped, kind):
     key = pair(kind)
     await transit("update", "keys/k/import", type=kind, ciphertext=await wrapped(pkcs8(key)), exportable=True)
     assert await exported(transit, "signing-key", format="der") == {"1": base64.b64encode(pkcs8(key)).decode()}
@@ -127,7 +127,7 @@ async def test_a_key_pair_in_version_2_of_pkcs_8(transit, wrapped):
 
 
 @pytest.mark.parametrize("kind", sorted(PAIRS))
-async def test_the_private_half_can_follow_the_public_one(transit, wrapped, kind):
+async def test_private_key_can_be_imported_after_the_public_key(transit, wrapped, kind):
     key, other = pair(kind), pair("ed25519" if kind != "ed25519" else "rsa-2048")
     await transit("update", "keys/k/import", type=kind, public_key=pem(key), exportable=True)
     assert (await exported(transit, "public-key", format="pem"))["1"].strip() == pem(key).strip()
@@ -153,7 +153,7 @@ async def test_a_private_key_completes_the_latest_version_if_it_belongs_to_it(tr
         assert await transit.decrypt(sealed) == b"a"
 
 
-async def test_the_private_half_must_be_that_of_the_public_one(transit, wrapped):
+async def test_private_key_must_match_the_public_key(transit, wrapped):
     await transit("update", "keys/k/import", type="ecdsa-p256", public_key=pem(pair("ecdsa-p256")))
     other = pkcs8(ec.generate_private_key(ec.SECP256R1()))
     with pytest.raises(InvalidRequest, match="key pair does not match"):
@@ -164,7 +164,7 @@ async def test_the_private_half_must_be_that_of_the_public_one(transit, wrapped)
     assert (await transit("read", "keys/k")).data["latest_version"] == 2
 
 
-async def test_versions_are_imported_or_made_here_if_that_is_allowed(transit, wrapped):
+async def test_imported_key_rotates_only_with_allow_rotation(transit, wrapped):
     await transit("update", "keys/k/import", ciphertext=await wrapped(b"1" * 32), exportable=True)
     await transit("update", "keys/k/import_version", ciphertext=await wrapped(b"2" * 32))
     assert await exported(transit, "encryption-key") == {
@@ -222,7 +222,7 @@ def damaged_rsa() -> bytes:
     return pkcs8(key).replace(exponent[-8:], exponent[-8:-1] + bytes([exponent[-1] ^ 2]))
 
 
-REFUSED = [
+INVALID_IMPORTS = [
     ({}, "does not support public_key import"),
     ({"type": "rsa-2048"}, "not in PEM format"),
     (
@@ -255,8 +255,8 @@ REFUSED = [
 ]
 
 
-@pytest.mark.parametrize(("given", "problem"), REFUSED, ids=[problem for _, problem in REFUSED])
-async def test_a_refused_import_leaves_no_key(transit, wrapped, given, problem):
+@pytest.mark.parametrize(("given", "problem"), INVALID_IMPORTS, ids=[problem for _, problem in INVALID_IMPORTS])
+async def test_rejected_import_leaves_no_key(transit, wrapped, given, problem):
     given = dict(given)
     if key := given.pop("key", None):
         given["ciphertext"] = await wrapped(key)
@@ -275,7 +275,7 @@ async def test_an_existing_key_is_not_replaced(transit, wrapped):
         await transit("update", "keys/k/import_version", ciphertext=await wrapped(b"k" * 32))
 
 
-async def test_a_softly_deleted_key_gets_no_versions(transit, wrapped):
+async def test_soft_deleted_key_gets_no_versions(transit, wrapped):
     await transit("update", "keys/k/import", ciphertext=await wrapped(b"k" * 32))
     await transit("delete", "keys/k/soft-delete")
     with pytest.raises(InvalidRequest, match="soft-deleted"):

@@ -20,14 +20,14 @@ def pem(pair) -> str:
     return pair.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
 
 
-async def base(transit, **settings) -> ec.EllipticCurvePublicKey:
+async def create_base_key(transit, **settings) -> ec.EllipticCurvePublicKey:
     key_data = (await transit("update", "keys/base", {"type": "ecdsa-p256", **settings})).data
     return load_pem_public_key(key_data["keys"]["1"]["public_key"].encode())
 
 
 @pytest.mark.parametrize("kind", SIZES)
 async def test_the_peer_makes_the_same_key(transit, kind):
-    public = await base(transit)
+    public = await create_base_key(transit)
     body = {"base_key_name": "base", "peer_public_key": pem(PEER), "derived_key_type": kind}
     assert (await transit("update", "derive-key/k", body)).status == 204
     key = await transit.engine.find(transit.view, "k")
@@ -49,7 +49,7 @@ async def test_two_parties_derive_the_same_key(transit):
 
 
 async def test_another_agreement_is_the_next_version(transit):
-    await base(transit)
+    await create_base_key(transit)
     for peer in (PEER, ec.generate_private_key(ec.SECP256R1())):
         await transit("update", "derive-key/k", base_key_name="base", peer_public_key=pem(peer))
     key = await transit.engine.find(transit.view, "k")
@@ -79,8 +79,8 @@ async def test_another_agreement_is_the_next_version(transit):
         ({"derived_key_type": "ed25519"}, "unknown key type ed25519"),
     ],
 )
-async def test_agreements_that_are_refused(transit, body, problem):
-    await base(transit)
+async def test_invalid_requests_are_rejected(transit, body, problem):
+    await create_base_key(transit)
     await transit("update", "keys/aes")
     with pytest.raises(InvalidRequest, match=problem):
         await transit("update", "derive-key/k", {"base_key_name": "base", "peer_public_key": pem(PEER), **body})

@@ -16,7 +16,7 @@ SHA256 = key_wrapping.oaep("SHA256")
 
 
 @pytest.mark.parametrize("vector", VECTORS["kwp"], ids=range(len(VECTORS["kwp"])))
-def test_aes_kwp_is_that_of_nist(vector):
+def test_aes_kwp_matches_nist_vectors(vector):
     kek, wrapped, key = (vector[name] and bytes.fromhex(vector[name]) for name in ("kek", "wrapped", "key"))
     both = OWN.public_key().encrypt(kek, SHA256) + wrapped
     if key is None:
@@ -27,7 +27,7 @@ def test_aes_kwp_is_that_of_nist(vector):
 
 
 @pytest.mark.parametrize("name", VECTORS["oaep"])
-def test_oaep_is_that_of_rsa_laboratories(name):
+def test_oaep_matches_rsa_laboratories_vectors(name):
     p, q, d = (int(VECTORS["oaep"][name][part], 16) for part in "pqd")
     crt = rsa.rsa_crt_dmp1(d, p), rsa.rsa_crt_dmq1(d, q), rsa.rsa_crt_iqmp(p, q)
     key = rsa.RSAPrivateNumbers(p, q, d, *crt, rsa.RSAPublicNumbers(65537, p * q)).private_key()
@@ -38,7 +38,7 @@ def test_oaep_is_that_of_rsa_laboratories(name):
 
 
 @pytest.mark.parametrize("name", ["SHA1", "sha224", "Sha256", "SHA384", "sha512"])
-def test_what_is_wrapped_is_unwrapped(name):
+def test_wrapping_round_trips(name):
     key = secrets.token_bytes(37)
     padding = key_wrapping.oaep(name)
     assert key_wrapping.unwrap(key_wrapping.wrap(key, OWN.public_key(), padding), OWN, padding) == key
@@ -50,7 +50,7 @@ def test_no_other_hash(name):
         key_wrapping.oaep(name)
 
 
-REFUSED = [
+INVALID_WRAPPED_KEYS = [
     (b"", "too short"),
     (bytes(256), "too short"),
     (bytes(300), "was not wrapped for this wrapping key"),
@@ -63,7 +63,7 @@ REFUSED = [
 ]
 
 
-@pytest.mark.parametrize(("wrapped", "problem"), REFUSED, ids=range(len(REFUSED)))
-def test_what_cannot_be_unwrapped_is_refused(wrapped, problem):
+@pytest.mark.parametrize(("wrapped", "problem"), INVALID_WRAPPED_KEYS, ids=range(len(INVALID_WRAPPED_KEYS)))
+def test_invalid_wrapped_keys_are_rejected(wrapped, problem):
     with pytest.raises(InvalidRequest, match=problem):
         key_wrapping.unwrap(wrapped, OWN, SHA256)

@@ -29,7 +29,7 @@ async def test_a_key_of_each_kind_is_created_and_shown_without_its_secret(transi
 
 
 @pytest.mark.parametrize("size", [32, 33, 512])
-async def test_keys_for_hmac_have_the_size_asked_for(transit, size):
+async def test_hmac_keys_have_the_requested_size(transit, size):
     key_data = (await transit("update", "keys/k", type="hmac", key_size=size)).data
     assert key_data["key_size"] == size
     assert "keys" not in key_data
@@ -55,7 +55,7 @@ async def test_keys_for_hmac_have_the_size_asked_for(transit, size):
         ({"external_key_ref": "x"}, "must provide type=external-key to use external_key_ref"),
     ],
 )
-async def test_impossible_keys_are_refused(transit, body, problem):
+async def test_invalid_keys_are_rejected(transit, body, problem):
     with pytest.raises(InvalidRequest, match=problem):
         await transit("update", "keys/k", **body)
     assert await transit.keys() == []
@@ -98,7 +98,7 @@ async def test_keys_are_listed_in_pages(transit):
     assert (await transit("list", "keys", after="a", limit=1)).data == {"keys": ["b"]}
 
 
-async def test_a_key_that_is_deleted_softly_can_be_brought_back(transit):
+async def test_soft_deleted_key_can_be_restored(transit):
     assert (await transit("delete", "keys/k/soft-delete")).status == 204
     await transit("update", "keys/k")
     assert (await transit("delete", "keys/k/soft-delete")).data["soft_deleted"] is True
@@ -110,7 +110,7 @@ async def test_a_key_that_is_deleted_softly_can_be_brought_back(transit):
     assert (await transit("update", "keys/k/rotate")).data["latest_version"] == 2
 
 
-async def test_operations_on_a_missing_key_are_refused(transit):
+async def test_operations_on_a_missing_key_are_rejected(transit):
     with pytest.raises(NotFound):
         await transit("read", "keys/k")
     for op, path, problem in (

@@ -8,12 +8,12 @@ import hmac
 
 import pytest
 from caveau.engines.transit.keytypes import KEY_TYPES
-from caveau.engines.transit.macs import HASHES, cmac_of, hmac_of
+from caveau.engines.transit.macs import HASHES, compute_cmac, compute_hmac
 from caveau.framework.errors import InvalidRequest
 from cryptography.hazmat.primitives.ciphers.algorithms import AES
 from cryptography.hazmat.primitives.cmac import CMAC
 
-from .published import records
+from .published_vectors import read_records
 
 DATA = b"some data"
 INPUT = base64.b64encode(DATA).decode()
@@ -65,7 +65,7 @@ async def test_cmacs(transit, bits):
         await transit("update", "cmac/k/17", input=INPUT)
 
 
-async def test_versions_of_codes(transit):
+async def test_mac_key_versions(transit):
     await transit("update", "keys/k", type="aes256-cmac")
     codes = {
         mac_type: (await transit("update", f"{mac_type}/k", input=INPUT)).data[mac_type]
@@ -86,7 +86,7 @@ async def test_versions_of_codes(transit):
                 await transit("update", f"{mac_type}/k", input=INPUT, key_version=wrong)
 
 
-async def test_batches_of_codes(transit):
+async def test_mac_batches(transit):
     await transit("update", "keys/k", type="aes128-cmac")
     for mac_type in ("hmac", "cmac"):
         items = [{"input": INPUT, "reference": "a"}, {}, {"input": "!!"}, {"input": INPUT, "mac_length": 4}]
@@ -128,16 +128,18 @@ async def test_batches_of_codes(transit):
         ("verify/none", {"input": INPUT, "hmac": "x"}, "encryption key not found"),
     ],
 )
-async def test_codes_that_are_refused(transit, path, body, problem):
+async def test_invalid_requests_are_rejected(transit, path, body, problem):
     await transit("update", "keys/k")
     with pytest.raises(InvalidRequest, match=problem):
         await transit("update", path, body)
 
 
-async def test_input_that_takes_long_to_hash_leaves_the_event_loop(transit, monkeypatch):
+async def test_large_input_is_hashed_in_a_thread(transit, monkeypatch):
     await transit("update", "keys/k")
     hops = []
-    monkeypatch.setattr("caveau.engines.transit.macs.run_in_thread", lambda work, *args: _noted(hops, work, *args))
+    monkeypatch.setattr(
+        "caveau.engines.transit.macs.run_in_thread", lambda work, *args: _record_thread_call(hops, work, *args)
+    )
     for size, expected in ((1000, 0), (1_000_000, 1)):
         data = base64.b64encode(bytes(size)).decode()
         code = (await transit("update", "hmac/k", input=data)).data["hmac"]
@@ -145,7 +147,7 @@ async def test_input_that_takes_long_to_hash_leaves_the_event_loop(transit, monk
         assert len(hops) == expected
 
 
-async def _noted(hops, work, *args):
+async def _record_thread_call(hops, work, *args):
     hops.append(work)
     return work(*args)
 
@@ -155,40 +157,40 @@ async def _noted(hops, work, *args):
     [("sha1", "rfc-2202-sha1"), *((f"sha2-{bits}", f"rfc-4231-sha{bits}") for bits in (224, 256, 384, 512))],
 )
 def test_hmacs_of_rfc_2202_and_4231(name, file):
-    vectors = [block for _, block in records(f"HMAC/{file}.txt") if "MD" in block]
+    vectors = [block for _, block in read_records(f"HMAC/{file}.txt") if "MD" in block]
     for block in vectors:
-        code = hmac_of(bytes.fromhex(block["Key"]), bytes.fromhex(block["Msg"]), name)
+        code = compute_hmac(bytes.fromhex(block["Key"]), bytes.fromhex(block["Msg"]), name)
         assert code[: len(block["MD"]) // 2].hex() == block["MD"]
     assert len(vectors) >= 5
 
 
 def test_the_example_of_nist_for_hmac_with_sha3():
-    code = hmac_of(bytes(range(32)), b"Sample message for keylen<blocklen", "sha3-256")
+    code = compute_hmac(bytes(range(32)), b"Sample message for keylen<blocklen", "sha3-256")
     assert code.hex() == "4fe8e202c4f058e8dddc23d8c34e467343e23555e24fc2f025d598f558f67205"
 
 
 @pytest.mark.parametrize(("name", "size"), [("sha1", 20), *((n, int(n[-3:]) // 8) for n in HASHES if n != "sha1")])
 def test_an_hmac_is_as_long_as_its_hash(name, size):
-    assert len(hmac_of(b"key", b"data", name)) == size
+    assert len(compute_hmac(b"key", b"data", name)) == size
 
 
 @pytest.mark.parametrize(("name", "problem"), [("none", "algorithm cannot be none"), ("", "invalid"), ("md5", '"md5"')])
-def test_hashes_that_are_refused(name, problem):
+def test_invalid_hashes_are_rejected(name, problem):
     with pytest.raises(InvalidRequest, match=problem):
-        hmac_of(b"key", b"data", name)
+        compute_hmac(b"key", b"data", name)
 
 
 @pytest.mark.parametrize("bits", [128, 256])
 def test_cmacs_of_sp_800_38b(bits):
-    vectors = [block for _, block in records(f"CMAC/nist-800-38b-aes{bits}.txt") if "OUTPUT" in block]
+    vectors = [block for _, block in read_records(f"CMAC/nist-800-38b-aes{bits}.txt") if "OUTPUT" in block]
     for block in vectors:
         key, data = bytes.fromhex(block["KEY"]), bytes.fromhex(block["MESSAGE"])
-        assert cmac_of(key, data, 0).hex() == block["OUTPUT"]
-        assert cmac_of(key, data, 4).hex() == block["OUTPUT"][:8]
+        assert compute_cmac(key, data, 0).hex() == block["OUTPUT"]
+        assert compute_cmac(key, data, 4).hex() == block["OUTPUT"][:8]
     assert len(vectors) == 4
 
 
 @pytest.mark.parametrize("length", [-1, 1, 3, 17])
 def test_cmacs_are_neither_too_short_nor_longer_than_a_block(length):
     with pytest.raises(InvalidRequest, match="mac_length must be between 4 and 16"):
-        cmac_of(bytes(16), b"data", length)
+        compute_cmac(bytes(16), b"data", length)

@@ -38,7 +38,7 @@ async def test_the_period_counts_from_the_last_rotation(hourly, clock):
     assert hourly.scheduled == {(clock.time() + 2 * _HOUR, "k")}
 
 
-async def test_rotation_ends_with_the_period_or_the_key(hourly):
+async def test_rotation_stops_when_disabled_or_the_key_is_deleted(hourly):
     await hourly("update", "keys/k/config", auto_rotate_period=0)
     assert hourly.scheduled == set()
     await hourly("update", "keys/k/config", auto_rotate_period="1h", deletion_allowed=True)
@@ -48,7 +48,7 @@ async def test_rotation_ends_with_the_period_or_the_key(hourly):
     await hourly.due()
 
 
-async def test_a_softly_deleted_key_waits(hourly, clock):
+async def test_soft_deleted_key_is_not_rotated(hourly, clock):
     await hourly("delete", "keys/k/soft-delete")
     clock.advance(_HOUR)
     await hourly.due()
@@ -61,5 +61,5 @@ async def test_a_softly_deleted_key_waits(hourly, clock):
     assert (await hourly.key()).latest_version == 2
 
 
-async def test_when_is_not_shown(hourly):
+async def test_next_rotation_time_is_not_returned(hourly):
     assert "rotates" not in (await hourly("read", "keys/k")).data

@@ -88,16 +88,16 @@ async def test_a_derived_key_signs_with_a_key_of_each_context_and_shows_it(trans
             await transit("update", path, input=INPUT, signature=signed["signature"], context="!!")
 
 
-async def test_many_contexts_do_not_pile_up(transit):
+async def test_derived_key_cache_is_bounded(transit):
     await transit("update", "keys/k", type="ed25519", derived=True)
     for number in range(200):
         context = base64.b64encode(number.to_bytes(4)).decode()
         await transit("update", "sign/k", input=INPUT, context=context)
     key = await transit.engine.find(transit.view, "k")
-    assert len(key.latest.kept) <= 64
+    assert len(key.latest.cache) <= 64
 
 
-async def test_older_versions_verify_until_they_may_not(transit):
+async def test_older_versions_verify_until_below_the_minimum(transit):
     await transit("update", "keys/k", type="ed25519")
     first = (await transit("update", "sign/k", input=INPUT)).data["signature"]
     await transit("update", "keys/k/rotate")
@@ -115,7 +115,7 @@ async def test_older_versions_verify_until_they_may_not(transit):
         await transit("update", "sign/k", input=INPUT, key_version=1)
 
 
-async def test_a_softly_deleted_key_neither_signs_nor_verifies(transit):
+async def test_soft_deleted_key_neither_signs_nor_verifies(transit):
     await transit("update", "keys/k", type="ed25519")
     signature = (await transit("update", "sign/k", input=INPUT)).data["signature"]
     await transit("delete", "keys/k/soft-delete")
@@ -140,7 +140,7 @@ async def test_a_softly_deleted_key_neither_signs_nor_verifies(transit):
         ("", {"input": INPUT}, "signing key not found"),
     ],
 )
-async def test_invalid_signing_requests_are_refused(transit, kind, body, problem):
+async def test_invalid_signing_requests_are_rejected(transit, kind, body, problem):
     if kind:
         await transit("update", "keys/k", type=kind)
     with pytest.raises(InvalidRequest, match=problem):
@@ -165,14 +165,14 @@ async def test_invalid_signing_requests_are_refused(transit, kind, body, problem
         ({"cmac": "vault:v1:AAAA"}, "key type ed25519 does not support CMAC"),
     ],
 )
-async def test_invalid_verification_requests_are_refused(transit, body, problem):
+async def test_invalid_verification_requests_are_rejected(transit, body, problem):
     await transit("update", "keys/k", type="ed25519")
     with pytest.raises(InvalidRequest, match=problem):
         await transit("update", "verify/k", body, input=INPUT)
 
 
 @pytest.mark.parametrize("kind", KINDS)
-async def test_garbage_is_not_valid_or_is_refused(transit, kind):
+async def test_garbage_is_invalid_or_rejected(transit, kind):
     await transit("update", "keys/k", type=kind)
     for garbage in ("", "AAAA", base64.b64encode(bytes(64)).decode(), base64.b64encode(b"\xff" * 256).decode()):
         for options in ({}, {"marshaling_algorithm": "jws"}):
@@ -197,7 +197,7 @@ async def test_an_imported_public_key_verifies_and_does_not_sign(transit):
     ("kind", "size", "hops"),
     [("ed25519", 1000, 0), ("ed25519", 1_000_000, 1), ("ecdsa-p521", 10, 1), ("rsa-2048", 10, 1)],
 )
-async def test_what_takes_long_to_sign_leaves_the_event_loop(transit, monkeypatch, kind, size, hops):
+async def test_slow_signing_runs_in_a_thread(transit, monkeypatch, kind, size, hops):
     async def run_in_thread(work, *arguments):
         hopped.append(work)
         return work(*arguments)
@@ -242,7 +242,7 @@ async def test_batches_of_signatures(transit):
         ([{"signature": "x"}, {}], "some elements of batch_input are missing 'signature'"),
     ],
 )
-async def test_batches_that_are_refused(transit, items, problem):
+async def test_invalid_batches_are_rejected(transit, items, problem):
     await transit("update", "keys/k", type="ed25519")
     with pytest.raises(InvalidRequest, match=problem):
         await transit("update", "verify/k", batch_input=items)

@@ -20,7 +20,7 @@ async def test_hashes(transit, name):
 @pytest.mark.parametrize(
     "body", [{}, {"input": "!!"}, {"input": "", "algorithm": "sha1"}, {"input": "", "format": "x"}]
 )
-async def test_hashes_that_are_refused(transit, body):
+async def test_invalid_hash_requests_are_rejected(transit, body):
     with pytest.raises(InvalidRequest):
         await transit("update", "hash", body)
 
@@ -36,6 +36,6 @@ async def test_random_bytes(transit, path, size):
     ("path", "body"),
     [("", {"bytes": 0}), ("/0", {}), ("/x", {}), ("/x/8", {}), ("/platform/x", {})],
 )
-async def test_random_bytes_that_are_refused(transit, path, body):
+async def test_invalid_random_requests_are_rejected(transit, path, body):
     with pytest.raises(InvalidRequest):
         await transit("update", f"random{path}", body)

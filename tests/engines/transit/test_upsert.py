@@ -51,7 +51,7 @@ async def test_no_key_is_made(transit, body, problem):
     assert await transit.keys() == []
 
 
-async def test_a_mount_may_make_none(transit):
+async def test_disable_upsert(transit):
     assert (await transit("read", "config/keys")).data == {"disable_upsert": False}
     assert (await transit("update", "config/keys", disable_upsert=True)).data == {"disable_upsert": True}
     assert (await transit("read", "config/keys")).data == {"disable_upsert": True}

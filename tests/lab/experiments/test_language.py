@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 from caveau.lab.experiments.conditions import Conditions
 from caveau.lab.experiments.experiment import Clients
-from caveau.lab.experiments.language import Mistakes, read
+from caveau.lab.experiments.language import ExperimentErrors, parse_experiment
 
 
 def test_an_experiment():
-    experiment = read(
+    experiment = parse_experiment(
         "title = What a partition does   # to us\r\n"
         "nodes = paris rome oslo\r\n"
         "\r\n"
@@ -23,27 +23,27 @@ def test_an_experiment():
     assert experiment.nodes == ("paris", "rome", "oslo")
     assert [(event.at, event.until, event.statement.about) for event in experiment.events] == [(5.0, 8.0, "partition")]
     assert experiment.end == 10.0
-    assert experiment.expectations[0].holds(1.9)
-    assert not experiment.expectations[0].holds(2.0)
+    assert experiment.expectations[0].is_met(1.9)
+    assert not experiment.expectations[0].is_met(2.0)
     conditions = Conditions(experiment)
     assert {link.delay for link in conditions.links.values()} == {0.001}
     assert conditions.writers == (Clients(2, 4096, 0.02), Clients(1))
 
 
-def test_what_nobody_says():
-    experiment = read("at 2s for 1s: pause n1")
+def test_defaults():
+    experiment = parse_experiment("at 2s for 1s: pause n1")
     assert experiment.nodes == ("n1", "n2", "n3")
     assert experiment.end == 8.0  # some seconds after the last event
     assert Conditions(experiment).writers == (Clients(1, 0, 0.05),)
 
 
-def test_what_comes_and_goes():
-    events = read("at 1s for 500ms every 2s: disk-delay leader = 50ms\nat 6s: end").events
+def test_repeating_events():
+    events = parse_experiment("at 1s for 500ms every 2s: disk-delay leader = 50ms\nat 6s: end").events
     assert [(event.at, event.until) for event in events] == [(1.0, 1.5), (3.0, 3.5), (5.0, 5.5)]
 
 
-def test_flags_replace_what_the_file_says_about_everything():
-    experiment = read("rtt = 2ms\nrtt n3 = 80ms\nnodes = 5", flags={"rtt": "10ms", "nodes": "3"})
+def test_flags_override_cluster_wide_settings():
+    experiment = parse_experiment("rtt = 2ms\nrtt n3 = 80ms\nnodes = 5", flags={"rtt": "10ms", "nodes": "3"})
     links = Conditions(experiment).links
     assert len(experiment.nodes) == 3
     assert (links["n1", "n2"].delay, links["n1", "n3"].delay) == (0.005, 0.040)
@@ -90,9 +90,9 @@ def test_flags_replace_what_the_file_says_about_everything():
         ("hello", "there is no statement 'hello'"),
     ],
 )
-def test_every_mistake_has_its_line_and_its_cause(line, cause):
-    with pytest.raises(Mistakes) as raised:
-        read(f"# about\n{line}\n", "a.txt")
+def test_errors_report_line_and_cause(line, cause):
+    with pytest.raises(ExperimentErrors) as raised:
+        parse_experiment(f"# about\n{line}\n", "a.txt")
     (message,) = str(raised.value).splitlines()
     assert cause in message
     assert message.startswith(("a.txt:2: ", "-jitter: "))
@@ -106,20 +106,20 @@ def test_every_mistake_has_its_line_and_its_cause(line, cause):
         ("writers = 0\nexpect wait < 1s", "expect wait < 1s: there are no writers"),
     ],
 )
-def test_what_can_have_no_effect_is_a_mistake(text, cause):
-    with pytest.raises(Mistakes) as raised:
-        read(text, "a.txt")
+def test_statements_without_effect_are_rejected(text, cause):
+    with pytest.raises(ExperimentErrors) as raised:
+        parse_experiment(text, "a.txt")
     assert str(raised.value) == cause
 
 
-def test_all_mistakes_are_named_at_once():
-    with pytest.raises(Mistakes, match=r"(?s)a\.txt:1: .*a\.txt:3: "):
-        read("rtt = x\nloss = 1%\nloss = y", "a.txt")
+def test_all_errors_are_reported_together():
+    with pytest.raises(ExperimentErrors, match=r"(?s)a\.txt:1: .*a\.txt:3: "):
+        parse_experiment("rtt = x\nloss = 1%\nloss = y", "a.txt")
 
 
 def test_a_text_that_is_too_long():
-    with pytest.raises(Mistakes, match="1000 lines"):
-        read("\n" * 2000, "a.txt")
+    with pytest.raises(ExperimentErrors, match="1000 lines"):
+        parse_experiment("\n" * 2000, "a.txt")
 
 
 @pytest.mark.parametrize(
@@ -132,5 +132,5 @@ def test_a_text_that_is_too_long():
     ],
 )
 def test_a_likely_mistake_is_accepted_with_a_warning(text, warning):
-    (message,) = read(f"jitter = 0\ndisk-delay = 10ms\n{text}").warnings
+    (message,) = parse_experiment(f"jitter = 0\ndisk-delay = 10ms\n{text}").warnings
     assert warning in message

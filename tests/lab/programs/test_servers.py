@@ -10,16 +10,16 @@ from typing import Any
 
 import pytest
 from caveau.cli.main import main
-from caveau.lab.experiments.language import read
+from caveau.lab.experiments.language import parse_experiment
 from caveau.lab.experiments.run import Run
-from caveau.lab.links import Shim
+from caveau.lab.links import RelayNetwork
 from caveau.lab.perform import perform
-from caveau.lab.programs.program import SERVICES, Refused
+from caveau.lab.programs.program import SERVICES, RequestFailed
 from caveau.lab.programs.servers import Servers
 from caveau.lab.shape import Link
 
 
-class Memory:
+class FakeProgram:
     """A fake ``Program`` whose nodes share a dictionary. The next node becomes leader as soon as the leader is gone."""
 
     def __init__(self) -> None:
@@ -31,80 +31,82 @@ class Memory:
     def command(self, node: int) -> list[str]:
         return ["sleep", "60"]
 
-    async def form(self) -> None: ...
+    async def form_cluster(self) -> None: ...
 
-    async def returned(self, node: int) -> None:
+    async def on_restart(self, node: int) -> None:
         self.stuck = -1
 
-    async def leads(self, node: int) -> float:
-        leader = next(number for number in range(3) if self._runs(number))
+    async def leader_rank(self, node: int) -> float:
+        leader = next(number for number in range(3) if self._is_running(number))
         return 1.0 + leader if node == leader else 0.0
 
     async def write(self, node: int, key: str, value: str) -> None:
-        await self._answer(node)
+        await self._handle_request(node)
         if not self.forgets:
             self.values[key] = value
 
     async def read(self, node: int, key: str) -> str:
-        await self._answer(node)
+        await self._handle_request(node)
         return self.values.get(key, "")
 
-    async def _answer(self, node: int) -> None:
+    async def _handle_request(self, node: int) -> None:
         await asyncio.sleep(0.001)
-        if not self._runs(node) or node == self.stuck:
-            raise Refused(node)
+        if not self._is_running(node) or node == self.stuck:
+            raise RequestFailed(node)
 
-    def _runs(self, node: int) -> bool:
+    def _is_running(self, node: int) -> bool:
         return self.system._processes[node].running
 
 
-def performed(folder: Path, text: str, **changes: Any) -> tuple[Run, Servers]:
+def run_fake_experiment(folder: Path, text: str, **changes: Any) -> tuple[Run, Servers]:
     """Run an experiment on the fake cluster. ``changes`` are set as attributes of the fake once the cluster is up."""
 
     async def work() -> tuple[Run, Servers]:
-        experiment, program = read(f"rtt = 0ms\n{text}", "", {}), Memory()
-        network = Shim(3, Link(), SERVICES, plain=True)
+        experiment, program = parse_experiment(f"rtt = 0ms\n{text}", "", {}), FakeProgram()
+        network = RelayNetwork(3, Link(), SERVICES, plain=True)
         program.system = system = Servers(experiment, program, network, folder)
         try:
             await system.start()
             vars(program).update(changes)
-            return await perform(experiment, system, settles=0.0), system
+            return await perform(experiment, system, settle_seconds=0.0), system
         finally:
             await system.stop()
 
     return asyncio.run(work())
 
 
-def test_clients_go_on_with_another_node(tmp_path):
-    run, system = performed(tmp_path, "writers = 1 every 5ms\nat 100ms for 60ms: kill leader\nat 500ms: end\n")
+def test_clients_fail_over_to_another_node(tmp_path):
+    run, system = run_fake_experiment(
+        tmp_path, "writers = 1 every 5ms\nat 100ms for 60ms: kill leader\nat 500ms: end\n"
+    )
     nodes = [write.node for write in run.writes if write.entry]
     assert set(nodes) == {"n1", "n2"}
     assert nodes == sorted(nodes)  # clients never go back to the first
-    assert [turn.node for turn in run.turns if turn.at > 0] == ["n2"]
-    assert run.wrong == []
+    assert [turn.node for turn in run.leader_changes if turn.at > 0] == ["n2"]
+    assert run.violations == []
     assert system._name(1) == "n1"  # the leader is named n1 in the next run
 
 
-def test_writes_that_are_lost(tmp_path):
-    run, _ = performed(tmp_path, "writers = 1 every 5ms\nat 50ms: end\n", forgets=True)
-    assert [wrong.what for wrong in run.wrong] == ["a write was acknowledged, and is lost"]
+def test_lost_writes_are_detected(tmp_path):
+    run, _ = run_fake_experiment(tmp_path, "writers = 1 every 5ms\nat 50ms: end\n", forgets=True)
+    assert [wrong.description for wrong in run.violations] == ["a write was acknowledged, and is lost"]
 
 
 def test_a_server_that_does_not_recover_is_restarted(capsys, monkeypatch, tmp_path):
-    monkeypatch.setattr("caveau.lab.programs.servers._STUCK", 0.0)
-    run, _ = performed(tmp_path, "writers = 1 every 5ms\nat 50ms: end\n", stuck=2)
-    assert run.wrong == []
+    monkeypatch.setattr("caveau.lab.programs.servers._STUCK_SECONDS", 0.0)
+    run, _ = run_fake_experiment(tmp_path, "writers = 1 every 5ms\nat 50ms: end\n", stuck=2)
+    assert run.violations == []
     assert capsys.readouterr().err == "n3 does not serve again by itself, and is restarted\n"
 
 
 def test_a_server_that_cannot_start(monkeypatch, tmp_path):
-    monkeypatch.setattr(Memory, "command", lambda self, node: ["sh", "-c", "echo no such flag >&2"])
+    monkeypatch.setattr(FakeProgram, "command", lambda self, node: ["sh", "-c", "echo no such flag >&2"])
     with pytest.raises(RuntimeError, match="has ended: no such flag"):
-        performed(tmp_path, "at 50ms: end\n")
+        run_fake_experiment(tmp_path, "at 50ms: end\n")
 
 
 @pytest.mark.slow
-def test_programs_take_turns_and_are_compared(capsys, tmp_path):
+def test_servers_are_run_alternately_and_compared(capsys, tmp_path):
     if shutil.which("etcd") is None:
         pytest.skip("etcd is not installed")
     file, table = tmp_path / "short.txt", tmp_path / "runs.csv"

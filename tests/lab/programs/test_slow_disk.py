@@ -6,9 +6,9 @@ import subprocess
 import sys
 
 import pytest
-from caveau.lab.program import python
+from caveau.lab.child_process import python_command
 
-TWENTY_AT_ONCE = """
+CONCURRENT_SYNCS_SCRIPT = """
 import os, sys, threading, time
 file = os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT)
 while True:
@@ -21,8 +21,14 @@ while True:
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux can hold up a sync")
-def test_syncs_wait_beside_each_other_for_as_long_as_the_disk_is_slow(tmp_path):
-    command = [*python("programs.slow_disk", "0.1"), sys.executable, "-Sc", TWENTY_AT_ONCE, str(tmp_path / "file")]
+def test_syncs_are_delayed_concurrently_while_the_disk_is_slow(tmp_path):
+    command = [
+        *python_command("programs.slow_disk", "0.1"),
+        sys.executable,
+        "-Sc",
+        CONCURRENT_SYNCS_SCRIPT,
+        str(tmp_path / "file"),
+    ]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
         assert 0.1 <= float(process.stdout.readline()) < 2
         process.stdin.write("0\n")
@@ -31,10 +37,10 @@ def test_syncs_wait_beside_each_other_for_as_long_as_the_disk_is_slow(tmp_path):
         process.kill()
 
 
-def test_a_machine_that_cannot_do_it(monkeypatch):
+def test_unsupported_platform(monkeypatch):
     from caveau.lab.programs import slow_disk
 
     monkeypatch.setattr(slow_disk, "_MACHINES", {"riscv64": slow_disk.Machine(0, 0, (0, 0))})
-    monkeypatch.setattr(slow_disk, "end_with_parent", lambda: None)
+    monkeypatch.setattr(slow_disk, "exit_with_parent", lambda: None)
     with pytest.raises(SystemExit, match="disk-delay cannot be used here: this works only with Linux on riscv64"):
         slow_disk.main("0.1", "true")

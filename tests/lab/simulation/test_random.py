@@ -9,13 +9,13 @@ import os
 import random
 
 import pytest
-from caveau.lab.experiments.language import read
-from caveau.lab.simulation.world import simulated
+from caveau.lab.experiments.language import parse_experiment
+from caveau.lab.simulation.world import simulate_run
 
 ROUNDS = int(os.environ.get("CAVEAU_SIMULATIONS", "4"))
 
 
-def experiment(rng: random.Random) -> str:
+def random_experiment(rng: random.Random) -> str:
     nodes = rng.choice((3, 3, 5))
     lines = [
         f"nodes = {nodes}",
@@ -43,5 +43,5 @@ def experiment(rng: random.Random) -> str:
 
 @pytest.mark.parametrize("seed", range(ROUNDS))
 def test_random_experiments(seed):
-    text = experiment(random.Random(seed))
-    assert simulated(read(text), seed).wrong == [], text
+    text = random_experiment(random.Random(seed))
+    assert simulate_run(parse_experiment(text), seed).violations == [], text

@@ -7,77 +7,86 @@ import subprocess
 import sys
 
 import pytest
-from caveau.lab.experiments.language import read
+from caveau.lab.experiments.language import parse_experiment
 from caveau.lab.experiments.measures import MEASURES
 from caveau.lab.experiments.run import Run
-from caveau.lab.simulation.world import simulated
+from caveau.lab.simulation.world import simulate_run
 
 
 def measured(run: Run, name: str) -> float:
-    return MEASURES[name].of(run)
+    return MEASURES[name].evaluate(run)
 
 
 def test_a_commit_waits_for_the_faster_follower():
-    run = simulated(read("rtt = 10ms\nrtt n3 = 100ms\nwriters = 1 every 50ms\nat 500ms: end"), 1)
+    run = simulate_run(parse_experiment("rtt = 10ms\nrtt n3 = 100ms\nwriters = 1 every 50ms\nat 500ms: end"), 1)
     assert 0.010 < measured(run, "median") < 0.013
-    assert run.wrong == []
+    assert run.violations == []
 
 
 def test_a_leader_that_is_cut_off_steps_down_and_another_leads():
-    run = simulated(read("writers = 1 every 50ms\nat 200ms: partition leader | others\nat 2500ms: end"), 1)
-    assert [turn.node for turn in run.turns if turn.leader == turn.node] != ["n1"]
+    run = simulate_run(
+        parse_experiment("writers = 1 every 50ms\nat 200ms: partition leader | others\nat 2500ms: end"), 1
+    )
+    assert [turn.node for turn in run.leader_changes if turn.leader == turn.node] != ["n1"]
     assert measured(run, "elections") == 1
     assert 0.5 < measured(run, "wait") < 2.0
-    assert any(turn.node == "n1" and not turn.leader for turn in run.turns)
-    assert run.wrong == []
+    assert any(turn.node == "n1" and not turn.leader for turn in run.leader_changes)
+    assert run.violations == []
 
 
 def test_a_killed_and_a_paused_node_come_back():
-    run = simulated(read("writers = 1 every 50ms\nat 100ms for 200ms: kill n2\nat 200ms for 300ms: pause n3"), 1)
+    run = simulate_run(
+        parse_experiment("writers = 1 every 50ms\nat 100ms for 200ms: kill n2\nat 200ms for 300ms: pause n3"), 1
+    )
     assert measured(run, "elections") == 0
     assert 0.2 < measured(run, "wait") < 0.5  # without a majority
-    assert run.wrong == []
+    assert run.violations == []
 
 
 def test_a_disk_that_is_slow_for_a_while():
-    run = simulated(read("writers = 1 every 50ms\nat 300ms for 300ms: disk-delay all = 80ms\nat 900ms: end"), 1)
+    run = simulate_run(
+        parse_experiment("writers = 1 every 50ms\nat 300ms for 300ms: disk-delay all = 80ms\nat 900ms: end"), 1
+    )
     slow = [write.ended - write.began > 0.08 for write in run.writes]
     assert slow.index(True) > 3
     assert not any(slow[-3:])
 
 
-def test_a_leader_that_dies_while_its_disk_hangs_gets_from_others_what_it_had_committed():
+def test_a_leader_killed_during_a_disk_stall_recovers_committed_entries_from_peers():
     text = "writers = 1 every 50ms\nat 100ms for 900ms: disk-delay leader = 2s\nat 1s for 100ms: kill n1\nat 4s: end"
-    run = simulated(read(text), 1)
+    run = simulate_run(parse_experiment(text), 1)
     acknowledged = max(write.entry for write in run.writes if write.ended < 1)
     sent = [message for message in run.messages if message.kind == "append" and message.target == "n1"]
     assert min(message.first for message in sent if message.last) < acknowledged - 10
-    assert run.wrong == []
+    assert run.violations == []
 
 
-def test_followers_answer_current_reads():
-    run = simulated(read("rtt = 20ms\nwriters = 2 every 30ms\nreaders = 2 on followers every 30ms\nat 500ms: end"), 1)
+def test_followers_serve_linearizable_reads():
+    run = simulate_run(
+        parse_experiment("rtt = 20ms\nwriters = 2 every 30ms\nreaders = 2 on followers every 30ms\nat 500ms: end"), 1
+    )
     assert {read.node for read in run.reads} == {"n2", "n3"}
     assert min(read.ended - read.began for read in run.reads) > 0.02
-    assert run.wrong == []
+    assert run.violations == []
 
 
 @pytest.mark.parametrize("pause", ["", " every 1ms"])
-def test_a_writer_waits_for_its_answer(pause):
-    run = simulated(read(f"rtt = 10ms\nwriters = 3{pause}\nat 100ms: end"), 1)
+def test_a_writer_waits_for_its_response(pause):
+    run = simulate_run(parse_experiment(f"rtt = 10ms\nwriters = 3{pause}\nat 100ms: end"), 1)
     assert 20 < measured(run, "writes") <= 30
 
 
-def test_a_seed_is_a_run():
+def test_a_seed_determines_the_run():
     """The result is the same in every process, regardless of the iteration order of sets."""
     text = "nodes = 5\nloss = 2%\nat 100ms: kill leader\nat 1500ms: end"
     code = (
-        "from caveau.lab.experiments.language import read; from caveau.lab.simulation.world import simulated;"
+        "from caveau.lab.experiments.language import parse_experiment as read; from caveau.lab.simulation.world import "
+        "simulate_run as simulated;"
         f"print(simulated(read({text!r}), 3).messages)"
     )
     child_output = subprocess.check_output(
         [sys.executable, "-c", code], env=os.environ | {"PYTHONHASHSEED": "1"}, text=True
     )
-    messages = simulated(read(text), 3).messages
+    messages = simulate_run(parse_experiment(text), 3).messages
     assert len(messages) > 100
     assert child_output == f"{messages}\n"

@@ -6,7 +6,7 @@ import json
 import re
 
 from caveau.lab.experiments.collecting import collect
-from caveau.lab.experiments.language import read
+from caveau.lab.experiments.language import parse_experiment
 from caveau.lab.experiments.run import Run
 from caveau.lab.timeline import page as made
 from caveau.lab.timeline.page import write
@@ -17,7 +17,7 @@ def message(last: int) -> tuple:
     return ("sent", "append", "n1", "n2", last / 1000, 0.0, 1, last, last, 0, True, 0.0)
 
 
-def shown(folder, run: Run) -> dict:
+def page_data(folder, run: Run) -> dict:
     """Write the timeline page of ``run`` and return the JSON data embedded in it."""
     write(folder / "run.html", run, {})
     text = (folder / "run.html").read_text()
@@ -25,18 +25,18 @@ def shown(folder, run: Run) -> dict:
     return json.loads(re.search(r'id="data">(.*?)</script>', text)[1])
 
 
-def test_what_users_write_stays_text(tmp_path):
+def test_user_text_is_escaped(tmp_path):
     title = "</script><!-- program --> & <b>"
-    run = Run(read(f"title = {title}\nat 1s: end"))
-    assert shown(tmp_path, run)["title"] == title
+    run = Run(parse_experiment(f"title = {title}\nat 1s: end"))
+    assert page_data(tmp_path, run)["title"] == title
     assert "<title>&lt;/script&gt;&lt;!-- program --&gt; &amp; &lt;b&gt;</title>" in (tmp_path / "run.html").read_text()
 
 
 def test_a_busy_run_shows_some_of_its_entries(tmp_path, monkeypatch):
-    monkeypatch.setattr(made, "_MOST", 100)
-    run = Run(read("at 1s: end"))
+    monkeypatch.setattr(made, "_MAX_EVENTS", 100)
+    run = Run(parse_experiment("at 1s: end"))
     collect(run, [message(last) for last in range(1, 350)], 0.0, ())
-    data = shown(tmp_path, run)
+    data = page_data(tmp_path, run)
     assert data["every"] == 4
     assert {row[7] % 4 for row in data["messages"]} == {0}
 

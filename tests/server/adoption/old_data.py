@@ -15,7 +15,7 @@ from typing import Any
 from caveau.server.adoption.old_server import OldServer
 from caveau.storage import shamir
 from caveau.storage.vault_data import OldBarrier
-from caveau.tests.adopting import Entries, protobuf, varint
+from caveau.tests.adopting import InMemoryCopy, protobuf, varint
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 Value = bytes | Mapping[str, Any] | list[Any]
@@ -43,14 +43,14 @@ class OldData:
         self.stored = {
             "core/seal-config": json.dumps(self.seal_config).encode(),
             f"{prefix}core/hsm/barrier-unseal-keys": protobuf({1: wrapped}),
-            keyring_path: _sealed(self.root, keyring_path, json.dumps(keyring).encode()),
+            keyring_path: _encrypt(self.root, keyring_path, json.dumps(keyring).encode()),
         }
         for path, value in ({"core/versions/2.7.2": {}} | dict(entries)).items():
             self.put(path, value)
 
     def put(self, path: str, value: Value) -> None:
         raw = value if isinstance(value, bytes) else json.dumps(value).encode()
-        self.stored[path] = _sealed(self._term_key, path, raw)
+        self.stored[path] = _encrypt(self._term_key, path, raw)
 
     @property
     def keys(self) -> str:
@@ -73,7 +73,7 @@ class OldData:
 
     def server(self) -> OldServer:
         """Return a view of the data that decrypts its entries."""
-        copy = Entries(self.stored)
+        copy = InMemoryCopy(self.stored)
         return OldServer(copy, OldBarrier(copy, self.root))
 
 
@@ -82,6 +82,6 @@ def mount(path: str, type_: str, uuid: str, *, table: str = "mounts", **rest: An
     return {"table": table, "path": path, "type": type_, "uuid": uuid, "accessor": f"{type_}_{uuid}", **rest}
 
 
-def _sealed(key: bytes, path: str, value: bytes) -> bytes:
+def _encrypt(key: bytes, path: str, value: bytes) -> bytes:
     nonce = os.urandom(12)
     return b"\0\0\0\1\2" + nonce + AESGCM(key).encrypt(nonce, value, path.encode())

@@ -22,7 +22,7 @@ async def test_clients_of_past_months_are_still_counted(server: Server) -> None:
             f"sys/counters/activity/log/entity/{november}/0": protobuf({1: [ann | {7: november + 60}, older, sync]}),
         },
     )
-    assert report.left == []
+    assert report.warnings == []
     await restart(server)
     server.clock.now = parse_rfc3339("2026-12-05T00:00:00Z")
     config = (await server.call("read", "sys/internal/counters/config")).data

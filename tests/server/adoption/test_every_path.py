@@ -14,21 +14,21 @@ from typing import Any
 import orjson
 import pytest
 from caveau.framework.errors import CaveauError
+from caveau.server.adoption.migration import migrate_server
 from caveau.server.adoption.old_server import OldServer
-from caveau.server.adoption.takeover import take_over
 from caveau.storage.vault_data import OldBarrier
-from caveau.storage.vault_data.barrier import root_key, unseal_key
-from caveau.storage.vault_data.sources import entries
-from caveau.tests.adopting import Entries
+from caveau.storage.vault_data.barrier import combine_unseal_key, unwrap_root_key
+from caveau.storage.vault_data.sources import read_old_entries
+from caveau.tests.adopting import InMemoryCopy
 from caveau.tests.peers import bao_server_sealed, free_port
 from caveau.tests.server.harness import Server
 
 from .conftest import restart
-from .test_peer import CONFIG, Bao, Old
+from .test_peer import CONFIG, Bao, SourceSnapshot
 
 pytestmark = pytest.mark.peer
 
-WRITTEN: dict[str, Any] = {
+SETUP_WRITES: dict[str, Any] = {
     "sys/policies/acl/app": {"policy": 'path "secret/*" { capabilities = ["read"] }'},
     "sys/policies/password/short": {"policy": 'length = 12\nrule "charset" { charset = "abc" }'},
     "sys/config/cors": {"enabled": True, "allowed_origins": "https://a.example.com", "allow_credentials": True},
@@ -133,17 +133,17 @@ WRITTEN: dict[str, Any] = {
     "identity/oidc/role/app": {"key": "app", "ttl": "1h"},
     "identity/oidc/client/shop": {"redirect_uris": "http://127.0.0.1/cb", "assignments": "allow_all"},
 }
-_AREAS = ("auth/", "identity/", "legacy/", "pki/", "ssh/", "sys/", "totp/keys", "transit/keys")
-_NAMES = {"pki/cert": "pki/certs", "pki/issuer": "pki/issuers", "pki/key": "pki/keys"}
+_PATH_PREFIXES = ("auth/", "identity/", "legacy/", "pki/", "ssh/", "sys/", "totp/keys", "transit/keys")
+_LIST_PATHS = {"pki/cert": "pki/certs", "pki/issuer": "pki/issuers", "pki/key": "pki/keys"}
 """Paths that list the names of objects, where they differ from the objects' own path."""
-_NOT_ASKED = re.compile(
+_SKIPPED_PATHS = re.compile(
     "sys/(config/state|generate|ha-|health|host|in-flight|init|internal|key-status|leader|leases/count|loggers|metrics"
     "|monitor|namespaces|plugins|policy|pprof|raw|rekey|replication|rotate|seal|storage|tools|unseal|version|wrapping)"
     "|accessors|acme|bind-secret-id|crl|detailed/acl|locked-users|rotate$"
     "|/(authorize|callback|generate|oidc/provider/.*/userinfo|rotate|tidy)"
 )
 """Paths that describe the server rather than its data, are random, differ on purpose, or have side effects."""
-_IGNORED = {
+_IGNORED_FIELDS = {
     # OpenBao returns different values, or none.
     "mount_type", "running_plugin_version", "serial_number_source", "group_by",
     "deprecation_status",  # earlier releases also show it for a mount of type generic
@@ -154,10 +154,10 @@ _IGNORED = {
 }  # fmt: skip
 
 
-def readable(bao: Bao) -> Iterator[tuple[str, str]]:
+def readable_paths(bao: Bao) -> Iterator[tuple[str, str]]:
     """Yield the method and path of everything that can be read or listed on the source server."""
     for template, entry in bao("GET", "sys/internal/specs/openapi")["paths"].items():
-        if "get" not in entry or not template[1:].startswith(_AREAS) or _NOT_ASKED.search(template):
+        if "get" not in entry or not template[1:].startswith(_PATH_PREFIXES) or _SKIPPED_PATHS.search(template):
             continue
         only_lists = any(
             parameter["name"] == "list" and parameter.get("required")
@@ -165,63 +165,65 @@ def readable(bao: Bao) -> Iterator[tuple[str, str]]:
         )
         paths = [""]
         for part in template.strip("/").split("/"):
-            paths = [f"{path}{name}/" for path in paths for name in (names(bao, path) if "{" in part else [part])]
+            paths = [f"{path}{name}/" for path in paths for name in (list_names(bao, path) if "{" in part else [part])]
         for path in paths:
             yield "LIST" if only_lists else "GET", path.strip("/")
 
 
 @cache
-def names(bao: Bao, folder: str) -> list[str]:
+def list_names(bao: Bao, folder: str) -> list[str]:
     folder = folder.strip("/")
     if folder in ("sys/auth", "sys/mounts"):
         return [path.strip("/") for path in bao("GET", folder)["data"]]
     try:
-        return [name for name in bao("LIST", _NAMES.get(folder, folder))["data"]["keys"] if not name.endswith("/")]
+        return [name for name in bao("LIST", _LIST_PATHS.get(folder, folder))["data"]["keys"] if not name.endswith("/")]
     except AssertionError:  # The list is empty.
         return []
 
 
-def normal(data: Any) -> Any:
+def normalize(data: Any) -> Any:
     """Normalize a response for comparison: drop empty values and fractional seconds, and sort lists."""
     if isinstance(data, dict):
-        return {name: normal(value) for name, value in data.items() if value and name not in _IGNORED}
+        return {name: normalize(value) for name, value in data.items() if value and name not in _IGNORED_FIELDS}
     if isinstance(data, list):
-        return sorted((normal(item) for item in data), key=str)
+        return sorted((normalize(item) for item in data), key=str)
     if isinstance(data, str) and re.match(r"\d{4}-\d\d-\d\dT", data):
         return data[:19]
     return data
 
 
 @pytest.fixture
-def old(tmp_path: Path) -> Old:
+def old(tmp_path: Path) -> SourceSnapshot:
     snapshot, responses = tmp_path / "snapshot", {}
     with bao_server_sealed(CONFIG.replace("$CLUSTER", str(free_port()))) as peer:
         bao = Bao(peer)
         bao.start()
-        for path, body in WRITTEN.items():
+        for path, body in SETUP_WRITES.items():
             bao("POST", path, body)
-        for method, path in readable(bao):
+        for method, path in readable_paths(bao):
             with suppress(AssertionError, ValueError, KeyError, TypeError):  # an error, or not JSON
                 responses[path, method.replace("GET", "read").lower()] = bao(method, path)["data"]
         snapshot.write_bytes(bao.raw("GET", "sys/storage/raft/snapshot"))
-    return Old(dict(entries(snapshot)), bao.key, {"root": bao.token}, responses)
+    return SourceSnapshot(dict(read_old_entries(snapshot)), bao.key, {"root": bao.token}, responses)
 
 
-async def test_every_path_answers_the_same(old: Old) -> None:
-    server, copy = Server(), Entries(old.entries)
+async def test_every_path_returns_the_same_data(old: SourceSnapshot) -> None:
+    server, copy = Server(), InMemoryCopy(old.entries)
     server.clock.now = time.time()
     await server.start()
-    await take_over(OldServer(copy, OldBarrier(copy, root_key(copy, unseal_key([old.key])))), server.tenant)
+    await migrate_server(
+        OldServer(copy, OldBarrier(copy, unwrap_root_key(copy, combine_unseal_key([old.key])))), server.tenant
+    )
     await restart(server)
     differences = {}
-    for (path, method), before in old.answers.items():
+    for (path, method), before in old.responses.items():
         try:
-            response = await server.call(method, path, token=old.held["root"])
+            response = await server.call(method, path, token=old.tokens["root"])
             after = json.loads(orjson.dumps(response.data))
         except CaveauError as error:
             after = str(error)
-        if normal(after) != normal(before):
-            differences[method, path] = (normal(before), normal(after))
+        if normalize(after) != normalize(before):
+            differences[method, path] = (normalize(before), normalize(after))
     await server.core.stop()
-    assert len(old.answers) > 100
+    assert len(old.responses) > 100
     assert not differences

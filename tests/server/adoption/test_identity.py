@@ -76,13 +76,13 @@ async def test_names_that_differ_only_in_case(server: Server) -> None:
         },
     )
     left = ["identity/entity/id/e2", "identity/entity-alias/id/a2", "identity/group/id/g2"]
-    assert [skipped.path for skipped in report.left] == left
+    assert [skipped.path for skipped in report.warnings] == left
     assert (await data(server, "identity/group/id/g2"))["name"] == "Staff-g2"
     assert (await data(server, "identity/entity/name/ann"))["id"] == "e1"
     assert (await data(server, "identity/entity/id/e2"))["name"] == "Ann-e2"
 
 
-async def test_groups_with_members_and_groups_in_them(server: Server) -> None:
+async def test_groups_keep_their_members_and_subgroups(server: Server) -> None:
     inner = {1: "g1", 2: "inner", 4: ["g2"], 5: ["e1", "merged", "nobody"], 7: TIME, 8: TIME, 12: "internal"}
     outer = {1: "g2", 2: "outer", 3: ["app"], 7: TIME, 8: TIME, 12: "internal"}
     outside = {1: "g3", 2: "outside", 7: TIME, 8: TIME, 11: alias("a3", "acc", "red"), 12: "external"}
@@ -102,10 +102,10 @@ async def test_groups_with_members_and_groups_in_them(server: Server) -> None:
     assert (await server.tenant.identity.profile(server.tenant.store, "e1")).policies == ("app",)
     looked_up = await data(server, "identity/lookup/group", alias_name="red", alias_mount_accessor="acc")
     assert looked_up["id"] == "g3"
-    assert [(skipped.path, skipped.why[:2]) for skipped in report.left] == [("identity/group/id/g1", "1 ")]
+    assert [(skipped.path, skipped.reason[:2]) for skipped in report.warnings] == [("identity/group/id/g1", "1 ")]
 
 
-async def test_an_authenticator_app_goes_on(server: Server) -> None:
+async def test_totp_mfa_keeps_working(server: Server) -> None:
     key = "THUA2JXVWQJ7353VO5DJ3AUW33H3ZYCD"
     settings = {1: "Shop", 2: 30, 4: 6, 5: 1, 6: 20, 8: "e1"}
     await adopt(
@@ -133,7 +133,7 @@ async def test_an_authenticator_app_goes_on(server: Server) -> None:
     assert (rule["mfa_method_ids"], rule["identity_entity_ids"]) == (("m1",), ("e1",))
 
 
-async def test_other_second_factors(server: Server) -> None:
+async def test_okta_duo_and_pingid_methods_are_migrated(server: Server) -> None:
     await adopt(
         server,
         {

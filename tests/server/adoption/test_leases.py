@@ -32,14 +32,14 @@ async def test_a_lease_is_looked_up_and_renewed(db, users):
     assert users == {"ann"}
 
 
-async def test_what_was_issued_is_revoked_with_the_lease(db, users):
+async def test_credentials_are_revoked_with_the_lease(db, users):
     await adopt(db, lease(LEASE))
     await db.call("update", "sys/leases/revoke", {"lease_id": LEASE})
     assert not users
     assert not await alive(db, LEASE)
 
 
-async def test_what_was_issued_is_revoked_on_time_even_after_a_restart(db, users):
+async def test_a_lease_expires_on_time_after_a_restart(db, users):
     await adopt(db, lease(LEASE))
     await db.seal()
     await db.unseal()
@@ -51,14 +51,14 @@ async def test_what_was_issued_is_revoked_on_time_even_after_a_restart(db, users
     assert not await alive(db, LEASE)
 
 
-async def test_a_lease_ends_with_its_token(db, users):
+async def test_a_lease_is_revoked_with_its_token(db, users):
     await adopt(db, token(ID) | lease(LEASE, ID))
     await db.call("update", "auth/token/revoke", {"token": ID})
     await db.reap()
     assert not users
 
 
-async def test_a_lease_ends_at_once_if_its_token_is_gone(db, users):
+async def test_a_lease_is_revoked_immediately_if_its_token_is_missing(db, users):
     await adopt(db, lease(LEASE, ID))
     await db.reap()
     assert not users
@@ -86,13 +86,13 @@ async def test_an_irrevocable_lease_stays_listed(db, users):
 
 async def test_leases_without_an_engine_are_reported(db):
     report = await adopt(db, lease("nomad/creds/ops/" + "l" * 24) | lease("nomad/creds/ops/" + "m" * 24))
-    assert [(skipped.path, skipped.why) for skipped in report.left] == [
+    assert [(skipped.path, skipped.reason) for skipped in report.warnings] == [
         ("nomad/creds/ops",
          "nothing here can revoke what was issued for its 2 leases; they will be listed as irrevocable"),
     ]  # fmt: skip
 
 
-async def test_a_secret_that_needs_no_revocation_just_ends(db):
+async def test_a_secret_that_needs_no_revocation_just_expires(db):
     secret = {"lease": 0, "max_ttl": 0, "renewable": False, "internal_data": {"secret_type": "other"}}
     await adopt(db, lease(LEASE, secret=secret))
     with pytest.raises(InvalidRequest, match="lease is not renewable"):

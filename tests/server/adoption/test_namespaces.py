@@ -4,8 +4,8 @@ from typing import Any
 
 import pytest
 from caveau.framework.errors import Unavailable
+from caveau.server.adoption.migration import migrate_server
 from caveau.server.adoption.report import Report
-from caveau.server.adoption.takeover import take_over
 from caveau.storage.vault_data import WrongKeys
 from caveau.tests.adopting import adopt
 from caveau.tests.server.adoption.old_data import OldData, mount
@@ -39,10 +39,10 @@ async def test_namespaces_keep_their_ids_and_have_their_own_data(server: Server)
     await server.call("read", "sys/policies/acl/outer", namespace="team/")
     await server.call("read", "sys/policies/acl/inner", namespace="team/inner/")
     assert (await server.call("read", "sys/auth", namespace="team/")).data["token/"]["accessor"] == "ns_token_t"
-    assert [skipped.path for skipped in report.left] == ["gone/"]
+    assert [skipped.path for skipped in report.warnings] == ["gone/"]
 
 
-async def test_a_locked_namespace_opens_with_its_key(server: Server) -> None:
+async def test_a_locked_namespace_is_unlocked_with_its_key(server: Server) -> None:
     await adopt(server, {"core/namespaces/u1": namespace("aaaaaa", "team/", unlock_key="the-key")})
     with pytest.raises(Unavailable, match="locked"):
         await server.call("read", "sys/policies/acl/default", namespace="team/")
@@ -57,13 +57,13 @@ async def test_a_namespace_with_its_own_seal_needs_its_own_keys(server: Server) 
     outer.put("namespaces/u1/core/seal-config", inner.seal_config)
 
     async def take(*shares: bytes) -> Report:
-        return await take_over(outer.server(), server.tenant, ask=lambda *_: shares)
+        return await migrate_server(outer.server(), server.tenant, get_shares=lambda *_: shares)
 
     with pytest.raises(WrongKeys, match="namespace safe/"):
         await take(b"x" * 32)
     report = await take()
-    assert [skipped.path for skipped in report.left] == ["safe/"]
-    assert "-namespace-keys-file" in report.left[0].why
+    assert [skipped.path for skipped in report.warnings] == ["safe/"]
+    assert "-namespace-keys-file" in report.warnings[0].reason
     await take(*inner.shares)
     with pytest.raises(Unavailable, match="locked"):
         await server.call("read", "sys/policies/acl/own", namespace="safe/")

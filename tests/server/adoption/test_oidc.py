@@ -15,7 +15,7 @@ from .conftest import restart
 from .old_data import mount
 from .test_identity import bucket, entity
 
-DAY = 86_400 * 1_000_000_000
+DAY_NANOSECONDS = 86_400 * 1_000_000_000
 
 
 def private_jwk(kid: str, algorithm: str) -> dict[str, Any]:
@@ -28,7 +28,7 @@ def private_jwk(kid: str, algorithm: str) -> dict[str, Any]:
     return values | {"use": "sig", "kid": kid, "alg": algorithm}
 
 
-def public(jwk: dict[str, Any]) -> dict[str, Any]:
+def public_jwk(jwk: dict[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in jwk.items() if name not in ("d", "p", "q", "dp", "dq", "qi")}
 
 
@@ -41,29 +41,55 @@ async def test_keys_roles_and_clients(server: Server, algorithm: str) -> None:
         "core/mounts/i": mount("identity/", "identity", "i"),
         "logical/i/oidc_tokens/config/": {"issuer": "https://old.example:8200"},
         "logical/i/oidc_tokens/named_keys/app": {
-            "signing_algorithm": algorithm, "verification_ttl": DAY, "rotation_period": DAY, "key_ring": ring,
-            "signing_key": signing, "next_signing_key": next_key, "next_rotation": rfc3339(now + 3600),
+            "signing_algorithm": algorithm,
+            "verification_ttl": DAY_NANOSECONDS,
+            "rotation_period": DAY_NANOSECONDS,
+            "key_ring": ring,
+            "signing_key": signing,
+            "next_signing_key": next_key,
+            "next_rotation": rfc3339(now + 3600),
             "allowed_client_ids": ["*"],
         },
         "logical/i/oidc_tokens/named_keys/default": {
-            "signing_algorithm": "RS256", "verification_ttl": DAY, "rotation_period": DAY, "key_ring": None,
-            "signing_key": None, "next_signing_key": None, "next_rotation": rfc3339(now + 3600),
+            "signing_algorithm": "RS256",
+            "verification_ttl": DAY_NANOSECONDS,
+            "rotation_period": DAY_NANOSECONDS,
+            "key_ring": None,
+            "signing_key": None,
+            "next_signing_key": None,
+            "next_rotation": rfc3339(now + 3600),
             "allowed_client_ids": ["*"],
         },
-        **{f"logical/i/oidc_tokens/public_keys/{jwk['kid']}": public(jwk) for jwk in (signing, next_key, previous_key)},
-        "logical/i/oidc_tokens/roles/ci": {"token_ttl": DAY, "key": "app", "template": "", "client_id": "role-id"},
+        **{
+            f"logical/i/oidc_tokens/public_keys/{jwk['kid']}": public_jwk(jwk)
+            for jwk in (signing, next_key, previous_key)
+        },
+        "logical/i/oidc_tokens/roles/ci": {
+            "token_ttl": DAY_NANOSECONDS,
+            "key": "app",
+            "template": "",
+            "client_id": "role-id",
+        },
         "logical/i/oidc_provider/client/shop": {
-            "redirect_uris": ["http://127.0.0.1:9/cb"], "assignments": ["people"], "key": "app", "id_token_ttl": DAY,
-            "access_token_ttl": DAY, "type": 0, "client_id": "DL5nfj", "client_secret": "hvo_secret_x",
+            "redirect_uris": ["http://127.0.0.1:9/cb"],
+            "assignments": ["people"],
+            "key": "app",
+            "id_token_ttl": DAY_NANOSECONDS,
+            "access_token_ttl": DAY_NANOSECONDS,
+            "type": 0,
+            "client_id": "DL5nfj",
+            "client_secret": "hvo_secret_x",
         },
         "logical/i/oidc_provider/assignment/people": {"entity_ids": ["e1"], "group_ids": None},
         "logical/i/oidc_provider/scope/groups": {"template": "{}", "description": "d"},
         "logical/i/oidc_provider/provider/own": {
-            "issuer": "", "allowed_client_ids": ["*"], "scopes_supported": ["groups"],
+            "issuer": "",
+            "allowed_client_ids": ["*"],
+            "scopes_supported": ["groups"],
         },
-    }  # fmt: skip
+    }
     report = await adopt(server, entries)
-    assert not report.left
+    assert not report.warnings
     await restart(server)
 
     async def read(path: str) -> dict[str, Any]:
@@ -96,13 +122,18 @@ async def test_old_tokens_are_verified_and_applications_find_their_client(server
             "core/mounts/i": mount("identity/", "identity", "i"),
             "logical/i/oidc_tokens/config": {"issuer": "https://old.example"},  # ``operator migrate`` drops the slash
             "logical/i/oidc_tokens/named_keys/app": {
-                "signing_algorithm": "ES256", "verification_ttl": DAY, "rotation_period": DAY, "signing_key": key,
-                "next_signing_key": None, "next_rotation": rfc3339(server.clock.time() + 60), "allowed_client_ids": [],
+                "signing_algorithm": "ES256",
+                "verification_ttl": DAY_NANOSECONDS,
+                "rotation_period": DAY_NANOSECONDS,
+                "signing_key": key,
+                "next_signing_key": None,
+                "next_rotation": rfc3339(server.clock.time() + 60),
+                "allowed_client_ids": [],
             },
-            "logical/i/oidc_tokens/roles/ci": {"token_ttl": DAY, "key": "app", "client_id": "id"},
+            "logical/i/oidc_tokens/roles/ci": {"token_ttl": DAY_NANOSECONDS, "key": "app", "client_id": "id"},
             "logical/i/packer/buckets/1": bucket("Entity", entity("e1", "ann")),
         },
-    )  # fmt: skip
+    )
     issuer = "https://old.example/v1/identity/oidc"
     claims = {"iss": issuer, "aud": "id", "sub": "e1", "exp": int(server.clock.time()) + 60}
     token = jwt.encode(claims, jwt.PyJWK(key).key, "ES256", {"kid": "k1"})

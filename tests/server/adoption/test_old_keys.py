@@ -22,11 +22,11 @@ HEX = [share.hex() for share in SHARES]
         json.dumps(HEX),
     ],
 )
-def test_keys_as_people_save_them(text: str) -> None:
+def test_common_key_file_formats_are_parsed(text: str) -> None:
     assert parse_shares(text) == SHARES
 
 
-def test_a_key_that_is_still_encrypted_is_named_without_showing_it() -> None:
+def test_a_pgp_encrypted_key_is_reported_without_printing_it() -> None:
     with pytest.raises(InvalidRequest, match="PGP") as caught:
         parse_shares("wcBMA" + "A" * 200 + "===")
     assert "wcBMA" not in str(caught.value)

@@ -15,12 +15,12 @@ from typing import Any
 import orjson
 import pytest
 from caveau.framework.clock import parse_rfc3339
+from caveau.server.adoption.migration import migrate_server
 from caveau.server.adoption.old_server import OldServer
-from caveau.server.adoption.takeover import take_over
 from caveau.storage.vault_data import OldBarrier
-from caveau.storage.vault_data.barrier import root_key, unseal_key
-from caveau.storage.vault_data.sources import entries
-from caveau.tests.adopting import Entries
+from caveau.storage.vault_data.barrier import combine_unseal_key, unwrap_root_key
+from caveau.storage.vault_data.sources import read_old_entries
+from caveau.tests.adopting import InMemoryCopy
 from caveau.tests.peers import Server as Peer
 from caveau.tests.peers import bao_server_sealed, free_port
 from caveau.tests.postgresql import Cluster
@@ -52,7 +52,7 @@ class Bao:
         self._netloc = server.netloc
         self.token = ""
         self.key = b""
-        self.held: dict[str, str] = {}
+        self.tokens: dict[str, str] = {}
 
     def raw(self, method: str, path: str, body: Any = None, token: str = "", **headers: str) -> bytes:
         with contextlib.closing(http.client.HTTPConnection(self._netloc, timeout=60)) as connection:
@@ -83,7 +83,7 @@ class Bao:
             assert time.monotonic() < deadline
             time.sleep(0.05)
 
-    def fill(self) -> None:
+    def create_tokens(self) -> None:
         """Create tokens of every kind, a token role and cubbyhole entries."""
         self("POST", "auth/token/roles/ci", {"allowed_policies": "default", "token_period": "24h", "orphan": True})
         for name, path, body in (
@@ -96,10 +96,10 @@ class Bao:
             ("root", "create", {"policies": ["root"]}),
         ):
             params = {"policies": ["default"]} | body if name != "of a role" else body
-            self.held[name] = self("POST", f"auth/token/{path}", params)["auth"]["client_token"]
-        self("POST", "auth/token/renew", {"token": self.held["service"], "increment": "12h"})
-        self("POST", "cubbyhole/a/b", {"v": "<1>"}, self.held["service"])
-        self("POST", "cubbyhole/a", {"v": 2}, self.held["chosen"])
+            self.tokens[name] = self("POST", f"auth/token/{path}", params)["auth"]["client_token"]
+        self("POST", "auth/token/renew", {"token": self.tokens["service"], "increment": "12h"})
+        self("POST", "cubbyhole/a/b", {"v": "<1>"}, self.tokens["service"])
+        self("POST", "cubbyhole/a", {"v": 2}, self.tokens["chosen"])
 
     def wrap(self, text_format: str) -> str:
         """Wrap a response, and return the token for it."""
@@ -107,7 +107,7 @@ class Bao:
         token: str = self("POST", "sys/wrapping/wrap", {"a": "b"}, **headers)["wrap_info"]["token"]
         return token
 
-    def issue(self, database: Cluster) -> dict[str, str]:
+    def issue_credentials(self, database: Cluster) -> dict[str, str]:
         """Issue two sets of dynamic database credentials, and return the usernames by lease ID. Also create a static
         role.
         """
@@ -127,60 +127,62 @@ class Bao:
 
 
 @dataclass(frozen=True)
-class Old:
+class SourceSnapshot:
     """The stored entries of the source server, and its responses by path and token label. ``leases`` maps lease IDs to
     database usernames.
     """
 
     entries: Mapping[str, bytes]
     key: bytes
-    held: Mapping[str, str]
-    answers: Mapping[tuple[str, str], Any]
+    tokens: Mapping[str, str]
+    responses: Mapping[tuple[str, str], Any]
     leases: Mapping[str, str] = field(default_factory=dict)
     wrapping: Sequence[str] = ()
 
 
-ASKED = [("cubbyhole/a/b", "service"), ("cubbyhole/a", "chosen"), ("auth/token/roles/ci", "root")]
+READS = [("cubbyhole/a/b", "service"), ("cubbyhole/a", "chosen"), ("auth/token/roles/ci", "root")]
 STATIC = "database/static-creds/fixed"
 LISTED = ["sys/leases/lookup/auth/token/create", "sys/leases/lookup/auth/token/create/ci"]
 
 
 @pytest.fixture(scope="module")
-def old(tmp_path_factory: pytest.TempPathFactory, postgresql: Cluster) -> Old:
+def old(tmp_path_factory: pytest.TempPathFactory, postgresql: Cluster) -> SourceSnapshot:
     snapshot = tmp_path_factory.mktemp("old") / "snapshot"
     with bao_server_sealed(CONFIG.replace("$CLUSTER", str(free_port()))) as server:
         bao = Bao(server)
         bao.start()
-        bao.fill()
-        leases, wrapping = bao.issue(postgresql), [bao.wrap(text_format) for text_format in ("", "jwt")]
+        bao.create_tokens()
+        leases, wrapping = bao.issue_credentials(postgresql), [bao.wrap(text_format) for text_format in ("", "jwt")]
         snapshot.write_bytes(bao.raw("GET", "sys/storage/raft/snapshot"))
-        reads = [("auth/token/lookup-self", name) for name in bao.held] + ASKED
-        responses = {(path, name): bao("GET", path, token=bao.held[name])["data"] for path, name in reads}
+        reads = [("auth/token/lookup-self", name) for name in bao.tokens] + READS
+        responses = {(path, name): bao("GET", path, token=bao.tokens[name])["data"] for path, name in reads}
         responses |= {(path, "root"): bao("LIST", path)["data"] for path in LISTED}
         responses[STATIC, "root"] = bao("GET", STATIC)["data"]
-    return Old(dict(entries(snapshot)), bao.key, bao.held, responses, leases, wrapping)
+    return SourceSnapshot(dict(read_old_entries(snapshot)), bao.key, bao.tokens, responses, leases, wrapping)
 
 
 @pytest.fixture
-async def server(old: Old) -> AsyncIterator[Server]:
-    server, copy = Server(), Entries(old.entries)
+async def server(old: SourceSnapshot) -> AsyncIterator[Server]:
+    server, copy = Server(), InMemoryCopy(old.entries)
     server.clock.now = time.time()
     await server.start()
-    await take_over(OldServer(copy, OldBarrier(copy, root_key(copy, unseal_key([old.key])))), server.tenant)
+    await migrate_server(
+        OldServer(copy, OldBarrier(copy, unwrap_root_key(copy, combine_unseal_key([old.key])))), server.tenant
+    )
     await restart(server)
     yield server
     await server.core.stop()
 
 
-async def ask(server: Server, old: Old, path: str, name: str, method: str = "read") -> Any:
+async def fetch(server: Server, old: SourceSnapshot, path: str, name: str, method: str = "read") -> Any:
     """Request ``path`` with the token labelled ``name``, and return the response data as plain JSON values."""
-    return json.loads(orjson.dumps((await server.call(method, path, token=old.held[name])).data))
+    return json.loads(orjson.dumps((await server.call(method, path, token=old.tokens[name])).data))
 
 
-async def test_tokens_look_the_same(old: Old, server: Server) -> None:
-    for name in old.held:
+async def test_tokens_look_the_same(old: SourceSnapshot, server: Server) -> None:
+    for name in old.tokens:
         path = "auth/token/lookup-self"
-        ours, theirs = await ask(server, old, path, name), dict(old.answers[path, name])
+        ours, theirs = await fetch(server, old, path, name), dict(old.responses[path, name])
         theirs["ttl"] = pytest.approx(theirs["ttl"], abs=300)  # Time passes between the two lookups.
         for time_ in ("expire_time", "issue_time", "last_renewal"):
             if theirs.get(time_):  # The source server records some timestamps twice, slightly apart.
@@ -189,23 +191,25 @@ async def test_tokens_look_the_same(old: Old, server: Server) -> None:
         assert ours == theirs, name
 
 
-async def test_what_tokens_can_read_is_the_same(old: Old, server: Server) -> None:
-    for path, name in ASKED:
-        assert await ask(server, old, path, name) == old.answers[path, name]
+async def test_tokens_read_the_same_data(old: SourceSnapshot, server: Server) -> None:
+    for path, name in READS:
+        assert await fetch(server, old, path, name) == old.responses[path, name]
 
 
-async def test_wrapped_responses_are_unwrapped(old: Old, server: Server) -> None:
+async def test_wrapped_responses_are_unwrapped(old: SourceSnapshot, server: Server) -> None:
     for token in old.wrapping:
         response = await server.call("update", "sys/wrapping/unwrap", token=token)
         assert response.data["data"] == {"a": "b"}
 
 
-async def test_leases_of_tokens_have_the_same_ids(old: Old, server: Server) -> None:
+async def test_leases_of_tokens_have_the_same_ids(old: SourceSnapshot, server: Server) -> None:
     for path in LISTED:
-        assert await ask(server, old, path, "root", "list") == old.answers[path, "root"]
+        assert await fetch(server, old, path, "root", "list") == old.responses[path, "root"]
 
 
-async def test_users_of_a_database_end_with_their_old_leases(old: Old, server: Server, postgresql: Cluster) -> None:
+async def test_database_users_are_revoked_with_their_migrated_leases(
+    old: SourceSnapshot, server: Server, postgresql: Cluster
+) -> None:
     async def users() -> int:
         names = ", ".join(f"'{name}'" for name in old.leases.values())  # other tests may have left users there
         sql = f"SELECT count(*) FROM pg_roles WHERE rolname IN ({names})"
@@ -220,22 +224,24 @@ async def test_users_of_a_database_end_with_their_old_leases(old: Old, server: S
     assert await users() == 1
     await server.call("update", "sys/leases/revoke", {"lease_id": first})
     assert await users() == 0
-    assert second not in [id_ async for id_ in server.tenant.leases.index.below("database/")]
+    assert second not in [id_ async for id_ in server.tenant.leases.index.walk("database/")]
 
 
-async def test_a_password_of_a_database_changes_when_it_is_due(old: Old, server: Server, postgresql: Cluster) -> None:
+async def test_a_static_role_is_rotated_when_it_is_due(
+    old: SourceSnapshot, server: Server, postgresql: Cluster
+) -> None:
     async def works(password: str) -> bool:
         url = postgresql.url("postgres", "fixed", password)
         return await asyncio.to_thread(postgresql.run, "psql", url, "-XAtc", "SELECT 1", check=False) == "1\n"
 
-    before = old.answers[STATIC, "root"]["password"]
+    before = old.responses[STATIC, "root"]["password"]
     server.clock.advance(23 * 3600)
     await server.reap()
-    assert (await ask(server, old, STATIC, "root"))["password"] == before
+    assert (await fetch(server, old, STATIC, "root"))["password"] == before
     assert await works(before)
     server.clock.advance(3600)
     await server.reap()
-    after = (await ask(server, old, STATIC, "root"))["password"]
+    after = (await fetch(server, old, STATIC, "root"))["password"]
     assert after != before
     assert await works(after)
     assert not await works(before)

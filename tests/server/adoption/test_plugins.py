@@ -41,11 +41,11 @@ def entries(program, **overrides):
     }
 
 
-async def test_a_plugin_goes_on_with_its_data(program, tmp_path):
+async def test_a_plugin_keeps_working_with_its_data(program, tmp_path):
     await asyncio.to_thread((tmp_path / "rooms").hardlink_to, program.path)
     server = await Server(plugin_directory=str(tmp_path)).start()
     report = await adopt(server, entries(program))
-    assert not report.left
+    assert not report.warnings
     await restart(server)
     assert (await server.call("read", "rooms/room/a")).data == {"floor": 7, "tags": ["x"]}
     catalog_entry = await server.call("read", "sys/plugins/catalog/secret/rooms", {"version": "v1.4.0"})
@@ -56,10 +56,10 @@ async def test_a_plugin_goes_on_with_its_data(program, tmp_path):
     await server.seal()
 
 
-async def test_a_program_that_is_not_there_is_reported(program, tmp_path):
+async def test_a_missing_plugin_binary_is_reported(program, tmp_path):
     server = await Server(plugin_directory=str(tmp_path)).start()
     report = await adopt(server, entries(program))
-    assert [(left.path, "No such file" in left.why) for left in report.left] == [("rooms/", True)]
+    assert [(left.path, "No such file" in left.reason) for left in report.warnings] == [("rooms/", True)]
     await restart(server)
     with pytest.raises(Unavailable, match="No such file"):
         await server.call("read", "rooms/room/a")
@@ -72,17 +72,17 @@ async def test_a_program_that_is_not_there_is_reported(program, tmp_path):
 async def test_a_plugin_in_a_container_is_reported(program):
     server = await Server().start()
     report = await adopt(server, entries(program, oci_image="rooms", sha256=""))
-    assert "sys/plugins/catalog/secret/rooms/v1.4.0" in [left.path for left in report.left]
+    assert "sys/plugins/catalog/secret/rooms/v1.4.0" in [left.path for left in report.warnings]
     await server.seal()
 
 
-async def test_a_registered_program_goes_on_for_an_engine_that_is_missing_here(program, tmp_path):
+async def test_a_registered_plugin_replaces_an_unsupported_builtin_engine(program, tmp_path):
     """An example is Kerberos, which is built into Vault."""
     await asyncio.to_thread((tmp_path / "rooms").hardlink_to, program.path)
     server = await Server(plugin_directory=str(tmp_path)).start()
     stored = {"core/mounts/1": mount("rooms/", "rooms", "1"), "logical/1/room/a": {"floor": 7, "tags": ["x"]}}
     report = await adopt(server, stored)
-    assert "rooms/" in report.kept
+    assert "rooms/" in report.preserved
     await restart(server)
     await server.call("update", "sys/plugins/catalog/secret/rooms", {"command": "rooms", "sha256": program.sha256})
     assert (await server.call("read", "rooms/room/a")).data == {"floor": 7, "tags": ["x"]}

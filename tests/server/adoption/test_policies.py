@@ -11,7 +11,7 @@ from .conftest import restart
 RULE = 'path "secret/a" { capabilities = ["read"] }'
 
 
-async def test_policies_keep_text_version_and_end(server: Server) -> None:
+async def test_policies_keep_text_version_and_expiration(server: Server) -> None:
     now = server.clock.time()
     await adopt(
         server,
@@ -49,17 +49,17 @@ async def test_policies_keep_text_version_and_end(server: Server) -> None:
         ("2.0.1", "2024-09-03", False), ("2.7.2", "2026-10-26", False),  # OpenBao, which does not add wildcards either.
     ],
 )  # fmt: skip
-async def test_templates_that_work_otherwise_are_named_if_vault_has_them(server, version, built, named):
+async def test_templates_that_behave_differently_are_reported_only_for_vault(server, version, built, named):
     rule = 'path "a/{{identity.entity.metadata.team}}" { capabilities = ["read"] }'
     entries = {
         f"core/versions/{version}": {"Version": version, "BuildDate": f"{built}T00:00:00Z"},
         "sys/policy/templated": {"Version": 2, "Raw": rule},
     }
     report = await adopt(server, entries, server_version=version)
-    assert [skipped.path for skipped in report.left] == ["sys/policies/acl/templated"] * named
+    assert [skipped.path for skipped in report.warnings] == ["sys/policies/acl/templated"] * named
 
 
-async def test_what_is_not_understood_is_named(server: Server) -> None:
+async def test_invalid_and_unsupported_policies_are_reported(server: Server) -> None:
     report = await adopt(
         server,
         {
@@ -78,12 +78,12 @@ async def test_what_is_not_understood_is_named(server: Server) -> None:
         },
         server_version="1.13.2",
     )  # fmt: skip
-    assert [skipped.path for skipped in report.left] == [
+    assert [skipped.path for skipped in report.warnings] == [
         "sys/policies/acl/broken", "sys/policies/acl/guarded", "sys/policies/acl/templated",
         "sys/policies/egp/sentinel",
         "sys/policies/password/broken",
     ]  # fmt: skip
-    assert report.left[0].why.endswith("Whoever has this policy may do what only it denies")
+    assert report.warnings[0].reason.endswith("Whoever has this policy may do what only it denies")
     with pytest.raises(NotFound):
         await server.call("read", "sys/policies/acl/broken")
     await server.call("read", "sys/policies/acl/templated")

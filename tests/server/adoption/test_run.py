@@ -17,7 +17,7 @@ from caveau.server.policy.policies import PolicyStore
 from caveau.server.process import migration
 from caveau.server.process.parts import make_seal, make_store
 from caveau.server.seal.shares import ShareConfig
-from caveau.storage.vault_data import Files, Unreadable, WrongKeys
+from caveau.storage.vault_data import FileSource, Unreadable, WrongKeys
 from caveau.tests.postgresql import Cluster
 from caveau.tests.server.adoption.old_data import OldData, mount
 
@@ -40,12 +40,12 @@ def sqlite(directory: Path) -> StorageConfig:
     return StorageConfig(type="sqlite", options={"path": str(directory / "new")})
 
 
-def run(old: OldData, new: ServerConfig, directory: Path, shares: Sequence[bytes] = (), **options: bool) -> Report:
+def migrate(old: OldData, new: ServerConfig, directory: Path, shares: Sequence[bytes] = (), **options: bool) -> Report:
     snapshot = old.snapshot(directory / "old.snap")
-    return adopt(Files(snapshot), new, lambda *_: shares or old.shares, told=lambda *_: None, **options)
+    return adopt(FileSource(snapshot), new, lambda *_: shares or old.shares, told=lambda *_: None, **options)
 
 
-async def unsealed(new: ServerConfig, shares: Sequence[bytes]) -> list[str]:
+async def unseal_and_list_mounts(new: ServerConfig, shares: Sequence[bytes]) -> list[str]:
     """Start a server on the store, unseal it with these keys, and return its mounts."""
     physical, seal = await asyncio.to_thread(make_store, new.storage), make_seal(new)
     await physical.open()
@@ -66,18 +66,18 @@ async def unsealed(new: ServerConfig, shares: Sequence[bytes]) -> list[str]:
         await seal.close()
 
 
-def test_the_old_unseal_keys_open_the_new_server(old: OldData, tmp_path: Path) -> None:
+def test_the_old_unseal_keys_unseal_the_new_server(old: OldData, tmp_path: Path) -> None:
     new = config(sqlite(tmp_path))
-    report = run(old, new, tmp_path)
-    assert list(report.kept) == ["strange/"]
-    assert "sys/" in asyncio.run(unsealed(new, old.shares[1:]))
+    report = migrate(old, new, tmp_path)
+    assert list(report.preserved) == ["strange/"]
+    assert "sys/" in asyncio.run(unseal_and_list_mounts(new, old.shares[1:]))
 
 
-def test_the_configured_seal_opens_the_new_server(old: OldData, tmp_path: Path) -> None:
+def test_the_configured_seal_unseals_the_new_server(old: OldData, tmp_path: Path) -> None:
     seal = SealConfig(type="static", options={"current_key": "00" * 32, "current_key_id": "1"})
     new = config(sqlite(tmp_path), seal)
-    run(old, new, tmp_path)
-    assert "sys/" in asyncio.run(unsealed(new, ()))
+    migrate(old, new, tmp_path)
+    assert "sys/" in asyncio.run(unseal_and_list_mounts(new, ()))
 
 
 @pytest.mark.parametrize("kind", ["raft", "postgresql"])
@@ -86,9 +86,9 @@ def test_other_stores(old: OldData, tmp_path: Path, kind: str, request: pytest.F
         storage = StorageConfig(type="raft", options={"path": str(tmp_path / "raft"), "node_id": "one"})
     else:
         cluster: Cluster = request.getfixturevalue("postgresql")
-        storage = StorageConfig(type="postgresql", options={"connection_url": cluster.url(cluster.database())})
+        storage = StorageConfig(type="postgresql", options={"connection_url": cluster.url(cluster.create_database())})
     new = config(storage)
-    run(old, new, tmp_path)
+    migrate(old, new, tmp_path)
 
     async def check_store() -> None:
         store = await asyncio.to_thread(make_store, storage)
@@ -102,58 +102,58 @@ def test_other_stores(old: OldData, tmp_path: Path, kind: str, request: pytest.F
     asyncio.run(check_store())
 
 
-def test_what_is_missing_at_the_end_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_objects_missing_from_the_new_store_are_reported(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Simulate a policy that is lost during the migration."""
     policies = {f"sys/policy/{name}": {"Raw": 'path "x" {}'} for name in ("app", "lost")}
     save = PolicyStore.save
     monkeypatch.setattr(PolicyStore, "save", lambda *args: None if args[2].policy.name == "lost" else save(*args))
     new = config(sqlite(tmp_path))
     with pytest.raises(StoreError, match="missing in the new store: sys/policies/acl/lost"):
-        run(OldData(OLD | policies), new, tmp_path)
+        migrate(OldData(OLD | policies), new, tmp_path)
     monkeypatch.undo()
-    assert run(OldData(OLD | policies), new, tmp_path).counts["policies"] == Count(2, 2)
+    assert migrate(OldData(OLD | policies), new, tmp_path).counts["policies"] == Count(2, 2)
 
 
 def test_the_directory_of_one_of_several_nodes_may_not_be_the_latest(
     old: OldData, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(Files, "nodes", lambda _: 3)
-    assert "one of 3 nodes" in run(old, config(sqlite(tmp_path)), tmp_path).left[-1].why
+    monkeypatch.setattr(FileSource, "node_count", lambda _: 3)
+    assert "one of 3 nodes" in migrate(old, config(sqlite(tmp_path)), tmp_path).warnings[-1].reason
 
 
 def test_a_dry_run_writes_nothing(old: OldData, tmp_path: Path) -> None:
-    assert run(old, config(sqlite(tmp_path)), tmp_path, dry_run=True).kept
+    assert migrate(old, config(sqlite(tmp_path)), tmp_path, dry_run=True).preserved
     assert not (tmp_path / "new").exists()
 
 
-def test_a_store_with_data_is_refused(old: OldData, tmp_path: Path) -> None:
+def test_a_store_with_data_is_rejected(old: OldData, tmp_path: Path) -> None:
     new = config(sqlite(tmp_path))
-    run(old, new, tmp_path)
+    migrate(old, new, tmp_path)
     with pytest.raises(StoreError, match="not empty"):
-        run(old, new, tmp_path)
-    assert asyncio.run(unsealed(new, old.shares[:2]))
+        migrate(old, new, tmp_path)
+    assert asyncio.run(unseal_and_list_mounts(new, old.shares[:2]))
 
 
 def test_wrong_keys_and_torn_files_leave_the_store_empty(old: OldData, tmp_path: Path) -> None:
     new = config(sqlite(tmp_path))
     with pytest.raises(WrongKeys, match="not those of this data"):
-        run(old, new, tmp_path, OldData({}).shares)
+        migrate(old, new, tmp_path, OldData({}).shares)
     with pytest.raises(WrongKeys, match="2 different unseal keys are required, and 1 were given"):
-        run(old, new, tmp_path, old.shares[:1] * 2)
+        migrate(old, new, tmp_path, old.shares[:1] * 2)
     whole = old.snapshot(tmp_path / "torn.snap").read_bytes()
     (tmp_path / "torn.snap").write_bytes(whole[: len(whole) // 2])
     with pytest.raises(Unreadable, match="not a whole snapshot"):
-        adopt(Files(tmp_path / "torn.snap"), new, lambda *_: old.shares, told=lambda *_: None)
-    run(old, new, tmp_path)
+        adopt(FileSource(tmp_path / "torn.snap"), new, lambda *_: old.shares, told=lambda *_: None)
+    migrate(old, new, tmp_path)
 
 
-def test_the_copy_of_an_interrupted_migration_is_refused(old: OldData, tmp_path: Path) -> None:
+def test_the_copy_of_an_interrupted_migration_is_rejected(old: OldData, tmp_path: Path) -> None:
     old.put("core/cluster/local/info", {"name": "vault-cluster-1"})  # This entry is copied before tokens and policies.
     with pytest.raises(Unreadable, match="it is not complete"):
-        run(old, config(sqlite(tmp_path)), tmp_path)
+        migrate(old, config(sqlite(tmp_path)), tmp_path)
 
 
-def interrupted(old: OldData, new: ServerConfig, directory: Path) -> None:
+def migrate_and_interrupt(old: OldData, new: ServerConfig, directory: Path) -> None:
     """Run the migration and simulate Ctrl-C while it writes the new store."""
 
     def on_progress(step: str, number: int) -> None:
@@ -161,12 +161,12 @@ def interrupted(old: OldData, new: ServerConfig, directory: Path) -> None:
             raise KeyboardInterrupt
 
     with pytest.raises(KeyboardInterrupt):
-        adopt(Files(old.snapshot(directory / "old.snap")), new, lambda *_: old.shares, told=on_progress)
+        adopt(FileSource(old.snapshot(directory / "old.snap")), new, lambda *_: old.shares, told=on_progress)
 
 
 def test_after_an_interruption_the_store_is_empty(old: OldData, tmp_path: Path) -> None:
     new = config(sqlite(tmp_path))
-    interrupted(old, new, tmp_path)
+    migrate_and_interrupt(old, new, tmp_path)
 
     async def list_keys() -> list[str]:
         store = await asyncio.to_thread(make_store, new.storage)
@@ -179,7 +179,7 @@ def test_after_an_interruption_the_store_is_empty(old: OldData, tmp_path: Path) 
     assert asyncio.run(list_keys()) == []
 
 
-def test_no_server_starts_after_a_kill_and_the_next_takeover_begins_again(
+def test_no_server_starts_after_a_kill_and_the_next_migration_starts_over(
     old: OldData, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     new = config(sqlite(tmp_path))
@@ -189,21 +189,23 @@ def test_no_server_starts_after_a_kill_and_the_next_takeover_begins_again(
 
     with monkeypatch.context() as patch:
         patch.setattr(migration, "reset", killed)
-        interrupted(old, new, tmp_path)
+        migrate_and_interrupt(old, new, tmp_path)
     with pytest.raises(StoreError, match="caveau operator adopt"):
-        asyncio.run(unsealed(new, ()))
-    run(old, new, tmp_path)
-    assert asyncio.run(unsealed(new, old.shares[:2]))
+        asyncio.run(unseal_and_list_mounts(new, ()))
+    migrate(old, new, tmp_path)
+    assert asyncio.run(unseal_and_list_mounts(new, old.shares[:2]))
 
 
-def test_the_numbers_of_shares_stay(old: OldData, tmp_path: Path) -> None:
+def test_share_count_and_threshold_are_preserved(old: OldData, tmp_path: Path) -> None:
     prompts = []
 
     def prompt(namespace: str, numbers: ShareConfig, problem: str) -> Sequence[bytes]:
         prompts.append((namespace, numbers.shares, numbers.threshold))
         return old.shares
 
-    adopt(Files(old.snapshot(tmp_path / "a")), config(sqlite(tmp_path)), prompt, told=lambda *_: None, dry_run=True)
+    adopt(
+        FileSource(old.snapshot(tmp_path / "a")), config(sqlite(tmp_path)), prompt, told=lambda *_: None, dry_run=True
+    )
     assert prompts == [("", 3, 2)]
 
 
@@ -213,7 +215,7 @@ def test_files_belong_to_the_user_of_the_new_server(old: OldData, tmp_path: Path
     directory.mkdir()
     (directory / "other").touch()
     os.chown(directory, 65534, 65534)
-    run(old, config(sqlite(tmp_path)), tmp_path)
+    migrate(old, config(sqlite(tmp_path)), tmp_path)
     owners = {file.name: file.stat().st_uid for file in directory.iterdir()}
     assert owners.pop("other") == 0
     assert set(owners.values()) == {65534}

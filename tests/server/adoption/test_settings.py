@@ -13,7 +13,7 @@ from .conftest import restart
 SECOND = 1_000_000_000
 
 
-async def answer(server: Server, path: str) -> dict[str, Any]:
+async def read_data(server: Server, path: str) -> dict[str, Any]:
     data: dict[str, Any] = (await server.call("read", path)).data
     return data
 
@@ -31,8 +31,8 @@ async def test_settings_of_the_whole_server(server: Server) -> None:
         },
     )  # fmt: skip
     await restart(server)
-    assert (await answer(server, "sys/health"))["cluster_id"] == "cluster-id"
-    cors = await answer(server, "sys/config/cors")
+    assert (await read_data(server, "sys/health"))["cluster_id"] == "cluster-id"
+    cors = await read_data(server, "sys/config/cors")
     assert cors["allowed_origins"] == ("https://a.example",)
     assert list(cors["allowed_headers"]).count("X-Vault-Token") == 1
     assert "X-Own" in cors["allowed_headers"]
@@ -55,21 +55,21 @@ async def test_quotas(server: Server) -> None:
         },
     )  # fmt: skip
     await restart(server)
-    quota = await answer(server, "sys/quotas/rate-limit/logins")
+    quota = await read_data(server, "sys/quotas/rate-limit/logins")
     assert (quota["path"], quota["rate"], quota["interval"]) == ("auth/token/cre*", 9.5, 60)
-    config = await answer(server, "sys/quotas/config")
+    config = await read_data(server, "sys/quotas/config")
     assert config["rate_limit_exempt_paths"] == ("sys/x",)
     assert config["enable_rate_limit_response_headers"]
 
 
-async def test_a_quota_of_unknown_form_is_named(server: Server) -> None:
+async def test_a_quota_in_an_unknown_format_is_reported(server: Server) -> None:
     newer = {"name": "newer", "rate": 5, "interval": SECOND, "group_by": "moon"}
     report = await adopt(server, {"sys/quotas/rate-limit/newer": newer, "sys/quotas/rate-limit/odd": {"name": "odd"}})
-    assert [skipped.path for skipped in report.left] == ["sys/quotas/rate-limit/newer", "sys/quotas/rate-limit/odd"]
+    assert [skipped.path for skipped in report.warnings] == ["sys/quotas/rate-limit/newer", "sys/quotas/rate-limit/odd"]
     await restart(server)
-    assert (await answer(server, "sys/quotas/rate-limit/newer"))["group_by"] == "ip"
+    assert (await read_data(server, "sys/quotas/rate-limit/newer"))["group_by"] == "ip"
     with pytest.raises(NotFound):
-        await answer(server, "sys/quotas/rate-limit/odd")
+        await read_data(server, "sys/quotas/rate-limit/odd")
 
 
 async def test_locked_users_stay_locked(server: Server) -> None:
@@ -90,7 +90,7 @@ async def test_locked_users_stay_locked(server: Server) -> None:
             server_version=version,
         )
         await restart(fresh)
-        locked = await answer(fresh, "sys/locked-users")
+        locked = await read_data(fresh, "sys/locked-users")
         assert locked["by_namespace"][0]["mount_accessors"][0]["alias_identifiers"] == ["bob"]
         await fresh.core.stop()
 
@@ -106,15 +106,15 @@ async def test_audit_devices_keep_their_salts(server: Server, tmp_path) -> None:
             "sys/audited-headers-config/audited-headers": {"x-trace": {"hmac": True}},
         },
     )
-    assert [skipped.path for skipped in report.left] == ["sys/audit/odd/"]
+    assert [skipped.path for skipped in report.warnings] == ["sys/audit/odd/"]
     await restart(server)
     hashed = await server.call("update", "sys/audit-hash/log", {"input": "ann"})
     # HMAC-SHA-256 of "ann", keyed with the text of the salt.
     assert hashed.data["hash"] == "hmac-sha256:432e2aeb79633f70d03afb7442dd1726b0c14a06638b9a10628ced9f25d84a82"
-    assert (await answer(server, "sys/config/auditing/request-headers"))["headers"] == {"x-trace": {"hmac": True}}
+    assert (await read_data(server, "sys/config/auditing/request-headers"))["headers"] == {"x-trace": {"hmac": True}}
 
 
-async def test_audit_devices_that_cannot_write_are_named(server: Server, tmp_path: Path) -> None:
+async def test_audit_devices_that_cannot_write_are_reported(server: Server, tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     log_paths = {"new": tmp_path / "new" / "audit.log", "below": tmp_path / "file" / "audit.log", "folder": tmp_path}
     devices = [
@@ -122,10 +122,10 @@ async def test_audit_devices_that_cannot_write_are_named(server: Server, tmp_pat
         for name, path in log_paths.items()
     ]
     report = await adopt(server, {"core/audit": {"type": "audit", "entries": devices}})
-    assert [skipped.path for skipped in report.left] == ["sys/audit/below/", "sys/audit/folder/"]
+    assert [skipped.path for skipped in report.warnings] == ["sys/audit/below/", "sys/audit/folder/"]
 
 
-async def test_unknown_data_is_named(server: Server) -> None:
+async def test_unknown_data_is_reported(server: Server) -> None:
     config = {"max_lease_ttl": 10**9, "trim_request_trailing_slashes": True, "some_new_setting": ["x"]}
     mount = {"table": "mounts", "path": "kv/", "type": "kv", "uuid": "k", "accessor": "kv_1", "config": config}
     other = {**mount, "path": "totp/", "type": "totp", "uuid": "t", "accessor": "totp_1", "config": {}}
@@ -135,14 +135,14 @@ async def test_unknown_data_is_named(server: Server) -> None:
     }  # fmt: skip
     report = await adopt(server, entries)
     paths = ["kv/", "totp/config/limits", "core/new-things/", "sys/new-feature"]
-    assert [skipped.path for skipped in report.left] == paths
-    assert "some_new_setting" in report.left[0].why
-    assert (await answer(server, "sys/mounts/kv/tune"))["trim_request_trailing_slashes"]
+    assert [skipped.path for skipped in report.warnings] == paths
+    assert "some_new_setting" in report.warnings[0].reason
+    assert (await read_data(server, "sys/mounts/kv/tune"))["trim_request_trailing_slashes"]
 
 
-async def test_names_that_are_not_utf_8_are_left_out(server: Server) -> None:
+async def test_names_that_are_not_utf_8_are_skipped(server: Server) -> None:
     mount = {"table": "mounts", "path": "odd/", "type": "no-such-engine", "uuid": "o", "accessor": "odd_1"}
     report = await adopt(server, {"core/mounts/o": mount, "logical/o/caf\udce9": b"1", "logical/o/fine": b"2"})
-    assert "odd/" in report.kept
-    assert [skipped.path for skipped in report.left] == ["odd/"]
+    assert "odd/" in report.preserved
+    assert [skipped.path for skipped in report.warnings] == ["odd/"]
     assert await server.tenant.store.list("namespaces/root/adopted/o/data/") == ["fine"]

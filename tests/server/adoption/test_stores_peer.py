@@ -17,8 +17,8 @@ from caveau.server.adoption.report import Report
 from caveau.server.adoption.run import adopt
 from caveau.server.config import ServerConfig, load
 from caveau.server.core import Core
-from caveau.server.process.parts import make_each_seal, make_seal, make_store
-from caveau.storage.vault_data import Unreadable, configured
+from caveau.server.process.parts import make_auto_seals, make_seal, make_store
+from caveau.storage.vault_data import Unreadable, old_store_from_config
 from caveau.tests.peers import bao_binary, server_at
 from caveau.tests.postgresql import Cluster
 from caveau.tests.waiting import until
@@ -50,7 +50,7 @@ storage "raft" {{
 
 
 @contextmanager
-def running(home: Path, text: str, token: str = "") -> Iterator[tuple[hvac.Client, int]]:
+def run_openbao(home: Path, text: str, token: str = "") -> Iterator[tuple[hvac.Client, int]]:
     """Run OpenBao with its data in ``home``, and yield a client and the process ID. Initialize it unless a ``token`` is
     given.
     """
@@ -63,7 +63,7 @@ def running(home: Path, text: str, token: str = "") -> Iterator[tuple[hvac.Clien
         yield client, server.pid
 
 
-def policy(new: ServerConfig, name: str) -> str:
+def read_policy(new: ServerConfig, name: str) -> str:
     """Start the new server with auto-unseal, and return the text of a policy."""
 
     async def read() -> str:
@@ -83,48 +83,48 @@ def policy(new: ServerConfig, name: str) -> str:
     return asyncio.run(read())
 
 
-def take(home: Path, new: ServerConfig) -> Report:
+def migrate(home: Path, new: ServerConfig) -> Report:
     """Migrate the server that is configured in ``home`` to the storage of ``new``."""
     old = load([str(home / "server.hcl")], {})
     assert old.storage is not None
-    store = configured(old.storage.type, old.storage.options)
-    seals = list(make_each_seal(old.seals).values())
+    store = old_store_from_config(old.storage.type, old.storage.options)
+    seals = list(make_auto_seals(old.seals).values())
     return adopt(store, new, lambda *_: (), seals, told=lambda *_: None)  # type: ignore[arg-type]
 
 
 @pytest.mark.slow
-def test_a_raft_folder_after_a_crash_with_a_seal_that_opens_by_itself(tmp_path: Path) -> None:
+def test_a_raft_directory_after_a_crash_with_auto_unseal(tmp_path: Path) -> None:
     home, data = tmp_path, tmp_path / "raft"
     data.mkdir()
-    with running(home, RAFT) as (client, _):
+    with run_openbao(home, RAFT) as (client, _):
         client.sys.create_or_update_policy("app", 'path "first" {}')
         token = client.token
     shutil.copy(data / "vault.db", tmp_path / "older.db")
-    with running(home, RAFT, token) as (client, pid):
+    with run_openbao(home, RAFT, token) as (client, pid):
         client.sys.create_or_update_policy("app", 'path "second" {}')
         with pytest.raises(Unreadable, match="stop the old server"):
-            take(home, config(sqlite(tmp_path)))
+            migrate(home, config(sqlite(tmp_path)))
         client.sys.create_or_update_policy("large", "# " + "x" * 600_000 + '\npath "large" {}')
         os.kill(pid, signal.SIGKILL)
     shutil.copy(tmp_path / "older.db", data / "vault.db")  # The Raft log is now ahead of the state machine.
     new = config(sqlite(tmp_path), *load([str(home / "server.hcl")], {}).seals)
-    report = take(home, new)
+    report = migrate(home, new)
     assert report.last_write == pytest.approx(time.time(), abs=120)
-    assert not report.left
-    assert policy(new, "app") == 'path "second" {}'
-    assert policy(new, "large").endswith('path "large" {}')
+    assert not report.warnings
+    assert read_policy(new, "app") == 'path "second" {}'
+    assert read_policy(new, "large").endswith('path "large" {}')
     (data / "raft" / "raft.db").unlink()
     with pytest.raises(Unreadable, match="Copy the whole folder"):
-        take(home, config(sqlite(tmp_path / "other"), *new.seals))
+        migrate(home, config(sqlite(tmp_path / "other"), *new.seals))
 
 
 def test_postgresql(tmp_path: Path, postgresql: Cluster) -> None:
-    url = postgresql.url(postgresql.database())
+    url = postgresql.url(postgresql.create_database())
     text = f'{LISTENER}{SEAL}\nstorage "postgresql" {{\n  connection_url = "{url}"\n}}\n'
-    with running(tmp_path, text) as (client, _):
+    with run_openbao(tmp_path, text) as (client, _):
         client.sys.create_or_update_policy("app", 'path "first" {}')
         with pytest.raises(Unreadable, match="a server still uses the old database: stop the old server first"):
-            take(tmp_path, config(sqlite(tmp_path)))
+            migrate(tmp_path, config(sqlite(tmp_path)))
     new = config(sqlite(tmp_path), *load([str(tmp_path / "server.hcl")], {}).seals)
-    take(tmp_path, new)
-    assert policy(new, "app") == 'path "first" {}'
+    migrate(tmp_path, new)
+    assert read_policy(new, "app") == 'path "first" {}'

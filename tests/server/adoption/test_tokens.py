@@ -13,7 +13,7 @@ from caveau.tests.server.adoption.old_tokens import CREATED, NOW, SECOND, access
 from caveau.tests.server.harness import Server, enable
 from caveau.tests.server.snapshots.snapshotting import on_disk, restore, save
 
-ID, VAULT_ID, OWN_ID = "s." + "a" * 24, "hvs." + "b" * 24, "chosen-by-a-user"
+ID, VAULT_ID, CUSTOM_ID = "s." + "a" * 24, "hvs." + "b" * 24, "chosen-by-a-user"
 
 
 @pytest.fixture
@@ -23,17 +23,17 @@ async def server():
     await server.core.stop()
 
 
-async def itself(server: Server, text: str) -> dict[str, Any]:
+async def lookup_self(server: Server, text: str) -> dict[str, Any]:
     return (await server.call("read", "auth/token/lookup-self", token=text)).data
 
 
-async def test_a_token_shows_what_it_showed_before(server):
+async def test_token_lookup_returns_the_same_fields(server):
     await adopt(server, token(
         ID, ttl=7200, renewed=CREATED + 60, accessor="A" * 24, policies=["app", "default"], meta={"a": "b"}, num_uses=5,
         display_name="token-svc", explicit_max_ttl=9000 * SECOND, period=7200 * SECOND, role="ci",
         bound_cidrs=["127.0.0.0/8"], path="auth/token/create/ci",
     ))  # fmt: skip
-    assert await itself(server, ID) == {
+    assert await lookup_self(server, ID) == {
         "accessor": "A" * 24, "creation_time": CREATED, "creation_ttl": 7200, "display_name": "token-svc",
         "entity_id": "", "expire_time": "2025-06-15T16:57:40Z", "explicit_max_ttl": 9000, "id": ID,
         "issue_time": "2025-06-15T14:56:40.25Z", "last_renewal": "2025-06-15T14:57:40Z",
@@ -43,47 +43,47 @@ async def test_a_token_shows_what_it_showed_before(server):
     }  # fmt: skip
 
 
-async def test_names_of_settings_that_old_versions_used(server):
+async def test_legacy_field_names_are_migrated(server):
     entries = token(
         ID, display_name="", num_uses=0, creation_time=0, DisplayName="old", NumUses=3, CreationTime=CREATED
     )
     await adopt(server, entries)
-    lookup = await itself(server, ID)
+    lookup = await lookup_self(server, ID)
     assert (lookup["display_name"], lookup["num_uses"], lookup["creation_time"]) == ("old", 2, CREATED)
 
 
-@pytest.mark.parametrize("text", [ID, VAULT_ID, signed(VAULT_ID), OWN_ID])
-async def test_every_text_of_a_token_works_for_everything(server, text):
-    await adopt(server, token(ID) | token(VAULT_ID) | token(OWN_ID), server_version="1.13.2")
-    assert (await itself(server, text))["id"] == text
+@pytest.mark.parametrize("text", [ID, VAULT_ID, signed(VAULT_ID), CUSTOM_ID])
+async def test_every_form_of_a_token_can_be_looked_up_renewed_and_revoked(server, text):
+    await adopt(server, token(ID) | token(VAULT_ID) | token(CUSTOM_ID), server_version="1.13.2")
+    assert (await lookup_self(server, text))["id"] == text
     renewed = await server.call("update", "auth/token/renew-self", {"increment": 7200}, token=text)
     assert renewed.auth["lease_duration"] == 7200
     await server.call("update", "auth/token/revoke", {"token": text})
     with pytest.raises(PermissionDenied):
-        await itself(server, text)
+        await lookup_self(server, text)
 
 
-async def test_uses_are_counted_for_both_texts_of_a_token_together(server):
+async def test_both_forms_of_a_token_share_one_use_count(server):
     await adopt(server, token(VAULT_ID, num_uses=2))
-    await itself(server, signed(VAULT_ID))
-    await itself(server, VAULT_ID)
+    await lookup_self(server, signed(VAULT_ID))
+    await lookup_self(server, VAULT_ID)
     for text in (VAULT_ID, signed(VAULT_ID)):
         with pytest.raises(PermissionDenied):
-            await itself(server, text)
+            await lookup_self(server, text)
 
 
 @pytest.mark.parametrize(
     "text", ["hvs." + "C" * 91, "hvs.CAES" + "é" * 60, signed("hvs." + "x" * 24), "eyJ.W10." + "a" * 60]
 )
-async def test_other_long_texts_are_no_tokens(server, text):
+async def test_other_long_strings_are_not_tokens(server, text):
     await adopt(server, token(VAULT_ID))
     with pytest.raises(PermissionDenied):
-        await itself(server, text)
+        await lookup_self(server, text)
 
 
 async def test_accessors_stay_and_are_listed(server):
     uuid = "0e7a6e2c-2a0c-7b6f-9f5c-2b8f7f4f3a11"  # The accessor format of old versions.
-    await adopt(server, token(ID) | token(OWN_ID, accessor=uuid))
+    await adopt(server, token(ID) | token(CUSTOM_ID, accessor=uuid))
     new_token = await server.token()
     listed = (await server.call("list", "auth/token/accessors")).data["keys"]
     assert {accessor(ID), uuid, (await server.lookup(new_token))["accessor"]} < set(listed)
@@ -97,22 +97,22 @@ async def test_accessors_stay_and_are_listed(server):
         assert renewed.auth["accessor"] == token_accessor
         await server.call("update", "auth/token/revoke-accessor", {"accessor": token_accessor})
     assert not await server.alive(ID)
-    assert not await server.alive(OWN_ID)
+    assert not await server.alive(CUSTOM_ID)
     assert len((await server.call("list", "auth/token/accessors")).data["keys"]) == 2
     assert not [key for key in await server.plain() if "/sys/token/accessor/" in key]
 
 
-async def test_children_end_with_their_parents(server):
+async def test_child_tokens_are_revoked_with_their_parents(server):
     child, grandchild = "s." + "c" * 24, "s." + "d" * 24
-    await adopt(server, token(grandchild, parent=child) | token(child, parent=ID) | token(ID) | token(OWN_ID))
-    assert not (await itself(server, child))["orphan"]
+    await adopt(server, token(grandchild, parent=child) | token(child, parent=ID) | token(ID) | token(CUSTOM_ID))
+    assert not (await lookup_self(server, child))["orphan"]
     await server.call("update", "auth/token/revoke", {"token": ID})
-    assert [await server.alive(token_id) for token_id in (child, grandchild, OWN_ID)] == [False, False, True]
+    assert [await server.alive(token_id) for token_id in (child, grandchild, CUSTOM_ID)] == [False, False, True]
 
 
-async def test_a_token_ends_when_it_would_have_ended(server):
-    await adopt(server, token(ID, ttl=700) | token(OWN_ID, ttl=500))
-    assert not await server.alive(OWN_ID)
+async def test_a_token_keeps_its_expiration_time(server):
+    await adopt(server, token(ID, ttl=700) | token(CUSTOM_ID, ttl=500))
+    assert not await server.alive(CUSTOM_ID)
     server.clock.advance(99)
     assert await server.alive(ID)
     server.clock.advance(2)
@@ -124,13 +124,13 @@ async def test_a_token_ends_when_it_would_have_ended(server):
 async def test_only_root_tokens_live_without_a_lease(server):
     root = "s." + "r" * 24
     await adopt(server, token(root, ttl=0, lease=False, policies=["root"], path="auth/token/root")
-                | token(ID, lease=False) | token(OWN_ID, num_uses=-1))  # fmt: skip
-    assert [await server.alive(skipped) for skipped in (root, ID, OWN_ID)] == [True, False, False]
-    assert (await itself(server, root))["expire_time"] is None
+                | token(ID, lease=False) | token(CUSTOM_ID, num_uses=-1))  # fmt: skip
+    assert [await server.alive(skipped) for skipped in (root, ID, CUSTOM_ID)] == [True, False, False]
+    assert (await lookup_self(server, root))["expire_time"] is None
 
 
 async def test_leases_of_tokens_keep_their_ids(server):
-    await adopt(server, token(ID) | token(OWN_ID))
+    await adopt(server, token(ID) | token(CUSTOM_ID))
     id_ = f"auth/token/create/{name(ID)}"
     lookup = (await server.call("update", "sys/leases/lookup", {"lease_id": id_})).data
     assert (lookup["id"], lookup["ttl"], lookup["path"]) == (id_, 3000, "auth/token/create")
@@ -138,7 +138,7 @@ async def test_leases_of_tokens_keep_their_ids(server):
     await server.call("update", "sys/leases/revoke", {"lease_id": id_})
     assert not await server.alive(ID)
     await server.call("update", "sys/leases/revoke-prefix/auth/token/create")
-    assert not await server.alive(OWN_ID)
+    assert not await server.alive(CUSTOM_ID)
 
 
 async def test_tidying_leaves_valid_leases(server):
@@ -160,8 +160,8 @@ class Login(Engine):
         return auth
 
 
-async def test_the_auth_method_is_asked_about_renewals_as_before(server):
-    server.core.own_engines["login"] = Login
+async def test_renewals_still_go_through_the_auth_method(server):
+    server.core.core_engines["login"] = Login
     await enable(server.tenant, MountEntry.new("login/", "login", table="auth"))
     fields = {"path": "auth/login/login/ann", "meta": {"username": "ann"}}
     await adopt(server, token(ID, auth={"internal_data": {"role": "web"}}, **fields))
@@ -186,22 +186,22 @@ async def test_token_roles(server):
     assert (created.auth["token_policies"], created.auth["orphan"]) == (("app",), True)
 
 
-async def test_what_has_a_limit_of_a_newer_version_is_left_out(server):
+async def test_tokens_and_roles_with_unknown_restrictions_are_skipped(server):
     role = {"name": "ci", "orphan": True, "allowed_moons": ["io"]}
     report = await adopt(server, {**token(ID, bound_moons=["io"]), "sys/token/roles/ci": role})
-    assert {skipped.why for skipped in report.left} == {
+    assert {skipped.reason for skipped in report.warnings} == {
         f"it would allow more than before: this server does not know {name}"
         for name in ("allowed_moons", "bound_moons")
     }
     with pytest.raises(PermissionDenied):
-        await itself(server, ID)
+        await lookup_self(server, ID)
 
 
 @pytest.mark.parametrize("prefix", ["b.", "hvb."])
-async def test_batch_tokens_work_until_they_end(server, prefix):
+async def test_batch_tokens_work_until_they_expire(server, prefix):
     await adopt(server, {})
     text = batch(prefix, f6=[{1: "a", 2: "b"}], f15=["127.0.0.0/8"])
-    lookup = await itself(server, text)
+    lookup = await lookup_self(server, text)
     assert (lookup["type"], lookup["ttl"], lookup["meta"], lookup["policies"]) == (
         "batch",
         3000,
@@ -213,51 +213,51 @@ async def test_batch_tokens_work_until_they_end(server, prefix):
         await server.call("update", "auth/token/revoke", {"token": text})
     server.clock.advance(3000)
     with pytest.raises(PermissionDenied):
-        await itself(server, text)
+        await lookup_self(server, text)
 
 
-async def test_a_batch_token_ends_with_its_parent(server):
+async def test_a_batch_token_is_revoked_with_its_parent(server):
     await adopt(server, token(ID))
     text = batch(f3=ID)
-    assert not (await itself(server, text))["orphan"]
+    assert not (await lookup_self(server, text))["orphan"]
     await server.call("update", "auth/token/revoke", {"token": ID})
     with pytest.raises(PermissionDenied):
-        await itself(server, text)
+        await lookup_self(server, text)
 
 
 @pytest.mark.parametrize(
     "text", [batch()[:-2], batch(f16="abcdef"), batch() + ".abcdef", "b.", "b.AAAA", "b.é", "hvb.AAAA"]
 )
-async def test_wrong_batch_tokens_are_refused(server, text):
+async def test_invalid_batch_tokens_are_rejected(server, text):
     await adopt(server, {})
     with pytest.raises(PermissionDenied):
-        await itself(server, text)
+        await lookup_self(server, text)
 
 
-async def test_what_is_taken_over_in_part_is_reported(server):
-    report = await adopt(server, token(ID, policies=["control-group"]) | token(OWN_ID, inline_policy="path {}"))
-    assert {skipped.path: skipped.why for skipped in report.left} == {
+async def test_partially_migrated_tokens_are_reported(server):
+    report = await adopt(server, token(ID, policies=["control-group"]) | token(CUSTOM_ID, inline_policy="path {}"))
+    assert {skipped.path: skipped.reason for skipped in report.warnings} == {
         f"auth/token/accessors/{accessor(ID)}": "it stands for a request that waits for approvals, which must be made "
         "again",
-        f"auth/token/accessors/{accessor(OWN_ID)}": "the token is taken over without its inline policy",
+        f"auth/token/accessors/{accessor(CUSTOM_ID)}": "the token is taken over without its inline policy",
     }
-    assert report.taken == {"auth/token/": 1}
+    assert report.migrated == {"auth/token/": 1}
 
 
 async def test_an_unknown_form_of_a_token_is_reported(server):
-    report = await adopt(server, token(ID, explicit_max_ttl="long") | token(OWN_ID))
-    assert [(skipped.path, skipped.why) for skipped in report.left] == [
+    report = await adopt(server, token(ID, explicit_max_ttl="long") | token(CUSTOM_ID))
+    assert [(skipped.path, skipped.reason) for skipped in report.warnings] == [
         (f"auth/token/accessors/{accessor(ID)}", "its data has an unknown form")
     ]
-    assert await server.alive(OWN_ID)
+    assert await server.alive(CUSTOM_ID)
 
 
 async def test_everything_is_still_there_after_a_restart(server):
     await adopt(server, token(VAULT_ID) | token(ID, policies=["root"]))
     await server.seal()
     await server.unseal()
-    assert (await itself(server, signed(VAULT_ID)))["accessor"] == accessor(VAULT_ID)
-    assert (await itself(server, batch()))["type"] == "batch"
+    assert (await lookup_self(server, signed(VAULT_ID)))["accessor"] == accessor(VAULT_ID)
+    assert (await lookup_self(server, batch()))["type"] == "batch"
     lookup = await server.call("update", "auth/token/lookup-accessor", {"accessor": accessor(VAULT_ID)}, token=ID)
     assert lookup.data["creation_time"] == CREATED < NOW
 
@@ -274,7 +274,7 @@ async def test_everything_is_still_there_after_a_restore(tmp_path):
         assert accessor(VAULT_ID) in listed
 
 
-async def test_an_unknown_accessor_is_an_error_of_the_user(server):
+async def test_an_unknown_accessor_is_a_client_error(server):
     for text in ("A" * 24, "A" * 24 + ".abcdef", "a/b", "\0", ""):
         with pytest.raises(CaveauError) as error:
             await server.call("update", "auth/token/lookup-accessor", {"accessor": text})

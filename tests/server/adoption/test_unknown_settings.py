@@ -31,11 +31,11 @@ ROLES = {
 
 
 @pytest.mark.parametrize("engine", ROLES)
-async def test_a_role_with_an_unknown_limit_is_not_taken_over(engine):
+async def test_a_role_with_an_unknown_restriction_is_not_migrated(engine):
     server = await Server().start()
     report = await adopt_mount(server, engine, ROLES[engine])
-    assert len(report.left) == len(ROLES[engine])
-    assert {skipped.why for skipped in report.left} == {
+    assert len(report.warnings) == len(ROLES[engine])
+    assert {skipped.reason for skipped in report.warnings} == {
         "it would allow more than before: this server does not know allowed_moons"
     }
     await server.seal()

@@ -12,7 +12,7 @@ import orjson
 import pytest
 from caveau.server.anomalies import log as log_module
 from caveau.server.anomalies.access import Readers, parse
-from caveau.server.anomalies.log import AuditLog, Unreadable, last_requests
+from caveau.server.anomalies.log import AuditLog, UnreadableLog, last_requests
 from caveau.tests.server.anomalies.entries import START, line
 from caveau.tests.server.audit.conftest import audited as audited  # a fixture
 
@@ -65,8 +65,8 @@ def test_logs_of_containers(tmp_path):
         assert log.damage == [f"{file}:2: no JSON"]
 
 
-def test_damaged_lines_are_counted_and_named(tmp_path, monkeypatch):
-    monkeypatch.setattr(log_module, "_LONGEST", 1000)
+def test_damaged_lines_are_counted_and_reported(tmp_path, monkeypatch):
+    monkeypatch.setattr(log_module, "_MAX_LINE_BYTES", 1000)
     file = tmp_path / "log"
     wrong = [b"core: unsealed", b'{"@level":"info"}', LINES[:90], b"[1]{}", b'{"type":"response"}', b"x" * 2500]
     file.write_bytes(b"\n".join([LINES + b"", *wrong, LINES]))
@@ -95,10 +95,10 @@ def test_the_readable_part_of_a_damaged_archive_is_read(tmp_path):
     ("content", "message"),
     [("a".encode("utf-16"), "is UTF-16 text"), (b"\x28\xb5\x2f\xfd...", "zstdcat"), (None, "No such file")],
 )
-def test_unreadable_files_are_refused_with_the_cause(tmp_path, content, message):
+def test_unreadable_files_are_rejected_with_the_cause(tmp_path, content, message):
     if content is not None:
         (tmp_path / "log").write_bytes(content)
-    with pytest.raises(Unreadable, match=message):
+    with pytest.raises(UnreadableLog, match=message):
         paths(tmp_path / "log")
 
 
@@ -110,7 +110,7 @@ def test_readers_of_a_secret_are_found():
         line(START + 5, "userpass-eve", "secret/data/xx"), line(START + 6, "userpass-eve", operation="update"),
     ]  # fmt: skip
     for access in map(log_module.parse, map(json.loads, log)):
-        readers.see(access)
+        readers.observe(access)
     summary = [
         (reader.last.name, reader.last.address, reader.last.time - START, reader.reads)
         for reader in readers.newest_first()
@@ -129,11 +129,11 @@ def test_readers_of_a_secret_are_found():
 def test_readers_of_a_folder_are_found(folder, reads):
     readers = Readers(folder)
     for path in ("secret/data/team/a", "secret/data/team/b/c", "secret/data/teams", "other/data/team/a"):
-        readers.see(log_module.parse(json.loads(line(path=path))))
+        readers.observe(log_module.parse(json.loads(line(path=path))))
     assert [reader.reads for reader in readers.newest_first()] == [reads]
 
 
-async def test_whoever_waits_for_an_approval_has_read_nothing(audited):
+async def test_a_request_awaiting_approval_is_not_a_read(audited):
     await audited.enable()
     factor = 'factor "f" { identity { group_names = ["g"] self_authorization = true } }'
     await audited.server.policy("p", f'path "kv-v1/a" {{ capabilities = ["read"] control_group {{ {factor} }} }}')
@@ -145,7 +145,7 @@ async def test_whoever_waits_for_an_approval_has_read_nothing(audited):
 
 
 def test_the_last_requests_are_found_from_the_end(tmp_path, monkeypatch):
-    monkeypatch.setattr(log_module, "_BLOCK", 700)  # An entry is about half this size.
+    monkeypatch.setattr(log_module, "_BLOCK_BYTES", 700)  # An entry is about half this size.
     names = ["x", "y", "x", "z" * 2000, "x", "y"]
     for file, start in (("old", 0), ("new", 10)):
         lines = [line(START + start + n, path=f"secret/data/{name}") for n, name in enumerate(names)]
@@ -154,7 +154,7 @@ def test_the_last_requests_are_found_from_the_end(tmp_path, monkeypatch):
     assert [access.time - START for access in islice(accesses, 5)] == [14, 12, 10, 4, 2]
 
 
-async def test_the_server_s_own_entries_say_who_has_read(audited):
+async def test_readers_are_found_in_the_server_s_own_log(audited):
     server = audited.server
     await audited.enable()
     await server.policy("p", 'path "kv-v2/*" { capabilities = ["read"] }')
@@ -167,7 +167,7 @@ async def test_the_server_s_own_entries_say_who_has_read(audited):
     readers = Readers("kv-v2/a")
     for entry in audited.entries():
         if (access := log_module.parse(entry)) is not None:
-            readers.see(access)
+            readers.observe(access)
     summary = [(reader.last.name, reader.last.address, reader.reads) for reader in readers.newest_first()]
     assert summary == [("root", "127.0.0.1", 1), ("token-backup (p)", "192.0.2.7", 1)]
 

@@ -7,11 +7,11 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from caveau.server.apply.api import Refused
-from caveau.server.apply.applying import Applier
-from caveau.server.apply.entry import Folder
+from caveau.server.apply.api import ApiError
+from caveau.server.apply.applier import Applier
+from caveau.server.apply.entry import DeclaredConfig
 from caveau.server.apply.files import load
-from caveau.server.apply.own_api import OwnApi
+from caveau.server.apply.internal_api import InternalApi
 from caveau.tests.server.harness import Server
 
 
@@ -19,7 +19,7 @@ class Stopped(BaseException):
     """Simulates that the process exited."""
 
 
-class Counting(OwnApi):
+class CountingApi(InternalApi):
     """An API client that counts writes, and raises ``Stopped`` before write number ``last``."""
 
     def __init__(self, server: Server, last: int = -1) -> None:
@@ -27,23 +27,23 @@ class Counting(OwnApi):
         self.writes = 0
         self.last = last
 
-    async def _ask(self, op: str, path: str, data: Mapping[str, Any]) -> dict[str, Any] | None:
+    async def _request(self, op: str, path: str, data: Mapping[str, Any]) -> dict[str, Any] | None:
         if op in ("update", "delete") and not path.endswith("/compare"):
             if 0 <= self.last <= self.writes:
                 raise Stopped
             self.writes += 1
-        return await super()._ask(op, path, data)
+        return await super()._request(op, path, data)
 
 
-class Home:
+class ApplyHarness:
     """A configuration directory, and the server that it is applied to."""
 
     def __init__(self, server: Server, folder: Path) -> None:
         self.server = server
-        self._folder = folder
+        self._directory = folder
         self._files: dict[str, str] = {}
 
-    def file(self, name: str, text: str) -> Home:
+    def file(self, name: str, text: str) -> ApplyHarness:
         """Add or replace a configuration file, and return ``self`` for chaining."""
         self._files[name] = text
         return self
@@ -52,13 +52,13 @@ class Home:
         """Return the planned changes, such as ``create sys/mounts/kv`` or ``update auth/userpass/users/ann:
         password``.
         """
-        plan = await Applier(Counting(self.server), await self.load(variables)).plan()
+        plan = await Applier(CountingApi(self.server), await self.load(variables)).plan()
         assert plan.problems == []
-        return [_line(change) for change in plan.changes]
+        return [_format_change(change) for change in plan.changes]
 
     async def losses(self) -> dict[str, str]:
         """Return what each planned deletion would lose, by object name."""
-        plan = await Applier(Counting(self.server), await self.load({})).plan()
+        plan = await Applier(CountingApi(self.server), await self.load({})).plan()
         return {change.name: change.loses for change in plan.changes if change.action == "delete"}
 
     async def apply(self, last: int = -1, **variables: Any) -> list[str]:
@@ -67,36 +67,36 @@ class Home:
         """
         changes: list[str] = []
         files = await self.load(variables)
-        applier = Applier(Counting(self.server, last), files, lambda change: changes.append(_line(change)))
+        applier = Applier(CountingApi(self.server, last), files, lambda change: changes.append(_format_change(change)))
         plan = await applier.plan()
         if problems := plan.problems + await applier.apply(plan):
-            raise Refused("\n".join(map(str, problems)), 400)
+            raise ApiError("\n".join(map(str, problems)), 400)
         return changes
 
-    async def refusals(self) -> list[tuple[str, str]]:
+    async def rejections(self) -> list[tuple[str, str]]:
         """Apply the files, and return the objects that the server rejects, with the reasons."""
-        applier = Applier(Counting(self.server), await self.load({}))
+        applier = Applier(CountingApi(self.server), await self.load({}))
         plan = await applier.plan()
         return [(problem.name, problem.reason) for problem in plan.problems + await applier.apply(plan)]
 
     async def read(self, path: str, token: str = "") -> dict[str, Any] | None:
-        return await OwnApi(self.server.core.handle, token or self.server.root).read(path)
+        return await InternalApi(self.server.core.handle, token or self.server.root).read(path)
 
     async def list(self, path: str) -> list[str]:
-        return list(await OwnApi(self.server.core.handle, self.server.root).list(path))
+        return list(await InternalApi(self.server.core.handle, self.server.root).list(path))
 
-    async def load(self, variables: Mapping[str, Any] = {}) -> Folder:
+    async def load(self, variables: Mapping[str, Any] = {}) -> DeclaredConfig:
         """Write the files to the directory and parse them."""
 
-        def load_() -> Folder:
+        def load_() -> DeclaredConfig:
             for name, text in self._files.items():
-                path = self._folder / name
+                path = self._directory / name
                 path.parent.mkdir(parents=True, exist_ok=True)
                 path.write_text(text)
-            return load(self._folder, variables)
+            return load(self._directory, variables)
 
         return await asyncio.to_thread(load_)
 
 
-def _line(change: Any) -> str:
+def _format_change(change: Any) -> str:
     return f"{change.action} {change.name}" + (f": {', '.join(change.fields)}" if change.action == "update" else "")

@@ -4,25 +4,25 @@ import datetime
 from pathlib import Path
 
 import pytest
-from caveau.tests.peers import NOWHERE
+from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.server.harness import Server
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from .applying import Home
-from .watched import Watched
+from .applying import ApplyHarness
+from .watched import WatchedDirectory
 
 
 @pytest.fixture
-async def home(tmp_path: Path) -> Home:
-    return Home(await Server().start(), tmp_path)
+async def home(tmp_path: Path) -> ApplyHarness:
+    return ApplyHarness(await Server().start(), tmp_path)
 
 
 @pytest.fixture
-async def watched(tmp_path: Path) -> Watched:
-    return Watched(await Server().start(), tmp_path)
+async def watched(tmp_path: Path) -> WatchedDirectory:
+    return WatchedDirectory(await Server().start(), tmp_path)
 
 
 @pytest.fixture
@@ -42,7 +42,7 @@ def everything(tmp_path: Path) -> str:
         "PUBLIC_KEY": key.public_key().public_bytes(pem, serialization.PublicFormat.SubjectPublicKeyInfo).decode(),
         "CERTIFICATE": certificate.public_bytes(pem).decode(),
     }
-    text = Path(__file__).with_name("everything.yaml").read_text().replace("NOWHERE", NOWHERE)
+    text = Path(__file__).with_name("everything.yaml").read_text().replace("NOWHERE", REFUSING_ADDRESS)
     for placeholder, value in values.items():
         text = text.replace(placeholder, '"' + value.replace("\n", "\\n") + '"')
     return text

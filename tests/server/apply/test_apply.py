@@ -7,11 +7,11 @@ from pathlib import Path
 import pytest
 from caveau.engines.cubbyhole import Cubbyhole
 from caveau.framework.errors import InvalidRequest
-from caveau.server.apply.api import Refused
+from caveau.server.apply.api import ApiError
 from caveau.server.mounts.mounts import MountEntry
 from caveau.tests.server.harness import Server, enable
 
-from .applying import Home, Stopped
+from .applying import ApplyHarness, Stopped
 
 PEOPLE = """
 sys/auth/userpass:
@@ -44,32 +44,32 @@ SECRETS = """
   password = "correct horse"
 }
 """
-AUTHORITY = """
+CA = """
 sys/mounts/ca: {type: pki}
 ca/root/generate/internal: {common_name: Home, issuer_name: home}
 """
 
 
-async def log_in(home: Home, password: str) -> list[str]:
+async def log_in(home: ApplyHarness, password: str) -> list[str]:
     response = await home.server.call("update", "auth/userpass/login/ann", {"password": password}, token="")
     return response.auth["policies"]
 
 
-async def test_a_new_server_gets_everything_in_the_files(home: Home):
+async def test_a_new_server_gets_everything_in_the_files(home: ApplyHarness):
     home.file("people.yaml", PEOPLE).file("secrets.hcl", SECRETS)
     assert len(await home.apply()) == 9
     assert await log_in(home, "hunter2") == ["default", "shop"]
     assert (await home.read("shop/data/db"))["data"] == {"user": "app", "password": "correct horse"}
 
 
-async def test_the_second_run_changes_nothing(home: Home):
+async def test_the_second_run_changes_nothing(home: ApplyHarness):
     home.file("people.yaml", PEOPLE).file("secrets.hcl", SECRETS)
     await home.apply()
     assert await home.plan() == []
     assert await home.apply() == []
 
 
-async def test_a_change_by_hand_is_shown_and_mended(home: Home):
+async def test_manual_drift_is_shown_and_corrected(home: ApplyHarness):
     home.file("people.yaml", PEOPLE).file("secrets.hcl", SECRETS)
     await home.apply()
     await home.server.call("update", "auth/userpass/users/ann", {"token_ttl": "5h"})
@@ -85,7 +85,7 @@ async def test_a_change_by_hand_is_shown_and_mended(home: Home):
     assert await home.plan() == []
 
 
-async def test_a_password_that_ann_has_changed_stays_when_the_files_change_her_policies(home: Home):
+async def test_a_password_that_ann_has_changed_stays_when_the_files_change_her_policies(home: ApplyHarness):
     ann = "sys/auth/userpass: {type: userpass}\nauth/userpass/users/ann: {password: hunter2, token_policies: %s}"
     await home.file("ann.yaml", ann % "shop").apply()
     await home.server.call("update", "auth/userpass/users/ann/password", {"password": "her own"})
@@ -95,14 +95,14 @@ async def test_a_password_that_ann_has_changed_stays_when_the_files_change_her_p
 
 
 @pytest.mark.parametrize(("before", "after"), [("{id: '0123'}", "{id: '123'}"), ("{repo: [Shop]}", "{repo: [shop]}")])
-async def test_a_claim_that_is_almost_the_same_is_another_one(home: Home, before: str, after: str):
+async def test_bound_claims_are_compared_exactly(home: ApplyHarness, before: str, after: str):
     role = "sys/auth/jwt: {type: jwt}\nauth/jwt/role/ci: {role_type: jwt, user_claim: sub, bound_claims: %s}"
     await home.file("jwt.yaml", role % before).apply()
     assert await home.file("jwt.yaml", role % after).apply() == ["update auth/jwt/role/ci: bound_claims"]
     assert await home.plan() == []
 
 
-async def test_limits_that_no_file_names_stay_when_another_one_changes(home: Home):
+async def test_undeclared_restrictions_are_kept_when_another_field_changes(home: ApplyHarness):
     role = "sys/mounts/ssh: {type: ssh}\nssh/roles/ci: {key_type: ca, allow_user_certificates: true, ttl: %s}"
     await home.file("ssh.yaml", role % "1h").apply()
     limits = {"allowed_extensions": "permit-pty", "allowed_users": "ci", "max_ttl": 7200}
@@ -111,7 +111,7 @@ async def test_limits_that_no_file_names_stay_when_another_one_changes(home: Hom
     assert (await home.read("ssh/roles/ci") or {}).items() >= {**limits, "ttl": 1800}.items()
 
 
-async def test_a_second_factor_keeps_its_limit_of_attempts(home: Home):
+async def test_an_mfa_method_keeps_its_attempt_limit(home: ApplyHarness):
     method = "identity/mfa/method/totp: [{method_name: phone, issuer: %s}]"
     await home.file("mfa.yaml", method % "Home").apply()
     (id,) = await home.list("identity/mfa/method/totp")
@@ -122,15 +122,15 @@ async def test_a_second_factor_keeps_its_limit_of_attempts(home: Home):
     assert (config["issuer"], config["max_validation_attempts"]) == ("Shop", 2)
 
 
-async def test_requests_are_still_audited_if_a_changed_device_is_refused(home: Home, tmp_path: Path):
+async def test_requests_are_still_audited_if_a_changed_device_is_rejected(home: ApplyHarness, tmp_path: Path):
     device = "sys/audit/file: {type: file, options: {file_path: %s}}"
     await home.file("audit.yaml", device % (tmp_path / "audit.log")).apply()
-    with pytest.raises(Refused):
+    with pytest.raises(ApiError):
         await home.file("audit.yaml", device % tmp_path).apply()
     assert (await home.read("sys/audit") or {})["file/"]["options"]["file_path"] == str(tmp_path / "audit.log")
 
 
-async def test_a_new_password_in_the_files_is_noticed(home: Home):
+async def test_a_new_password_in_the_files_is_noticed(home: ApplyHarness):
     home.file("people.yaml", PEOPLE)
     await home.apply()
     home.file("people.yaml", PEOPLE.replace("hunter2", "hunter3"))
@@ -139,7 +139,7 @@ async def test_a_new_password_in_the_files_is_noticed(home: Home):
     assert await home.plan() == []
 
 
-async def test_nothing_is_remembered_of_what_was_deleted(home: Home):
+async def test_no_state_is_kept_for_deleted_objects(home: ApplyHarness):
     home.file("people.yaml", PEOPLE).file("owned.yaml", "owns: auth/userpass/users")
     await home.apply()
     ann = 'auth/userpass/users/ann: {password: "%s"}'
@@ -150,7 +150,7 @@ async def test_nothing_is_remembered_of_what_was_deleted(home: Home):
     assert await log_in(home, "hunter2")
 
 
-async def test_deleting_an_entity_revokes_its_tokens(home: Home):
+async def test_deleting_an_entity_revokes_its_tokens(home: ApplyHarness):
     await home.file("people.yaml", PEOPLE).file("owned.yaml", "owns: identity/entity/name").apply()
     login = await home.server.call("update", "auth/userpass/login/ann", {"password": "hunter2"}, token="")
     without = PEOPLE[: PEOPLE.index("identity/entity/name")]
@@ -158,7 +158,7 @@ async def test_deleting_an_entity_revokes_its_tokens(home: Home):
     assert not await home.server.alive(login.auth["client_token"])
 
 
-async def test_secrets_that_require_their_version(home: Home):
+async def test_secrets_that_require_check_and_set(home: ApplyHarness):
     home.file("a.yaml", "sys/mounts/kv: {type: kv-v2}\nkv/config: {cas_required: true}\nkv/a: {b: 1}")
     await home.apply()
     assert await home.file("a.yaml", "kv/a: {b: 2}").apply() == ["update kv/a: b"]
@@ -167,20 +167,20 @@ async def test_secrets_that_require_their_version(home: Home):
     assert (await home.read("kv/data/a"))["metadata"]["version"] == 3
 
 
-async def test_an_old_name_of_a_type_is_no_difference(home: Home):
+async def test_a_mount_type_alias_is_not_a_change(home: ApplyHarness):
     assert await home.file("a.yaml", "sys/mounts/old: {type: generic}\nold/a: {b: 1}").apply()
     for name in ("generic", "kv", "kv-v1"):
         assert await home.file("a.yaml", f"sys/mounts/old: {{type: {name}}}\nold/a: {{b: 1}}").plan() == []
 
 
-async def test_what_no_file_names_stays(home: Home):
+async def test_undeclared_objects_are_kept(home: ApplyHarness):
     home.file("secrets.hcl", SECRETS)
     await home.apply()
     await home.server.call("update", "shop/data/other", {"data": {"a": "b"}})
     assert await home.plan() == []
 
 
-async def test_a_role_whose_name_differs_only_in_case_is_in_no_file(home: Home):
+async def test_a_role_whose_name_differs_only_in_case_is_undeclared(home: ApplyHarness):
     role = "{key_type: ca, allow_host_certificates: true}"
     home.file("ssh.yaml", f"sys/mounts/ssh: {{type: ssh}}\nssh/roles/ci: {role}\nowns: [ssh, auth/userpass]")
     home.file("people.yaml", "sys/auth/userpass: {type: userpass}\nauth/userpass/users/Ann: {password: x}")
@@ -189,7 +189,7 @@ async def test_a_role_whose_name_differs_only_in_case_is_in_no_file(home: Home):
     assert await home.plan() == ["delete ssh/roles/CI"]
 
 
-async def test_what_is_missing_below_an_owned_path_is_deleted(home: Home):
+async def test_undeclared_objects_under_an_owned_path_are_deleted(home: ApplyHarness):
     home.file("secrets.hcl", SECRETS).file("people.yaml", PEOPLE)
     home.file("owned.yaml", "owns: [shop, sys/policies/acl, auth/userpass]")
     await home.apply()
@@ -202,16 +202,16 @@ async def test_what_is_missing_below_an_owned_path_is_deleted(home: Home):
     assert await home.plan() == []
 
 
-async def test_a_path_with_several_kinds_of_objects_can_be_owned(home: Home):
+async def test_a_path_with_several_kinds_of_objects_can_be_owned(home: ApplyHarness):
     await home.server.call("update", "sys/quotas/rate-limit/old", {"rate": 1000})
     await home.server.call("update", "sys/quotas/lease-count/old", {"max_leases": 1000})
     home.file("owned.yaml", "owns: sys/quotas")
     assert await home.plan() == ["delete sys/quotas/lease-count/old", "delete sys/quotas/rate-limit/old"]
 
 
-async def test_mounts_that_a_server_has_by_itself_are_in_no_file(home: Home):
+async def test_builtin_mounts_are_not_deleted(home: ApplyHarness):
     """Vault 2 has a built-in mount that Caveau does not have."""
-    home.server.core.own_engines["agent_registry"] = Cubbyhole
+    home.server.core.core_engines["agent_registry"] = Cubbyhole
     await enable(home.server.tenant, MountEntry.new("agent-registry/", "agent_registry"))
     home.file("owned.yaml", "owns: sys/mounts")
     assert await home.plan() == []
@@ -231,7 +231,7 @@ async def test_what_each_deletion_loses(tmp_path: Path, kept: float):
     owned = (
         "sys/mounts, sys/auth, auth/userpass, kv-v1, kv-v2, transit, totp, pki, sys/namespaces, identity/entity/name"
     )
-    home = Home(server, tmp_path).file("a.yaml", f"owns: [{owned}, sys/policies/acl]")
+    home = ApplyHarness(server, tmp_path).file("a.yaml", f"owns: [{owned}, sys/policies/acl]")
     mount = "details" if kept else "data"
     assert await home.losses() == {
         "sys/policies/acl/a": "nothing", "pki/roles/a": "nothing",
@@ -245,8 +245,8 @@ async def test_what_each_deletion_loses(tmp_path: Path, kept: float):
 @pytest.mark.slow
 async def test_a_run_that_is_interrupted_anywhere_can_be_repeated(tmp_path: Path):
     for last in range(100):
-        home = Home(await Server().start(), tmp_path)
-        home.file("people.yaml", PEOPLE).file("secrets.hcl", SECRETS).file("ca.yaml", AUTHORITY)
+        home = ApplyHarness(await Server().start(), tmp_path)
+        home.file("people.yaml", PEOPLE).file("secrets.hcl", SECRETS).file("ca.yaml", CA)
         try:
             await home.apply(last)
         except Stopped:
@@ -259,7 +259,7 @@ async def test_a_run_that_is_interrupted_anywhere_can_be_repeated(tmp_path: Path
     assert 10 < last < 100
 
 
-async def test_the_same_files_serve_several_environments(home: Home):
+async def test_the_same_files_serve_several_environments(home: ApplyHarness):
     home.file(
         "a.yaml",
         'variables: {env: test}\nsys/mounts/kv: {type: kv}\nkv/${env}/db: {host: "db.${env}", price: "$${env}"}',
@@ -270,24 +270,24 @@ async def test_the_same_files_serve_several_environments(home: Home):
     assert (await home.read("kv/production/db"))["host"] == "db.production"
 
 
-async def test_a_refusal_names_the_file_and_leaves_the_rest(home: Home):
+async def test_a_rejection_names_the_file_and_the_rest_is_applied(home: ApplyHarness):
     home.file("a.yaml", "sys/mounts/kv: {type: kv}\nsys/mounts/no: {type: nothing}\nkv/a: {b: c}")
-    with pytest.raises(Refused, match=r"sys/mounts/no \(a.yaml:2\): .*nothing"):
+    with pytest.raises(ApiError, match=r"sys/mounts/no \(a.yaml:2\): .*nothing"):
         await home.apply()
     assert await home.read("kv/a") == {"b": "c"}
 
 
-async def test_a_secret_that_is_only_on_the_server_is_not_removed(home: Home):
+async def test_a_secret_that_is_only_on_the_server_is_not_removed(home: ApplyHarness):
     config = {"kubernetes_host": "https://127.0.0.1:1", "token_reviewer_jwt": "a.b.c", "disable_local_ca_jwt": True}
     await home.server.call("update", "sys/auth/kubernetes", {"type": "kubernetes"})
     await home.server.call("update", "auth/kubernetes/config", config)
     home.file("cluster.yaml", "auth/kubernetes/config: {kubernetes_host: 'https://127.0.0.1:2'}")
-    with pytest.raises(Refused, match="would remove its token_reviewer_jwt"):
+    with pytest.raises(ApiError, match="would remove its token_reviewer_jwt"):
         await home.apply()
     assert (await home.server.call("read", "auth/kubernetes/config")).data["token_reviewer_jwt_set"]
 
 
-async def test_an_authority_is_imported_once(home: Home):
+async def test_a_ca_is_imported_once(home: ApplyHarness):
     await home.file("a.yaml", "sys/mounts/ca: {type: pki}").apply()
     generated = await home.server.call("update", "ca/root/generate/exported", {"common_name": "Home", "key_type": "ec"})
     pem = f"{generated.data['private_key']}\n{generated.data['certificate']}\n"
@@ -302,31 +302,31 @@ async def test_an_authority_is_imported_once(home: Home):
      "{generate: true, issuer: House, account_name: ann}"),
     ("ssh", "config/ca", "{key_type: ed25519}", "{key_type: ec}"),
 ])  # fmt: skip
-async def test_a_generated_key_is_not_replaced(home: Home, mount, path, before, after):
+async def test_a_generated_key_is_not_replaced(home: ApplyHarness, mount, path, before, after):
     await home.file("a.yaml", f"sys/mounts/m: {{type: {mount}}}").file("b.yaml", f"m/{path}: {before}").apply()
     stored = await home.server.plain()
     assert await home.file("b.yaml", f"m/{path}: {after}").apply() == []
     assert await home.server.plain() == stored
 
 
-async def test_who_may_not_compare_passwords_learns_what_is_missing(home: Home):
+async def test_missing_permission_to_compare_passwords_is_reported(home: ApplyHarness):
     await home.file("people.yaml", PEOPLE).apply()
     await home.server.policy("few", 'path "*" { capabilities = ["read", "list", "sudo"] }')
     home.server.root = await home.server.token(["few"])
-    with pytest.raises(Refused, match=r"^sys/applied/compare: "):
+    with pytest.raises(ApiError, match=r"^sys/applied/compare: "):
         await home.plan()
 
 
-async def test_a_command_is_no_object(home: Home):
+async def test_a_command_path_is_rejected(home: ApplyHarness):
     home.file("a.yaml", "sys/mounts/ca: {type: pki}")
     await home.apply()
-    with pytest.raises(Refused, match=r"ca/intermediate/generate/internal .*this is a command and not an object"):
+    with pytest.raises(ApiError, match=r"ca/intermediate/generate/internal .*this is a command and not an object"):
         await home.file("b.yaml", "ca/intermediate/generate/internal: {common_name: Home}").apply()
 
 
-async def test_a_mount_keeps_its_type(home: Home):
+async def test_a_mount_keeps_its_type(home: ApplyHarness):
     await home.file("a.yaml", "sys/mounts/a: {type: kv}\na/b: {c: d}").apply()
-    with pytest.raises(Refused, match="it has the type kv"):
+    with pytest.raises(ApiError, match="it has the type kv"):
         await home.file("a.yaml", "sys/mounts/a: {type: pki}").apply()
     assert await home.read("a/b") == {"c": "d"}
     with pytest.raises(InvalidRequest):

@@ -8,16 +8,16 @@ from typing import Any
 
 import pytest
 import yaml
-from caveau.server.apply.exporting import Exporter, write_files
-from caveau.server.apply.own_api import OwnApi
-from caveau.server.apply.references import escaped
-from caveau.tests.peers import NOWHERE
+from caveau.server.apply.exporter import Exporter, write_files
+from caveau.server.apply.internal_api import InternalApi
+from caveau.server.apply.references import escape_references
+from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.server.harness import Server
 from caveau.tests.server.snapshots.snapshotting import on_disk
 
-from .applying import Home
+from .applying import ApplyHarness
 
-HIDDEN = {
+NOT_EXPORTABLE = {
     "auth/radius/config",
     "auth/userpass/users/ann",
     "auth/userpass/users/ben",
@@ -28,29 +28,29 @@ HIDDEN = {
 """Objects that need a password or a key, which the source server does not return."""
 
 
-async def exported(server: Server, directory: Path) -> Home:
+async def export(server: Server, directory: Path) -> ApplyHarness:
     """Export the server's configuration and secrets to ``directory``, and return a harness for those files."""
-    exporter = Exporter(OwnApi(server.core.handle, server.root))
+    exporter = Exporter(InternalApi(server.core.handle, server.root))
     await asyncio.to_thread(write_files, directory, await exporter.files(), 0o644)
-    await asyncio.to_thread(write_files, directory, escaped(await exporter.secrets()), 0o600)
-    return Home(server, directory)
+    await asyncio.to_thread(write_files, directory, escape_references(await exporter.secrets()), 0o600)
+    return ApplyHarness(server, directory)
 
 
-def described(directory: Path) -> dict[str, Any]:
+def load_objects(directory: Path) -> dict[str, Any]:
     """Return all objects that the files declare, keyed by file and path."""
     return {
         f"{path.relative_to(directory)}: {name}": fields
         for path in directory.rglob("*.yaml")
         for name, fields in yaml.safe_load(path.read_text()).items()
-        if name not in HIDDEN
+        if name not in NOT_EXPORTABLE
     }
 
 
 async def test_a_server_with_namespaces_is_exported(tmp_path: Path):
     server = await Server().start()
     await server.call("update", "sys/namespaces/team", {"custom_metadata": {"owner": "ann"}})
-    home = await exported(server, tmp_path)
-    objects = await asyncio.to_thread(described, tmp_path)
+    home = await export(server, tmp_path)
+    objects = await asyncio.to_thread(load_objects, tmp_path)
     assert objects["server.yaml: sys/namespaces/team"] == {"custom_metadata": {"owner": "ann"}}
     assert await home.plan() == []
 
@@ -58,14 +58,14 @@ async def test_a_server_with_namespaces_is_exported(tmp_path: Path):
 async def test_names_that_look_like_references_are_exported(tmp_path: Path):
     server = await Server().start(("kv-v2",))
     await server.call("update", "kv-v2/data/${home}", {"data": {"${user}": "${password}"}})
-    assert await (await exported(server, tmp_path)).plan() == []
+    assert await (await export(server, tmp_path)).plan() == []
 
 
-async def test_secrets_that_the_server_shows_are_not_exported(tmp_path: Path):
+async def test_credentials_that_the_server_returns_are_not_exported(tmp_path: Path):
     server = await Server().start(("database",))
     connection = {
         "plugin_name": "postgresql-database-plugin",
-        "connection_url": f"postgresql://{{{{username}}}}@{NOWHERE}/shop",
+        "connection_url": f"postgresql://{{{{username}}}}@{REFUSING_ADDRESS}/shop",
         "username": "vault",
         "tls_certificate_key": "hunter2",
         "verify_connection": False,
@@ -73,8 +73,8 @@ async def test_secrets_that_the_server_shows_are_not_exported(tmp_path: Path):
     await server.call("update", "database/config/shop", connection)
     options = {"file_path": str(tmp_path / "audit.log"), "headers": '{"Authorization": "hunter3"}'}
     await server.call("update", "sys/audit/file", {"type": "file", "options": options})
-    home = await exported(server, tmp_path / "files")
-    objects = str(await asyncio.to_thread(described, tmp_path / "files"))
+    home = await export(server, tmp_path / "files")
+    objects = str(await asyncio.to_thread(load_objects, tmp_path / "files"))
     assert "postgresql-database-plugin" in objects
     assert "audit.log" in objects
     assert "hunter" not in objects
@@ -101,8 +101,8 @@ async def test_limits_that_are_easily_overlooked_are_exported(tmp_path: Path):
     await server.call("update", "auth/userpass/users/ann", {"password": "hunter2"})
     entity = (await server.call("update", "auth/userpass/login/ann", {"password": "hunter2"})).auth["entity_id"]
     await server.call("update", f"identity/entity/id/{entity}", {"disabled": True})
-    home = await exported(server, tmp_path)
-    objects = await asyncio.to_thread(described, tmp_path)
+    home = await export(server, tmp_path)
+    objects = await asyncio.to_thread(load_objects, tmp_path)
     for path, fields in written.items():
         file = {"sys": "server", "identity": "identity", "pki": "mounts/pki"}.get(
             path.partition("/")[0], path.rpartition("/")[0]
@@ -116,18 +116,18 @@ async def test_limits_that_are_easily_overlooked_are_exported(tmp_path: Path):
 @pytest.mark.slow
 async def test_a_second_run_changes_nothing_and_an_export_describes_the_same_server(tmp_path: Path, everything: str):
     async with on_disk("sqlite", tmp_path / "old") as old, on_disk("sqlite", tmp_path / "new") as new:
-        home = Home(old, tmp_path / "files").file("home.yaml", everything)
+        home = ApplyHarness(old, tmp_path / "files").file("home.yaml", everything)
         assert len(await home.apply()) > 70
         assert await home.plan() == []
 
         await old.call(
             "update", "auth/userpass/login/ben", {"password": "hunter2"}, token=""
         )  # The login creates an entity.
-        assert await (await exported(old, tmp_path / "first")).plan() == []
-        rejected = await Home(new, tmp_path / "first").refusals()
-        assert {name for name, _ in rejected} == HIDDEN
-        await exported(new, tmp_path / "second")
-        first, second = [await asyncio.to_thread(described, tmp_path / name) for name in ("first", "second")]
+        assert await (await export(old, tmp_path / "first")).plan() == []
+        rejected = await ApplyHarness(new, tmp_path / "first").rejections()
+        assert {name for name, _ in rejected} == NOT_EXPORTABLE
+        await export(new, tmp_path / "second")
+        first, second = [await asyncio.to_thread(load_objects, tmp_path / name) for name in ("first", "second")]
         assert len(first) > 60
         assert "identity/entity/name/entity_" not in str(first)
         assert first == second

@@ -10,14 +10,14 @@ from caveau.framework.errors import PermissionDenied
 from caveau.tests.server.harness import Server
 from caveau.tests.server.snapshots.snapshotting import on_disk
 
-from .applying import Home
+from .applying import ApplyHarness
 
 EXAMPLES = Path(caveau.__file__).parent / "docs" / "examples"
 
 
-async def test_a_new_server_becomes_a_home_by_one_command():
+async def test_the_home_example_configures_a_new_server():
     server = await Server().start()
-    home = Home(server, EXAMPLES / "home")
+    home = ApplyHarness(server, EXAMPLES / "home")
     assert len(await home.apply()) > 40
     assert await home.plan() == []
 
@@ -41,6 +41,6 @@ async def test_a_new_server_becomes_a_home_by_one_command():
 
 async def test_backups_are_scheduled(tmp_path: Path):
     async with on_disk("sqlite", tmp_path / "store") as server:
-        home = Home(server, EXAMPLES / "backups.yaml")
+        home = ApplyHarness(server, EXAMPLES / "backups.yaml")
         assert len(await home.apply(snapshots=str(tmp_path))) == 1
         assert await home.plan(snapshots=str(tmp_path)) == []

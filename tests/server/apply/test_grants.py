@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from caveau.server.apply.exporting import Exporter
+from caveau.server.apply.exporter import Exporter
 from caveau.server.apply.permissions import check_files
 
-from .applying import Counting
+from .applying import CountingApi
 
 BASE = """
 sys/mounts/shop: {type: kv-v2}
@@ -29,7 +29,7 @@ async def test_grants_are_applied_exported_and_pruned(home):
     home.file("base.yaml", BASE + "owns: [sys/grants]\n").file("grants.yaml", GRANTS)
     await home.apply()
     assert await home.plan() == []
-    exported = await Exporter(Counting(home.server)).files()
+    exported = await Exporter(CountingApi(home.server)).files()
     assert exported["grants"] == {
         "sys/grants/entity/name/entity_0123abcd": {"grants": {"shop/": "editor", "shop/taxes/": "reader"}},
         "sys/grants/group/name/web": {"grants": {"shop/+/": "writer"}},

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import pytest
-from caveau.server.apply.entry import FolderError
+from caveau.server.apply.entry import ConfigFilesError
 from caveau.server.apply.permissions import check_files
 
-from .applying import Home
+from .applying import ApplyHarness
 
 PEOPLE = """
 sys/mounts/shop: {type: kv-v2}
@@ -52,11 +52,11 @@ tests:
 
 
 @pytest.fixture
-def people(home: Home) -> Home:
+def people(home: ApplyHarness) -> ApplyHarness:
     return home.file("people.yaml", PEOPLE).file("policies.yaml", POLICIES)
 
 
-async def test_permissions_are_what_the_server_then_grants(people: Home):
+async def test_permission_tests_agree_with_the_server(people: ApplyHarness):
     files = await people.file("tests.yaml", TESTS).load()
     assert await check_files(files) == 13
     await people.apply()
@@ -87,16 +87,16 @@ async def test_permissions_are_what_the_server_then_grants(people: Home):
         ("shop: [read]", "tests name who is meant"),
     ],
 )  # fmt: skip
-async def test_nothing_is_written_if_a_test_fails(people: Home, test: str, message: str):
+async def test_nothing_is_written_if_a_test_fails(people: ApplyHarness, test: str, message: str):
     people.file("tests.yaml", f"tests:\n  {test}\n")
-    with pytest.raises(FolderError) as failure:
+    with pytest.raises(ConfigFilesError) as failure:
         await people.apply()
     assert str(failure.value).startswith(f"tests.yaml:1: {message}")
     assert "shop/" not in (await people.read("sys/mounts"))
 
 
-async def test_policies_that_only_the_server_has_count_too(home: Home):
+async def test_policies_that_only_the_server_has_count_too(home: ApplyHarness):
     await home.server.policy("old", 'path "shop/*" { capabilities = ["read"] }')
     home.file("a.yaml", "tests: {old: {cannot: {read: shop/db}}}")
-    with pytest.raises(FolderError, match='old can read shop/db: the rule "shop/\\*" of old grants it'):
+    with pytest.raises(ConfigFilesError, match='old can read shop/db: the rule "shop/\\*" of old grants it'):
         await home.plan()

@@ -10,8 +10,8 @@ import pytest
 from caveau.tests.plugins.building import rooms
 from caveau.tests.server.harness import Server
 
-from .applying import Home
-from .test_everything import exported
+from .applying import ApplyHarness
+from .test_everything import export
 
 FILE = """
 sys/mounts/house: {{type: rooms}}
@@ -37,11 +37,11 @@ async def servers(directory: Path) -> AsyncIterator[list[Server]]:
 
 async def test_plugins_are_registered_before_they_are_mounted(directory: Path, servers: list[Server]):
     old, new = servers
-    home = Home(old, directory / "files").file("all.yaml", FILE.format(sha256=rooms().sha256))
+    home = ApplyHarness(old, directory / "files").file("all.yaml", FILE.format(sha256=rooms().sha256))
     assert len(await home.apply()) == 5
     assert (await home.read("house/room/attic"))["tags"] == ["dark", "high"]
     assert await home.plan() == []
-    export_harness = await exported(old, directory / "export")
+    export_harness = await export(old, directory / "export")
     assert await export_harness.plan() == []
     export_harness.server = new
     await export_harness.apply()

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 from caveau.server.apply.api import Api
-from caveau.server.apply.present import Present
+from caveau.server.apply.server_view import ServerView
 
 
-class Recording(Api):
+class RecordingApi(Api):
     """A fake API that records writes. It has one mount of each type, at a path that differs from the type's name."""
 
     def __init__(self) -> None:
@@ -36,16 +36,16 @@ class Recording(Api):
         ("auth/own-userpass/users/ann", {"token_policies": ["a"]}, {"token_policies": ["a"]}),
     ],
 )  # fmt: skip
-async def test_the_form_of_a_request(path: str, shown: dict[str, Any], written: dict[str, Any]):
-    api = Recording()
-    present = Present(api, {})
+async def test_fields_are_converted_to_the_request_format(path: str, shown: dict[str, Any], written: dict[str, Any]):
+    api = RecordingApi()
+    present = ServerView(api, {})
     await present.refresh()
-    await (await present.object(path, shown)).write(shown, None)
+    await (await present.resource(path, shown)).write(shown, None)
     assert api.written == {path: written}
 
 
-async def test_lockouts_are_set_after_the_mount_was_made():
-    api, path = Recording(), "sys/auth/people"
+async def test_lockouts_are_tuned_after_the_mount_is_enabled():
+    api, path = RecordingApi(), "sys/auth/people"
     fields = {"type": "userpass", "config": {"user_lockout_config": {"user_lockout_threshold": 7}}}
-    await (await Present(api, {}).object(path, fields)).write(fields, None)
+    await (await ServerView(api, {}).resource(path, fields)).write(fields, None)
     assert api.written == {path: fields, f"{path}/tune": {"user_lockout_config": {"lockout_threshold": 7}}}

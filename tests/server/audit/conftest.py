@@ -16,7 +16,7 @@ for _name in plugins.installed("audit"):  # Importing reads files, which tests m
     plugins.load("audit", _name)
 
 
-class Memory:
+class MemoryDevice:
     """An audit device that keeps its entries in memory, and fails or hangs on demand."""
 
     def __init__(self) -> None:
@@ -27,7 +27,7 @@ class Memory:
         self.gate = threading.Event()
         self.gate.set()
 
-    def open(self) -> None: ...
+    def start_networking(self) -> None: ...
 
     def write(self, entries: Sequence[bytes]) -> None:
         self.write_started.set()
@@ -41,11 +41,11 @@ class Memory:
 
 
 @dataclass
-class Audited:
+class AuditedServer:
     """A server together with the in-memory device that receives its audit entries."""
 
     server: Server
-    memory: Memory = field(default_factory=Memory)
+    memory: MemoryDevice = field(default_factory=MemoryDevice)
 
     async def enable(self, path: str = "file", **options: str) -> None:
         """Enable a file device and redirect its writes to memory."""
@@ -64,5 +64,5 @@ class Audited:
 
 
 @pytest.fixture
-def audited(server: Server) -> Audited:
-    return Audited(server)
+def audited(server: Server) -> AuditedServer:
+    return AuditedServer(server)

@@ -14,22 +14,22 @@ import pytest
 from caveau.framework import Response
 from caveau.framework.errors import InvalidRequest, Sealed
 from caveau.server.audit import AuditFailed, channel
-from caveau.server.audit.devices import Enabled, Entry
+from caveau.server.audit.devices import ActiveDevice, Entry
 from caveau.server.config import AuditConfig
-from caveau.server.requests.request import Incoming
-from caveau.tests.peers import NOWHERE
-from caveau.tests.server.audit.conftest import Memory
+from caveau.server.requests.request import LogicalRequest
+from caveau.tests.peers import REFUSING_ADDRESS
+from caveau.tests.server.audit.conftest import MemoryDevice
 from caveau.tests.server.harness import Server
 from caveau.tests.server.overhttp import serving
 from caveau.tests.steps import watched_steps
 
 
-def add(server: Server, path: str) -> Memory:
+def add_device(server: Server, path: str) -> MemoryDevice:
     """Add an in-memory device next to the existing devices, and return it."""
-    broker, device = server.core.audit, Memory()
+    broker, device = server.core.audit, MemoryDevice()
     formatter = next(iter(broker.devices.values())).formatter
     entry = next(iter(broker.devices.values())).entry
-    broker.devices[path] = Enabled(entry, formatter, channel.Channel(path, device, server.core.metrics))
+    broker.devices[path] = ActiveDevice(entry, formatter, channel.Channel(path, device, server.core.metrics))
     return device
 
 
@@ -37,18 +37,18 @@ def add(server: Server, path: str) -> Memory:
 async def only(audited):
     """Yield a server and the in-memory device that is its only audit device."""
     await audited.enable()
-    device = add(audited.server, "ours/")
+    device = add_device(audited.server, "ours/")
     discarded = audited.server.core.audit.devices.pop("file/")
     await discarded.channel.close()
     yield audited.server, device
     device.gate.set()
 
 
-def lines(path: Path) -> list[dict[str, Any]]:
+def read_entries(path: Path) -> list[dict[str, Any]]:
     return [json.loads(line) for line in path.read_text().splitlines()]
 
 
-async def test_others_hardly_wait_while_very_many_values_are_hashed(audited):
+async def test_hashing_many_values_does_not_block_the_event_loop(audited):
     await audited.server.call("update", "sys/mounts/kv", {"type": "kv"})
     await audited.enable()
     data = {str(number): f"v{number}" for number in range(40_000)}
@@ -62,7 +62,7 @@ async def test_others_hardly_wait_while_very_many_values_are_hashed(audited):
     assert recorded[0]["request"]["data"]["39999"] == recorded[3]["response"]["data"]["39999"] == hashed
 
 
-async def test_a_device_s_life(audited, tmp_path):
+async def test_device_lifecycle(audited, tmp_path):
     server, file = audited.server, tmp_path / "audit.log"
     options = {"file_path": str(file), "elide_list_responses": "true"}
     await server.call("update", "sys/audit/file", {"type": "file", "options": options})
@@ -70,7 +70,7 @@ async def test_a_device_s_life(audited, tmp_path):
     assert devices == {
         "file/": {"description": "", "local": False, "path": "file/", "type": "file", "options": options}
     }
-    test, enabled, request, response = await asyncio.to_thread(lines, file)
+    test, enabled, request, response = await asyncio.to_thread(read_entries, file)
     assert test["request"]["path"] == "sys/audit/test"
     assert (enabled["type"], enabled["request"]["path"]) == ("response", "sys/audit/file")
     assert enabled["request"]["data"]["options"]["file_path"].startswith("hmac-sha256:")
@@ -84,9 +84,9 @@ async def test_a_device_s_life(audited, tmp_path):
     assert (await server.call("read", "sys/audit")).data == devices
     assert (await server.call("update", "sys/audit-hash/file", {"input": "v"})).data == hashed
     await server.call("delete", "sys/audit/file")
-    written = await asyncio.to_thread(lines, file)
+    written = await asyncio.to_thread(read_entries, file)
     await server.call("read", "sys/mounts")
-    assert await asyncio.to_thread(lines, file) == written
+    assert await asyncio.to_thread(read_entries, file) == written
     await server.seal()
     await server.unseal()
     assert (await server.call("read", "sys/audit")).data == {}
@@ -110,7 +110,7 @@ async def test_a_device_s_life(audited, tmp_path):
         ({"type": "socket"}, "address is required"),
         ({"type": "socket", "options": {"address": "nowhere"}}, "HOST:PORT"),
         ({"type": "socket", "options": {"address": "localhost:" + "9" * 5000}}, "HOST:PORT"),
-        ({"type": "socket", "options": {"address": NOWHERE}}, "Connection refused"),
+        ({"type": "socket", "options": {"address": REFUSING_ADDRESS}}, "Connection refused"),
         ({"type": "socket", "options": {"address": "a:1", "socket_type": "x"}}, "unsupported socket_type"),
         ({"type": "socket", "options": {"address": "a:1", "write_timeout": "0"}}, "write_timeout"),
         ({"type": "syslog", "options": {"facility": "x"}}, "unknown facility"),
@@ -133,7 +133,7 @@ async def test_unknown_options_of_a_device_are_ignored_with_a_warning(audited, t
     assert response.warnings == ["The audit device ignored these unrecognized options: lograw"]
     assert "unknown options, which are ignored: lograw" in caplog.text
     await audited.server.call("read", "sys/mounts")
-    assert (await asyncio.to_thread(lines, tmp_path / "log"))[-1]["type"] == "response"
+    assert (await asyncio.to_thread(read_entries, tmp_path / "log"))[-1]["type"] == "response"
 
 
 async def test_enabling_through_the_api_can_be_forbidden(tmp_path):
@@ -153,14 +153,14 @@ async def test_a_declared_device(tmp_path):
         await server.call("delete", "sys/audit/main")
     await server.core.audit.reload(replace(server.core.config, audits=(device_config("b"),)), server.tenant)
     await server.call("read", "sys/mounts")
-    assert len(await asyncio.to_thread(lines, tmp_path / "b")) == 2
+    assert len(await asyncio.to_thread(read_entries, tmp_path / "b")) == 2
     assert server.core.audit.devices["main/"].entry.salt == salt
     await server.core.audit.reload(replace(server.core.config, audits=()), server.tenant)
     assert (await server.call("read", "sys/audit")).data == {}
     await server.seal()
 
 
-async def test_a_device_whose_certificates_are_gone_keeps_the_server_sealed_only_if_it_is_alone(audited, tmp_path):
+async def test_missing_certificates_prevent_unsealing_only_if_there_is_no_other_device(audited, tmp_path):
     server = audited.server
     broken = Entry("gone/", "http", options={"uri": "https://collector", "tls_ca_file": str(tmp_path / "gone")})
 
@@ -199,7 +199,7 @@ async def test_a_standby_without_the_certificates_of_a_device(audited, tmp_path,
         txn.delete(remote.key)
 
     await server.tenant.store.run(enable)
-    await broker.follow(server.tenant.store, active=server.tenant.namespaces.active)
+    await broker.sync(server.tenant.store, active=server.tenant.namespaces.active)
     assert broker.failures() == {"far/": "tls_ca_file has no valid certificates"}
     with pytest.raises(AuditFailed, match="tls_ca_file has no valid certificates"):
         await server.call("read", "sys/mounts")
@@ -208,7 +208,7 @@ async def test_a_standby_without_the_certificates_of_a_device(audited, tmp_path,
     assert broker.failures() == {}
     await asyncio.to_thread(certificates.unlink)
     await server.tenant.store.run(disable)
-    await broker.follow(server.tenant.store, active=server.tenant.namespaces.active)
+    await broker.sync(server.tenant.store, active=server.tenant.namespaces.active)
     await server.call("read", "sys/mounts")
 
 
@@ -230,7 +230,7 @@ async def test_requests_fail_if_no_device_records_them(only):
 
 async def test_one_working_device_is_enough(only):
     server, device = only
-    other = add(server, "other/")
+    other = add_device(server, "other/")
     device.error = OSError("broken")
     await server.call("read", "sys/mounts")
     device_channel = server.core.audit.devices["ours/"].channel
@@ -245,26 +245,26 @@ async def test_one_working_device_is_enough(only):
         await server.call("read", "sys/mounts")
 
 
-async def test_a_device_that_hangs_is_not_waited_for_for_long(only, monkeypatch):
-    monkeypatch.setattr(channel, "LIMIT_SECONDS", 0.1)
+async def test_a_hung_device_times_out(only, monkeypatch):
+    monkeypatch.setattr(channel, "WRITE_TIMEOUT_SECONDS", 0.1)
     server, device = only
     device.gate.clear()
     with pytest.raises(AuditFailed, match=r"did not finish within 0.1 seconds"):
         await server.call("read", "sys/mounts")
-    monkeypatch.setattr(channel, "LIMIT_SECONDS", 300)
+    monkeypatch.setattr(channel, "WRITE_TIMEOUT_SECONDS", 300)
     async with asyncio.timeout(20):  # Requests no longer wait for the hung device.
         with pytest.raises(AuditFailed):
             await server.call("read", "sys/mounts")
-        other = add(server, "other/")
+        other = add_device(server, "other/")
         await server.call("read", "sys/mounts")
     assert len(other.written) == 2
     device.gate.set()
     device_channel = server.core.audit.devices["ours/"].channel
-    await device_channel.perform(lambda: None)  # This is queued behind the write that hung.
+    await device_channel.run_on_thread(lambda: None)  # This is queued behind the write that hung.
     assert server.core.audit.failures() == {}
     written = len(device.written)
     await server.call("read", "sys/mounts")
-    await device_channel.perform(lambda: None)
+    await device_channel.run_on_thread(lambda: None)
     assert len(device.written) == written + 2
 
 
@@ -295,7 +295,7 @@ async def test_changes_fail_if_no_device_records_them_but_sealing_works(only):
     assert server.core.sealed
 
 
-async def test_entries_that_come_together_are_one_group(only):
+async def test_concurrent_entries_are_batched(only):
     server, device = only
     before = device.batches
     await asyncio.gather(*(server.call("read", "sys/mounts") for _ in range(20)))
@@ -303,14 +303,14 @@ async def test_entries_that_come_together_are_one_group(only):
     assert device.batches - before <= 4
 
 
-async def test_monitors_are_not_recorded(only):
+async def test_health_checks_are_not_recorded(only):
     server, device = only
     await server.call("read", "sys/health", token="")
     await server.call("read", "sys/seal-status", token="")
     assert device.written == []
 
 
-async def test_a_request_that_is_broken_off_is_recorded(only):
+async def test_a_cancelled_request_is_recorded(only):
     server, device = only
     device.gate.clear()
     task = asyncio.create_task(server.call("update", "kv-v1/a", {"k": "v"}))
@@ -331,12 +331,12 @@ async def test_a_request_is_recorded_even_if_its_response_cannot_be(audited):
         return Response(data={"value": object()})
 
     with pytest.raises(TypeError, match="no JSON form"):
-        await audited.server.core.audit.record(handler, audited.server.tenant, Incoming("1", "read", "odd/value"))
+        await audited.server.core.audit.record(handler, audited.server.tenant, LogicalRequest("1", "read", "odd/value"))
     await audited.server.call("read", "sys/mounts")  # This request's entries are written after the earlier ones.
     assert [entry["type"] for entry in audited.entries() if entry["request"]["path"] == "odd/value"] == ["request"]
 
 
-async def test_nothing_is_answered_once_the_devices_are_closed(only):
+async def test_requests_fail_once_the_devices_are_closed(only):
     server, device = only
     device.gate.clear()
     read = asyncio.create_task(server.call("read", "sys/mounts"))
@@ -350,7 +350,7 @@ async def test_nothing_is_answered_once_the_devices_are_closed(only):
     server.core.audit.closed = False
 
 
-async def test_sealing_is_recorded_and_answered(audited):
+async def test_sealing_is_recorded_and_succeeds(audited):
     await audited.enable()
     await audited.server.call("update", "sys/seal")
     assert audited.entries()[-1]["request"]["path"] == "sys/seal"
@@ -374,11 +374,11 @@ async def test_each_device_is_timed(only):
     assert timings["audit.log_response"] == 2  # One of them is the response to enabling the first device.
 
 
-async def test_a_write_whose_client_has_gone_is_done(only):
+async def test_a_write_completes_after_its_client_disconnects(only):
     server, device = only
     device.gate.clear()
     async with serving(server) as http:
-        request = asyncio.create_task(http.ask("POST", "/v1/kv-v1/a", {"k": "v"}))
+        request = asyncio.create_task(http.request("POST", "/v1/kv-v1/a", {"k": "v"}))
         assert await asyncio.to_thread(device.write_started.wait, 5)
         http._writer.close()
         await http._writer.wait_closed()

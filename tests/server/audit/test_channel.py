@@ -8,10 +8,10 @@ import threading
 
 import pytest
 from caveau.server.audit import AuditFailed, channel
-from caveau.tests.server.audit.conftest import Memory
+from caveau.tests.server.audit.conftest import MemoryDevice
 
 
-class Quick(Memory):
+class InlineDevice(MemoryDevice):
     """A device that supports inline writes. Each one advances the fake clock ``now`` by ``seconds``."""
 
     def __init__(self) -> None:
@@ -30,7 +30,7 @@ class Quick(Memory):
         self.written += entries
         return True
 
-    def open(self):
+    def start_networking(self):
         self.opening.set()
         self.gate.wait(20)
 
@@ -38,9 +38,9 @@ class Quick(Memory):
 @pytest.fixture
 async def quick(audited, monkeypatch):
     """Yield a device with inline writes, which is the server's only audit device."""
-    audited.memory = device = Quick()
+    audited.memory = device = InlineDevice()
     monkeypatch.setattr(channel, "perf_counter", lambda: device.now)
-    monkeypatch.setattr(channel, "_times_slept", lambda: device.slept)
+    monkeypatch.setattr(channel, "_voluntary_context_switches", lambda: device.slept)
     await audited.enable()
     await audited.server.call("read", "sys/mounts")
     assert (device.inline_writes, device.batches) == (1, 0)
@@ -48,8 +48,8 @@ async def quick(audited, monkeypatch):
     device.gate.set()
 
 
-async def test_a_file_on_a_quick_disk_does_not_need_the_thread(audited, tmp_path, monkeypatch):
-    monkeypatch.setattr("caveau.server.audit.disk.Disk.answers", lambda _: True)
+async def test_a_file_on_a_fast_disk_is_written_inline(audited, tmp_path, monkeypatch):
+    monkeypatch.setattr("caveau.server.audit.disk.DiskMonitor.is_responsive", lambda _: True)
     log = tmp_path / "audit.log"
     await audited.server.call("update", "sys/audit/x", {"type": "file", "options": {"file_path": str(log)}})
     monkeypatch.setattr(audited.server.core.audit.devices["x/"].channel.device, "write", None)
@@ -58,7 +58,7 @@ async def test_a_file_on_a_quick_disk_does_not_need_the_thread(audited, tmp_path
     assert (json.loads(last)["type"], json.loads(last)["request"]["path"]) == ("response", "sys/mounts")
 
 
-async def test_after_a_slow_write_others_do_not_wait_for_the_disk_for_a_while(audited, quick, caplog):
+async def test_a_slow_write_suspends_inline_writes(audited, quick, caplog):
     async def is_written_inline() -> bool:
         before = quick.inline_writes
         await audited.server.call("read", "sys/mounts")
@@ -88,14 +88,14 @@ async def test_requests_that_keep_arriving_share_their_writes_and_need_not_wait_
     assert quick.inline_writes < 10
 
 
-async def test_a_busy_processor_is_not_taken_for_a_slow_disk(audited, quick):
+async def test_a_busy_cpu_is_not_mistaken_for_a_slow_disk(audited, quick):
     quick.seconds, quick.sleeps = 0.01, False
     for _ in range(3):
         await audited.server.call("read", "sys/mounts")
     assert quick.inline_writes == 4
 
 
-async def test_with_several_devices_nobody_waits_for_one_that_hangs(audited, quick):
+async def test_with_several_devices_a_hung_one_blocks_no_request(audited, quick):
     await audited.server.call("update", "sys/audit/other", {"type": "file", "options": {"file_path": "discard"}})
     quick.gate.clear()  # The device's thread hangs.
     before = quick.inline_writes
@@ -107,14 +107,14 @@ async def test_with_several_devices_nobody_waits_for_one_that_hangs(audited, qui
 async def test_many_entries_of_a_worker_do_not_hold_up_others(audited, quick):
     broker, counts = audited.server.core.audit, audited.server.core.metrics.timing("audit.file-.log_request")
     salt = broker.devices["file/"].entry.salt
-    counts.fold()
+    counts.flush()
     before = counts.count
     for size, inline_writes in ((1000, 2), (1 << 20, 2)):
         recorded = asyncio.get_running_loop().create_future()
-        broker.relayed("file/", salt, b"x" * size, recorded.set_result)
+        broker.write_relayed("file/", salt, b"x" * size, recorded.set_result)
         assert await recorded == ""
         assert (quick.inline_writes, len(quick.written[-1])) == (inline_writes, size)
-    counts.fold()
+    counts.flush()
     assert counts.count == before  # The worker reports its own count.
 
 

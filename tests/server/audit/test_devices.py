@@ -15,23 +15,23 @@ from caveau.server.audit.http import HttpDevice
 from caveau.server.audit.options import Options
 from caveau.server.audit.socket import SocketDevice
 from caveau.server.audit.syslog import SyslogDevice
-from caveau.tests.peers import NOWHERE
-from caveau.tests.server.audit.test_batch import bulk_answer
+from caveau.tests.peers import REFUSING_ADDRESS
+from caveau.tests.server.audit.test_batch import bulk_response
 
 
-def made(cls, **options):
+def make_device(cls, **options):
     return cls.from_options(Options(options))
 
 
 @pytest.mark.parametrize("kind", ["tcp", "unix"])
-def test_a_stream_is_connected_again_when_the_peer_has_closed(tmp_path, kind):
+def test_a_stream_reconnects_after_the_peer_closes(tmp_path, kind):
     family = socket.AF_INET if kind == "tcp" else socket.AF_UNIX
     with socket.socket(family) as server:
         server.bind(("127.0.0.1", 0) if kind == "tcp" else str(tmp_path / "s"))
         server.listen()
         name = server.getsockname()
         address = f"127.0.0.1:{name[1]}" if kind == "tcp" else name
-        device = made(SocketDevice, address=address, socket_type=kind)
+        device = make_device(SocketDevice, address=address, socket_type=kind)
         device.write([b"a\n", b"b\n"])
         peer, _ = server.accept()
         assert peer.recv(100) == b"a\nb\n"
@@ -43,9 +43,9 @@ def test_a_stream_is_connected_again_when_the_peer_has_closed(tmp_path, kind):
         device.close()
 
 
-def test_a_stream_that_nobody_reads_ends_in_time():
+def test_a_write_to_an_unread_stream_times_out():
     with socket.create_server(("127.0.0.1", 0)) as server:
-        device = made(SocketDevice, address=f"127.0.0.1:{server.getsockname()[1]}", write_timeout="50ms")
+        device = make_device(SocketDevice, address=f"127.0.0.1:{server.getsockname()[1]}", write_timeout="50ms")
         with pytest.raises(TimeoutError):
             device.write([b"x" * (64 << 20)])
         device.close()
@@ -54,7 +54,7 @@ def test_a_stream_that_nobody_reads_ends_in_time():
 def test_a_stream_is_kept_open():
     with socket.create_server(("127.0.0.1", 0)) as server:
         address = f"127.0.0.1:{server.getsockname()[1]}"
-        device = made(SocketDevice, address=address, write_timeout="1m")  # Vault has no maximum for this option.
+        device = make_device(SocketDevice, address=address, write_timeout="1m")  # Vault has no maximum for this option.
         for _ in range(3):
             device.write([b"a\n"])
         peer, _ = server.accept()
@@ -65,10 +65,10 @@ def test_a_stream_is_kept_open():
         device.close()
 
 
-def test_a_datagram_an_entry():
+def test_each_entry_is_one_datagram():
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as server:
         server.bind(("127.0.0.1", 0))
-        device = made(SocketDevice, address=f"127.0.0.1:{server.getsockname()[1]}", socket_type="udp")
+        device = make_device(SocketDevice, address=f"127.0.0.1:{server.getsockname()[1]}", socket_type="udp")
         device.write([b"a\n", b"b\n"])
         assert [server.recv(100), server.recv(100)] == [b"a\n", b"b\n"]
         device.close()
@@ -86,9 +86,11 @@ def test_an_entry_too_long_for_a_datagram_arrives_in_parts(tmp_path, kind, optio
         server.bind(("127.0.0.1", 0) if kind == "udp" else str(tmp_path / "log"))
         server.settimeout(60)
         if kind == "udp":
-            device = made(SocketDevice, address=f"127.0.0.1:{server.getsockname()[1]}", socket_type="udp", **options)
+            device = make_device(
+                SocketDevice, address=f"127.0.0.1:{server.getsockname()[1]}", socket_type="udp", **options
+            )
         else:
-            device = made(SyslogDevice, address=server.getsockname(), **options)
+            device = make_device(SyslogDevice, address=server.getsockname(), **options)
         writing = threads.submit(device.write, [entry + b"\n"])
         datagrams = [server.recv(1 << 20)]
         count = int(re.search(rb"part 0*1/(\d+) of ", datagrams[0])[1])
@@ -113,7 +115,7 @@ def test_syslog(tmp_path, kind):
         daemon.bind(path)
         if kind == socket.SOCK_STREAM:
             daemon.listen()
-        device = made(SyslogDevice, address=path, facility="local3", tag="audit")
+        device = make_device(SyslogDevice, address=path, facility="local3", tag="audit")
         device.write([b'{"a":1}\n'])
         peer = daemon.accept()[0] if kind == socket.SOCK_STREAM else daemon
         message = peer.recv(100).rstrip(b"\0")
@@ -169,7 +171,7 @@ def collector():
 
 
 def test_http_posts_lines_with_its_headers_on_one_connection(collector):
-    device = made(HttpDevice, uri=collector.uri, headers='{"Authorization": "Bearer t", "X-Many": ["a", "b"]}')
+    device = make_device(HttpDevice, uri=collector.uri, headers='{"Authorization": "Bearer t", "X-Many": ["a", "b"]}')
     device.write([b'{"a":1}\n', b'{"b":2}\n'])
     device.write([b'{"c":3}\n'])
     (path, headers, body), second = collector.requests
@@ -184,34 +186,34 @@ def test_http_posts_lines_with_its_headers_on_one_connection(collector):
 
 
 def test_http_batches(collector):
-    device = made(HttpDevice, uri=collector.uri, batch_bytes="20")
+    device = make_device(HttpDevice, uri=collector.uri, batch_bytes="20")
     device.write([b'{"n":%d}\n' % number for number in range(5)])
     assert [body.count(b"\n") for _, _, body in collector.requests] == [2, 2, 1]
     device.close()
 
 
 def test_http_events_for_splunk(collector):
-    device = made(HttpDevice, uri=collector.uri, body="splunk")
+    device = make_device(HttpDevice, uri=collector.uri, body="splunk")
     device.write([b'{"a":1}\n', b'{"b":2}\n'])
     device.close()
     events = [json.loads(line) for line in collector.requests[0][2].splitlines()]
     assert [event["event"] for event in events] == [{"a": 1}, {"b": 2}]
 
 
-def test_http_sends_elasticsearch_again_what_it_had_no_time_for(collector, monkeypatch):
-    monkeypatch.setattr("caveau.server.audit.http._FIRST_PAUSE", 0.001)
+def test_http_resends_documents_that_elasticsearch_throttled(collector, monkeypatch):
+    monkeypatch.setattr("caveau.server.audit.http._INITIAL_BACKOFF_SECONDS", 0.001)
     bulk_statuses = [[201, 429, 503], [201, 429], [201]]
-    collector.reply = lambda: bulk_answer(*bulk_statuses.pop(0))
-    device = made(HttpDevice, uri=collector.uri, body="elasticsearch")
+    collector.reply = lambda: bulk_response(*bulk_statuses.pop(0))
+    device = make_device(HttpDevice, uri=collector.uri, body="elasticsearch")
     device.write([b'{"a":1}\n', b'{"b":2}\n', b'{"c":3}\n'])
     device.close()
     sent = [[list(json.loads(line))[-1] for line in body.splitlines()[1::2]] for _, _, body in collector.requests]
     assert sent == [["a", "b", "c"], ["b", "c"], ["c"]]
 
 
-def test_http_halves_what_a_proxy_finds_too_large(collector):
+def test_http_splits_a_batch_after_413(collector):
     collector.statuses = [413, 200, 413]
-    device = made(HttpDevice, uri=collector.uri)
+    device = make_device(HttpDevice, uri=collector.uri)
     device.write([b"a\n", b"b\n", b"c\n"])
     assert [body for _, _, body in collector.requests[1:]] == [b"a\n", b"b\nc\n", b"b\n", b"c\n"]
     collector.statuses = [413]
@@ -220,17 +222,17 @@ def test_http_halves_what_a_proxy_finds_too_large(collector):
     device.close()
 
 
-def test_http_tries_again_what_may_pass_and_nothing_else(collector, monkeypatch):
-    monkeypatch.setattr("caveau.server.audit.http._FIRST_PAUSE", 0.001)
+def test_http_retries_only_transient_errors(collector, monkeypatch):
+    monkeypatch.setattr("caveau.server.audit.http._INITIAL_BACKOFF_SECONDS", 0.001)
     collector.statuses = [503, 429]
-    device = made(HttpDevice, uri=collector.uri)
+    device = make_device(HttpDevice, uri=collector.uri)
     device.write([b"a\n"])
     assert len(collector.requests) == 3
     collector.statuses = [403]
     with pytest.raises(OSError, match="answers 403"):
         device.write([b"b\n"])
     assert len(collector.requests) == 4
-    monkeypatch.setattr("caveau.server.audit.http._LIMIT_SECONDS", 0.01)
+    monkeypatch.setattr("caveau.server.audit.http._DELIVERY_TIMEOUT_SECONDS", 0.01)
     collector.statuses = [500] * 50
     with pytest.raises(OSError, match="answers 500"):
         device.write([b"c\n"])
@@ -238,6 +240,6 @@ def test_http_tries_again_what_may_pass_and_nothing_else(collector, monkeypatch)
 
 
 def test_http_without_a_collector(monkeypatch):
-    monkeypatch.setattr("caveau.server.audit.http._LIMIT_SECONDS", 0.01)
+    monkeypatch.setattr("caveau.server.audit.http._DELIVERY_TIMEOUT_SECONDS", 0.01)
     with pytest.raises(OSError, match="refused"):
-        made(HttpDevice, uri=f"http://{NOWHERE}/").write([b"a\n"])
+        make_device(HttpDevice, uri=f"http://{REFUSING_ADDRESS}/").write([b"a\n"])

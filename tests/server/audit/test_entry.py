@@ -22,7 +22,7 @@ def hashed(audited, text: str) -> str:
     return "hmac-sha256:" + hmac.digest(salt(audited), text.encode(), "sha256").hex()
 
 
-async def test_a_write_and_its_answer(audited):
+async def test_a_write_and_its_response(audited):
     server = audited.server
     await audited.enable()
     data = {"data": {"s": "v", "n": 1, "b": True, "none": None, "l": ["x", {"y": "z"}], "big": 2**70}}
@@ -52,7 +52,7 @@ async def test_a_write_and_its_answer(audited):
 
 
 @pytest.mark.parametrize("path", ["kv-v1/a", "kv-v2/data/a", "cubbyhole/a"])
-async def test_secrets_that_are_no_text_are_hashed_too(audited, path):
+async def test_non_string_secrets_are_hashed_too(audited, path):
     await audited.enable()
     secret = {"pin": 4711, "size": 0.815, "born": "1990-01-31T00:00:00Z", "in": [{"pins": [4711]}], "on": True}
     hidden = {
@@ -81,7 +81,7 @@ async def test_numbers_and_times_of_the_server_itself_are_shown(audited):
     assert data["install_time"].startswith("20")
 
 
-async def test_the_answer_to_one_request_does_not_decide_what_is_shown_of_another(audited):
+async def test_one_response_does_not_affect_how_another_is_hashed(audited):
     """A secret can have the same content as one of the server's own responses."""
     await audited.enable()
     server = audited.server
@@ -118,7 +118,7 @@ async def test_accessors_can_be_shown(audited):
     assert audited.last()["auth"]["accessor"] == accessor
 
 
-async def test_a_made_token_is_hashed_in_the_answer(audited):
+async def test_a_created_token_is_hashed_in_the_response(audited):
     await audited.enable()
     token = await audited.server.token(["default"])
     assert audited.last()["response"]["auth"]["client_token"] == hashed(audited, token)
@@ -134,7 +134,7 @@ async def test_lists_can_be_counted_instead_of_shown(audited):
     assert audited.last()["response"]["data"] == {"keys": 1}
 
 
-async def test_keys_that_are_no_secret(audited):
+async def test_non_hmac_keys_are_not_hashed(audited):
     server = audited.server
     await audited.enable()
     settings = {"audit_non_hmac_request_keys": "s,l", "audit_non_hmac_response_keys": "s"}
@@ -152,7 +152,7 @@ async def test_keys_that_are_no_secret(audited):
     assert response_data["l"][0] == hashed(audited, "x")
 
 
-async def test_a_wrapped_answer_shows_where_it_is(audited):
+async def test_a_wrapped_response_logs_wrap_info_instead_of_data(audited):
     await audited.enable()
     await audited.server.call("update", "kv-v1/a", {"k": "v"})
     wrapped = await audited.server.call("read", "kv-v1/a", wrap_ttl=60)
@@ -164,7 +164,7 @@ async def test_a_wrapped_answer_shows_where_it_is(audited):
     assert '"v"' not in audited.text()
 
 
-async def test_who_has_logged_in_is_known_although_the_answer_is_wrapped(audited):
+async def test_a_wrapped_login_logs_the_identity(audited):
     server = audited.server
     await server.call("update", "sys/auth/userpass", {"type": "userpass"})
     await server.call("update", "auth/userpass/users/ann", {"password": "hunter2", "token_policies": "shop"})
@@ -180,7 +180,7 @@ async def test_who_has_logged_in_is_known_although_the_answer_is_wrapped(audited
     assert entry["auth"]["accessor"] == entry["response"]["wrap_info"]["wrapped_accessor"]
 
 
-async def test_refusals_name_policy_rule_and_reason(audited):
+async def test_denials_name_policy_rule_and_reason(audited):
     server = audited.server
     await audited.enable()
     await server.policy("reader", 'path "kv-v1/*" { capabilities = ["read"] }')
@@ -215,7 +215,7 @@ async def test_entries_name_the_rule_that_allowed_the_request(audited):
     assert verdict["granting_policies"][0]["name"] == "reader"
 
 
-async def test_requests_that_no_token_or_route_lets_through(audited):
+async def test_requests_with_an_invalid_token_or_path_are_logged(audited):
     await audited.enable()
     with pytest.raises(PermissionDenied):
         await audited.server.call("read", "kv-v1/a", token="bogus")
@@ -246,7 +246,7 @@ async def test_entries_show_the_kind_of_an_error_and_hash_its_text(audited):
 
 
 @pytest.mark.parametrize("raw", ["false", "true"])
-async def test_request_headers_that_are_named(audited, raw):
+async def test_configured_request_headers_are_logged(audited, raw):
     """A header that is configured to be hashed is hashed even on a ``log_raw`` device."""
     server = audited.server
     await audited.enable(log_raw=raw)
@@ -315,13 +315,13 @@ async def test_all_tokens_with_the_same_policies_are_one_client(audited):
     assert audited.last()["request"]["client_id"] == base64.b64encode(expected).decode()
 
 
-async def test_a_made_token_is_called_by_its_name(audited):
+async def test_a_created_token_is_logged_with_its_display_name(audited):
     await audited.enable()
     await audited.server.token(["default"], display_name="robot")
     assert audited.last()["response"]["auth"]["display_name"] == "token-robot"
 
 
-async def test_a_failed_read_was_asked_for_without_an_error(audited):
+async def test_the_request_entry_of_a_failed_read_has_no_error(audited):
     await audited.enable()
     with pytest.raises(NotFound):
         await audited.server.call("read", "kv-v1/none")
@@ -336,7 +336,7 @@ async def test_a_deleted_namespace_does_not_stay_in_memory(audited):
     await server.call("update", "sys/namespaces/a")
     await server.call("read", "sys/mounts", namespace="a/")
     namespaces = server.core.namespaces
-    tenant = weakref.ref(await namespaces.tenant(namespaces.at("a/")))
+    tenant = weakref.ref(await namespaces.tenant(namespaces.by_path("a/")))
     await server.call("delete", "sys/namespaces/a")
     await asyncio.gather(*namespaces._deletions)
     if server.core.anomalies is not None:

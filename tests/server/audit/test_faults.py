@@ -20,15 +20,15 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from caveau.server.logs.logs import archives
-from caveau.tests.server.running import Run, port_of
+from caveau.server.logs.logs import rotated_files
+from caveau.tests.server.running import ServerProcess, port_of
 
 pytestmark = pytest.mark.slow
-LONGEST = 10.0
+MAX_LATENCY_SECONDS = 10.0
 
 
 @dataclass
-class Load:
+class LoadResult:
     """The results of a load run: IDs of successful requests, bodies of 5xx responses, and the highest latency."""
 
     succeeded: list[Any] = field(default_factory=list)
@@ -37,14 +37,16 @@ class Load:
 
 
 @dataclass
-class Loaded:
+class LoadGenerator:
     """An HTTP load generator for a running server."""
 
-    run: Run
+    run: ServerProcess
     port: int
     token: str
 
-    async def ask(self, load: Load, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, request: bytes) -> None:
+    async def send(
+        self, load: LoadResult, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, request: bytes
+    ) -> None:
         """Send one request and record its outcome in ``load``."""
         start = time.monotonic()
         writer.write(request)
@@ -63,22 +65,22 @@ class Loaded:
         head = f"{verb} /v1/{path} HTTP/1.1\r\nHost: x\r\nX-Vault-Token: {self.token}\r\nContent-Length: {len(raw)}\r\n"
         return f"{head}\r\n".encode() + raw
 
-    def once(self, verb: str, path: str, body: object = None) -> Load:
+    def once(self, verb: str, path: str, body: object = None) -> LoadResult:
         return asyncio.run(self._once(verb, path, body))
 
-    async def _once(self, verb: str, path: str, body: object) -> Load:
-        load = Load()
+    async def _once(self, verb: str, path: str, body: object) -> LoadResult:
+        load = LoadResult()
         reader, writer = await asyncio.open_connection("127.0.0.1", self.port)
-        await self.ask(load, reader, writer, self.request(verb, path, body))
+        await self.send(load, reader, writer, self.request(verb, path, body))
         writer.close()
         return load
 
-    def load(self, enough: Callable[[Load], object]) -> Load:
+    def load(self, enough: Callable[[LoadResult], object]) -> LoadResult:
         """Write and read from eight concurrent clients until ``enough`` returns true."""
         return asyncio.run(self._load(enough))
 
-    async def _load(self, enough: Callable[[Load], object]) -> Load:
-        load = Load()
+    async def _load(self, enough: Callable[[LoadResult], object]) -> LoadResult:
+        load = LoadResult()
 
         async def client(number: int) -> None:
             reader, writer = await asyncio.open_connection("127.0.0.1", self.port)
@@ -87,7 +89,7 @@ class Loaded:
                     break
                 path = f"secret/data/{number}-{count % 10}"
                 body = {"data": {"n": str(count)}} if count < 10 or count % 8 == 0 else None
-                await self.ask(load, reader, writer, self.request("POST" if body else "GET", path, body))
+                await self.send(load, reader, writer, self.request("POST" if body else "GET", path, body))
             writer.close()
 
         async with asyncio.timeout(120):
@@ -95,24 +97,24 @@ class Loaded:
         return load
 
 
-def answers(number: int) -> Callable[[Load], bool]:
+def successes(number: int) -> Callable[[LoadResult], bool]:
     """Return a stop condition that holds once ``number`` requests have succeeded."""
     return lambda load: len(load.succeeded) >= number
 
 
 @pytest.fixture
-def loaded(tmp_path) -> Iterator[Loaded]:
-    run = Run(tmp_path, "-dev", "-dev-root-token-id=root",
+def loaded(tmp_path) -> Iterator[LoadGenerator]:
+    run = ServerProcess(tmp_path, "-dev", "-dev-root-token-id=root",
               "-dev-listen-address=127.0.0.1:0", "-dev-no-store-token")  # fmt: skip
     try:
         run.started()
-        yield Loaded(run, port_of(run), "root")
+        yield LoadGenerator(run, port_of(run), "root")
     finally:
         run.process.send_signal(signal.SIGTERM)
         run.process.wait(30)
 
 
-def recorded(*files: Path) -> tuple[set[str], set[str]]:
+def logged_ids(*files: Path) -> tuple[set[str], set[str]]:
     """Return the IDs of the request entries and of the response entries in the log. Every line must be complete."""
     ids: dict[str, set[str]] = {"request": set(), "response": set()}
     for file in files:
@@ -122,16 +124,16 @@ def recorded(*files: Path) -> tuple[set[str], set[str]]:
     return ids["request"], ids["response"]
 
 
-def check(load: Load, *files: Path) -> None:
+def check_all_logged(load: LoadResult, *files: Path) -> None:
     """Assert that every successful request was logged with its response, and that none was too slow."""
-    requests, responses = recorded(*files)
+    requests, responses = logged_ids(*files)
     assert load.succeeded
     assert set(load.succeeded) - requests == set()
     assert set(load.succeeded) - responses == set()
-    assert load.max_latency < LONGEST
+    assert load.max_latency < MAX_LATENCY_SECONDS
 
 
-def enable(loaded: Loaded, type_: str, **options: str) -> None:
+def enable(loaded: LoadGenerator, type_: str, **options: str) -> None:
     load = loaded.once("POST", "sys/audit/d", {"type": type_, "options": options})
     assert load.failed == []
 
@@ -158,10 +160,10 @@ def small_disk(path: Path, kilobytes: int, server: int) -> Iterator[str]:
 def test_rotation_under_load(loaded, tmp_path):
     file = tmp_path / "audit" / "audit.log"
     enable(loaded, "file", file_path=str(file), rotate_bytes="300000")
-    load = loaded.load(answers(1000))
+    load = loaded.load(successes(1000))
     assert load.failed == []
-    assert len(archives(file)) > 2
-    check(load, *archives(file), file)
+    assert len(rotated_files(file)) > 2
+    check_all_logged(load, *rotated_files(file), file)
 
 
 def test_moved_and_reopened_under_load(loaded, tmp_path):
@@ -182,19 +184,19 @@ def test_moved_and_reopened_under_load(loaded, tmp_path):
     mover = threading.Thread(target=move)
     mover.start()
     load = loaded.load(lambda load: not mover.is_alive())
-    assert loaded.load(answers(10)).failed == []  # This makes the server create the file again.
+    assert loaded.load(successes(10)).failed == []  # This makes the server create the file again.
     assert load.failed == []
-    check(load, *moved, file)
+    check_all_logged(load, *moved, file)
 
 
 def test_the_file_is_deleted(loaded, tmp_path):
     file = tmp_path / "audit.log"
     enable(loaded, "file", file_path=str(file))
-    loaded.load(answers(200))
+    loaded.load(successes(200))
     file.unlink()
-    load = loaded.load(answers(200))
+    load = loaded.load(successes(200))
     assert load.failed == []
-    check(load, file)
+    check_all_logged(load, file)
 
 
 def test_the_disk_is_full(loaded, tmp_path):
@@ -203,14 +205,14 @@ def test_the_disk_is_full(loaded, tmp_path):
         file = disk / "audit.log"
         enable(loaded, "file", file_path=str(file))
         load = loaded.load(lambda load: len(load.failed) > 100)  # Continue until even a short entry no longer fits.
-        check(load, file)
+        check_all_logged(load, file)
         assert f"d/ ({full})" in load.failed[-1]
         health = loaded.once("GET", "sys/health")
         assert health.succeeded[0]["audit_failing"] == {"d/": full}
         os.truncate(file, 0)
-        after = loaded.load(answers(50))  # More requests would fill the disk again.
+        after = loaded.load(successes(50))  # More requests would fill the disk again.
         assert after.failed == []
-        check(after, file)
+        check_all_logged(after, file)
 
 
 def test_a_socket_hangs(loaded):
@@ -220,4 +222,4 @@ def test_a_socket_hangs(loaded):
         enable(loaded, "socket", address=f"{host}:{port}")
         load = loaded.load(lambda load: load.failed)  # The peer never reads.
         assert "d/ (" in load.failed[-1]
-        assert load.max_latency < LONGEST
+        assert load.max_latency < MAX_LATENCY_SECONDS

@@ -10,7 +10,7 @@ import threading
 import pytest
 from caveau.server.audit import page_cache
 from caveau.server.audit.file import FileDevice
-from caveau.server.logs.logs import archives
+from caveau.server.logs.logs import rotated_files
 
 
 @pytest.fixture
@@ -48,25 +48,25 @@ def test_a_deleted_or_moved_file_is_created_again(path):
     assert path.with_suffix(".1").read_bytes() == b"b\n"
 
 
-def test_set_aside_by_size_and_kept_in_number(path):
+def test_rotation_by_size_keeps_a_limited_number_of_files(path):
     device = FileDevice(path, rotate_bytes=10, keep=2)
     for number in range(5):
         device.write([b"line %d..\n" % number])
     assert path.read_bytes() == b"line 4..\n"
-    assert [archive.read_bytes() for archive in archives(path)] == [b"line 2..\n", b"line 3..\n"]
+    assert [archive.read_bytes() for archive in rotated_files(path)] == [b"line 2..\n", b"line 3..\n"]
 
 
-def test_a_link_stays_where_it_is(path, tmp_path):
+def test_rotation_keeps_a_symbolic_link(path, tmp_path):
     (tmp_path / "volume").mkdir()
     path.symlink_to("volume/real.log")
     device = FileDevice(path, rotate_bytes=4)
     device.write([b"one\n"])
     device.write([b"two\n"])
     assert (path.is_symlink(), path.read_bytes()) == (True, b"two\n")
-    assert [archive.read_bytes() for archive in archives(path.resolve())] == [b"one\n"]
+    assert [archive.read_bytes() for archive in rotated_files(path.resolve())] == [b"one\n"]
 
 
-def test_a_device_stays_what_it_is(path):
+def test_a_special_file_is_neither_rotated_nor_chmodded(path):
     """``/dev/null`` must stay world-writable, and ``/dev/stdout`` must not be replaced by a regular file."""
     os.mkfifo(path)
     path.chmod(0o622)
@@ -77,13 +77,13 @@ def test_a_device_stays_what_it_is(path):
     device.close()
     assert os.read(reader, 100) == b"one\ntwo\n"
     os.close(reader)
-    assert (path.is_fifo(), path.stat().st_mode & 0o777, archives(path)) == (True, 0o622, [])
+    assert (path.is_fifo(), path.stat().st_mode & 0o777, rotated_files(path)) == (True, 0o622, [])
 
 
-def test_only_what_needs_no_waiting_is_written_at_once(path, monkeypatch):
+def test_only_nonblocking_writes_are_done_inline(path, monkeypatch):
     """Inline writes run on the event loop, and opening, renaming or deleting a file is slow on a busy disk."""
     responsive = True
-    monkeypatch.setattr("caveau.server.audit.disk.Disk.answers", lambda _: responsive)
+    monkeypatch.setattr("caveau.server.audit.disk.DiskMonitor.is_responsive", lambda _: responsive)
     device = FileDevice(path, rotate_bytes=10)
     assert not device.write_at_once([b"a\n"])  # the file is not open
     device.write([b"b\n"])
@@ -99,8 +99,8 @@ def test_only_what_needs_no_waiting_is_written_at_once(path, monkeypatch):
     device.close()
 
 
-def test_a_pipe_is_not_written_at_once(path, monkeypatch):
-    monkeypatch.setattr("caveau.server.audit.disk.Disk.answers", lambda _: True)
+def test_a_pipe_is_not_written_inline(path, monkeypatch):
+    monkeypatch.setattr("caveau.server.audit.disk.DiskMonitor.is_responsive", lambda _: True)
     os.mkfifo(path)
     reader = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
     device = FileDevice(path)
@@ -111,22 +111,22 @@ def test_a_pipe_is_not_written_at_once(path, monkeypatch):
     os.close(reader)
 
 
-def test_set_aside_by_age(path, monkeypatch):
+def test_rotation_by_age(path, monkeypatch):
     now = 1000.0
     monkeypatch.setattr("caveau.server.audit.file.time.time", lambda: now)
     device = FileDevice(path, rotate_seconds=60)
     device.write([b"a\n"])
     now += 59
-    device.open()  # Reopening does not reset the file's age.
+    device.start_networking()  # Reopening does not reset the file's age.
     device.write([b"b\n"])
-    assert archives(path) == []
+    assert rotated_files(path) == []
     now += 1
     device.write([b"c\n"])
     assert path.read_bytes() == b"c\n"
-    assert [archive.read_bytes() for archive in archives(path)] == [b"a\nb\n"]
+    assert [archive.read_bytes() for archive in rotated_files(path)] == [b"a\nb\n"]
 
 
-def test_a_group_that_does_not_fit_is_taken_back(path, monkeypatch):
+def test_a_batch_that_does_not_fit_is_rolled_back(path, monkeypatch):
     device = FileDevice(path)
     device.write([b"whole\n"])
     write, room = os.write, 3
@@ -160,7 +160,7 @@ def test_an_entry_after_a_power_failure_has_its_own_line(path, rest):
     assert path.read_bytes() == b"whole\n" + rest + b"\nnext\nlast\n"
 
 
-def test_a_file_that_cannot_be_set_aside_grows_on(path, monkeypatch):
+def test_a_file_that_cannot_be_rotated_keeps_growing(path, monkeypatch):
     device = FileDevice(path, rotate_bytes=4)
     monkeypatch.setattr("pathlib.Path.rename", lambda *_: (_ for _ in ()).throw(OSError(13, "no")))
     for number in range(3):
@@ -172,7 +172,7 @@ def test_a_file_that_cannot_be_set_aside_grows_on(path, monkeypatch):
 def test_only_the_end_of_a_long_log_stays_in_the_system_s_cache(path, monkeypatch):
     if subprocess.check_output(["stat", "-f", "-c", "%T", path.parent], text=True).strip() in ("tmpfs", "zfs"):
         pytest.skip("this file system does not take advice about its cache")
-    monkeypatch.setattr(page_cache, "KEPT", 4 << 20)
+    monkeypatch.setattr(page_cache, "CACHED_TAIL_BYTES", 4 << 20)
     line = b"x" * ((1 << 20) - 1) + b"\n"
     device = FileDevice(path)
     with path.open("ab") as same:

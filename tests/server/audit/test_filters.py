@@ -8,8 +8,8 @@ import pytest
 from caveau.framework.errors import InvalidRequest
 from caveau.server.audit.devices import Entry
 from caveau.server.config import AuditConfig
-from caveau.server.filters import condition, exclusions, without
-from caveau.tests.server.audit.conftest import Audited
+from caveau.server.filters import apply_exclusions, compile_filter, parse_exclusions
+from caveau.tests.server.audit.conftest import AuditedServer
 from caveau.tests.server.harness import Server
 
 ENTRY = {
@@ -52,7 +52,7 @@ ENTRY = {
     ],
 )
 def test_conditions(text, passes):
-    assert condition(text)(ENTRY) is passes
+    assert compile_filter(text)(ENTRY) is passes
 
 
 @pytest.mark.parametrize(
@@ -61,9 +61,9 @@ def test_conditions(text, passes):
      "operation == update and", "path matches `(`", "operation = update", "not " * 60 + "path == x", "p" * 5000,
      "operation is x"],
 )  # fmt: skip
-def test_invalid_conditions_are_refused(text):
+def test_invalid_conditions_are_rejected(text):
     with pytest.raises(InvalidRequest):
-        condition(text)
+        compile_filter(text)
 
 
 def test_fields_are_left_out_where_the_condition_holds():
@@ -72,7 +72,7 @@ def test_fields_are_left_out_where_the_condition_holds():
         {"condition": "mount_type == pki", "fields": ["/type"]},
         {"fields": ["/request/path", "/x/y"]},
     ]
-    entry = without(json.loads(json.dumps(ENTRY)), exclusions(json.dumps(rules)))
+    entry = apply_exclusions(json.loads(json.dumps(ENTRY)), parse_exclusions(json.dumps(rules)))
     assert "data" not in entry["request"]
     assert "path" not in entry["request"]
     assert entry["auth"] == {}
@@ -82,12 +82,12 @@ def test_fields_are_left_out_where_the_condition_holds():
 @pytest.mark.parametrize(
     "text", ["x", "{}", "[]", '[{"fields": []}]', '[{"fields": ["x"]}]', '[{"condition": 1}]', "[1]"]
 )
-def test_invalid_exclusions_are_refused(text):
+def test_invalid_exclusions_are_rejected(text):
     with pytest.raises(InvalidRequest):
-        exclusions(text)
+        parse_exclusions(text)
 
 
-async def test_a_device_gets_what_it_wants(audited):
+async def test_a_device_applies_its_filter_and_exclusions(audited):
     server = audited.server
     await audited.enable(filter="mount_type == kv and operation != read", exclude='[{"fields": ["/request/data"]}]')
     await server.call("read", "sys/mounts")
@@ -100,17 +100,17 @@ async def test_a_device_gets_what_it_wants(audited):
 
 def test_a_field_of_an_object_in_a_list_is_left_out():
     entry = {"request": {"data": {"users": [{"name": "ann", "password": "a"}, {"name": "bob"}]}}}
-    excluded = exclusions('[{"fields": ["/request/data/users/0/password", "/request/data/users/2/name"]}]')
-    assert without(entry, excluded) == {"request": {"data": {"users": [{"name": "ann"}, {"name": "bob"}]}}}
+    excluded = parse_exclusions('[{"fields": ["/request/data/users/0/password", "/request/data/users/2/name"]}]')
+    assert apply_exclusions(entry, excluded) == {"request": {"data": {"users": [{"name": "ann"}, {"name": "bob"}]}}}
 
 
 def test_an_item_of_a_list_becomes_null():
-    excluded = exclusions('[{"fields": ["/keys/0", "/keys/1", "/keys/7", "/keys/x"]}]')
-    assert without({"keys": ["a", "b", "c"]}, excluded) == {"keys": [None, None, "c"]}
+    excluded = parse_exclusions('[{"fields": ["/keys/0", "/keys/1", "/keys/7", "/keys/x"]}]')
+    assert apply_exclusions({"keys": ["a", "b", "c"]}, excluded) == {"keys": [None, None, "c"]}
 
 
 def test_a_pattern_sees_the_whole_value():
-    assert condition("path matches `secret$`")({"request": {"path": "a" * 5000 + "secret"}})
+    assert compile_filter("path matches `secret$`")({"request": {"path": "a" * 5000 + "secret"}})
 
 
 @pytest.mark.parametrize(("text", "passes"), [
@@ -123,13 +123,13 @@ def test_a_pattern_sees_the_whole_value():
 ])  # fmt: skip
 def test_a_legacy_pattern_never_rejects_an_entry(text, passes):
     errors = []
-    assert condition(text, on_legacy_pattern=errors.append)(ENTRY) is passes
+    assert compile_filter(text, on_legacy_pattern=errors.append)(ENTRY) is passes
     assert errors
 
 
 def test_a_pattern_that_was_never_valid_is_not_a_legacy_pattern():
     with pytest.raises(InvalidRequest, match="invalid regular expression"):
-        condition("path matches `(`", on_legacy_pattern=[].append)
+        compile_filter("path matches `(`", on_legacy_pattern=[].append)
 
 
 LEGACY_OPTIONS = {
@@ -159,7 +159,7 @@ async def test_a_device_with_legacy_patterns_keeps_logging_without_exposing_secr
         await server.tenant.store.run(store_as_an_earlier_release)
     await server.seal()
     await server.unseal()
-    audited = Audited(server)
+    audited = AuditedServer(server)
     server.core.audit.devices["old/"].channel.device = audited.memory
     await server.call("update", "kv-v1/a", {"password": "hunter2", "private": "x"})
     await server.seal()

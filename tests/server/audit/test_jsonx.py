@@ -52,7 +52,7 @@ async def test_the_entries_have_the_same_fields_as_in_json(audited):
     assert xml[0]["request"]["data"]["data"] == written
 
 
-async def test_what_xml_cannot_have_is_replaced(audited):
+async def test_characters_that_xml_forbids_are_replaced(audited):
     await audited.enable("file", format="jsonx", log_raw="true")
     await audited.server.call("update", "kv-v2/data/a", {"data": {"a\0": "\x1b[1m\uffff"}})
     assert parsed(audited.memory.written[-1])["request"]["data"]["data"] == {"a\ufffd": "\ufffd[1m\ufffd"}

@@ -9,7 +9,7 @@ from caveau.server.logs.log_levels import TRACE
 from caveau.tests.server.identity.oidc.conftest import provider  # noqa: F401 - a fixture
 from caveau.tests.server.overhttp import serving
 
-from .conftest import Audited
+from .conftest import AuditedServer
 
 SECRET = "hunter2"
 
@@ -24,7 +24,7 @@ def server_log(caplog):
 @pytest.mark.advisory("HCSEC-2024-01", "CVE-2024-0831")
 @pytest.mark.parametrize("order", [("true", "false"), ("false", "true")])
 async def test_a_raw_device_does_not_make_another_one_raw(server, order):
-    devices = {log_raw: Audited(server) for log_raw in order}
+    devices = {log_raw: AuditedServer(server) for log_raw in order}
     for number, log_raw in enumerate(order):
         await devices[log_raw].enable(f"file-{number}", log_raw=log_raw, file_path=("discard", "/dev/null")[number])
     await server.call("update", "kv-v1/a", {"password": SECRET})
@@ -41,7 +41,7 @@ async def test_tokens_and_accessors_are_hashed(audited):
     auth = (await server.call("update", "auth/token/create", {"policies": ["default"]})).auth
     async with serving(server) as http:
         bearer = f"Bearer {auth['client_token']}"
-        assert (await http.ask("GET", "/v1/auth/token/lookup-self", token="", authorization=bearer)).status == 200
+        assert (await http.request("GET", "/v1/auth/token/lookup-self", token="", authorization=bearer)).status == 200
     await server.call("update", "auth/token/lookup-accessor", {"accessor": auth["accessor"]})
     assert audited.last()["request"]["path"] == "auth/token/lookup-accessor"
     assert [
@@ -51,7 +51,7 @@ async def test_tokens_and_accessors_are_hashed(audited):
 
 @pytest.mark.advisory("CVE-2025-62513", "CVE-2025-62705")
 async def test_the_codes_and_tokens_of_the_oidc_provider_are_not_logged(provider, server_log):  # noqa: F811
-    audited = Audited(provider.server)
+    audited = AuditedServer(provider.server)
     await audited.enable()
     code = await provider.code()
     tokens = (await provider.exchange(code)).data
@@ -90,5 +90,5 @@ async def test_a_derived_public_key_is_not_logged(audited, server_log):
 async def test_a_malformed_body_is_not_logged(audited, server_log, path, body):
     await audited.enable()
     async with serving(audited.server) as http:
-        assert (await http.ask("POST", f"/v1/{path}", body)).status == 400
+        assert (await http.request("POST", f"/v1/{path}", body)).status == 400
     assert SECRET not in audited.text() + server_log()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from caveau.server.certificates.challenges import Challenges
+from caveau.server.certificates.challenges import ChallengeSolver
 from caveau.server.config import ListenerConfig
 from caveau.server.http.listeners import Listener
 
@@ -19,9 +19,9 @@ from caveau.server.http.listeners import Listener
     ],
 )  # fmt: skip
 async def test_http_01(request_line, answer):
-    challenges = Challenges(Listener(ListenerConfig(address="127.0.0.1:0")), http=True)
-    assert await challenges.show({"http-01": "abc"}, "a.example", "print") == "http-01"
-    async with await asyncio.start_server(challenges._answer, "127.0.0.1", 0) as server:
+    challenges = ChallengeSolver(Listener(ListenerConfig(address="127.0.0.1:0")), http=True)
+    assert await challenges.provision({"http-01": "abc"}, "a.example", "print") == "http-01"
+    async with await asyncio.start_server(challenges._serve_http_challenge, "127.0.0.1", 0) as server:
         reader, writer = await asyncio.open_connection(*server.sockets[0].getsockname())
         writer.write(request_line + b"\r\n\r\n")
         try:

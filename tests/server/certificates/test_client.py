@@ -6,12 +6,12 @@ import asyncio
 
 import pytest
 from caveau.framework.http_client import HttpClient
-from caveau.server.certificates.client import AcmeError, Client
+from caveau.server.certificates.client import AcmeClient, AcmeError
 from caveau.server.config import ListenerConfig
 from cryptography.hazmat.primitives.asymmetric import ec
 
 
-async def test_a_url_that_is_not_a_directory_is_named_with_its_answer():
+async def test_a_url_that_is_not_a_directory_is_reported_with_its_status():
     """An example is the ACME path of a Vault server without the trailing /directory."""
 
     async def deny(reader, writer):
@@ -25,5 +25,5 @@ async def test_a_url_that_is_not_a_directory_is_named_with_its_answer():
         url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}/v1/pki/acme"
         listener = ListenerConfig(tls_acme_domains=("a.example",), tls_acme_ca_directory=url)
         with pytest.raises(AcmeError, match=f"{url}: status 403"):
-            await Client(http, listener, ec.generate_private_key(ec.SECP256R1())).obtain(None)
+            await AcmeClient(http, listener, ec.generate_private_key(ec.SECP256R1())).obtain(None)
     await http.close()

@@ -9,8 +9,8 @@ from typing import Any
 
 from caveau.framework.errors import OutcomeUnknown
 from caveau.framework.storage import Batch
-from caveau.server.cluster.hello import Description
-from caveau.server.cluster.request_forwarder import LIMITS
+from caveau.server.cluster.hello import NodeInfo
+from caveau.server.cluster.request_forwarder import FORWARDED_LISTENER
 from caveau.server.config import ServerConfig
 from caveau.server.core import Core
 from caveau.server.edge.edge import Edge
@@ -30,20 +30,20 @@ class Log:
         self.leader: Engine | None = None
         self.term = 0
 
-    def lead(self, engine: Engine | None) -> None:
+    def set_leader(self, engine: Engine | None) -> None:
         """Make ``engine`` the leader (None for no leader), as if the previous leader had not noticed in time."""
         old, self.leader = self.leader, engine
         self.term += 1
         if old is not None:
-            old.lose()
+            old.notify_leadership_lost()
         for node in self.engines:
             if node is not engine:
-                node.tell(lambda listener: listener.on_follower(self.term, engine and engine.server))
+                node.notify(lambda listener: listener.on_follower(self.term, engine and engine.server))
                 if node.awake:
                     asyncio.get_running_loop().call_soon(node.catch_up)
         if engine is not None:
             engine.catch_up()
-            engine.tell(lambda listener: listener.on_leader_ready(self.term))
+            engine.notify(lambda listener: listener.on_leader_ready(self.term))
 
     def append(self, batch: Batch) -> int:
         self.entries.append(dict(batch))
@@ -63,24 +63,24 @@ class Engine:
         self.last_applied = 0
         self.awake = True
         self.reached = asyncio.Event()
-        self.asked = 0  # the number of ReadIndex requests
+        self.read_index_requests = 0  # the number of ReadIndex requests
         self.removed = False
-        self.unknown = False  # If true, proposals are stored but fail with OutcomeUnknown.
+        self.outcome_unknown = False  # If true, proposals are stored but fail with OutcomeUnknown.
         self._listeners: list[Listener] = []
         log.engines.append(self)
 
-    def tell(self, callback: Callable[[Listener], None]) -> None:
+    def notify(self, callback: Callable[[Listener], None]) -> None:
         for listener in self._listeners:
             callback(listener)
 
-    def lose(self) -> None:
+    def notify_leadership_lost(self) -> None:
         """Notify the listeners that this node is now a follower."""
         leader = self._log.leader
-        self.tell(lambda listener: listener.on_follower(self._log.term, leader and leader.server))
+        self.notify(lambda listener: listener.on_follower(self._log.term, leader and leader.server))
 
     def remove(self) -> None:
         self.removed = True
-        self.tell(lambda listener: listener.on_failure("this node was removed"))
+        self.notify(lambda listener: listener.on_failure("this node was removed"))
 
     def catch_up(self) -> None:
         """Apply the committed entries that this node is missing, and wake those waiting for them."""
@@ -90,7 +90,7 @@ class Engine:
         self.last_applied += len(new)
         if new:
             keys = {key for batch in new for key in batch}
-            self.tell(lambda listener: listener.on_applied(start + len(new), keys))
+            self.notify(lambda listener: listener.on_applied(start + len(new), keys))
         reached, self.reached = self.reached, asyncio.Event()
         reached.set()
 
@@ -130,7 +130,7 @@ class Engine:
         return False
 
     async def transfer_leadership(self, node: str | None = None) -> None:
-        self._log.lead(next(node for node in self._log.engines if node is not self))
+        self._log.set_leader(next(node for node in self._log.engines if node is not self))
 
     def subscribe(self, listener: Listener) -> None:
         self._listeners.append(listener)
@@ -141,9 +141,9 @@ class Engine:
             done.set_exception(NotLeader(self.leader))
             return done
         index = self._log.append(batch)
-        if self.unknown:
+        if self.outcome_unknown:
             done.set_exception(OutcomeUnknown("lost"))
-            self._log.lead(None)
+            self._log.set_leader(None)
             return done
         self.table.commit(batch)
         self.last_applied = index
@@ -151,7 +151,7 @@ class Engine:
         return done
 
     async def fetch_read_index(self) -> int:
-        self.asked += 1
+        self.read_index_requests += 1
         if self._log.leader is None:
             raise NotLeader(None)
         return len(self._log.entries)
@@ -215,8 +215,8 @@ class Link:
     async def step_down(self) -> None:
         await self._engine.transfer_leadership()
 
-    async def ask(self, server: Server, *, again: bool = True) -> Description | None:
-        return Description(server.id, server.id, f"http://{server.id}:8200", "", "")
+    async def fetch_node_info(self, server: Server, *, again: bool = True) -> NodeInfo | None:
+        return NodeInfo(server.id, server.id, f"http://{server.id}:8200", "", "")
 
     async def connect_to_leader(self, protocol: Callable[[], Any]) -> Any:
         leader = self._log.leader
@@ -241,12 +241,12 @@ class Node(harness.Server):
         )
         assert self.core.role is not None
         self.link = Link(log, self.engine, ports)
-        self.link.answer = Edge(self.core, LIMITS, between_nodes=True).handle
-        self.core.role.join(self.link)
-        self.ask = self._ask
+        self.link.answer = Edge(self.core, FORWARDED_LISTENER, between_nodes=True).handle
+        self.core.role.start_forwarding(self.link)
+        self.ask = self._request
 
-    async def _ask(self, verb: str, path: str, body: Any = None, token: str | None = None, **headers: Any) -> Any:
-        return await self.client.ask(verb, f"/v1/{path}", body, token, **headers)
+    async def _request(self, verb: str, path: str, body: Any = None, token: str | None = None, **headers: Any) -> Any:
+        return await self.client.request(verb, f"/v1/{path}", body, token, **headers)
 
 
 class Cluster:
@@ -256,16 +256,16 @@ class Cluster:
         self.nodes = nodes
         self.log = log
 
-    def lead(self, number: int | None) -> None:
+    def set_leader(self, number: int | None) -> None:
         """Make the node with this index the leader, or leave the cluster without one if it is None."""
-        self.log.lead(None if number is None else self.nodes[number].engine)
+        self.log.set_leader(None if number is None else self.nodes[number].engine)
 
-    async def settled(self) -> None:
+    async def wait_until_settled(self) -> None:
         """Wait until all nodes have finished their transitions to active or standby."""
         for node in self.nodes:
             leadership = node.core.role
             assert leadership is not None
-            await leadership._settled()
+            await leadership._wait_until_ready()
 
 
 @contextlib.asynccontextmanager
@@ -279,7 +279,7 @@ async def cluster(size: int = 2, **config: Any) -> AsyncIterator[Cluster]:
             node = Node(log, "abcdefg"[number], ports, clock, **config)
             nodes.append(node)
             await node.link.listen()
-        log.lead(nodes[0].engine)
+        log.set_leader(nodes[0].engine)
         await nodes[0].start(("kv-v2",))
         for node in nodes:
             node.root, node.keys = nodes[0].root, nodes[0].keys

@@ -38,7 +38,7 @@ class Operation:
     expected: int = 0
 
     @property
-    def answered(self) -> bool:
+    def has_response(self) -> bool:
         return self.ended < math.inf
 
 
@@ -47,7 +47,7 @@ class Register:
     version: int = 0
     value: str | None = None
 
-    def after(self, operation: Operation) -> Register | None:
+    def apply(self, operation: Operation) -> Register | None:
         """Return the state after ``operation``.
 
         Returns None if the operation is impossible in this state, or if it has no response and would change nothing.
@@ -59,7 +59,7 @@ class Register:
             return self if self.version != operation.expected else None
         if kind is Kind.DELETE:
             after = Register(self.version, None)
-            return after if operation.answered or after != self else None
+            return after if operation.has_response or after != self else None
         if kind is Kind.CAS and self.version != operation.expected:
             return None
         if version is not None and version != self.version + 1:
@@ -67,11 +67,11 @@ class Register:
         return Register(self.version + 1, operation.value)
 
 
-def linearizable(operations: Sequence[Operation], start: Register = Register()) -> bool:
+def is_linearizable(operations: Sequence[Operation], start: Register = Register()) -> bool:
     """Return whether the ``operations`` on one key have a valid order that is consistent with their real-time order."""
     operations = sorted(operations, key=lambda operation: operation.began)
     read_values = {operation.value for operation in operations if operation.kind is Kind.READ}
-    required = sum(1 << index for index, operation in enumerate(operations) if operation.answered)
+    required = sum(1 << index for index, operation in enumerate(operations) if operation.has_response)
     seen: dict[tuple[int, Register], list[int]] = {}
     todo = [(0, start)]
     while todo:
@@ -85,14 +85,16 @@ def linearizable(operations: Sequence[Operation], start: Register = Register()) 
         if any(other & used == other for other in visited):
             continue
         visited.append(used)
-        for index in _next(operations, done, register.version, read_values):
-            after = register.after(operations[index])
+        for index in _next_candidates(operations, done, register.version, read_values):
+            after = register.apply(operations[index])
             if after is not None:
                 todo.append((done | 1 << index, after))
     return False
 
 
-def _next(operations: Sequence[Operation], done: int, version: int, read_values: set[str | None]) -> list[int]:
+def _next_candidates(
+    operations: Sequence[Operation], done: int, version: int, read_values: set[str | None]
+) -> list[int]:
     """Return the indexes of the operations that may be linearized next, with the most likely one last.
 
     An operation qualifies if no pending operation ended before it began.
@@ -108,7 +110,7 @@ def _next(operations: Sequence[Operation], done: int, version: int, read_values:
         end = min(end, operation.ended)
         if operation.version is not None and operation.version < version:
             return []  # Versions never decrease.
-        if not operation.answered:
+        if not operation.has_response:
             # Among indistinguishable operations, only the first needs to be tried, because it can be placed wherever a
             # later one can.
             signature = operation.kind, operation.expected, operation.value if operation.value in read_values else None
@@ -121,4 +123,4 @@ def _next(operations: Sequence[Operation], done: int, version: int, read_values:
     )
 
 
-__all__ = ["Kind", "Operation", "Register", "linearizable"]
+__all__ = ["Kind", "Operation", "Register", "is_linearizable"]

@@ -13,7 +13,7 @@ from aiohttp import web
 from caveau.framework.clock import FakeClock
 from caveau.framework.errors import CaveauError
 from caveau.framework.metrics import Metrics
-from caveau.server.cluster.admission import Answer
+from caveau.server.cluster.admission import JoinRequest
 from caveau.server.cluster.cluster import Cluster
 from caveau.server.cluster.settings import JoinTarget
 from caveau.server.cluster.store import ClusterStore
@@ -28,14 +28,14 @@ from caveau.tests.storage.raft.cluster import until
 class Member:
     """One node.
 
-    ``api`` is the address for join requests, and ``opened`` lists the nodes that this one has unsealed. ``patience``
-    multiplies the Raft timeouts, so that a busy machine is not mistaken for a dead leader.
+    ``api`` is the address for join requests, and ``unsealed_peers`` lists the nodes that this one has unsealed.
+    ``patience`` multiplies the Raft timeouts, so that a busy machine is not mistaken for a dead leader.
     """
 
     def __init__(
         self, name: str, folder: Path, seals: tuple[SealConfig, ...] = (), address: str = "", patience: int = 3
     ) -> None:
-        self.opened: list[str] = []
+        self.unsealed_peers: list[str] = []
         self.store = ClusterStore.from_config(
             {"path": str(folder / name), "node_id": name, "performance_multiplier": str(patience)}
         )
@@ -45,10 +45,10 @@ class Member:
             self.store, ServerConfig(listeners=(listener,), seals=seals, cluster_addr=address), self.clock
         )
         hooks = Hooks(
-            on_unseal=self._open,
-            on_seal=self.cluster.sealing,
-            create_root_token=_no_token,
-            revoke_root_token=_ignored,
+            on_unseal=self._on_unseal,
+            on_seal=self.cluster.pre_seal,
+            create_root_token=_fake_root_token,
+            revoke_root_token=_ignore_revocation,
             cluster=dict,
             on_initialize=self.cluster.bootstrap,
         )
@@ -56,34 +56,34 @@ class Member:
             self.store, ShamirSeal(), hooks, clock=self.clock, version="", build_date="", storage_type="raft"
         )
         self.metrics = Metrics()
-        self.cluster.attach(self.seal, self.metrics, self._record)
+        self.cluster.attach(self.seal, self.metrics, self._record_peer_unseal)
         self._runner: web.AppRunner | None = None
         self.api = ""
 
-    async def _record(self, node: str) -> None:
-        self.opened.append(node)
+    async def _record_peer_unseal(self, node: str) -> None:
+        self.unsealed_peers.append(node)
 
-    async def _open(self, barrier: Barrier) -> None:
-        await self.cluster.unsealed(barrier)
+    async def _on_unseal(self, barrier: Barrier) -> None:
+        await self.cluster.post_unseal(barrier)
 
     async def start(self) -> None:
         self.cluster.bind()
         await self.store.open()
         app = web.Application()
-        app.router.add_post("/v1/sys/storage/raft/bootstrap/{what}", self._answer)
+        app.router.add_post("/v1/sys/storage/raft/bootstrap/{what}", self._handle_bootstrap)
         self._runner = web.AppRunner(app)
         await self._runner.setup()
         site = web.TCPSite(self._runner, "127.0.0.1", 0)
         await site.start()
         self.api = f"http://127.0.0.1:{site._server.sockets[0].getsockname()[1]}"  # type: ignore[union-attr]
 
-    async def _answer(self, request: web.Request) -> web.Response:
+    async def _handle_bootstrap(self, request: web.Request) -> web.Response:
         body = await request.json()
         try:
             if request.match_info["what"] == "challenge":
-                data = await self.cluster.admission.challenge(body["server_id"])
+                data = await self.cluster.admission.create_challenge(body["server_id"])
             else:
-                data = await self.cluster.admission.admit(Answer(**body))
+                data = await self.cluster.admission.admit(JoinRequest(**body))
         except CaveauError as error:
             return web.json_response({"errors": error.messages}, status=error.status)
         return web.json_response({"data": data})
@@ -103,7 +103,7 @@ class Member:
             await until(lambda: not self.seal.sealed)
 
     @property
-    def leads(self) -> bool:
+    def is_leader(self) -> bool:
         return self.cluster.engine.is_leader
 
     async def stop(self) -> None:
@@ -114,7 +114,7 @@ class Member:
         await self.cluster.close()
 
 
-def own_address() -> str:
+def unique_address() -> str:
     """Return a random loopback address at which a node can be restarted.
 
     Linux routes all of 127.0.0.0/8, so no other process is likely to take it in the meantime.
@@ -122,11 +122,11 @@ def own_address() -> str:
     return ".".join(["127", *(str(random.randrange(1, 255)) for _ in range(3))]) + ":8201"
 
 
-async def _no_token() -> str:
+async def _fake_root_token() -> str:
     return "token"
 
 
-async def _ignored(token: str) -> None:
+async def _ignore_revocation(token: str) -> None:
     """Do nothing, since there is no real token to revoke."""
 
 
@@ -136,7 +136,8 @@ async def members(
 ) -> AsyncIterator[list[Member]]:
     """Run nodes that do not belong to a cluster yet."""
     nodes = [  # The constructor writes the node ID to disk.
-        await asyncio.to_thread(Member, name, folder, seals, own_address() if seals else "", patience) for name in names
+        await asyncio.to_thread(Member, name, folder, seals, unique_address() if seals else "", patience)
+        for name in names
     ]
     try:
         for member in nodes:
@@ -160,11 +161,11 @@ async def cluster(
         key = await first.initialize()
         for other in others:
             await other.join(first, key)
-            await until(lambda other=other: _caught_up(first, other))  # type: ignore[misc]
+            await until(lambda other=other: _has_caught_up(first, other))  # type: ignore[misc]
             await first.cluster.promote(other.cluster.node)
         yield nodes, key
 
 
-def _caught_up(leader: Member, other: Member) -> bool:
+def _has_caught_up(leader: Member, other: Member) -> bool:
     leader_status = leader.cluster.engine.status
     return other.cluster.engine.status.last_applied >= leader_status.commit_index

@@ -33,26 +33,26 @@ import aiohttp
 from caveau.lab.links import network
 from caveau.lab.namespaces import Namespaces
 from caveau.lab.shape import Link
-from caveau.tests.server.cluster.linearizable import Kind, Operation, linearizable
+from caveau.tests.server.cluster.linearizable import Kind, Operation, is_linearizable
 from caveau.tests.server.cluster.servers import ServerCluster
 
 NODES = range(3)
-KEYS = 24  # Each round uses new keys.
-CLIENTS = 4  # per node
-PAUSE = 0.06  # the longest pause between a client's operations
-MANY = 16  # concurrent requests during verification
-PATIENCE = (0.7, 4.0)  # A paused node queues requests, and responds to some of them in time.
-TRIES = 400
-WITHIN = 15.0  # from when a majority is unsealed again to the next write
-LONG = 0.5  # After a longer stall of the machine, the timings of a round are meaningless.
+KEYS_PER_ROUND = 24  # Each round uses new keys.
+CLIENTS_PER_NODE = 4  # per node
+PAUSE_SECONDS = 0.06  # the longest pause between a client's operations
+MAX_CONCURRENT_READS = 16  # concurrent requests during verification
+TIMEOUTS_SECONDS = (0.7, 4.0)  # A paused node queues requests, and responds to some of them in time.
+MAX_ATTEMPTS = 400
+MAX_RECOVERY_SECONDS = 15.0  # from when a majority is unsealed again to the next write
+MAX_STALL_SECONDS = 0.5  # After a longer stall of the machine, the timings of a round are meaningless.
 
 WRITES = (Kind.WRITE, Kind.CAS, Kind.DELETE)
-Act = tuple[Any, ...]
+Action = tuple[Any, ...]
 
 
-def faults(leader: int, one: int, other: int) -> dict[str, list[Act]]:
+def faults(leader: int, one: int, other: int) -> dict[str, list[Action]]:
     """Return the actions of each fault by name. An action is a signal to a node or a one-way link cut."""
-    one_side: dict[str, list[Act]] = {
+    one_side: dict[str, list[Action]] = {
         "nothing from the leader arrives": [("cut", leader, one), ("cut", leader, other)],
         "nothing arrives at the leader": [("cut", one, leader), ("cut", other, leader)],
         "nothing from a follower arrives": [("cut", one, leader), ("cut", one, other)],
@@ -75,7 +75,7 @@ def faults(leader: int, one: int, other: int) -> dict[str, list[Act]]:
 
 
 KINDS = list(faults(0, 1, 2))
-QUORUM = {kind for kind in KINDS if sum(act[0] is signal.SIGKILL for act in faults(0, 1, 2)[kind]) > 1}
+QUORUM_LOSS_FAULTS = {kind for kind in KINDS if sum(act[0] is signal.SIGKILL for act in faults(0, 1, 2)[kind]) > 1}
 """The faults after which no write can be acknowledged until nodes are unsealed again."""
 
 
@@ -92,11 +92,11 @@ class Round:
     began: float = 0.0  # when the fault was injected
     ended: float = 0.0  # when the fault was lifted
     healing: float = 0.0  # seconds from then until all nodes accepted writes
-    able: float = 0.0  # when a majority was running and unsealed again
-    wrong: list[str] = field(default_factory=list)
+    quorum_restored: float = 0.0  # when a majority was running and unsealed again
+    violations: list[str] = field(default_factory=list)
     stall: float = 0.0  # the longest stall of this process itself
 
-    async def tick(self) -> None:
+    async def monitor_stalls(self) -> None:
         """Record the longest stall of the event loop in ``stall``, until cancelled."""
         while True:
             before = time.monotonic()
@@ -113,19 +113,21 @@ class Round:
     @property
     def resumed(self) -> float:
         """The time from when a majority was available again to the next write."""
-        return min((at for at in self.writes if at >= self.able), default=float("inf")) - self.able
+        return (
+            min((at for at in self.writes if at >= self.quorum_restored), default=float("inf")) - self.quorum_restored
+        )
 
     @property
     def restarted(self) -> float:
         """The time from when the killed nodes were restarted to the next write."""
-        return self.able - self.ended + self.resumed
+        return self.quorum_restored - self.ended + self.resumed
 
     def add(self, key: str, operation: Operation) -> None:
         self.history[key].append(operation)
-        self.counts[operation.kind.value if operation.answered else "no answer"] += 1
-        if operation.answered and operation.kind in WRITES:
+        self.counts[operation.kind.value if operation.has_response else "no answer"] += 1
+        if operation.has_response and operation.kind in WRITES:
             self.writes.append(operation.ended)
-        if operation.answered and operation.value is not None and operation.version is not None:
+        if operation.has_response and operation.value is not None and operation.version is not None:
             self.versions[key][operation.version] = operation.value
 
 
@@ -150,8 +152,10 @@ class Rounds:
         # Writes do not reuse connections, because aiohttp may resend a request when a reused connection breaks.
         self._writer = aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0, force_close=True))
         self._reader = aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0))
-        await self._cluster.until(0, "POST", "sys/mounts/kv", {"type": "kv", "options": {"version": "2"}})
-        await self._cluster.until(0, "POST", "kv/config", {"max_versions": 1000})
+        await self._cluster.request_with_retries(
+            0, "POST", "sys/mounts/kv", {"type": "kv", "options": {"version": "2"}}
+        )
+        await self._cluster.request_with_retries(0, "POST", "kv/config", {"max_versions": 1000})
 
     async def close(self) -> None:
         await self._writer.close()
@@ -160,43 +164,45 @@ class Rounds:
     async def run(self, count: int, kinds: Sequence[str]) -> AsyncIterator[Round]:
         upcoming = _shuffled(self._rng, list(kinds))
         for _ in range(count):
-            self.done.append(await self._round(len(self.done), next(upcoming)))
+            self.done.append(await self._run_round(len(self.done), next(upcoming)))
             yield self.done[-1]
 
-    async def _round(self, number: int, kind: str) -> Round:
+    async def _run_round(self, number: int, kind: str) -> Round:
         """Inject one fault under load, recover, and verify the data and the histories."""
         round_, rng = Round(kind), self._rng
-        keys = [f"r{number}/k{n}" for n in range(KEYS)]
-        leader = await self._cluster.leader()
+        keys = [f"r{number}/k{n}" for n in range(KEYS_PER_ROUND)]
+        leader = await self._cluster.wait_for_leader()
         actions = faults(leader, *rng.sample([n for n in NODES if n != leader], 2))[kind]
         stop = asyncio.Event()
-        stall_monitor = asyncio.create_task(round_.tick())
-        clients = [asyncio.create_task(self._use(round_, n, keys, stop)) for n in NODES for _ in range(CLIENTS)]
+        stall_monitor = asyncio.create_task(round_.monitor_stalls())
+        clients = [
+            asyncio.create_task(self._run_client(round_, n, keys, stop)) for n in NODES for _ in range(CLIENTS_PER_NODE)
+        ]
         try:
             await asyncio.sleep(rng.uniform(0.5, 1.0))
             round_.began = time.monotonic()
             for action in actions:
-                await self._do(*action)
+                await self._inject_fault(*action)
             if len(self._down) < len(NODES):
                 await asyncio.sleep(rng.uniform(1.5, 4.0))
             await self._recover(round_)
-            await _try(lambda: _is(max(round_.writes, default=0.0) > round_.ended + round_.healing))
+            await _retry(lambda: _as_coroutine(max(round_.writes, default=0.0) > round_.ended + round_.healing))
             await asyncio.sleep(0.5)
         finally:
             stop.set()
             await asyncio.gather(*clients)
             stall_monitor.cancel()
-        if kind in QUORUM and round_.resumed > WITHIN + round_.stall:
-            round_.wrong.append(f"no write for {round_.resumed:.1f} s after two nodes were unsealed")
-        await self._look(round_, keys)
+        if kind in QUORUM_LOSS_FAULTS and round_.resumed > MAX_RECOVERY_SECONDS + round_.stall:
+            round_.violations.append(f"no write for {round_.resumed:.1f} s after two nodes were unsealed")
+        await self._verify_round(round_, keys)
         for key, operations in round_.history.items():
-            if not await asyncio.to_thread(linearizable, operations):
-                round_.wrong.append(f"{key}: not linearizable:\n{_written_out(operations)}")
+            if not await asyncio.to_thread(is_linearizable, operations):
+                round_.violations.append(f"{key}: not linearizable:\n{_format_history(operations)}")
         return round_
 
     # Fault injection
 
-    async def _do(self, action: Any, node: int, other: int = 0) -> None:
+    async def _inject_fault(self, action: Any, node: int, other: int = 0) -> None:
         if action == "cut":
             assert self._cuts is not None
             await self._cuts.cut(node, other)
@@ -215,21 +221,21 @@ class Rounds:
 
         async def restart(n: int) -> None:
             nonlocal up
-            await self._cluster.servers[n].gone()
+            await self._cluster.servers[n].wait()
             await self._cluster.launch(n)
             key = {"key": self._cluster.key}
-            await self._insist(round_, n, "sys/unseal", key, lambda response: not response["sealed"])
+            await self._post_with_retries(round_, n, "sys/unseal", key, lambda response: not response["sealed"])
             up += 1
             if up == 2:
-                round_.able = time.monotonic()
+                round_.quorum_restored = time.monotonic()
 
         await asyncio.gather(*map(restart, self._down))
         self._down.clear()
         for n in NODES:
-            await self._insist(round_, n, "kv/data/probe", {"data": {}})
+            await self._post_with_retries(round_, n, "kv/data/probe", {"data": {}})
         round_.healing = time.monotonic() - round_.ended
 
-    async def _insist(
+    async def _post_with_retries(
         self, round_: Round, node: int, path: str, body: Any, enough: Callable[[Any], bool] = lambda _: True
     ) -> None:
         """Retry a POST request until it succeeds and ``enough`` accepts the response. Record a violation if it never
@@ -240,34 +246,40 @@ class Rounds:
         async def attempt() -> bool:
             nonlocal response
             try:
-                status, response = await self._ask(node, "POST", path, body, PATIENCE[-1])
+                status, response = await self._request(node, "POST", path, body, TIMEOUTS_SECONDS[-1])
             except (OSError, aiohttp.ClientError, TimeoutError) as error:
                 response = repr(error)
                 return False
             return status < 400 and enough(response)
 
-        if not await _try(attempt):
-            round_.wrong.append(f"node {node} said for too long to {path}: {response}")
+        if not await _retry(attempt):
+            round_.violations.append(f"node {node} said for too long to {path}: {response}")
 
     # Client load
 
-    async def _use(self, round_: Round, node: int, keys: list[str], stop: asyncio.Event) -> None:
+    async def _run_client(self, round_: Round, node: int, keys: list[str], stop: asyncio.Event) -> None:
         """Send random operations to one node and record them, until ``stop`` is set."""
         rng = random.Random(self._rng.random())
         last = dict.fromkeys(keys, 0)  # the latest versions that this client has seen
         while not stop.is_set():
             key = rng.choice(keys)
             kind = rng.choices((Kind.READ, Kind.WRITE, Kind.CAS, Kind.DELETE), (9, 6, 4, 1))[0]
-            operation = await self._operate(round_, node, kind, key, last[key], rng.choice(PATIENCE))
+            operation = await self._operate(round_, node, kind, key, last[key], rng.choice(TIMEOUTS_SECONDS))
             if operation is None:
-                await asyncio.sleep(4 * PAUSE)  # The node is down, or there is no leader.
+                await asyncio.sleep(4 * PAUSE_SECONDS)  # The node is down, or there is no leader.
                 continue
             round_.add(key, operation)
             last[key] = max(last[key], operation.version or 0)
-            await asyncio.sleep(rng.uniform(0, PAUSE))
+            await asyncio.sleep(rng.uniform(0, PAUSE_SECONDS))
 
     async def _operate(
-        self, round_: Round, node: int, kind: Kind, key: str, expected: int = 0, timeout_seconds: float = PATIENCE[-1]
+        self,
+        round_: Round,
+        node: int,
+        kind: Kind,
+        key: str,
+        expected: int = 0,
+        timeout_seconds: float = TIMEOUTS_SECONDS[-1],
     ) -> Operation | None:
         """Perform one operation and return its record. Return None if it gave no information or definitely failed."""
         method = {Kind.READ: "GET", Kind.DELETE: "DELETE"}.get(kind, "POST")
@@ -278,7 +290,9 @@ class Rounds:
         round_.counts["asked"] += 1
         began = time.monotonic()
         try:
-            status, response = await self._ask(node, method, f"kv/data/{key}", body if value else None, timeout_seconds)
+            status, response = await self._request(
+                node, method, f"kv/data/{key}", body if value else None, timeout_seconds
+            )
         except aiohttp.ClientConnectorError:
             if kind is not Kind.DELETE:
                 return None
@@ -287,7 +301,7 @@ class Rounds:
             return None if kind is Kind.READ else Operation(kind, began, value=value, expected=expected)
         ended = time.monotonic()
         if kind is Kind.READ and status in (200, 404):
-            return Operation(kind, began, ended, *_found(response))
+            return Operation(kind, began, ended, *_parse_read_response(response))
         if status in (200, 204):
             version = response["data"]["version"] if response else None
             return Operation(kind, began, ended, value, version, expected)
@@ -295,7 +309,7 @@ class Rounds:
         if status == 400 and kind is Kind.CAS and "check-and-set" in text:
             return Operation(Kind.REFUSED, began, ended, expected=expected)
         if status != 503:
-            round_.wrong.append(f"{method} {key} of node {node}: {status} {text}")
+            round_.violations.append(f"{method} {key} of node {node}: {status} {text}")
         if kind is Kind.READ or "not known" not in text:
             return None  # A definite failure, so it must not take effect.
         return Operation(kind, began, value=value, expected=expected)
@@ -309,12 +323,12 @@ class Rounds:
             operation = await self._operate(Round(""), node, Kind.READ, key)
             return operation is not None
 
-        if not await _try(read):
+        if not await _retry(read):
             raise RuntimeError(f"{key} cannot be read on node {node}")
         assert operation is not None
         return operation
 
-    async def _ask(self, node: int, method: str, path: str, body: Any, timeout_seconds: float) -> tuple[int, Any]:
+    async def _request(self, node: int, method: str, path: str, body: Any, timeout_seconds: float) -> tuple[int, Any]:
         url, headers = f"{self._cluster.url(node)}/v1/{path}", {"X-Vault-Token": self._cluster.token}
         timeout = aiohttp.ClientTimeout(total=timeout_seconds)
         client = self._reader if method == "GET" else self._writer
@@ -323,7 +337,7 @@ class Rounds:
 
     # Verification
 
-    async def _look(self, round_: Round, keys: list[str]) -> None:
+    async def _verify_round(self, round_: Round, keys: list[str]) -> None:
         """Read all keys on every node, and every version that was acknowledged."""
         versions = [
             (key, version, value)
@@ -339,12 +353,12 @@ class Rounds:
         async def find(node: int, key: str, version: int, value: str) -> None:
             stored = await self._read(node, f"{key}?version={version}")
             if (stored.value, stored.version) not in ((value, version), (None, version)):  # it may be deleted
-                round_.wrong.append(f"{key} on node {node}: {stored}, and not {value} of version {version}")
+                round_.violations.append(f"{key} on node {node}: {stored}, and not {value} of version {version}")
 
-        await _some_at_once(read(node, key) for node in NODES for key in keys)
-        await _some_at_once(find(node, *expected) for node in NODES for expected in versions)
+        await _gather_limited(read(node, key) for node in NODES for key in keys)
+        await _gather_limited(find(node, *expected) for node in NODES for expected in versions)
 
-    async def look_again(self) -> list[str]:
+    async def verify_all_rounds(self) -> list[str]:
         """Read the keys of all rounds again, and return the violations.
 
         An operation without a response may have taken effect after its round, because nodes can be slow on a busy
@@ -357,40 +371,40 @@ class Rounds:
             if (operation.version, operation.value) == round_.final[key]:
                 return
             operations = [*round_.history[key], operation]
-            if not await asyncio.to_thread(linearizable, operations):
+            if not await asyncio.to_thread(is_linearizable, operations):
                 violations.append(
-                    f"{key} on node {node}: {operation}, and was {round_.final[key]}:\n{_written_out(operations)}"
+                    f"{key} on node {node}: {operation}, and was {round_.final[key]}:\n{_format_history(operations)}"
                 )
 
         targets = [(round_, key) for round_ in self.done for key in round_.final]
-        await _some_at_once(read(number % 3, *target) for number, target in enumerate(targets))
+        await _gather_limited(read(number % 3, *target) for number, target in enumerate(targets))
         return violations
 
 
-async def _try(attempt: Callable[[], Awaitable[bool]]) -> bool:
+async def _retry(attempt: Callable[[], Awaitable[bool]]) -> bool:
     """Retry ``attempt`` until it returns true, and return whether it did.
 
     The limit is a number of attempts rather than a timeout, because the whole machine may stall for minutes.
     """
-    for _ in range(TRIES):
+    for _ in range(MAX_ATTEMPTS):
         if await attempt():
             return True
-        await asyncio.sleep(PAUSE)
+        await asyncio.sleep(PAUSE_SECONDS)
     return False
 
 
-async def _is(value: bool) -> bool:
+async def _as_coroutine(value: bool) -> bool:
     return value
 
 
-def _found(response: Any) -> tuple[str | None, int]:
+def _parse_read_response(response: Any) -> tuple[str | None, int]:
     """Return the value and version from the response to a read."""
     data = (response or {}).get("data") or {"data": None, "metadata": {"version": 0}}
     return data["data"] and data["data"]["value"], data["metadata"]["version"]
 
 
-async def _some_at_once(awaitables: Any) -> None:
-    limit = asyncio.Semaphore(MANY)
+async def _gather_limited(awaitables: Any) -> None:
+    limit = asyncio.Semaphore(MAX_CONCURRENT_READS)
 
     async def run_limited(work: Any) -> None:
         async with limit:
@@ -405,7 +419,7 @@ def _shuffled(rng: random.Random, kinds: list[str]) -> Iterator[str]:
         yield from rng.sample(kinds, len(kinds))
 
 
-def _written_out(operations: list[Operation]) -> str:
+def _format_history(operations: list[Operation]) -> str:
     return "\n".join(f"    {operation}" for operation in sorted(operations, key=lambda operation: operation.began))
 
 
@@ -429,7 +443,7 @@ async def servers(folder: Path, seed: int, kinds: Sequence[str] = KINDS) -> Asyn
         await net.stop()
 
 
-def figures(done: list[Round]) -> str:
+def format_summary(done: list[Round]) -> str:
     """Return a table of request counts and outage durations for each kind of fault."""
     counts = sum((round_.counts for round_ in done), Counter[str]())
     acknowledged = sum(counts[kind.value] for kind in WRITES)
@@ -438,12 +452,12 @@ def figures(done: list[Round]) -> str:
         f" of unknown outcome, {counts[Kind.READ.value]} reads, {counts[Kind.REFUSED.value]} cas refused",
         f"{'seconds without an acknowledged write':40} {'rounds':>6} {'median':>7} {'max':>7}",
     ]
-    stalled = [round_ for round_ in done if round_.stall > LONG]
-    done = [round_ for round_ in done if round_.stall <= LONG]
+    stalled = [round_ for round_ in done if round_.stall > MAX_STALL_SECONDS]
+    done = [round_ for round_ in done if round_.stall <= MAX_STALL_SECONDS]
     for kind in sorted({round_.kind for round_ in done}):
         matching = [round_ for round_ in done if round_.kind == kind]
         rows = {kind: [round_.outage for round_ in matching]}
-        if kind in QUORUM:
+        if kind in QUORUM_LOSS_FAULTS:
             rows["  from when they were started again"] = [round_.restarted for round_ in matching]
             rows["  from when two were unsealed again"] = [round_.resumed for round_ in matching]
         lines += [f"{name:40} {len(matching):6} {median(row):7.2f} {max(row):7.2f}" for name, row in rows.items()]
@@ -463,15 +477,17 @@ async def main(count: int, minutes: float, seed: int, kinds: Sequence[str]) -> i
     violations: list[str] = []
     async with servers(folder, seed, kinds) as rounds:
         async for round_ in rounds.run(count, rounds.kinds):
-            took = f"{round_.outage:6.2f} {round_.healing:6.2f}" + f" {round_.resumed:6.2f}" * (round_.kind in QUORUM)
+            took = f"{round_.outage:6.2f} {round_.healing:6.2f}" + f" {round_.resumed:6.2f}" * (
+                round_.kind in QUORUM_LOSS_FAULTS
+            )
             print(f"{len(rounds.done):4} {round_.kind:40} {took} {dict(round_.counts)}", flush=True)
-            for violation in round_.wrong:
+            for violation in round_.violations:
                 print(f"WRONG: {violation}", flush=True)
-            violations += round_.wrong
+            violations += round_.violations
             if time.monotonic() > deadline:
                 break
-        violations += await rounds.look_again()
-    print(figures(rounds.done), f"{len(violations)} wrong", sep="\n")
+        violations += await rounds.verify_all_rounds()
+    print(format_summary(rounds.done), f"{len(violations)} wrong", sep="\n")
     if violations:
         print(*violations, f"The nodes' stores and logs are in {folder}.", sep="\n")
         return 1

@@ -8,10 +8,10 @@ from caveau.tests.server.adoption.old_tokens import accessor, batch, signed, tok
 ID = "hvs." + "a" * 24
 
 
-async def test_a_standby_knows_them_by_every_text_and_accessor(two):
+async def test_a_standby_looks_them_up_in_every_format_and_by_accessor(two):
     active, standby = two.nodes
     await adopt(active, token(ID))
-    await two.settled()
+    await two.wait_until_settled()
     for text in (ID, signed(ID), batch(), batch("hvb.", f3=ID)):
         response = await standby.ask("GET", "auth/token/lookup-self", token=text)
         assert response.status == 200, response.body
@@ -24,8 +24,8 @@ async def test_a_standby_knows_them_by_every_text_and_accessor(two):
 async def test_a_standby_that_becomes_active_renews_and_revokes_them(two):
     active, standby = two.nodes
     await adopt(active, token(ID))
-    two.lead(1)
-    await two.settled()
+    two.set_leader(1)
+    await two.wait_until_settled()
     response = await standby.ask("POST", "auth/token/renew-self", {"increment": "2h"}, token=signed(ID))
     assert response.json["auth"]["lease_duration"] == 7200
     assert (await standby.ask("POST", "auth/token/revoke-accessor", {"accessor": accessor(ID)})).status == 204

@@ -7,7 +7,7 @@ import random
 
 import orjson
 import pytest
-from caveau.tests.server.audit.conftest import Memory
+from caveau.tests.server.audit.conftest import MemoryDevice
 from caveau.tests.server.cluster.fake import cluster
 from caveau.tests.server.harness import Server
 from caveau.tests.server.overhttp import serving
@@ -22,20 +22,20 @@ READS = (
     "sys/mounts/one", "sys/mounts/two", "sys/policies/acl/p", "sys/quotas/lease-count/q", "sys/config/cors",
     "sys/namespaces/team", "sys/key-status",
 )  # fmt: skip
-_VARYING = frozenset(
+_VARYING_FIELDS = frozenset(
     {"accessor", "client_token", "counter", "created_time", "encryptions", "id", "install_time", "key_info", "modified",
      "plugin_version", "request_id", "running_plugin_version", "uuid"}
 )  # fmt: skip
 
 
-def shape(value):
+def normalize(value):
     """Return a response body without the fields that differ on every request."""
     if isinstance(value, dict):
-        return {key: shape(item) for key, item in value.items() if key not in _VARYING}
-    return [shape(item) for item in value] if isinstance(value, list) else value
+        return {key: normalize(item) for key, item in value.items() if key not in _VARYING_FIELDS}
+    return [normalize(item) for item in value] if isinstance(value, list) else value
 
 
-def steps(rng: random.Random, count: int):
+def random_requests(rng: random.Random, count: int):
     """Yield random requests as (verb, path, body, whether to use the restricted token)."""
     for number in range(count):
         restricted = rng.random() < 0.3
@@ -68,36 +68,36 @@ def steps(rng: random.Random, count: int):
 
 
 @pytest.mark.parametrize("seed", range(4))
-async def test_many_nodes_answer_as_one_does(seed):
+async def test_a_cluster_responds_like_a_single_server(seed):
     rng = random.Random(seed)
     single = await Server().start(("kv-v2",))
     async with serving(single) as client, cluster(3) as three:
 
         async def request_single(verb, path, body, token):
-            return await client.ask(verb, f"/v1/{path}", body, token)
+            return await client.request(verb, f"/v1/{path}", body, token)
 
         first = three.nodes[0]
         tokens = []
         for server in (single, first):
             await server.policy("p", POLICIES[0])
             tokens.append(await server.token(["p"]))
-        for verb, path, body, restricted in steps(rng, 150):
+        for verb, path, body, restricted in random_requests(rng, 150):
             if rng.random() < 0.05:
-                three.lead(rng.randrange(3))
+                three.set_leader(rng.randrange(3))
             node = rng.choice(three.nodes)
             expected = await request_single(verb, path, body, tokens[0] if restricted else single.root)
-            response = await node.ask(verb, path, body, tokens[1] if restricted else None)
-            assert (response.status, shape(response.json if response.body else None)) == (
-                expected.status, shape(expected.json if expected.body else None),
+            response = await node.request(verb, path, body, tokens[1] if restricted else None)
+            assert (response.status, normalize(response.json if response.body else None)) == (
+                expected.status, normalize(expected.json if expected.body else None),
             ), (verb, path, body, restricted)  # fmt: skip
 
 
-STRANGE = "kv-v2/data/%61", "sys/rekey/init", "team/kv/x", "team/sys/seal-status", "team/sys/metrics"
+UNUSUAL_PATHS = "kv-v2/data/%61", "sys/rekey/init", "team/kv/x", "team/sys/seal-status", "team/sys/metrics"
 """The standby does not both audit and forward any of these, since its own audit entry could arrive late."""
-_OF_ONE_ENTRY = frozenset({"id", "remote_port", "time"})
+_PER_ENTRY_FIELDS = frozenset({"id", "remote_port", "time"})
 
 
-async def test_a_standby_answers_and_records_strange_requests_as_the_active_node_does():
+async def test_a_standby_handles_and_audits_unusual_requests_like_the_active_node():
     async with cluster() as two:
         active, standby = two.nodes
         for verb, path, body in (
@@ -108,7 +108,7 @@ async def test_a_standby_answers_and_records_strange_requests_as_the_active_node
         ):
             await active.ask(verb, path, body)
         await standby.ask("GET", "sys/mounts")  # By now the standby has the audit device too.
-        logs = [Memory(), Memory()]
+        logs = [MemoryDevice(), MemoryDevice()]
         for node, log in zip(two.nodes, logs, strict=True):
             node.core.audit.devices["file/"].channel.device = log
 
@@ -116,15 +116,15 @@ async def test_a_standby_answers_and_records_strange_requests_as_the_active_node
             """Return the status, the body, and the audit entries of the node that handled the request."""
             for log in logs:
                 log.written.clear()
-            response = await node.ask("GET", path, None, token)
+            response = await node.request("GET", path, None, token)
             entries = [orjson.loads(line) for line in logs[0].written or logs[1].written]
             for entry in entries:
                 for part in (entry, entry["request"]):
-                    for name in _OF_ONE_ENTRY & part.keys():
+                    for name in _PER_ENTRY_FIELDS & part.keys():
                         del part[name]
-            return response.status, shape(orjson.loads(response.body or b"null")), entries
+            return response.status, normalize(orjson.loads(response.body or b"null")), entries
 
-        for path, token in itertools.product(STRANGE, (None, "", "wrong")):
+        for path, token in itertools.product(UNUSUAL_PATHS, (None, "", "wrong")):
             assert await request_with_audit(standby, path, token) == await request_with_audit(active, path, token), (
                 path,
                 token,

@@ -6,7 +6,7 @@ import orjson
 import pytest
 from caveau.framework.clock import FakeClock
 from caveau.framework.errors import InvalidRequest
-from caveau.server.cluster.admission import NODES
+from caveau.server.cluster.admission import NODE_PREFIX
 from caveau.server.cluster.autopilot import Autopilot, AutopilotSettings
 from caveau.server.cluster.cluster import Cluster as RealCluster
 from caveau.storage.raft.interface import Configuration, Peer, Role, Server, Status
@@ -43,7 +43,7 @@ class Cluster:
     async def read(self, key: str) -> bytes | None:
         return self.stored.get(key)
 
-    record = RealCluster.record  # type: ignore[assignment]
+    record = RealCluster.read_member_record  # type: ignore[assignment]
 
     async def write(self, entries: dict[str, bytes]) -> None:
         self.stored |= entries
@@ -57,9 +57,9 @@ class Cluster:
         return {server.id for server in self.engine.servers.values() if server.voter}
 
 
-async def test_a_non_voter_votes_after_it_has_been_well_without_a_break():
+async def test_a_non_voter_is_promoted_after_being_continuously_healthy():
     cluster = Cluster(Server("b", "b:1", voter=False), Server("c", "c:1", voter=False))
-    cluster.stored[NODES + "c"] = orjson.dumps({"non_voter": True})
+    cluster.stored[NODE_PREFIX + "c"] = orjson.dumps({"non_voter": True})
     await cluster.autopilot.tick()
     cluster.clock.advance(9)
     cluster.engine.peers["b"] = Peer("b", True, 100, 11.0)
@@ -76,13 +76,13 @@ async def test_a_non_voter_votes_after_it_has_been_well_without_a_break():
 
 
 @pytest.mark.parametrize("peer", [Peer("b", False, 100, 0.1), Peer("b", True, 100, 10.1), Peer("b", True, -901, 0.1)])
-def test_who_is_not_there_or_lacks_much_is_not_well(peer):
+def test_a_disconnected_silent_or_lagging_peer_is_unhealthy(peer):
     cluster = Cluster(Server("b", "b:1"))
     cluster.engine.peers["b"] = peer
-    assert [health.healthy for health in cluster.autopilot.look(AutopilotSettings())] == [True, False]
+    assert [health.healthy for health in cluster.autopilot.check_health(AutopilotSettings())] == [True, False]
 
 
-async def test_nodes_that_are_gone_for_long_are_removed_while_enough_stay():
+async def test_dead_servers_are_removed_down_to_min_quorum():
     cluster = Cluster(*(Server(name, f"{name}:1") for name in "bcde"))
     for name in "de":
         cluster.engine.peers[name] = Peer(name, False, 50, 90000.0)
@@ -123,7 +123,7 @@ async def test_half_of_the_voters_is_not_removed_however_silent():
         ({"max_trailing_logs": -1}, "not below zero"),
     ],
 )
-async def test_settings_that_cannot_be(changes, problem):
+async def test_invalid_settings_are_rejected(changes, problem):
     cluster = Cluster()
     with pytest.raises(InvalidRequest, match=problem):
         await cluster.autopilot.configure(changes)
@@ -136,7 +136,7 @@ async def test_metrics_show_how_many_members_can_fail():
     def gauges():
         return {" ".join((key.name, *(text for _, text in key.labels))): value for key, value in measure()}
 
-    measure = cluster.autopilot.measure
+    measure = cluster.autopilot.gauges
     assert not gauges()
     await cluster.autopilot.tick()
     assert (gauges()["autopilot.healthy"], gauges()["autopilot.failure_tolerance"]) == (1, 1)

@@ -8,7 +8,7 @@ import time
 import pytest
 from caveau.framework.clock import rfc3339
 from caveau.framework.errors import InvalidRequest, StoreError, Unavailable
-from caveau.server.cluster.admission import NODES, Answer
+from caveau.server.cluster.admission import NODE_PREFIX, JoinRequest
 from caveau.server.cluster.settings import JoinTarget
 from caveau.server.seal.init import initialize
 from caveau.server.seal.root_key import WrongShares
@@ -25,13 +25,13 @@ def ids(member: Member) -> list[str]:
     return [server.id for server in member.cluster.engine.status.configuration.servers]
 
 
-async def lead(*nodes: Member) -> Member:
+async def wait_for_leader(*nodes: Member) -> Member:
     """Wait until one of ``nodes`` is the leader, and return the leader with the highest term."""
-    await until(lambda: any(node.leads for node in nodes))
-    return max((node for node in nodes if node.leads), key=lambda node: node.cluster.engine.status.term)
+    await until(lambda: any(node.is_leader for node in nodes))
+    return max((node for node in nodes if node.is_leader), key=lambda node: node.cluster.engine.status.term)
 
 
-async def test_a_node_joins_with_the_unseal_key_and_has_what_the_others_have(tmp_path):
+async def test_a_node_joins_with_the_unseal_key_and_replicates_the_data(tmp_path):
     async with members(tmp_path, "a", "b") as (a, b):
         key = await a.initialize()
         await a.cluster.write({"some/key": b"value"})
@@ -62,26 +62,26 @@ async def test_maintenance_continues_after_an_unexpected_failure(tmp_path, monke
         retried.set()
 
     async with members(tmp_path, "a") as (a,):
-        monkeypatch.setattr(a.cluster, "tend", tend)
+        monkeypatch.setattr(a.cluster, "run_maintenance", tend)
         await a.initialize()
         async with asyncio.timeout(120):
             await retried.wait()
 
 
-async def test_nodes_that_join_at_once_do_not_keep_each_other_out(tmp_path):
+async def test_nodes_can_join_concurrently(tmp_path):
     async with members(tmp_path, *"abcde") as (a, *others):
         key = await a.initialize()
         await asyncio.gather(*(other.join(a, key) for other in others))
         assert sorted(ids(a)) == ["a", "b", "c", "d", "e"]
 
 
-async def test_a_node_that_was_not_taken_in_can_be_given_its_key_again(tmp_path, monkeypatch):
+async def test_unseal_can_be_retried_after_a_rejected_join(tmp_path, monkeypatch):
     async with members(tmp_path, "a", "b") as (a, b):
         key = await a.initialize()
         await b.join(a)
         a.clock.advance(3600)  # The operator enters the key much later.
         add = a.cluster.engine.add
-        monkeypatch.setattr(a.cluster.engine, "add", refused)
+        monkeypatch.setattr(a.cluster.engine, "add", reject_membership)
         with pytest.raises(StoreError, match="not now"):
             await b.seal.unseal(key)
         monkeypatch.setattr(a.cluster.engine, "add", add)
@@ -90,15 +90,15 @@ async def test_a_node_that_was_not_taken_in_can_be_given_its_key_again(tmp_path,
         await until(lambda: not b.seal.sealed)
 
 
-async def refused(server: Server) -> None:
+async def reject_membership(server: Server) -> None:
     raise MembershipRefused("not now")
 
 
-async def test_a_join_token_is_good_for_one_node_and_a_time(tmp_path):
+async def test_a_join_token_is_single_use_and_expires(tmp_path):
     async with members(tmp_path, "a", "b", "c") as (a, b, c):
         key = await a.initialize()
-        token = await a.cluster.admission.make_token(60)
-        late = await a.cluster.admission.make_token(60)
+        token = await a.cluster.admission.create_join_token(60)
+        late = await a.cluster.admission.create_join_token(60)
         await b.join(a, token=token)
         with pytest.raises(InvalidRequest, match=r"has joined a cluster|already initialized"):
             await initialize(b.seal, secret_shares=1, secret_threshold=1)
@@ -120,28 +120,28 @@ async def test_a_join_token_is_good_for_one_node_and_a_time(tmp_path):
 async def test_concurrent_nodes_cannot_share_a_join_token(tmp_path):
     async with members(tmp_path, "a", "b", "c") as (a, b, c):
         await a.initialize()
-        token = await a.cluster.admission.make_token(60)
+        token = await a.cluster.admission.create_join_token(60)
         outcomes = await asyncio.gather(b.join(a, token=token), c.join(a, token=token), return_exceptions=True)
         assert len(ids(a)) == 2
         assert ["unknown, used, or too old" in str(error) for error in outcomes if error] == [True]
 
 
-async def test_a_new_node_says_that_its_clock_is_wrong(tmp_path, caplog):
+async def test_a_new_node_logs_clock_skew(tmp_path, caplog):
     async with members(tmp_path, "a", "b", "c") as (a, b, c):
         key = await a.initialize()
         b.clock.now = a.clock.now + 3000
         await b.join(a, key)
         assert "until both are right" not in caplog.text
         c.clock.now = a.clock.now - 4000
-        await c.join(a, token=await a.cluster.admission.make_token(60))
+        await c.join(a, token=await a.cluster.admission.create_join_token(60))
         assert f"it is {rfc3339(int(c.clock.now))} on this node, and {rfc3339(int(a.clock.now))} in" in caplog.text
 
 
-async def test_a_join_token_is_still_good_after_the_node_that_is_replaced_was_removed(tmp_path):
+async def test_a_join_token_stays_valid_until_the_replaced_node_is_removed(tmp_path):
     async with members(tmp_path, "a", "b", "c") as (a, b, c):
         key = await a.initialize()
         await b.join(a, key)
-        token = await a.cluster.admission.make_token(60)
+        token = await a.cluster.admission.create_join_token(60)
         c.cluster.address = b.cluster.address
         with pytest.raises(StoreError, match="is the address of node b: if this node replaces it, first run: operator"):
             await c.join(a, token=token)
@@ -150,26 +150,26 @@ async def test_a_join_token_is_still_good_after_the_node_that_is_replaced_was_re
         assert ids(a) == ["a", "c"]
 
 
-async def test_challenges_are_answered_once_in_time_and_by_whom_they_were_given(tmp_path):
+async def test_challenges_are_single_use_expire_and_are_bound_to_a_node(tmp_path):
     async with members(tmp_path, "a") as (a,):
         await a.initialize()
         admission = a.cluster.admission
-        answer = Answer("b", "127.0.0.1:1", False, "", "", "")
+        answer = JoinRequest("b", "127.0.0.1:1", False, "", "", "")
         with pytest.raises(InvalidRequest, match="no expected answer"):
             await admission.admit(answer)
         for after, expected in ((0, "invalid answer"), (0, "no expected answer")):
             if expected == "invalid answer":
-                await admission.challenge("b")
+                await admission.create_challenge("b")
             a.clock.advance(after)
             with pytest.raises(InvalidRequest, match=expected):
                 await admission.admit(answer)
-        await admission.challenge("b")
+        await admission.create_challenge("b")
         a.clock.advance(601)
         with pytest.raises(InvalidRequest, match="no expected answer"):
             await admission.admit(answer)
         for bad in ("", "a b", "x" * 65, "-"):
             with pytest.raises(InvalidRequest, match="server_id"):
-                await admission.challenge(bad)
+                await admission.create_challenge(bad)
 
 
 @pytest.mark.advisory("HCSEC-2024-26", "CVE-2024-8185")
@@ -179,17 +179,17 @@ async def test_the_number_of_unanswered_challenges_is_limited(tmp_path):
         key = await a.initialize()
         admission = a.cluster.admission
         for number in (*range(1000), 0, 1000):
-            await admission.challenge(f"node-{number}")
+            await admission.create_challenge(f"node-{number}")
         for node, expected in (("node-1", "no expected answer"), ("node-0", "invalid answer"), ("node-2", "invalid")):
             with pytest.raises(InvalidRequest, match=expected):
-                await admission.admit(Answer(node, "127.0.0.1:1", False, "", "", ""))
+                await admission.admit(JoinRequest(node, "127.0.0.1:1", False, "", "", ""))
         for node in ("node-0", "node-2"):
-            await admission.challenge(node)
+            await admission.create_challenge(node)
         await b.join(a, key)
         assert ids(a) == ["a", "b"]
 
 
-async def test_a_voter_that_lost_its_disk_does_not_come_back_as_if_nothing_was(tmp_path):
+async def test_a_voter_that_lost_its_disk_cannot_rejoin_with_the_same_id(tmp_path):
     async with cluster(tmp_path, "a", "b") as ((a, _), key):
         async with members(tmp_path / "again", "b") as (other,):
             await other.join(a)
@@ -198,7 +198,7 @@ async def test_a_voter_that_lost_its_disk_does_not_come_back_as_if_nothing_was(t
         assert voters(a) == ["a", "b"]
 
 
-async def test_a_node_says_why_the_cluster_refuses_it_although_it_also_asks_others(tmp_path):
+async def test_a_rejection_is_reported_despite_other_join_targets(tmp_path):
     """When all nodes share one configuration, the join targets include the node itself."""
     async with cluster(tmp_path, "a", "b") as ((a, _), key), members(tmp_path / "again", "b") as (new,):
         targets = [JoinTarget(leader_api_addr=node.api) for node in (new, a, new)]
@@ -219,7 +219,7 @@ async def test_a_non_voter_that_lost_its_disk_joins_again_and_gets_everything(tm
                 await until(lambda: [peer.match_index for peer in engine.status.peers] == [engine.status.last_index])
 
 
-async def test_a_new_node_votes_once_it_has_been_well_for_a_time_unless_it_never_shall(tmp_path):
+async def test_a_new_node_is_promoted_once_stable_unless_it_is_a_permanent_non_voter(tmp_path):
     async with members(tmp_path, "a", "b", "c") as (a, b, c):
         key = await a.initialize()
         await b.join(a, key)
@@ -243,7 +243,7 @@ async def test_a_new_node_votes_once_it_has_been_well_for_a_time_unless_it_never
         assert voters(a) == ["a", "c"]
 
 
-async def test_a_demoted_node_is_left_so(tmp_path, monkeypatch):
+async def test_autopilot_does_not_promote_a_demoted_node(tmp_path, monkeypatch):
     async with cluster(tmp_path, "a", "b") as ((a, _), _):
         await until(lambda: all(peer.connected for peer in a.cluster.engine.status.peers))
         await a.cluster.autopilot.tick()
@@ -259,34 +259,34 @@ async def test_a_demoted_node_is_left_so(tmp_path, monkeypatch):
         assert voters(a) == ["a"]
         with pytest.raises(MembershipRefused, match="node c is not a member"):
             await a.cluster.demote("c")
-        assert await a.cluster.read(NODES + "c") is None
+        assert await a.cluster.read(NODE_PREFIX + "c") is None
 
 
-async def test_a_node_without_the_others_names_them_in_its_log(tmp_path, caplog):
+async def test_a_node_without_quorum_logs_the_unreachable_peers(tmp_path, caplog):
     async with cluster(tmp_path, "a", "b", "c", "d") as ((a, _, c, d), _):
         await d.seal.seal()
         await until(lambda: "d" not in a.cluster.engine.status.connected)
         for _ in range(20):
-            await a.cluster.tend()
+            await a.cluster.run_maintenance()
         assert "does not reach" not in caplog.text  # three of four are enough
         await c.seal.seal()
-        await until(lambda: len(a.cluster.missing()) == 2)
+        await until(lambda: len(a.cluster.missing_voters()) == 2)
         for _ in range(20):
-            await a.cluster.tend()
+            await a.cluster.run_maintenance()
         assert caplog.text.count(f"does not reach c at {c.cluster.address}, d at {d.cluster.address}: start and") == 1
 
 
-async def test_leadership_goes_on_when_the_leader_steps_down_or_is_sealed(tmp_path):
+async def test_leadership_moves_when_the_leader_steps_down_or_is_sealed(tmp_path):
     async with cluster(tmp_path, "a", "b", "c") as ((a, b, c), key):
         await a.cluster.step_down()
-        second = await lead(b, c)
-        assert not a.leads
-        assert a.cluster.measures.leadership_lost.current.count == 1
+        second = await wait_for_leader(b, c)
+        assert not a.is_leader
+        assert a.cluster.metrics.leadership_lost.current.count == 1
         await second.cluster.write({"some/key": b"1"})
         with pytest.raises(NotLeader):
             await a.cluster.write({"some/key": b"2"})
         await second.seal.seal()
-        third = await lead(*{a, b, c} - {second})
+        third = await wait_for_leader(*{a, b, c} - {second})
         await third.cluster.write({"some/key": b"3"})
         await second.seal.unseal(key)  # It issues its own certificate from its local data.
         await until(lambda: second.cluster.engine.leader is not None)
@@ -294,11 +294,11 @@ async def test_leadership_goes_on_when_the_leader_steps_down_or_is_sealed(tmp_pa
         assert await second.cluster.read("some/key") == b"3"
 
 
-async def test_a_removed_node_is_none_any_more(tmp_path):
+async def test_a_removed_node_is_no_longer_a_member(tmp_path):
     async with cluster(tmp_path, "a", "b", "c") as ((a, b, c), key):
         await a.cluster.remove("c")
         assert ids(a) == ["a", "b"]
-        assert await a.cluster.read(NODES + "c") is None
+        assert await a.cluster.read(NODE_PREFIX + "c") is None
         await until(lambda: ids(b) == ["a", "b"])
         await until(lambda: c.cluster.engine.status.removed)
         await c.seal.seal()
@@ -311,14 +311,14 @@ async def test_certificates_are_renewed_and_connections_stay(tmp_path):
     async with cluster(tmp_path, "a", "b") as ((a, b), _):
         engine = a.cluster.engine
         old = a.cluster.tls.credentials
-        await a.cluster.tend()
+        await a.cluster.run_maintenance()
         assert a.cluster.tls.credentials is old
         links = {node: list(connections) for node, connections in a.store.transport._connections.items()}
         for member in (a, b):
             member.clock.advance(17 * 3600)
-            await member.cluster.tend()
+            await member.cluster.run_maintenance()
         assert a.cluster.tls.credentials is not old
-        assert a.cluster.tls.credentials.ends > old.ends
+        assert a.cluster.tls.credentials.not_after > old.not_after
         await a.cluster.write({"some/key": b"1"})
         assert {node: list(connections) for node, connections in a.store.transport._connections.items()} == links
         for connections in links.values():  # New connections use the new certificates.
@@ -329,11 +329,11 @@ async def test_certificates_are_renewed_and_connections_stay(tmp_path):
         await a.cluster.write({"some/key": b"2"})
 
 
-async def test_members_say_who_they_are_and_whom_they_take_for_the_leader(tmp_path):
+async def test_members_report_their_identity_and_whether_they_are_active(tmp_path):
     async with cluster(tmp_path, "a", "b") as ((a, b), _):
         for member in (a, b):
             for server in member.cluster.engine.status.configuration.servers:
-                description = await member.cluster.ask(server)
+                description = await member.cluster.fetch_node_info(server)
                 assert (description.id, description.cluster_addr) == (server.id, f"https://{server.address}")
                 assert bool(description.active_since) == (server.id == "a")
 
@@ -354,21 +354,21 @@ class Reader(asyncio.Protocol):
         self.data.set_result(data)
 
 
-async def test_a_node_that_follows_has_a_way_to_the_leader(tmp_path):
+async def test_a_follower_can_connect_to_the_leader(tmp_path):
     async with cluster(tmp_path, "a", "b") as ((a, b), key):
         seen = []
 
         class Server(Echo):
             def connection_made(self, transport):
                 super().connection_made(transport)
-                seen.append(a.cluster.member(transport))
+                seen.append(a.cluster.find_member(transport))
 
-        a.cluster.forwarding(Server)
+        a.cluster.set_forwarding_protocol(Server)
         await a.seal.seal()
         await a.seal.unseal(key)
-        if await lead(a, b) is b:
+        if await wait_for_leader(a, b) is b:
             await b.cluster.step_down()
-            await until(lambda: a.leads)
+            await until(lambda: a.is_leader)
         await until(lambda: b.cluster.engine.leader is not None and b.cluster.engine.leader.id == "a")
         transport, reader = await b.cluster.connect_to_leader(Reader)
         transport.write(b"hello")
@@ -379,12 +379,12 @@ async def test_a_node_that_follows_has_a_way_to_the_leader(tmp_path):
             await a.cluster.connect_to_leader(Reader)
 
 
-async def test_a_node_looks_for_its_cluster_until_there_is_one(tmp_path):
+async def test_a_node_retries_joining_until_the_cluster_exists(tmp_path):
     async with members(tmp_path, "a", "b") as (a, b):
-        b.cluster.joining.begin(JoinTarget(leader_api_addr=a.api), non_voter=False)
+        b.cluster.joining.start_retry_join(JoinTarget(leader_api_addr=a.api), non_voter=False)
         await asyncio.sleep(0)
         key = await a.initialize()
-        await until(lambda: b.seal.invitation is not None)
+        await until(lambda: b.seal.pending_join is not None)
         await b.seal.unseal(key)
         await until(lambda: not b.seal.sealed)
         assert ids(a) == ["a", "b"]
@@ -395,9 +395,9 @@ async def test_a_certificate_from_when_the_clock_was_ahead_is_replaced(tmp_path)
     async with cluster(tmp_path, "a", "b") as ((a, b), _):
         correct_time = b.clock.now
         b.clock.now = time.time() + 3 * 3600  # before the clock is synchronized
-        await b.cluster.renew()
+        await b.cluster.renew_certificate()
         b.clock.now = correct_time
-        await b.cluster.tend()
+        await b.cluster.run_maintenance()
         old = list(a.store.transport._connections["b"])
         for link in old:
             link.close()

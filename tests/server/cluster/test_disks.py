@@ -17,19 +17,19 @@ from caveau.storage.raft.log.segment import Record, RecordKind, SegmentReader, e
 from caveau.tests.waiting import until
 
 from ...peers import CAVEAU, free_port
-from ...three import Node, Three, three
+from ...three import Node, ThreeNodeCluster, three_node_cluster
 
 pytestmark = pytest.mark.slow
 
-FULL = 2 << 20  # bytes: less than what a test writes, and more than the log file of a server
+MAX_FILE_BYTES = 2 << 20  # bytes: less than what a test writes, and more than the log file of a server
 
 
 @contextmanager
-def full(node: Node) -> Iterator[None]:
+def full_disk(node: Node) -> Iterator[None]:
     """Approximate a full disk by limiting the size of the node's files to ``MAX_FILE_BYTES``."""
     pid = node.server.pid
     before = resource.prlimit(pid, resource.RLIMIT_FSIZE)
-    resource.prlimit(pid, resource.RLIMIT_FSIZE, (FULL, before[1]))
+    resource.prlimit(pid, resource.RLIMIT_FSIZE, (MAX_FILE_BYTES, before[1]))
     yield
     resource.prlimit(pid, resource.RLIMIT_FSIZE, before)
 
@@ -42,41 +42,41 @@ def write(node: Node, token: str, name: str) -> tuple[int, str]:
         return response.status, response.read().decode()
 
 
-def enable_kv(cluster: Three) -> None:
+def enable_kv(cluster: ThreeNodeCluster) -> None:
     cluster.nodes["a"].client.sys.enable_secrets_engine("kv", path="kv", options={"version": "1"})
 
 
-def test_a_leader_with_a_full_disk_is_followed_by_another_and_comes_back_by_itself(tmp_path: Path) -> None:
-    with three(tmp_path) as cluster:
+def test_a_leader_with_a_full_disk_is_replaced_and_recovers_automatically(tmp_path: Path) -> None:
+    with three_node_cluster(tmp_path) as cluster:
         enable_kv(cluster)
         a, stored = cluster.nodes["a"], set()
         pid = a.server.pid
-        with full(a):
+        with full_disk(a):
             for i in range(100):
                 status, text = write(a, cluster.token, f"k{i}")
                 if status != 204:
                     break
                 stored.add(f"k{i}")
             assert status == 503
-            until(lambda: a.ask("sys/health")[0] == 474)
-            assert a.ask("sys/health")[1]["ha_connection_healthy"] is False
+            until(lambda: a.get("sys/health")[0] == 474)
+            assert a.get("sys/health")[1]["ha_connection_healthy"] is False
             status, text = write(a, cluster.token, "refused")
             assert (status, "goes on by itself once there is room" in text) == (503, True), text
             assert "this node has stopped taking part in the cluster" in a.log
             second = cluster.leader("b", "c")
             until(lambda: write(cluster.nodes[second], cluster.token, "after")[0] == 204)
         assert stored
-        until(lambda: a.ask("sys/health")[0] == 473)
+        until(lambda: a.get("sys/health")[0] == 473)
         assert a.server.pid == pid
         assert "there is room on the disk again" in a.log
-        until(lambda: a.ask("kv/after", cluster.token)[0] == 200)  # It has found the leader.
+        until(lambda: a.get("kv/after", cluster.token)[0] == 200)  # It has found the leader.
         for name in stored:
-            status, response = a.ask(f"kv/{name}", cluster.token)
+            status, response = a.get(f"kv/{name}", cluster.token)
             assert (status, response["data"]["v"][100_000:]) == (200, name)
-        assert a.ask("kv/refused", cluster.token)[0] == 404
+        assert a.get("kv/refused", cluster.token)[0] == 404
 
 
-def test_a_lone_server_with_a_full_disk_still_answers_reads(tmp_path: Path) -> None:
+def test_a_single_server_with_a_full_disk_still_serves_reads(tmp_path: Path) -> None:
     a = Node(CAVEAU, tmp_path / "a", "a", free_port())
     with closing(a):
         a.start()
@@ -85,17 +85,17 @@ def test_a_lone_server_with_a_full_disk_still_answers_reads(tmp_path: Path) -> N
         a.client.sys.submit_unseal_key(init_result["keys"][0])
         a.client.sys.enable_secrets_engine("kv", path="kv", options={"version": "1"})
         assert write(a, token, "first")[0] == 204
-        with full(a):
+        with full_disk(a):
             assert 503 in (write(a, token, f"k{i}")[0] for i in range(100))
-            status, response = a.ask("kv/first", token)
+            status, response = a.get("kv/first", token)
             assert (status, response["data"]["v"][100_000:]) == (200, "first")
-            assert a.ask("kv/first", "wrong")[0] == 403
+            assert a.get("kv/first", "wrong")[0] == 403
             assert write(a, token, "refused")[0] == 503
         until(lambda: write(a, token, "after")[0] == 204)
 
 
-def test_damage_is_named_and_the_node_stays_out_until_it_joins_anew(tmp_path: Path) -> None:
-    with three(tmp_path) as cluster:
+def test_corruption_is_reported_and_the_node_stays_down_until_it_rejoins(tmp_path: Path) -> None:
+    with three_node_cluster(tmp_path) as cluster:
         enable_kv(cluster)
         a, c = cluster.nodes["a"], cluster.nodes["c"]
 
@@ -109,8 +109,8 @@ def test_damage_is_named_and_the_node_stays_out_until_it_joins_anew(tmp_path: Pa
                 assert write(a, cluster.token, f"k{next(names)}")[0] == 204
             # The previous segment refers to the last one only once that contains a record.
             assert write(a, cluster.token, f"k{next(names)}")[0] == 204
-            index = a.ask("sys/leader")[1]["raft_committed_index"]
-            until(lambda: c.ask("sys/leader")[1]["raft_applied_index"] >= index)
+            index = a.get("sys/leader")[1]["raft_committed_index"]
+            until(lambda: c.get("sys/leader")[1]["raft_applied_index"] >= index)
 
         def kill() -> None:
             os.kill(c.server.pid, signal.SIGKILL)
@@ -118,20 +118,23 @@ def test_damage_is_named_and_the_node_stays_out_until_it_joins_anew(tmp_path: Pa
 
         lengthen()
         kill()
-        tear(segments()[-1])
+        append_torn_record(segments()[-1])
         c.start()
         assert "torn before it was acknowledged, was cut off" in c.log
         cluster.unseal("c")
         assert write(c, cluster.token, "torn")[0] == 204
-        assert c.ask("kv/torn", cluster.token)[0] == 200
+        assert c.get("kv/torn", cluster.token)[0] == 200
 
         damaged = "{} of the log of the cluster is damaged: .*"
         # The segment before the last one may have been deleted, because it was no longer needed.
         missing = f"{damaged}it is missing|the log of this node is empty, but entry .* its end is lost"
-        for damage, message in ((flip, f"{damaged}which had been on disk, is not what it was"), (Path.unlink, missing)):
+        for damage, message in (
+            (flip_bit, f"{damaged}which had been on disk, is not what it was"),
+            (Path.unlink, missing),
+        ):
             lengthen()
             kill()
-            segment = segments()[0] if damage is flip else segments()[-1]
+            segment = segments()[0] if damage is flip_bit else segments()[-1]
             damage(segment)
             with pytest.raises(RuntimeError, match=message.format(segment.name)):
                 c.start()
@@ -142,10 +145,10 @@ def test_damage_is_named_and_the_node_stays_out_until_it_joins_anew(tmp_path: Pa
             c.start()
             cluster.unseal("c")
             until(lambda: cluster.voters("a") == {"a", "b", "c"})
-            assert c.ask("kv/k0", cluster.token)[0] == 200
+            assert c.get("kv/k0", cluster.token)[0] == 200
 
 
-def tear(path: Path) -> None:
+def append_torn_record(path: Path) -> None:
     """Append a torn record, of which only the beginning is written, to a WAL segment."""
     data = bytearray(path.read_bytes())
     number = int(path.stem, 16)
@@ -159,7 +162,7 @@ def tear(path: Path) -> None:
     path.write_bytes(data)
 
 
-def flip(path: Path) -> None:
+def flip_bit(path: Path) -> None:
     data = bytearray(path.read_bytes())
     data[len(data) // 2] ^= 1
     path.write_bytes(data)

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 from caveau.framework.errors import InvalidRequest, StoreError
 from caveau.server.cluster import joining
-from caveau.server.cluster.joining import Joining, Leader
+from caveau.server.cluster.joining import JoinClient, Joiner
 from caveau.server.cluster.settings import JoinTarget
 
 from .members import members
@@ -23,25 +23,25 @@ async def test_a_node_tries_to_join_again_after_any_failure(monkeypatch, caplog)
         engine=SimpleNamespace(status=SimpleNamespace(configuration=SimpleNamespace(servers=())))
     )
     seal: Any = SimpleNamespace(invitation=None)
-    node = Joining(cluster, seal)
+    node = Joiner(cluster, seal)
 
     async def join(*targets, non_voter):
         if failures:
             raise failures.pop(0)
-        seal.invitation = object()
+        seal.pending_join = object()
 
-    monkeypatch.setattr(joining, "_AGAIN", 0)
+    monkeypatch.setattr(joining, "_RETRY_INTERVAL_SECONDS", 0)
     monkeypatch.setattr(node, "join", join)
-    node.begin(non_voter=False)
+    node.start_retry_join(non_voter=False)
     (task,) = node._tasks
     await task
     assert "No space left on device" in caplog.text
     assert caplog.messages[-1] == "this node has found a cluster, and joins it when it is unsealed"
 
 
-async def test_a_node_that_is_initialized_looks_for_no_cluster_any_more(tmp_path):
+async def test_an_initialized_node_stops_trying_to_join(tmp_path):
     async with members(tmp_path, "a") as (node,):
-        node.cluster.joining.begin(JoinTarget(leader_api_addr=node.api), non_voter=False)
+        node.cluster.joining.start_retry_join(JoinTarget(leader_api_addr=node.api), non_voter=False)
         await node.initialize()
         assert not node.cluster.joining._tasks
 
@@ -53,11 +53,11 @@ async def test_a_node_does_not_wait_for_the_shares_of_a_cluster_of_openbao(monke
         shares = {"type": "shamir", "secret_shares": 5, "secret_threshold": 3}
         return {"challenge": base64.b64encode(b"\n0" + bytes(50)).decode(), "seal_config": shares}
 
-    monkeypatch.setattr(Leader, "call", call)
+    monkeypatch.setattr(JoinClient, "call", call)
     cluster: Any = SimpleNamespace(
         node="a", engine=SimpleNamespace(status=SimpleNamespace(configuration=SimpleNamespace(servers=())))
     )
     seal: Any = SimpleNamespace(invitation=None, by_shares=True)
     with pytest.raises(InvalidRequest, match="If it is Vault or OpenBao, remove it from retry_join"):
-        await Joining(cluster, seal).join(JoinTarget(leader_api_addr="http://127.0.0.1:8200"), non_voter=False)
-    assert seal.invitation is None
+        await Joiner(cluster, seal).join(JoinTarget(leader_api_addr="http://127.0.0.1:8200"), non_voter=False)
+    assert seal.pending_join is None

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from .linearizable import Kind, Operation, Register, linearizable
+from .linearizable import Kind, Operation, Register, is_linearizable
 
 
 def write(began: float, ended: float, value: str, version: int | None = None) -> Operation:
@@ -62,27 +62,27 @@ BAD = {
 
 
 @pytest.mark.parametrize("name", GOOD)
-def test_what_can_have_been(name: str) -> None:
-    assert linearizable(GOOD[name])
+def test_linearizable_histories(name: str) -> None:
+    assert is_linearizable(GOOD[name])
 
 
 @pytest.mark.parametrize("name", BAD)
-def test_what_cannot_have_been(name: str) -> None:
-    assert not linearizable(BAD[name])
+def test_non_linearizable_histories(name: str) -> None:
+    assert not is_linearizable(BAD[name])
 
 
-def test_it_finds_what_trying_all_orders_finds() -> None:
+def test_agrees_with_brute_force() -> None:
     rng = random.Random(1)
     counts = [0, 0]
     for _ in range(800):
-        history = [_any(rng) for _ in range(rng.randint(2, 5))]
-        verdict = linearizable(history)
-        assert verdict == _by_trying(history), history
+        history = [_random_operation(rng) for _ in range(rng.randint(2, 5))]
+        verdict = is_linearizable(history)
+        assert verdict == _brute_force_check(history), history
         counts[verdict] += 1
     assert min(counts) > 100
 
 
-def test_a_long_history_with_many_that_have_no_answer() -> None:
+def test_a_long_history_with_many_unknown_outcomes() -> None:
     history, at, version = [], 0.0, 0
     for number in range(60):
         history += [write(at, NEVER, f"lost{number}"), delete(at, NEVER)]
@@ -90,11 +90,11 @@ def test_a_long_history_with_many_that_have_no_answer() -> None:
         version += 1 if number % 30 else 2  # One of the lost writes took effect.
         history += [write(at, at + 3, f"{number}", version), read(at + 3.5, at + 4, f"{number}", version)]
         at += 4
-    assert linearizable(history)
-    assert not linearizable([*history, read(at, at + 1, "0", 1)])
+    assert is_linearizable(history)
+    assert not is_linearizable([*history, read(at, at + 1, "0", 1)])
 
 
-def _any(rng: random.Random) -> Operation:
+def _random_operation(rng: random.Random) -> Operation:
     began = rng.randint(0, 9)
     ended, value = began + rng.randint(1, 5), rng.choice("ab")
     make = rng.choice(
@@ -110,10 +110,10 @@ def _any(rng: random.Random) -> Operation:
     return make()
 
 
-def _by_trying(history: list[Operation]) -> bool:
+def _brute_force_check(history: list[Operation]) -> bool:
     """Check linearizability by trying every permutation."""
-    required = [operation for operation in history if operation.answered]
-    optional = [operation for operation in history if not operation.answered]
+    required = [operation for operation in history if operation.has_response]
+    optional = [operation for operation in history if not operation.has_response]
     for count in range(len(optional) + 1):
         for subset in itertools.combinations(optional, count):
             for order in itertools.permutations([*required, *subset]):
@@ -121,7 +121,7 @@ def _by_trying(history: list[Operation]) -> bool:
                     continue
                 register: Register | None = Register()
                 for operation in order:
-                    register = register and register.after(operation)
+                    register = register and register.apply(operation)
                 if register is not None:
                     return True
     return False

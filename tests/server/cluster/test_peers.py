@@ -23,17 +23,17 @@ async def write(file: Path, content: Any) -> None:
     await asyncio.to_thread(lambda: (file.parent.mkdir(exist_ok=True), file.write_bytes(raw)))
 
 
-def again(folder: Path) -> ClusterStore:
+def new_store(folder: Path) -> ClusterStore:
     return ClusterStore.from_config({"path": str(folder / "a"), "node_id": "a"})
 
 
 @pytest.mark.parametrize(("where", "encoding"), [("peers.json", "utf-16"), ("raft/peers.json", "utf-8")])
-async def test_one_of_three_goes_on_alone(tmp_path, where, encoding):
+async def test_one_of_three_nodes_recovers_alone(tmp_path, where, encoding):
     async with cluster(tmp_path, "a", "b", "c") as (nodes, _):
         await nodes[0].cluster.write({"k": b"v"})
         applied = nodes[0].cluster.engine.status.last_applied
     await write(tmp_path / "a" / where, orjson.dumps(GOOD).decode().encode(encoding))
-    store = await asyncio.to_thread(again, tmp_path)
+    store = await asyncio.to_thread(new_store, tmp_path)
     await store.open()
     try:
         await store.gate.unlock()
@@ -46,7 +46,7 @@ async def test_one_of_three_goes_on_alone(tmp_path, where, encoding):
     finally:
         await store.close()
     assert not await asyncio.to_thread((tmp_path / "a" / where).exists)
-    store = await asyncio.to_thread(again, tmp_path)
+    store = await asyncio.to_thread(new_store, tmp_path)
     await store.open()
     assert await store.get("after") == b"1"
     await store.close()
@@ -66,23 +66,23 @@ async def test_one_of_three_goes_on_alone(tmp_path, where, encoding):
         ([{"id": "a", "address": "h:1", "non_voter": True}], "needs a voter"),
     ],
 )
-async def test_what_is_not_right_changes_nothing(tmp_path, content, message):
-    store = await asyncio.to_thread(again, tmp_path)
+async def test_an_invalid_file_changes_nothing(tmp_path, content, message):
+    store = await asyncio.to_thread(new_store, tmp_path)
     await store.open()
     await store.bootstrap("127.0.0.1:8201")
     await store.close()
     file = tmp_path / "a" / "peers.json"
     await write(file, content)
     with pytest.raises(StoreError, match=message):
-        await (await asyncio.to_thread(again, tmp_path)).open()
+        await (await asyncio.to_thread(new_store, tmp_path)).open()
     await asyncio.to_thread(file.unlink)
-    store = await asyncio.to_thread(again, tmp_path)
+    store = await asyncio.to_thread(new_store, tmp_path)
     await store.open()
     assert store.engine.status.configuration.servers == (Server("a", "127.0.0.1:8201"),)
     await store.close()
 
 
-async def test_a_new_store_does_not_hide_that_of_sqlite_in_its_directory(tmp_path):
+async def test_a_new_raft_store_does_not_shadow_a_sqlite_store(tmp_path):
     old = SqliteStore(tmp_path)
     await old.open()
     await old.commit({"k": b"v"})

@@ -13,7 +13,7 @@ from caveau.server.seal.root_key import STORED_ROOT
 from .members import cluster
 
 
-async def test_new_shares_are_shown_though_another_node_leads_now(tmp_path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_new_shares_are_returned_despite_lost_leadership(tmp_path, monkeypatch: pytest.MonkeyPatch) -> None:
     async with cluster(tmp_path, "a", "b", "c") as ((a, b, _), key):
         real_commit = a.store.commit
 

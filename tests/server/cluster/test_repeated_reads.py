@@ -4,7 +4,7 @@ from __future__ import annotations
 
 
 async def read(node) -> str:
-    response = await node.ask("GET", "kv-v2/data/a")
+    response = await node.request("GET", "kv-v2/data/a")
     assert response.status == 200, response.body
     return response.json["data"]["data"]["v"]
 
@@ -18,7 +18,7 @@ async def test_every_node_reads_what_was_acknowledged_before(two):
                 assert await read(node) == str(value)
 
 
-async def test_who_asks_for_a_node_or_a_state_gets_it(two):
+async def test_forwarding_and_index_headers_are_honoured(two):
     active, standby = two.nodes
     written = await active.ask("POST", "kv-v2/data/a", {"data": {"v": "1"}})
     for headers in ({"x_vault_forward": "active-node"}, {"x_vault_index": written.headers["x-vault-index"]}):
@@ -26,7 +26,7 @@ async def test_who_asks_for_a_node_or_a_state_gets_it(two):
             assert (await standby.ask("GET", "kv-v2/data/a", **headers)).status == 200
 
 
-async def test_what_a_standby_cannot_do_reaches_the_active_node(two):
+async def test_a_standby_forwards_what_it_cannot_handle(two):
     """For example, encrypting with a key that does not exist yet."""
     active, standby = two.nodes
     await active.ask("POST", "sys/mounts/transit", {"type": "transit"})
@@ -35,7 +35,7 @@ async def test_what_a_standby_cannot_do_reaches_the_active_node(two):
         assert response.status == 200, response.body
 
 
-async def test_one_that_is_late_takes_up_first_what_the_active_node_wrote(two):
+async def test_a_lagging_standby_catches_up_before_it_reads(two):
     active, standby = two.nodes
     await active.ask("POST", "kv-v2/data/a", {"data": {"v": "1"}})
     for _ in range(6):
@@ -44,18 +44,18 @@ async def test_one_that_is_late_takes_up_first_what_the_active_node_wrote(two):
     assert (await standby.ask("GET", "kv-v2/data/a")).status == 404
 
 
-async def test_it_ends_with_the_leadership(two):
+async def test_a_former_leader_does_not_serve_stale_reads(two):
     active, standby = two.nodes
     await active.ask("POST", "kv-v2/data/a", {"data": {"v": "1"}})
     for _ in range(6):
         assert await read(active) == "1"
-    two.lead(1)
-    await two.settled()
+    two.set_leader(1)
+    await two.wait_until_settled()
     await standby.ask("POST", "kv-v2/data/a", {"data": {"v": "2"}})
     assert await read(active) == "2"
 
 
-async def test_clients_are_told_the_index(two):
+async def test_responses_include_the_index(two):
     active, _ = two.nodes
     await active.ask("POST", "sys/mounts/transit", {"type": "transit"})
     responses = [await active.ask("POST", "transit/encrypt/k", {"plaintext": "YQ=="}) for _ in range(7)]

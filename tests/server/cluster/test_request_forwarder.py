@@ -16,7 +16,7 @@ from caveau.storage.raft.interface import NotLeader
 from caveau.tests.server.cluster.fake import cluster
 
 
-async def test_both_audit_logs_know_the_request(tmp_path):
+async def test_both_nodes_audit_the_request(tmp_path):
     async with cluster() as two:
         active, standby = two.nodes
         await active.ask("POST", "sys/audit/file", {"type": "file", "options": {"file_path": str(tmp_path / "log")}})
@@ -31,7 +31,7 @@ async def test_both_audit_logs_know_the_request(tmp_path):
         assert {line["request"]["remote_address"] for line in matching} == {"127.0.0.1"}
 
 
-async def test_the_audit_log_of_a_standby_has_what_that_of_the_active_node_would_have(tmp_path):
+async def test_a_standby_audits_the_same_requests_as_the_active_node(tmp_path):
     async with cluster() as two:
         active, standby = two.nodes
         await active.ask("POST", "sys/namespaces/team", {})
@@ -65,7 +65,7 @@ async def test_a_client_on_a_unix_socket_has_no_address(two, tmp_path):
     await listener.stop(1)
 
 
-async def test_the_client_is_who_asked_the_other_node(two):
+async def test_the_original_client_identity_is_forwarded(two):
     active, standby = two.nodes
     seen = []
     handle = active.core.handle
@@ -100,7 +100,7 @@ async def test_a_request_may_have_as_many_headers_as_on_the_active_node(two):
         assert (await node.ask("POST", "kv-v2/data/a", {"data": {}}, **headers, more="v")).status == 431
 
 
-async def test_only_members_are_believed(two):
+async def test_only_members_may_forward(two):
     active, standby = two.nodes
     active.link.members = False
     response = await standby.ask("POST", "kv-v2/data/a", {"data": {}})
@@ -108,7 +108,7 @@ async def test_only_members_are_believed(two):
     assert "no longer a member" in response.errors[0]
 
 
-async def test_a_node_that_is_about_to_end_takes_nothing(two, monkeypatch):
+async def test_a_stopping_node_rejects_forwarded_requests(two, monkeypatch):
     active, standby = two.nodes
 
     def member(transport):
@@ -120,7 +120,7 @@ async def test_a_node_that_is_about_to_end_takes_nothing(two, monkeypatch):
     assert "does not lead" in response.errors[0]
 
 
-async def test_a_node_that_was_taken_for_the_active_one_says_so(two):
+async def test_a_standby_rejects_forwarded_requests(two):
     active, standby = two.nodes
     two.log.leader = active.engine
     ports = standby.link._ports
@@ -131,7 +131,7 @@ async def test_a_node_that_was_taken_for_the_active_one_says_so(two):
     assert "does not lead" in response.errors[0]
 
 
-async def test_a_connection_that_breaks_off(two):
+async def test_a_broken_idle_connection_is_replaced(two):
     _, standby = two.nodes
     await standby.ask("POST", "kv-v2/data/a", {"data": {}})
     forwarder = standby.core.role._forwarder
@@ -141,15 +141,15 @@ async def test_a_connection_that_breaks_off(two):
     assert (await standby.ask("POST", "kv-v2/data/a", {"data": {}})).status == 200
 
 
-class Broken:
+class BrokenLeader:
     """A fake leader that reads a request, sends the given raw bytes and closes the connection."""
 
     def __init__(self, answer: bytes) -> None:
-        self.answer = answer
+        self.response = answer
 
     async def serve(self, reader, writer):
         await reader.readuntil(b"\r\n\r\n")
-        writer.write(self.answer)
+        writer.write(self.response)
         writer.close()
 
     async def connect_to_leader(self, protocol):
@@ -169,9 +169,9 @@ class Broken:
 @pytest.mark.parametrize(
     "answer", [b"", b"HTTP/1.1 200 OK\r\n", b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nx", b"?\r\n\r\n"]
 )
-async def test_half_an_answer_is_none(two, answer):
+async def test_a_truncated_response_returns_503(two, answer):
     _, standby = two.nodes
-    standby.core.role._forwarder = RequestForwarder(Broken(answer))
+    standby.core.role._forwarder = RequestForwarder(BrokenLeader(answer))
     response = await standby.ask("POST", "kv-v2/data/a", {"data": {}})
     assert response.status == 503
     assert "whether this was stored is not known" in response.errors[0]
@@ -180,11 +180,11 @@ async def test_half_an_answer_is_none(two, answer):
     assert "nothing was read" in response.errors[0]
 
 
-async def test_a_request_goes_with_its_client(two):
+async def test_a_forwarded_request_is_aborted_when_the_client_disconnects(two):
     """Otherwise a request still in transit would be stored after its client has disconnected."""
     ended: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
 
-    class Silent(Broken):
+    class Silent(BrokenLeader):
         async def serve(self, reader, writer):
             await reader.readuntil(b"\r\n\r\n")
             client.close()
@@ -201,14 +201,14 @@ async def test_a_request_goes_with_its_client(two):
     assert not await asyncio.wait_for(ended, 60)
 
 
-async def test_answers_that_come_bit_by_bit(two):
+async def test_chunked_responses(two):
     _, standby = two.nodes
     chunks = b"4\r\nabcd\r\n3\r\nefg\r\n"
     head = (
         b"HTTP/1.1 200 OK\r\nContent-Type: application/gzip\r\nTransfer-Encoding: chunked\r\nConnection: close\r\n\r\n"
     )
     for end, complete in ((b"0\r\n\r\n", True), (b"", False)):
-        standby.core.role._forwarder = forwarder = RequestForwarder(Broken(head + chunks + end))
+        standby.core.role._forwarder = forwarder = RequestForwarder(BrokenLeader(head + chunks + end))
         host, port = standby.client.listener.address.rsplit(":", 1)
         reader, writer = await asyncio.open_connection(host, int(port))
         writer.write(b"GET /v1/sys/storage/raft/snapshot HTTP/1.1\r\nHost: h\r\n\r\n")
@@ -219,13 +219,13 @@ async def test_answers_that_come_bit_by_bit(two):
         writer.close()
 
 
-async def test_nobody_leads():
+async def test_no_active_node():
     class Nobody:
         async def connect_to_leader(self, protocol):
             raise ConnectionRefusedError
 
     with pytest.raises(Unavailable, match="no active node"):
-        await RequestForwarder(Nobody())._connection()
+        await RequestForwarder(Nobody())._acquire_connection()
 
 
 async def test_a_request_does_not_wait_for_the_former_active_node(two, monkeypatch):
@@ -239,9 +239,9 @@ async def test_a_request_does_not_wait_for_the_former_active_node(two, monkeypat
         connecting.set()
         await asyncio.Event().wait()
 
-    monkeypatch.setattr("caveau.server.cluster.request_forwarder._CONNECT_SECONDS", 3600.0)
+    monkeypatch.setattr("caveau.server.cluster.request_forwarder._CONNECT_TIMEOUT_SECONDS", 3600.0)
     monkeypatch.setattr(standby.link, "connect_to_leader", connect)
     request = asyncio.create_task(standby.ask("POST", "kv-v2/data/a", {"data": {}}))
     await connecting.wait()
-    two.lead(1)
+    two.set_leader(1)
     assert (await request).status == 200

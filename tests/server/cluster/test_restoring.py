@@ -8,9 +8,9 @@ from pathlib import Path
 from .members import cluster, until
 
 
-async def test_the_others_follow(tmp_path: Path) -> None:
+async def test_followers_apply_the_restore(tmp_path: Path) -> None:
     async with cluster(tmp_path, "a", "b", "c") as (nodes, _):
-        leader = next(node for node in nodes if node.leads)
+        leader = next(node for node in nodes if node.is_leader)
         large = {f"large/{number}": bytes(1 << 20) for number in range(3)}  # one chunk each
         await leader.store.commit({"k": b"before", **large})
         await leader.store.snapshot(str(tmp_path / "state"))

@@ -8,9 +8,9 @@ from dataclasses import replace
 
 import pytest
 from caveau.framework.errors import InvalidRequest
-from caveau.server.cluster.certificates import Authority, TlsContexts
+from caveau.server.cluster.certificates import ClusterCa, TlsContexts
 from caveau.server.cluster.port import HELLO
-from caveau.server.cluster.rotation import AUTHORITY
+from caveau.server.cluster.rotation import CA_KEY
 from caveau.storage.raft.interface import NotLeader
 
 from .members import Member, cluster, members, until
@@ -20,7 +20,7 @@ def fingerprints(*nodes: Member) -> set[str]:
     return {node.cluster.rotation.describe()["fingerprint"] for node in nodes}
 
 
-async def connect_anew(*nodes: Member) -> None:
+async def reconnect(*nodes: Member) -> None:
     """Force all Raft connections to reconnect with the nodes' current certificates and trusted CAs."""
     old = {link for node in nodes for links in node.store.transport._connections.values() for link in links}
     for node in nodes:
@@ -37,25 +37,25 @@ async def connect_anew(*nodes: Member) -> None:
     await until(has_reconnected)
 
 
-async def outlive(leader: Member, *nodes: Member) -> None:
+async def finish_overlap(leader: Member, *nodes: Member) -> None:
     """Advance the leader's clock until no node trusts the previous CA."""
     async with asyncio.timeout(120):
-        while leader.cluster.rotation.authority.follows:
+        while leader.cluster.rotation.ca.has_previous:
             await until(lambda: all(peer.connected for peer in leader.cluster.engine.status.peers))
-            await leader.cluster.tend()
+            await leader.cluster.run_maintenance()
             leader.clock.advance(61)
-    await until(lambda: not any(node.cluster.rotation.authority.follows for node in nodes))
+    await until(lambda: not any(node.cluster.rotation.ca.has_previous for node in nodes))
 
 
-async def test_certificates_that_are_renewed_at_once_do_not_mix(tmp_path):
+async def test_concurrent_certificate_renewals_do_not_mix(tmp_path):
     async with cluster(tmp_path, "a", "b") as ((a, b), _):
-        await asyncio.gather(*(a.cluster.renew() for _ in range(20)))
-        await connect_anew(a, b)
+        await asyncio.gather(*(a.cluster.renew_certificate() for _ in range(20)))
+        await reconnect(a, b)
 
 
 @pytest.mark.slow
-async def test_all_nodes_go_over_to_another_authority_and_connections_stay(tmp_path, monkeypatch):
-    monkeypatch.setattr("caveau.server.cluster.certificates.OVERLAP", 3600.0)
+async def test_all_nodes_switch_to_a_new_ca_and_keep_their_connections(tmp_path, monkeypatch):
+    monkeypatch.setattr("caveau.server.cluster.certificates.CA_OVERLAP_SECONDS", 3600.0)
     async with cluster(tmp_path, "a", "b", "c") as ((a, b, c), _):
         old = fingerprints(a, b, c)
         assert len(old) == 1
@@ -65,23 +65,23 @@ async def test_all_nodes_go_over_to_another_authority_and_connections_stay(tmp_p
         await a.cluster.rotation.rotate()
         with pytest.raises(InvalidRequest, match="is still trusted"):
             await a.cluster.rotation.rotate()
-        await connect_anew(a, b, c)  # including nodes that do not know the new CA yet
+        await reconnect(a, b, c)  # including nodes that do not know the new CA yet
         await a.cluster.write({"some/key": b"1"})
         await until(lambda: fingerprints(a, b, c).isdisjoint(old) and len(fingerprints(a, b, c)) == 1)
-        await connect_anew(a, b, c)
+        await reconnect(a, b, c)
         assert b.cluster.tls.credentials is not before
         description = a.cluster.rotation.describe()
         assert (description["overlap"], {description["previous_fingerprint"]}) == (True, old)
-        await a.cluster.tend()
-        assert a.cluster.rotation.authority.follows  # The overlap period is not over yet.
+        await a.cluster.run_maintenance()
+        assert a.cluster.rotation.ca.has_previous  # The overlap period is not over yet.
 
         a.clock.advance(3601)
         links = {link for connections in a.store.transport._connections.values() for link in connections}
-        await outlive(a, b, c)
+        await finish_overlap(a, b, c)
         # There may be one more, because two nodes can dial each other simultaneously.
         assert links <= {link for connections in a.store.transport._connections.values() for link in connections}
         stale = TlsContexts((HELLO,))
-        await stale.use(replace(before, authority=a.cluster.rotation.authority.pem))
+        await stale.set_credentials(replace(before, ca_pem=a.cluster.rotation.ca.pem))
         host, port = a.cluster.address.rsplit(":", 1)
 
         async def greet() -> None:
@@ -96,16 +96,16 @@ async def test_all_nodes_go_over_to_another_authority_and_connections_stay(tmp_p
 
         with pytest.raises(OSError, match=r"does not say who it is|alert"):
             await greet()
-        await connect_anew(a, b, c)
+        await reconnect(a, b, c)
         await a.cluster.write({"some/key": b"2"})
         await until(lambda: all(peer.connected for peer in a.cluster.engine.status.peers))
         await a.cluster.rotation.rotate()  # A second rotation works too.
-        await connect_anew(a, b, c)
+        await reconnect(a, b, c)
 
 
 @pytest.mark.slow
-async def test_a_node_that_was_away_comes_back_and_is_waited_for(tmp_path, monkeypatch, caplog):
-    monkeypatch.setattr("caveau.server.cluster.certificates.OVERLAP", 3600.0)
+async def test_the_previous_ca_is_trusted_until_an_absent_node_returns(tmp_path, monkeypatch, caplog):
+    monkeypatch.setattr("caveau.server.cluster.certificates.CA_OVERLAP_SECONDS", 3600.0)
     async with cluster(tmp_path, "a", "b", "c") as ((a, b, c), key):
         await c.seal.seal()
         await a.cluster.rotation.rotate()
@@ -113,17 +113,17 @@ async def test_a_node_that_was_away_comes_back_and_is_waited_for(tmp_path, monke
         a.clock.advance(3700)
         for _ in range(3):
             a.clock.advance(61)
-            await a.cluster.tend()
-        assert a.cluster.rotation.authority.follows
+            await a.cluster.run_maintenance()
+        assert a.cluster.rotation.ca.has_previous
         assert "trusted until node c has been healthy" in caplog.text
         await c.seal.unseal(key)
         await until(lambda: fingerprints(c) == fingerprints(a))
         await until(lambda: all(peer.connected for peer in a.cluster.engine.status.peers))
-        await outlive(a, b, c)
-        await connect_anew(a, b, c)
+        await finish_overlap(a, b, c)
+        await reconnect(a, b, c)
 
 
-async def test_a_new_node_joins_while_both_are_believed(tmp_path):
+async def test_a_new_node_joins_while_both_cas_are_trusted(tmp_path):
     async with cluster(tmp_path, "a", "b") as ((a, b), key), members(tmp_path / "new", "c") as (c,):
         await a.cluster.rotation.rotate()
         await c.join(a, key)
@@ -131,39 +131,39 @@ async def test_a_new_node_joins_while_both_are_believed(tmp_path):
         await until(lambda: c.cluster.engine.status.last_applied >= a.cluster.engine.status.commit_index)
 
 
-async def test_it_is_replaced_by_itself_after_the_period(tmp_path):
+async def test_the_ca_is_rotated_automatically_after_the_period(tmp_path):
     async with members(tmp_path, "a") as (a,):
         await a.initialize()
         old, rotation = fingerprints(a), a.cluster.rotation
         rotation._period = 5 * 3600.0
-        await a.cluster.tend()
+        await a.cluster.run_maintenance()
         assert fingerprints(a) == old
         a.clock.advance(5 * 3600 + 1)
-        await a.cluster.tend()
+        await a.cluster.run_maintenance()
         assert fingerprints(a) != old
-        authority = rotation.authority
-        assert Authority.load(authority.dump()).describe() == authority.describe()  # including the previous CA
+        authority = rotation.ca
+        assert ClusterCa.load(authority.dump()).describe() == authority.describe()  # including the previous CA
         rotation._period = 0.0
-        await a.cluster.tend()
-        assert rotation.authority is authority
+        await a.cluster.run_maintenance()
+        assert rotation.ca is authority
 
 
-async def test_one_from_when_the_clock_was_ahead_is_replaced(tmp_path):
+async def test_a_ca_from_when_the_clock_was_ahead_is_replaced(tmp_path):
     """Otherwise no node would accept the CA until its future start time."""
     async with members(tmp_path, "a", "b") as (a, b):
         correct_time = a.clock.now
         a.clock.now = time.time() + 3 * 86400
         key = await a.initialize()
         a.clock.now = correct_time
-        await a.cluster.tend()
+        await a.cluster.run_maintenance()
         await b.join(a, key)
 
 
 @pytest.mark.slow
-async def test_nodes_without_one_find_each_other(tmp_path):
+async def test_nodes_without_a_ca_can_connect(tmp_path):
     """A snapshot from another storage backend has no cluster CA, and no node can write until they connect."""
     async with cluster(tmp_path, "a", "b", "c", patience=3) as ((a, b, c), key):  # another leader is elected
-        await a.cluster.write({AUTHORITY: None, "some/key": b"1"})
+        await a.cluster.write({CA_KEY: None, "some/key": b"1"})
         await until(
             lambda: b.cluster.engine.last_applied == c.cluster.engine.last_applied == a.cluster.engine.last_applied
         )
@@ -171,8 +171,8 @@ async def test_nodes_without_one_find_each_other(tmp_path):
             await node.seal.seal()
         for node in (a, b):
             await node.seal.unseal(key)
-        await until(lambda: a.leads or b.leads)
-        await until(lambda: fingerprints(a) == fingerprints(b) and a.cluster.rotation.authority.follows)
+        await until(lambda: a.is_leader or b.is_leader)
+        await until(lambda: fingerprints(a) == fingerprints(b) and a.cluster.rotation.ca.has_previous)
         await c.seal.unseal(key)
         await until(lambda: fingerprints(c) == fingerprints(a))
-        await connect_anew(a, b, c)
+        await reconnect(a, b, c)

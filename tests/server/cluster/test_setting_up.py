@@ -10,14 +10,14 @@ import pytest
 from caveau.framework.clock import FakeClock
 from caveau.framework.errors import Unavailable
 from caveau.server.cluster import joining
-from caveau.server.cluster.joining import Joining
-from caveau.server.cluster.rotation import AUTHORITY, Authority, Rotation
-from caveau.server.snapshots.schedule import CONFIGS
+from caveau.server.cluster.joining import Joiner
+from caveau.server.cluster.rotation import CA_KEY, CaRotation, ClusterCa
+from caveau.server.snapshots.schedule import CONFIG_PREFIX
 from caveau.storage.barrier import KEYRING
 from caveau.tests.server.cluster.fake import Node, cluster
 from caveau.tests.storage.raft.cluster import until
 
-LOADED = ["namespaces/root/sys/token/salt", "namespaces/root/core/mounts/", "core/quotas-config"]
+LOADED_ON_UNSEAL = ["namespaces/root/sys/token/salt", "namespaces/root/core/mounts/", "core/quotas-config"]
 """Keys that a node reads in this order while it unseals."""
 
 
@@ -49,53 +49,53 @@ def when_read(node: Node, where: str, action: Callable[[], Awaitable[object] | N
     return done
 
 
-async def writes(node: Node, path: str = "kv-v2/data/a") -> int:
+async def write_status(node: Node, path: str = "kv-v2/data/a") -> int:
     return (await node.ask("POST", path, {"data": {}})).status
 
 
-@pytest.mark.parametrize("where", LOADED)
+@pytest.mark.parametrize("where", LOADED_ON_UNSEAL)
 async def test_node_elected_while_it_is_unsealed_becomes_active(two, where):
     old, new = two.nodes
     await new.seal()
-    done = when_read(new, where, lambda: two.lead(1))
+    done = when_read(new, where, lambda: two.set_leader(1))
     await new.unseal()
     assert done
-    assert await writes(new) == 200
+    assert await write_status(new) == 200
     assert (await new.ask("GET", "sys/health")).status == 200
-    assert await writes(old) == 200
+    assert await write_status(old) == 200
 
 
 @pytest.mark.parametrize("next_one", [0, 1])
-@pytest.mark.parametrize("where", LOADED)
-async def test_leader_that_is_deposed_while_it_is_unsealed_opens_all_the_same(two, where, next_one):
+@pytest.mark.parametrize("where", LOADED_ON_UNSEAL)
+async def test_leader_deposed_while_unsealing_still_unseals(two, where, next_one):
     other, node = two.nodes
     await node.seal()
-    two.lead(1)
+    two.set_leader(1)
 
     def depose():
-        two.lead(0)
-        two.lead(next_one)
+        two.set_leader(0)
+        two.set_leader(next_one)
 
     done = when_read(node, where, depose)
     await node.unseal()
     assert done
-    assert [await writes(member) for member in (node, other)] == [200, 200]
+    assert [await write_status(member) for member in (node, other)] == [200, 200]
     assert node.core.namespaces.active == (next_one == 1)
 
 
-@pytest.mark.parametrize("where", LOADED)
+@pytest.mark.parametrize("where", LOADED_ON_UNSEAL)
 async def test_elected_again_while_it_becomes_active(two, where):
     _, node = two.nodes
 
     def depose():
-        two.lead(0)
-        two.lead(1)
+        two.set_leader(0)
+        two.set_leader(1)
 
     done = when_read(node, where, depose)
-    two.lead(1)
-    await two.settled()
+    two.set_leader(1)
+    await two.wait_until_settled()
     assert done
-    assert await writes(node) == 200
+    assert await write_status(node) == 200
 
 
 async def test_encryption_key_rotated_while_a_node_is_unsealed(two):
@@ -104,7 +104,7 @@ async def test_encryption_key_rotated_while_a_node_is_unsealed(two):
     done = when_read(standby, KEYRING, lambda: active.call("update", "sys/rotate"))
     await standby.unseal()
     assert done
-    assert await writes(active) == 200
+    assert await write_status(active) == 200
     assert (await standby.ask("GET", "kv-v2/data/a")).status == 200
 
 
@@ -112,14 +112,14 @@ async def test_encryption_key_rotated_just_before_a_node_becomes_active(two):
     active, standby = two.nodes
     standby.engine.awake = False
     await active.call("update", "sys/rotate")
-    assert await writes(active) == 200
-    two.lead(1)  # The new leader learns of the rotation only now.
-    await two.settled()
+    assert await write_status(active) == 200
+    two.set_leader(1)  # The new leader learns of the rotation only now.
+    await two.wait_until_settled()
     assert (await standby.ask("GET", "kv-v2/data/a")).status == 200
-    assert await writes(standby) == 200
+    assert await write_status(standby) == 200
 
 
-@pytest.mark.parametrize("where", LOADED)
+@pytest.mark.parametrize("where", LOADED_ON_UNSEAL)
 async def test_node_removed_while_it_is_unsealed_is_sealed(two, where):
     _, node = two.nodes
     await node.seal()
@@ -129,11 +129,11 @@ async def test_node_removed_while_it_is_unsealed_is_sealed(two, where):
     await until(lambda: node.core.sealed)
 
 
-async def test_nothing_that_is_loaded_can_be_changed_before_it_serves(two):
+async def test_node_stays_sealed_until_its_state_is_loaded(two):
     active, _ = two.nodes
     await active.seal()
     sealed: list[bool] = []
-    when_read(active, CONFIGS, lambda: sealed.append(active.core.sealed))
+    when_read(active, CONFIG_PREFIX, lambda: sealed.append(active.core.sealed))
     await active.unseal()
     assert sealed == [True]
 
@@ -141,8 +141,8 @@ async def test_nothing_that_is_loaded_can_be_changed_before_it_serves(two):
 async def test_namespace_deleted_while_a_standby_opens_it(two):
     active, standby = two.nodes
     await active.ask("POST", "sys/namespaces/team", {})
-    await two.settled()
-    namespace = standby.core.namespaces.at("team/")
+    await two.wait_until_settled()
+    namespace = standby.core.namespaces.by_path("team/")
 
     async def delete() -> None:
         standby.engine.awake = False
@@ -157,7 +157,7 @@ async def test_namespace_deleted_while_a_standby_opens_it(two):
     assert standby.core.namespaces.tenants() == [standby.tenant]
 
 
-async def test_request_passed_on_while_another_node_becomes_active():
+async def test_request_forwarded_while_another_node_becomes_active():
     async with cluster(3) as three:
         old, new, standby = three.nodes
         connect = standby.link.connect_to_leader
@@ -165,19 +165,19 @@ async def test_request_passed_on_while_another_node_becomes_active():
         async def connect_during_failover(protocol):
             connection = await connect(protocol)
             if old.engine.is_leader:
-                three.lead(1)
+                three.set_leader(1)
             return connection
 
         standby.link.connect_to_leader = connect_during_failover
-        assert [await writes(standby) for _ in range(2)] == [200, 200]
+        assert [await write_status(standby) for _ in range(2)] == [200, 200]
         assert not new.link.connections
 
 
 async def test_certificate_authority_replaced_while_it_is_read():
     clock = FakeClock()
-    old = await asyncio.to_thread(Authority.make, clock.time())
-    new = await asyncio.to_thread(old.successor, clock.time())
-    stored = {AUTHORITY: old}
+    old = await asyncio.to_thread(ClusterCa.generate, clock.time())
+    new = await asyncio.to_thread(old.create_successor, clock.time())
+    stored = {CA_KEY: old}
 
     async def read(key: str) -> bytes:
         authority = stored[key]
@@ -187,15 +187,15 @@ async def test_certificate_authority_replaced_while_it_is_read():
         return authority.dump()
 
     engine = SimpleNamespace(status=SimpleNamespace(last_index=1))
-    rotation = Rotation(SimpleNamespace(read=read, engine=engine), None, 0)
+    rotation = CaRotation(SimpleNamespace(read=read, engine=engine), None, 0)
     await rotation.open()
-    assert await rotation.take_up()
-    assert rotation.authority.dump() == new.dump()
+    assert await rotation.reload_if_changed()
+    assert rotation.ca.dump() == new.dump()
 
 
-async def test_node_that_joins_opens_once_all_it_needs_has_arrived(monkeypatch):
+async def test_joining_node_unseals_once_its_data_has_arrived(monkeypatch):
     """The keyring arrives during the lookup, and the rest of the data after the first unseal attempt."""
-    monkeypatch.setattr(joining, "_AGAIN", 0.0)
+    monkeypatch.setattr(joining, "_RETRY_INTERVAL_SECONDS", 0.0)
     moved, stored, attempts = asyncio.Event(), dict[str, bytes](), []
 
     async def get(key: str) -> bytes | None:
@@ -210,13 +210,13 @@ async def test_node_that_joins_opens_once_all_it_needs_has_arrived(monkeypatch):
             raise Unavailable("the data of the cluster is not here yet")
 
     seal = SimpleNamespace(invitation=None)
-    node = Joining(SimpleNamespace(moved=moved, store=SimpleNamespace(get=get)), seal)
-    node.then(unseal)
+    node = Joiner(SimpleNamespace(moved=moved, store=SimpleNamespace(get=get)), seal)
+    node.unseal_when_replicated(unseal)
     await until(lambda: len(attempts) == 2)
     await node.close()
 
 
-@pytest.mark.parametrize("where", ["", *LOADED])
+@pytest.mark.parametrize("where", ["", *LOADED_ON_UNSEAL])
 async def test_leader_that_is_deposed_while_it_restores_a_snapshot_follows(two, where):
     """Leadership is lost either before or after the node writes back the cluster's node records."""
     node, other = two.nodes
@@ -226,17 +226,17 @@ async def test_leader_that_is_deposed_while_it_restores_a_snapshot_follows(two, 
 
     def proposing(batch):
         if entry in batch and not where:
-            two.lead(1)
+            two.set_leader(1)
         return propose(batch)
 
     node.engine.propose = proposing
 
     async def switch() -> int:
         if where:
-            when_read(node, where, lambda: two.lead(1))
+            when_read(node, where, lambda: two.set_leader(1))
         return 1
 
     async with node.core.seal.lock:
         await node.core.snapshots._replace(switch)
-    assert other.core.role.leads
-    assert [await writes(member) for member in (node, other)] == [200, 200]
+    assert other.core.role.is_leader
+    assert [await write_status(member) for member in (node, other)] == [200, 200]

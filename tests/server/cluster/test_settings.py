@@ -11,7 +11,7 @@ from caveau.server.cluster.settings import JoinTarget, Settings
 
 
 def test_directives():
-    settings = Settings.of({
+    settings = Settings.from_options({
         "path": "/data", "node_id": "a-1", "performance_multiplier": "5", "retry_join_as_non_voter": "true",
         "trailing_logs": "10000",
         "retry_join": orjson.dumps([
@@ -26,7 +26,7 @@ def test_directives():
             JoinTarget(auto_join="vault.svc", auto_join_port=18200, auto_join_scheme="http"),
         ),
     )  # fmt: skip
-    assert Settings.of({"path": "/data", "performance_multiplier": "0"}).performance_multiplier == 1.0
+    assert Settings.from_options({"path": "/data", "performance_multiplier": "0"}).performance_multiplier == 1.0
 
 
 @pytest.mark.parametrize(
@@ -46,14 +46,14 @@ def test_directives():
         ({"path": "/d", "retry_join": '[{"leader_api_addr": "a", "leader_ca_cert_file": "/none"}]'}, "No such file"),
     ],
 )
-def test_mistakes_are_named(options, problem):
+def test_invalid_settings_are_reported(options, problem):
     with pytest.raises(InvalidRequest, match=problem):
-        Settings.of(options)
+        Settings.from_options(options)
 
 
 def test_unknown_settings_are_ignored_with_a_warning(caplog):
     options = {"path": "/d", "pth": "x", "retry_join": '[{"leader_api_addr": "a", "color": "b"}]'}
-    assert Settings.of(options).retry_join == (JoinTarget(leader_api_addr="a"),)
+    assert Settings.from_options(options).retry_join == (JoinTarget(leader_api_addr="a"),)
     assert caplog.messages == [
         'storage "raft" has no setting pth, which is ignored',
         "retry_join has no setting color, which is ignored",
@@ -62,7 +62,7 @@ def test_unknown_settings_are_ignored_with_a_warning(caplog):
 
 def test_certificates_come_from_files_and_stay_out_of_reprs(tmp_path):
     (tmp_path / "key").write_text("SECRET\n")
-    target = JoinTarget.of({"leader_api_addr": "a", "leader_client_cert": "C",
+    target = JoinTarget.from_options({"leader_api_addr": "a", "leader_client_cert": "C",
                             "leader_client_key_file": str(tmp_path / "key")})  # fmt: skip
     assert target.leader_client_key == "SECRET"
     assert "SECRET" not in repr(target)
@@ -73,17 +73,17 @@ def test_a_token_file_from_windows(tmp_path, encoding):
     file = tmp_path / "token"
     file.write_bytes("cj.abc\r\n".encode(encoding))
     target = {"leader_api_addr": "http://a", "join_token_file": str(file)}
-    assert JoinTarget.of(target).join_token == "cj.abc"
+    assert JoinTarget.from_options(target).join_token == "cj.abc"
     file.write_bytes(b"\xff\x00\xff")
     with pytest.raises(InvalidRequest, match=f"join_token_file: {file} is not text"):
-        JoinTarget.of(target)
+        JoinTarget.from_options(target)
 
 
-def test_a_node_without_an_id_makes_one_and_keeps_it(tmp_path):
-    settings = Settings.of({"path": str(tmp_path / "data")})
-    node_id = settings.node()
+def test_a_node_without_an_id_generates_and_stores_one(tmp_path):
+    settings = Settings.from_options({"path": str(tmp_path / "data")})
+    node_id = settings.resolve_node_id()
     assert len(node_id) == 36
-    assert settings.node() == node_id
-    named = Settings.of({"path": str(tmp_path), "node_id": "x"})
-    assert named.node() == "x"
+    assert settings.resolve_node_id() == node_id
+    named = Settings.from_options({"path": str(tmp_path), "node_id": "x"})
+    assert named.resolve_node_id() == "x"
     assert (tmp_path / "node-id").read_text() == "x\n"  # where `operator raft recover` looks

@@ -10,51 +10,51 @@ import orjson
 import pytest
 from caveau.framework.errors import NotActive, StoredByNewer
 from caveau.server.http.replication_state import Index
-from caveau.server.tokens.token_trees import ENDING
+from caveau.server.tokens.token_trees import FRONTIER_PREFIX
 from caveau.storage.raft.interface import NotLeader
 from caveau.tests.server.cluster.fake import Engine, cluster
 from caveau.tests.server.overhttp import serving
 from caveau.tests.storage.raft.cluster import until
 
 
-async def written(node, value: str, path: str = "kv-v2/data/a"):
-    return await node.ask("POST", path, {"data": {"v": value}})
+async def write_secret(node, value: str, path: str = "kv-v2/data/a"):
+    return await node.request("POST", path, {"data": {"v": value}})
 
 
-async def value(node, path: str = "kv-v2/data/a", **headers) -> str:
-    response = await node.ask("GET", path, **headers)
+async def read_value(node, path: str = "kv-v2/data/a", **headers) -> str:
+    response = await node.request("GET", path, **headers)
     assert response.status == 200, response.body
     return response.json["data"]["data"]["v"]
 
 
-async def test_read_is_answered_where_it_is_asked(two):
+async def test_a_standby_serves_reads_locally(two):
     active, standby = two.nodes
-    await written(active, "1")
-    assert await value(standby) == "1"
+    await write_secret(active, "1")
+    assert await read_value(standby) == "1"
     assert standby.link.connections == 0
-    assert standby.engine.asked == 1
+    assert standby.engine.read_index_requests == 1
 
 
 async def test_read_sees_what_was_acknowledged_before(two):
     active, standby = two.nodes
     for number in range(20):
-        await written(active, str(number))
-        assert await value(standby) == str(number)
+        await write_secret(active, str(number))
+        assert await read_value(standby) == str(number)
 
 
 async def test_write_reaches_the_active_node(two):
     active, standby = two.nodes
-    response = await written(standby, "1")
+    response = await write_secret(standby, "1")
     assert response.status == 200
     assert response.json["data"]["version"] == 1
-    assert await value(active) == "1"
-    assert await value(standby) == "1"
+    assert await read_value(active) == "1"
+    assert await read_value(standby) == "1"
     assert standby.link.connections == 1
-    await written(standby, "2")
+    await write_secret(standby, "2")
     assert standby.link.connections == 1  # The connection is reused.
 
 
-async def test_a_write_waits_while_one_node_after_the_other_hands_over(two, monkeypatch):
+async def test_a_write_waits_through_successive_leadership_transfers(two, monkeypatch):
     standby = two.nodes[1]
     connect, errors = standby.link.connect_to_leader, [NotLeader(None)] * 3
 
@@ -64,16 +64,16 @@ async def test_a_write_waits_while_one_node_after_the_other_hands_over(two, monk
         return await connect(protocol)
 
     monkeypatch.setattr(standby.link, "connect_to_leader", connect_later)
-    assert (await written(standby, "1")).status == 200
-    assert await value(standby) == "1"
+    assert (await write_secret(standby, "1")).status == 200
+    assert await read_value(standby) == "1"
 
 
 @pytest.mark.parametrize(
     ("endpoint", "leaders"), [("step-down", []), ("storage/raft/remove-peer", ["b"]), ("storage/raft/demote", ["b"])]
 )
-async def test_whoever_writes_does_not_notice_that_another_node_is_made_active(two, monkeypatch, endpoint, leaders):
-    monkeypatch.setattr("caveau.server.cluster.leadership._FINISH_SECONDS", 3600.0)
-    monkeypatch.setattr("caveau.server.cluster.request_forwarder._LAST_SECONDS", 3600.0)
+async def test_writes_succeed_during_a_leadership_transfer(two, monkeypatch, endpoint, leaders):
+    monkeypatch.setattr("caveau.server.cluster.leadership._DRAIN_TIMEOUT_SECONDS", 3600.0)
+    monkeypatch.setattr("caveau.server.cluster.request_forwarder._RESET_GRACE_SECONDS", 3600.0)
     active, standby = two.nodes
     propose, proposed, resume = active.engine.propose, asyncio.Event(), asyncio.Event()
 
@@ -92,13 +92,13 @@ async def test_whoever_writes_does_not_notice_that_another_node_is_made_active(t
     for node in two.nodes:
         monkeypatch.setattr(node.core, "raft", SimpleNamespace(engine=node.engine, remove=change, demote=change))
     async with serving(standby) as first, serving(standby) as second, asyncio.TaskGroup() as tasks:
-        writes = [tasks.create_task(first.ask("POST", "/v1/kv-v2/data/a", {"data": {}}))]
+        writes = [tasks.create_task(first.request("POST", "/v1/kv-v2/data/a", {"data": {}}))]
         await proposed.wait()
         stepping_down = tasks.create_task(
-            second.ask("PUT", f"/v1/sys/{endpoint}", {"server_id": "a"} if leaders else None)
+            second.request("PUT", f"/v1/sys/{endpoint}", {"server_id": "a"} if leaders else None)
         )
-        await until(lambda: active.core.role._handover is not None)
-        writes += [tasks.create_task(written(node, "1", "kv-v2/data/b")) for node in two.nodes]
+        await until(lambda: active.core.role._transfer is not None)
+        writes += [tasks.create_task(write_secret(node, "1", "kv-v2/data/b")) for node in two.nodes]
         resume.set()
     assert stepping_down.result().status == 204
     assert two.log.leader is standby.engine
@@ -107,7 +107,7 @@ async def test_whoever_writes_does_not_notice_that_another_node_is_made_active(t
 
 
 async def test_a_write_does_not_wait_for_a_silent_leader_once_there_is_another(monkeypatch):
-    monkeypatch.setattr("caveau.server.cluster.request_forwarder._LAST_SECONDS", 3600.0)
+    monkeypatch.setattr("caveau.server.cluster.request_forwarder._RESET_GRACE_SECONDS", 3600.0)
     async with cluster(3) as three:
         a, _, c = three.nodes
         proposed, frozen = asyncio.Event(), asyncio.get_running_loop().create_future()
@@ -115,7 +115,7 @@ async def test_a_write_does_not_wait_for_a_silent_leader_once_there_is_another(m
         monkeypatch.setattr(c.engine, "leader_timed_out", lambda leader: leader == "a")
         write = asyncio.ensure_future(c.ask("POST", "kv-v2/data/a", {"data": {}}))
         await proposed.wait()
-        three.lead(1)
+        three.set_leader(1)
         try:
             async with asyncio.timeout(20):
                 assert (await write).status == 503
@@ -123,8 +123,8 @@ async def test_a_write_does_not_wait_for_a_silent_leader_once_there_is_another(m
             frozen.set_exception(NotLeader(None))
 
 
-async def test_a_node_that_has_handed_over_passes_on_what_still_comes(monkeypatch):
-    monkeypatch.setattr("caveau.server.cluster.leadership._NOTICE_SECONDS", 3600.0)
+async def test_a_former_leader_forwards_late_requests(monkeypatch):
+    monkeypatch.setattr("caveau.server.cluster.leadership._TRANSFER_GRACE_SECONDS", 3600.0)
     async with cluster(3) as three:
         a, b, c = three.nodes
         assert (await a.ask("PUT", "sys/step-down")).status == 204
@@ -133,9 +133,9 @@ async def test_a_node_that_has_handed_over_passes_on_what_still_comes(monkeypatc
         assert (await c.ask("POST", "kv-v2/data/a", {"data": {}})).status == 200
 
 
-async def test_errors_headers_and_empty_answers_come_back_as_they_are(two):
+async def test_errors_headers_and_empty_responses_are_forwarded_unchanged(two):
     active, standby = two.nodes
-    assert len({(await node.ask("HEAD", "none/x")).headers["content-length"] for node in two.nodes}) == 1
+    assert len({(await node.request("HEAD", "none/x")).headers["content-length"] for node in two.nodes}) == 1
     for verb, path, body in (
         ("POST", "kv-v2/data/a", {"options": {"cas": 7}, "data": {}}),
         ("DELETE", "sys/policies/acl/none", None),
@@ -159,17 +159,17 @@ async def test_login_and_limited_tokens(two):
     await active.ask("POST", "sys/auth/userpass", {"type": "userpass"})
     await active.ask("POST", "auth/userpass/users/u", {"password": "p", "token_policies": ["p"]})
     await active.ask("PUT", "sys/policies/acl/p", {"policy": 'path "kv-v2/data/*" { capabilities = ["read"] }'})
-    await written(active, "1")
+    await write_secret(active, "1")
     response = await standby.ask("POST", "auth/userpass/login/u", {"password": "p"}, "")
     token = response.json["auth"]["client_token"]
     assert (await standby.ask("GET", "kv-v2/data/a", token=token)).status == 200
     once = (await standby.ask("POST", "auth/token/create", {"num_uses": 1})).json["auth"]["client_token"]
     assert (await standby.ask("GET", "kv-v2/data/a", token=once)).status == 200
     for node in two.nodes:
-        assert (await node.ask("GET", "kv-v2/data/a", token=once)).status == 403
+        assert (await node.request("GET", "kv-v2/data/a", token=once)).status == 403
 
 
-async def test_identity_tokens_have_the_same_issuer_wherever_they_are_made_and_checked(two):
+async def test_identity_tokens_have_the_same_issuer_on_every_node(two):
     active, _ = two.nodes
     await active.ask("POST", "sys/auth/userpass", {"type": "userpass"})
     await active.ask("PUT", "sys/policies/acl/p", {"policy": 'path "identity/oidc/*" { capabilities = ["read"] }'})
@@ -179,11 +179,13 @@ async def test_identity_tokens_have_the_same_issuer_wherever_they_are_made_and_c
     user = (await active.ask("POST", "auth/userpass/login/u", {"password": "p"}, "")).json["auth"]["client_token"]
     for document in ("identity/oidc", "identity/oidc/provider/default"):
         path = f"{document}/.well-known/openid-configuration"
-        assert len({(await node.ask("GET", path, token="")).json["issuer"] for node in two.nodes}) == 1
+        assert len({(await node.request("GET", path, token="")).json["issuer"] for node in two.nodes}) == 1
     for maker in two.nodes:
-        token = (await maker.ask("GET", "identity/oidc/token/r", token=user)).json["data"]["token"]
+        token = (await maker.request("GET", "identity/oidc/token/r", token=user)).json["data"]["token"]
         for checker in two.nodes:
-            assert (await checker.ask("POST", "identity/oidc/introspect", {"token": token})).json == {"active": True}
+            assert (await checker.request("POST", "identity/oidc/introspect", {"token": token})).json == {
+                "active": True
+            }
 
 
 async def test_a_client_of_a_standby_is_counted_once(two):
@@ -213,9 +215,9 @@ async def test_a_large_body_is_only_received_where_the_token_may_write(two):
     assert (await standby.ask("POST", "kv-v2/data/b", large, twice)).status == 403
 
 
-async def test_wrapped_answers(two):
+async def test_response_wrapping(two):
     active, standby = two.nodes
-    await written(active, "1")
+    await write_secret(active, "1")
     response = await standby.ask("GET", "kv-v2/data/a", x_vault_wrap_ttl="60")
     wrapping = response.json["wrap_info"]["token"]
     assert (await standby.ask("POST", "sys/wrapping/lookup", {"token": wrapping})).status == 200
@@ -223,9 +225,9 @@ async def test_wrapped_answers(two):
     assert (await active.ask("POST", "sys/wrapping/unwrap", token=wrapping)).status == 400
 
 
-async def test_policies_and_tokens_follow(two):
+async def test_policies_and_tokens_are_replicated(two):
     active, standby = two.nodes
-    await written(active, "1")
+    await write_secret(active, "1")
     await active.policy("p", 'path "kv-v2/data/*" { capabilities = ["read"] }')
     token = await active.token(["p"])
     assert (await standby.ask("GET", "kv-v2/data/a", token=token)).status == 200
@@ -237,9 +239,9 @@ async def test_policies_and_tokens_follow(two):
     assert (await standby.ask("GET", "kv-v2/data/a", token=token)).status == 403
 
 
-async def test_entities_follow(two):
+async def test_entities_are_replicated(two):
     active, standby = two.nodes
-    await written(active, "1")
+    await write_secret(active, "1")
     await active.policy("p", 'path "kv-v2/data/*" { capabilities = ["read"] }')
     await active.ask("POST", "sys/auth/userpass", {"type": "userpass"})
     await active.ask("POST", "auth/userpass/users/u", {"password": "p"})
@@ -252,14 +254,14 @@ async def test_entities_follow(two):
     assert (await standby.ask("GET", "kv-v2/data/a", token=token)).status == 403
 
 
-async def test_mounts_follow(two):
+async def test_mounts_are_replicated(two):
     active, standby = two.nodes
     await active.ask("POST", "sys/mounts/new", {"type": "kv"})
     await active.ask("POST", "new/a", {"v": "1"})
-    before = standby.engine.asked
+    before = standby.engine.read_index_requests
     assert (await standby.ask("GET", "new/a")).json["data"] == {"v": "1"}
     assert (await standby.ask("GET", "sys/mounts/new")).json["data"]["type"] == "kv"
-    assert standby.engine.asked == before + 2
+    assert standby.engine.read_index_requests == before + 2
     assert standby.link.connections == 0
     await active.ask("POST", "sys/mounts/new/tune", {"description": "told"})
     assert (await standby.ask("GET", "sys/mounts/new")).json["data"]["description"] == "told"
@@ -272,7 +274,7 @@ async def test_mounts_follow(two):
     assert (await standby.ask("GET", "sys/mounts/kv-v2/tune")).json["data"]["default_lease_ttl"] == 300
 
 
-async def test_namespaces_follow(two):
+async def test_namespaces_are_replicated(two):
     active, standby = two.nodes
     await active.ask("POST", "sys/namespaces/team", {})
     await active.ask("POST", "sys/mounts/kv", {"type": "kv"}, x_vault_namespace="team")
@@ -284,7 +286,7 @@ async def test_namespaces_follow(two):
     assert (await standby.ask("GET", "team/kv2/a")).json["data"] == {"v": "3"}
     await active.ask("POST", "sys/namespaces/api-lock/lock", x_vault_namespace="team")
     assert (await standby.ask("GET", "team/kv/a")).status == 503
-    key = active.core.namespaces.at("team/").unlock_key
+    key = active.core.namespaces.by_path("team/").unlock_key
     assert key
     await active.ask("POST", "sys/namespaces/api-lock/unlock/team")
     assert (await standby.ask("GET", "team/kv/a")).status == 200
@@ -292,7 +294,7 @@ async def test_namespaces_follow(two):
     assert (await standby.ask("GET", "kv/a", x_vault_namespace="team")).status == 404
 
 
-async def test_settings_follow(two):
+async def test_settings_are_replicated(two):
     active, standby = two.nodes
     await active.ask("POST", "sys/config/cors", {"allowed_origins": "https://a.test"})
     await active.ask("POST", "sys/quotas/rate-limit/q", {"rate": 2, "path": "kv-v2"})
@@ -303,7 +305,7 @@ async def test_settings_follow(two):
     assert standby.core.cluster == active.core.cluster
 
 
-async def test_a_revoked_token_is_told_nothing_of_a_standby_itself(two):
+async def test_a_revoked_token_is_denied_on_node_local_endpoints(two):
     active, standby = two.nodes
     token = await active.token(["root"])
     assert (await standby.ask("GET", "sys/loggers", token=token)).status == 200
@@ -311,11 +313,11 @@ async def test_a_revoked_token_is_told_nothing_of_a_standby_itself(two):
     await active.ask("POST", "auth/token/revoke", {"token": token})
     asyncio.get_running_loop().call_later(0.02, standby.engine.catch_up)
     assert (await standby.ask("GET", "sys/loggers", token=token)).status == 403
-    two.lead(None)
+    two.set_leader(None)
     assert (await standby.ask("GET", "sys/loggers")).status == 200
 
 
-async def test_a_rate_is_counted_on_while_other_settings_change(two):
+async def test_rate_limit_state_survives_changes_to_other_settings(two):
     active, standby = two.nodes
     await active.ask("POST", "sys/quotas/rate-limit/q", {"rate": 2, "path": "kv-v2"})
     statuses = []
@@ -325,7 +327,7 @@ async def test_a_rate_is_counted_on_while_other_settings_change(two):
     assert statuses == [404, 404, 429]
 
 
-async def test_settings_count_at_once_for_pages_of_other_origins(two):
+async def test_cors_and_ui_header_settings_apply_immediately(two):
     active, standby = two.nodes
     cors_headers = {"origin": "https://a.test", "access_control_request_method": "GET"}
 
@@ -334,7 +336,7 @@ async def test_settings_count_at_once_for_pages_of_other_origins(two):
         standby.engine.awake = False
         assert (await active.ask("POST" if body else "DELETE", path, body)).status in (200, 204)
         asyncio.get_running_loop().call_later(0.02, standby.engine.catch_up)
-        return await standby.client.ask(verb, request_path, token="", **headers)
+        return await standby.client.request(verb, request_path, token="", **headers)
 
     allowed = "access-control-allow-origin"
     for origins in ({"allowed_origins": "https://a.test"}, None):
@@ -342,24 +344,24 @@ async def test_settings_count_at_once_for_pages_of_other_origins(two):
         assert (allowed in response.headers) == (origins is not None)
     header = await request_after_change("sys/config/ui/headers/X-Own", {"values": ["a"]}, "GET", "/ui/none")
     assert (header.status, header.headers["x-own"]) == (404, "a")
-    two.lead(None)
-    assert allowed not in (await standby.client.ask("OPTIONS", "/v1/sys/health", **cors_headers)).headers
+    two.set_leader(None)
+    assert allowed not in (await standby.client.request("OPTIONS", "/v1/sys/health", **cors_headers)).headers
 
 
-async def test_keyring_follows(two):
+async def test_keyring_is_replicated(two):
     active, standby = two.nodes
-    await written(standby, "1")
+    await write_secret(standby, "1")
     await standby.ask("POST", "sys/rotate")
-    await written(standby, "2", "kv-v2/data/b")
-    assert (await value(standby), await value(standby, "kv-v2/data/b")) == ("1", "2")
+    await write_secret(standby, "2", "kv-v2/data/b")
+    assert (await read_value(standby), await read_value(standby, "kv-v2/data/b")) == ("1", "2")
     assert standby.core.seal.barrier.keyring.active == active.core.seal.barrier.keyring.active == 2
     await active.ask("POST", "sys/rotate/root")
     await standby.ask("POST", "sys/rotate")
-    await written(standby, "3")
-    assert await value(standby) == "3"
+    await write_secret(standby, "3")
+    assert await read_value(standby) == "3"
 
 
-async def test_opening_writes_nothing(two):
+async def test_unsealing_a_standby_writes_nothing(two):
     _, standby = two.nodes
     before = len(two.log.entries)
     await standby.seal()
@@ -370,46 +372,46 @@ async def test_opening_writes_nothing(two):
 
 async def test_without_an_active_node(two):
     active, standby = two.nodes
-    written_index = (await written(active, "1")).headers["x-vault-index"]
-    two.lead(None)
+    written_index = (await write_secret(active, "1")).headers["x-vault-index"]
+    two.set_leader(None)
     for node in two.nodes:
         for verb, body in (("GET", None), ("POST", {"data": {}})):
-            response = await node.ask(verb, "kv-v2/data/a", body)
+            response = await node.request(verb, "kv-v2/data/a", body)
             assert response.status == 503
             assert "active node" in response.errors[0]
-        assert (await node.ask("GET", "sys/health")).status == 473
-    assert await value(standby, x_vault_index=written_index) == "1"
+        assert (await node.request("GET", "sys/health")).status == 473
+    assert await read_value(standby, x_vault_index=written_index) == "1"
 
 
 @pytest.mark.parametrize("next_one", [0, 1])
 async def test_between_two_leaders_requests_wait(two, monkeypatch, next_one):
-    await written(two.nodes[0], "1")
+    await write_secret(two.nodes[0], "1")
     standby = two.nodes[1]
-    two.lead(None)
+    two.set_leader(None)
     read_index = standby.engine.read_index
 
     async def elected() -> int:
-        two.lead(next_one)
+        two.set_leader(next_one)
         return await read_index()
 
     monkeypatch.setattr(standby.engine, "read_index", elected)
     response = await standby.ask("POST", "kv-v2/data/a", {"data": {"v": "2"}})
     assert (response.status, response.json["data"]["version"]) == (200, 2)
-    two.lead(None)
-    assert await value(standby) == "2"
+    two.set_leader(None)
+    assert await read_value(standby) == "2"
 
 
 async def test_change_of_leader(two):
     old, new = two.nodes
-    await written(old, "1")
-    two.lead(1)
-    assert (await written(new, "2")).status == 200
-    assert await value(old) == "2"
-    assert (await written(old, "3")).status == 200
-    assert await value(new) == "3"
-    two.lead(0)
-    assert (await written(new, "4")).json["data"]["version"] == 4
-    assert [await value(node) for node in two.nodes] == ["4", "4"]
+    await write_secret(old, "1")
+    two.set_leader(1)
+    assert (await write_secret(new, "2")).status == 200
+    assert await read_value(old) == "2"
+    assert (await write_secret(old, "3")).status == 200
+    assert await read_value(new) == "3"
+    two.set_leader(0)
+    assert (await write_secret(new, "4")).json["data"]["version"] == 4
+    assert [await read_value(node) for node in two.nodes] == ["4", "4"]
 
 
 async def test_expiry_runs_on_the_active_node_alone(two):
@@ -417,8 +419,8 @@ async def test_expiry_runs_on_the_active_node_alone(two):
     token = await active.token(ttl="10s")
     assert active.core.namespaces.reaper.task is not None
     assert standby.core.namespaces.reaper.task is None
-    two.lead(1)
-    await two.settled()
+    two.set_leader(1)
+    await two.wait_until_settled()
     assert active.core.namespaces.reaper.task is None
     assert standby.core.namespaces.reaper.task is not None
     active.clock.advance(11)
@@ -428,64 +430,64 @@ async def test_expiry_runs_on_the_active_node_alone(two):
 
 async def test_write_whose_outcome_is_unknown(two):
     active, _standby = two.nodes
-    await written(active, "1")
-    active.engine.unknown = True
-    response = await written(active, "2")
+    await write_secret(active, "1")
+    active.engine.outcome_unknown = True
+    response = await write_secret(active, "2")
     assert response.status == 503
     assert "not known" in response.errors[0]
-    two.lead(1)
-    await two.settled()
-    assert [await value(node) for node in two.nodes] == ["2", "2"]
+    two.set_leader(1)
+    await two.wait_until_settled()
+    assert [await read_value(node) for node in two.nodes] == ["2", "2"]
 
 
-async def test_who_led_before_writes_nothing_with_what_it_remembers(two):
+async def test_the_store_of_an_earlier_term_cannot_write(two):
     active, _ = two.nodes
-    await written(active, "1")
+    await write_secret(active, "1")
     store = active.core.namespaces.store
-    two.lead(1)
-    two.lead(0)  # Leader again, but other nodes may have written in between.
+    two.set_leader(1)
+    two.set_leader(0)  # Leader again, but other nodes may have written in between.
 
     async def write(txn):
         txn.put("core/any", b"")
 
     with pytest.raises(NotActive):
         await store.run(write)
-    assert (await written(active, "2")).status == 200
+    assert (await write_secret(active, "2")).status == 200
     assert store is not active.core.namespaces.store
 
 
 async def test_index(two):
     active, standby = two.nodes
-    header = (await written(active, "1")).headers["x-vault-index"]
+    header = (await write_secret(active, "1")).headers["x-vault-index"]
     index = Index.parse(header)
     assert index == (active.core.cluster["cluster_id"], len(two.log.entries))
     standby.engine.awake = False
-    header = (await written(active, "2")).headers["x-vault-index"]
-    requests_before = standby.engine.asked
-    assert await value(standby, x_vault_index=header, x_vault_inconsistent="forward-active-node") == "2"
+    header = (await write_secret(active, "2")).headers["x-vault-index"]
+    requests_before = standby.engine.read_index_requests
+    assert await read_value(standby, x_vault_index=header, x_vault_inconsistent="forward-active-node") == "2"
     assert (await standby.ask("GET", "kv-v2/data/a", x_vault_index=header)).status == 412
     asyncio.get_running_loop().call_later(0.05, standby.engine.catch_up)
-    assert await value(standby, x_vault_index=header) == "2"
-    assert standby.engine.asked == requests_before
+    assert await read_value(standby, x_vault_index=header) == "2"
+    assert standby.engine.read_index_requests == requests_before
     theirs = base64.b64encode(b'{"cluster": "", "value": 1}').decode()
-    assert await value(standby, x_vault_index=theirs) == "2"
+    assert await read_value(standby, x_vault_index=theirs) == "2"
     assert (await standby.ask("GET", "kv-v2/data/a", x_vault_index="bm8=")).status == 400
 
 
-async def test_one_that_is_late_has_the_active_node_answer(two):
+async def test_a_lagging_standby_forwards_reads(two):
     active, standby = two.nodes
-    await written(active, "1")
+    await write_secret(active, "1")
     standby.engine.awake = False
-    await written(active, "2")
-    assert await value(standby) == "2"
+    await write_secret(active, "2")
+    assert await read_value(standby) == "2"
     assert standby.engine.last_applied < len(two.log.entries)
 
 
-async def test_asked_for_the_active_node(two):
+async def test_forwarding_headers(two):
     _, standby = two.nodes
-    await written(standby, "1")
-    assert await value(standby, x_vault_forward="active-node") == "1"
-    assert standby.engine.asked == 0
+    await write_secret(standby, "1")
+    assert await read_value(standby, x_vault_forward="active-node") == "1"
+    assert standby.engine.read_index_requests == 0
     response = await standby.ask("POST", "kv-v2/data/a", {"data": {}}, x_vault_no_request_forwarding="true")
     assert (response.status, response.headers["location"]) == (307, "http://a:8200/v1/kv-v2/data/a")
 
@@ -500,15 +502,15 @@ async def test_health(two):
     assert (await standby.ask("GET", "sys/health?performancestandbycode=299")).status == 299
     assert (await active.ask("GET", "sys/health")).status == 200
     for node in two.nodes:  # even if the client requests response wrapping
-        assert (await node.ask("GET", "sys/seal-status", x_vault_wrap_ttl="60")).json["sealed"] is False
+        assert (await node.request("GET", "sys/seal-status", x_vault_wrap_ttl="60")).json["sealed"] is False
 
 
-async def test_without_reads():
+async def test_standby_reads_disabled():
     async with cluster(disable_standby_reads=True) as two:
         active, standby = two.nodes
-        await written(active, "1")
-        assert await value(standby) == "1"
-        assert standby.engine.asked == 0
+        await write_secret(active, "1")
+        assert await read_value(standby) == "1"
+        assert standby.engine.read_index_requests == 0
         assert (await standby.ask("GET", "sys/health")).status == 429
         assert (await standby.ask("GET", "sys/health?standbyok=true")).status == 200
 
@@ -521,16 +523,16 @@ async def test_sealing_one_node(two):
     assert (await active.ask("GET", "sys/seal-status")).json["sealed"] is False
 
 
-async def test_a_node_alone_asks_nobody():
+async def test_a_single_node_needs_no_read_index():
     async with cluster(1) as one:
         (node,) = one.nodes
-        await written(node, "1")
-        assert await value(node) == "1"
-        assert node.engine.asked == 0
+        await write_secret(node, "1")
+        assert await read_value(node) == "1"
+        assert node.engine.read_index_requests == 0
         await node.seal()
         await node.unseal()
-        assert await value(node) == "1"
-        assert node.engine.asked == 0
+        assert await read_value(node) == "1"
+        assert node.engine.read_index_requests == 0
 
 
 @pytest.mark.parametrize("knows", [True, False])
@@ -538,58 +540,58 @@ async def test_a_leader_of_several_reads_what_is_current(two, monkeypatch, knows
     """``knows`` is whether the leader can read locally, without confirming its leadership with the other nodes."""
     monkeypatch.setattr(Engine, "can_read_locally", knows)
     active, _ = two.nodes
-    await written(active, "1")
-    before = active.engine.asked
-    assert await value(active) == "1"
-    assert active.engine.asked == before + (not knows)
+    await write_secret(active, "1")
+    before = active.engine.read_index_requests
+    assert await read_value(active) == "1"
+    assert active.engine.read_index_requests == before + (not knows)
 
 
-async def test_what_descends_from_tokens_that_end_is_refused_on_standbys_too(two):
+async def test_children_of_a_token_being_revoked_are_denied_on_standbys(two):
     active, standby = two.nodes
     parent = await active.token()
     child = await active.token(by=parent)
     assert (await standby.ask("GET", "auth/token/lookup-self", token=child)).status == 200
 
     async def begin(txn):
-        txn.put(ENDING + active.tenant.tokens.hash(parent), b"")
+        txn.put(FRONTIER_PREFIX + active.tenant.tokens.hash(parent), b"")
 
     await active.tenant.store.run(begin)
     assert (await standby.ask("GET", "auth/token/lookup-self", token=child)).status == 403
     assert (await standby.ask("GET", "auth/token/lookup-self", token=parent)).status == 200
 
 
-async def test_a_read_that_writes_tells_its_index_and_one_that_does_not_has_none(two):
+async def test_a_read_returns_an_index_only_if_it_writes(two):
     active, standby = two.nodes
-    await written(active, "1")
+    await write_secret(active, "1")
     created = await active.ask("POST", "auth/token/create", {"num_uses": 5, "policies": ["root"]})
     for node in (active, standby):
-        limited = await node.ask("GET", "kv-v2/data/a", token=created.json["auth"]["client_token"])
+        limited = await node.request("GET", "kv-v2/data/a", token=created.json["auth"]["client_token"])
         assert limited.status == 200
         index = Index.parse(limited.headers["x-vault-index"])
         assert index.value == len(two.log.entries)  # the commit that counted the token use
-        plain = await node.ask("GET", "kv-v2/data/a")
+        plain = await node.request("GET", "kv-v2/data/a")
         assert "x-vault-index" not in plain.headers
     await active.ask("POST", "sys/policies/password/p", {"policy": 'length = 8\nrule "charset" { charset = "ab" }'})
     wrapped = await active.ask("GET", "sys/policies/password/p/generate", **{"X-Vault-Wrap-TTL": "60"})
     assert Index.parse(wrapped.headers["x-vault-index"]).value == len(two.log.entries)
 
 
-async def test_a_listener_that_hides_addresses_passes_other_answers_on(two):
+async def test_address_redaction_leaves_other_responses_intact(two):
     for node in two.nodes:
         async with serving(node, redact_addresses=True) as http:
-            assert (await http.ask("GET", "/v1/sys/generate-root/attempt")).json["started"] is False
-            assert (await http.ask("GET", "/v1/sys/leader")).json["leader_address"] == ""
+            assert (await http.request("GET", "/v1/sys/generate-root/attempt")).json["started"] is False
+            assert (await http.request("GET", "/v1/sys/leader")).json["leader_address"] == ""
 
 
 async def test_a_listener_hides_addresses_below_the_path_of_a_namespace_too(two):
     active, standby = two.nodes
     await active.ask("POST", "sys/namespaces/team", {})
     async with serving(standby, redact_addresses=True, redact_version=True) as http:
-        assert (await http.ask("GET", "/v1/team/sys/leader")).json["leader_address"] == ""
-        assert (await http.ask("GET", "/v1/team/sys/seal-status")).json["version"] == ""
+        assert (await http.request("GET", "/v1/team/sys/leader")).json["leader_address"] == ""
+        assert (await http.request("GET", "/v1/team/sys/seal-status")).json["version"] == ""
 
 
-async def changed_by_a_newer_node(active, key: str, **fields) -> None:
+async def add_unknown_fields(active, key: str, **fields) -> None:
     """Store a record with ``fields`` that these nodes do not know."""
 
     async def change(txn):
@@ -598,32 +600,32 @@ async def changed_by_a_newer_node(active, key: str, **fields) -> None:
     await active.tenant.store.run(change)
 
 
-async def test_an_older_standby_has_the_active_node_answer_what_it_cannot_load(two):
+async def test_an_older_standby_forwards_requests_for_a_mount_it_cannot_load(two):
     active, standby = two.nodes
-    await written(active, "1")
-    assert await value(standby) == "1"
+    await write_secret(active, "1")
+    assert await read_value(standby) == "1"
     key = active.tenant.router.get("kv-v2/").entry.key
-    await changed_by_a_newer_node(active, f"namespaces/root/{key}", colour="red")
+    await add_unknown_fields(active, f"namespaces/root/{key}", colour="red")
     assert standby.link.connections == 0
-    assert await value(standby) == "1"
+    assert await read_value(standby) == "1"
     assert standby.link.connections == 1
     await active.ask("POST", "sys/mounts/kv-v2/tune", {"description": "without a colour"})
-    assert await value(standby) == "1"
+    assert await read_value(standby) == "1"
     assert standby.link.connections == 1
 
 
-async def test_an_older_standby_asks_the_active_node_about_a_single_record(two):
+async def test_an_older_standby_forwards_requests_for_a_record_it_cannot_read(two):
     active, standby = two.nodes
     await active.ask("POST", "kv-v2/config", {"max_versions": 5})
     mount = active.tenant.router.get("kv-v2/")
-    await changed_by_a_newer_node(active, f"{mount.prefix}config", colour="red")
+    await add_unknown_fields(active, f"{mount.prefix}config", colour="red")
     response = await standby.ask("GET", "kv-v2/config")
     assert (response.status, standby.link.connections) == (503, 1)  # the active node is not newer here
     assert "does not know (colour): upgrade this server" in response.errors[0]
     assert (await standby.ask("GET", "sys/mounts")).status == 200
 
 
-async def test_an_older_node_that_cannot_lead_hands_over(two, monkeypatch):
+async def test_an_older_node_that_cannot_lead_transfers_leadership(two, monkeypatch):
     newer, older = two.nodes
     serve = older.core.serve
 
@@ -633,10 +635,10 @@ async def test_an_older_node_that_cannot_lead_hands_over(two, monkeypatch):
         await serve(active=False)
 
     monkeypatch.setattr(older.core, "serve", serve_as_standby)
-    two.lead(1)
-    assert (await written(newer, "1")).status == 200
+    two.set_leader(1)
+    assert (await write_secret(newer, "1")).status == 200
     assert newer.engine.is_leader
-    assert await value(older) == "1"
+    assert await read_value(older) == "1"
 
 
 async def test_sessions_are_found_through_a_standby(two):

@@ -21,14 +21,14 @@ import yaml
 from caveau.framework.errors import CaveauError, NeedsLeader, UnsupportedPath
 from caveau.framework.jsontext import dumps
 from caveau.framework.routes import Route
-from caveau.server.cluster.answering_node import can_any_node_answer
-from caveau.server.requests.request import Incoming
-from caveau.tests.server.apply.applying import Home
+from caveau.server.cluster.standby_routing import can_standby_handle
+from caveau.server.requests.request import LogicalRequest
+from caveau.tests.server.apply.applying import ApplyHarness
 from caveau.tests.server.apply.conftest import everything as everything
 from caveau.tests.server.cluster.fake import Cluster, Node, cluster
-from caveau.tests.server.sys.described import schema_of, wrong
+from caveau.tests.server.sys.openapi_schemas import schema_of, schema_violations
 
-MORE: Mapping[str, Mapping[str, Any]] = {
+EXTRA_WRITES: Mapping[str, Mapping[str, Any]] = {
     "sys/applied": {"objects": {"a": {"b": 1}}},
     "sys/auth/userpass/tune": {"description": "people"},
     "sys/grants/entity/name/ann": {"grants": {"shop/db": "reader"}},
@@ -51,20 +51,20 @@ MORE: Mapping[str, Mapping[str, Any]] = {
     "transit/config/keys": {"disable_upsert": True},
 }
 """Writes in addition to the objects of ``everything.yaml``."""
-SENT = {
+REQUEST_PARAMS = {
     "hash_input": "YWJj", "input": "YWJj", "ip": "10.0.0.1", "key_type": "ed25519", "name": "ann",
     "objects": {"a": {"b": 1}}, "operation": "read", "path": "shop/data/db", "paths": ["shop/data/db"],
     "plaintext": "YWJj",
 }  # fmt: skip
 """Parameters sent with every request. Each route uses the ones that it declares."""
-CAPTURED = {
+PATH_PARAMS = {
     "algorithm": "sha2-256", "issuer_ref": "default", "key_ref": "default", "plaintext": "plaintext",
     "prefix": "auth/token/create", "source": "platform", "tag": "root", "urlalgorithm": "sha2-256", "urlbytes": "8",
 }  # fmt: skip
 """Values for path parameters that are not object names."""
-RANDOM = re.compile(r"crl/rotate|datakey|encrypt|generate$|issue/|random|resign|/sign")
+NONDETERMINISTIC_PATHS = re.compile(r"crl/rotate|datakey|encrypt|generate$|issue/|random|resign|/sign")
 """Paths whose response differs every time, or where the active node writes before it responds."""
-SAME_FOREVER = re.compile(
+CONSTANT_ROUTES = re.compile(
     r"sys/(activation-flags|decode-token|experiments|internal/ui/(feature-flags|\w+-messages)|plugins/|raw($|\[)|tools/"
     r"|version-history|well-known|grants/(generated-policies/)?\w+/id/)"
 )
@@ -72,7 +72,7 @@ SAME_FOREVER = re.compile(
 because the IDs are not known in advance, and they share their handlers with the routes by name.
 """
 NO_KEYS = "sys/plugins/runtimes/catalog/"  # as in Vault
-NOT_ASKED = "sys/internal/specs/openapi"  # It is slow, and depends only on the mounts.
+SKIPPED_PATH = "sys/internal/specs/openapi"  # It is slow, and depends only on the mounts.
 
 
 def paths(route: Route, names: Mapping[str, set[str]]) -> Iterator[str]:
@@ -80,36 +80,36 @@ def paths(route: Route, names: Mapping[str, set[str]]) -> Iterator[str]:
     for path in route.openapi_paths():
         captured = re.findall(r"\{(\w+)\}", path)
         for values in itertools.product(
-            *(sorted(names[parameter]) or [CAPTURED.get(parameter, "none")] for parameter in captured)
+            *(sorted(names[parameter]) or [PATH_PARAMS.get(parameter, "none")] for parameter in captured)
         ):
             yield re.sub(r"\{\w+\}", "{}", path).format(*values) + ("/" if route.op in ("list", "scan") else "")
 
 
-async def answer(node: Node, op: str, path: str, data: Mapping[str, Any], token: str = "") -> Any:
+async def local_response(node: Node, op: str, path: str, data: Mapping[str, Any], token: str = "") -> Any:
     """Return a comparable form of the node's own response, or None if only the active node can handle the request."""
-    request = Incoming("", op, path, token=token or node.root, data=data, remote_address="127.0.0.1")
+    request = LogicalRequest("", op, path, token=token or node.root, data=data, remote_address="127.0.0.1")
     try:
         response = await node.core.handle(request)
     except NeedsLeader:
         return None
     except CaveauError as error:
         return error.status, str(error)
-    if RANDOM.search(path):
+    if NONDETERMINISTIC_PATHS.search(path):
         return response.status
     return dumps(response.data) if response.data is not None else response.body or b""
 
 
-class Asked:
+class RouteComparison:
     """Sends every request that standbys can serve to both nodes, and compares the responses."""
 
     def __init__(self, two: Cluster, names: Mapping[str, Mapping[str, set[str]]]) -> None:
         self._active, self._standby = two.nodes
         self._log, self._names = two.log, names
         self._requests: dict[tuple[str, str], str] = {}  # route templates, keyed by operation and path
-        self.answers: dict[tuple[str, str], set[Any]] = defaultdict(set)
+        self.responses: dict[tuple[str, str], set[Any]] = defaultdict(set)
         self._last: dict[tuple[str, str], Any] = {}  # the latest responses, keyed by operation and path
 
-    async def find(self) -> None:
+    async def collect_requests(self) -> None:
         """Collect the requests that any node can serve."""
         namespaces = self._active.core.namespaces
         for mount in self._active.tenant.router:
@@ -120,7 +120,9 @@ class Asked:
                         matched, _ = mount.engine.match(route.op, relative_path)
                     except UnsupportedPath:  # The name is not valid for this route.
                         continue
-                    if path != NOT_ASKED and await can_any_node_answer(namespaces, Incoming("", route.op, path)):
+                    if path != SKIPPED_PATH and await can_standby_handle(
+                        namespaces, LogicalRequest("", route.op, path)
+                    ):
                         self._requests[route.op, path] = mount.point + matched.template
 
     async def compare(self, *, token: str, accessor: str, lease: str, wrapping: str) -> None:
@@ -133,53 +135,55 @@ class Asked:
             lookup_params = {"accessor": accessor} if "accessor" in path else {"token": token}
             if path.startswith("sys/wrapping/"):
                 lookup_params = {"token": wrapping}
-            data = {**SENT, **lookup_params, "lease_id": lease}
+            data = {**REQUEST_PARAMS, **lookup_params, "lease_id": lease}
             client_token = token if path.endswith(("-self", "resultant-acl")) else ""
             while True:
                 log_length = len(self._log.entries)
-                expected = await answer(self._active, op, path, data, client_token)
+                expected = await local_response(self._active, op, path, data, client_token)
                 await self._standby.core.role.catch_up()
-                actual = await answer(self._standby, op, path, data, client_token)
+                actual = await local_response(self._standby, op, path, data, client_token)
                 if actual in (expected, None) or log_length == len(self._log.entries):
                     break  # Otherwise a deletion was in progress between the requests.
             if actual is not None:
-                self.answers[op, template].add((path, expected))
+                self.responses[op, template].add((path, expected))
                 self._last[op, path] = expected
                 if actual != expected:
                     differences[op, path] = expected, actual
         assert differences == {}
 
-    def not_as(self, document: Mapping[str, Any]) -> Iterator[tuple[str, list[str]]]:
+    def schema_violations(self, document: Mapping[str, Any]) -> Iterator[tuple[str, list[str]]]:
         """Yield each path with the violations of the OpenAPI document in its latest read or list response."""
         for (op, path), body in self._last.items():
             if path.endswith("resultant-acl"):  # This test requests it for a specific path.
                 continue
             if op in ("read", "list") and isinstance(body, bytes) and body.startswith(b"{"):
                 schema = schema_of(document, op, self._requests[op, path], path)
-                yield path, list(wrong(schema, orjson.loads(body)))
+                yield path, list(schema_violations(schema, orjson.loads(body)))
 
-    def unchanged(self) -> list[tuple[str, str]]:
+    def unchanged_routes(self) -> list[tuple[str, str]]:
         """Return the routes whose responses never changed."""
         return [
-            route for route, responses in self.answers.items() if len(responses) == len({path for path, _ in responses})
+            route
+            for route, responses in self.responses.items()
+            if len(responses) == len({path for path, _ in responses})
         ]
 
 
 @pytest.mark.slow
-async def test_standbys_answer_as_the_active_node(everything: str, tmp_path: Path, caplog: pytest.LogCaptureFixture):
+async def test_standbys_respond_like_the_active_node(everything: str, tmp_path: Path, caplog: pytest.LogCaptureFixture):
     resources = yaml.safe_load(everything)
     del resources["sys/storage/raft/snapshot-auto/config/daily"]  # this store has no snapshots
     mounts = {path: fields for path, fields in resources.items() if re.match(r"sys/(mounts|auth)/", path)}
     async with cluster(raw_storage_endpoint=True, introspection_endpoint=True) as two:
         active = two.nodes[0]
-        await Home(active, tmp_path / "mounts").file("mounts.yaml", yaml.safe_dump(mounts)).apply()
+        await ApplyHarness(active, tmp_path / "mounts").file("mounts.yaml", yaml.safe_dump(mounts)).apply()
         names: dict[str, dict[str, set[str]]] = defaultdict(lambda: defaultdict(set))
-        for path in (*resources, *MORE, "sys/raw/core", "sys/raw/core/cors"):
+        for path in (*resources, *EXTRA_WRITES, "sys/raw/core", "sys/raw/core/cors"):
             mount, relative_path = active.tenant.router.match(path)
             for name, value in mount.engine.match("update", relative_path)[1].items():
                 names[mount.point][name].add(value)
-        comparison = Asked(two, names)
-        await comparison.find()
+        comparison = RouteComparison(two, names)
+        await comparison.collect_requests()
 
         token = await active.token(["shop"])
         (lease,) = (await active.call("list", "sys/leases/lookup/auth/token/create")).data["keys"]
@@ -192,22 +196,22 @@ async def test_standbys_answer_as_the_active_node(everything: str, tmp_path: Pat
         await comparison.compare(**lookups)
 
         objects = yaml.safe_dump(resources, sort_keys=False)
-        await Home(active, tmp_path / "files").file("home.yaml", objects).apply()
-        for path, fields in MORE.items():
+        await ApplyHarness(active, tmp_path / "files").file("home.yaml", objects).apply()
+        for path, fields in EXTRA_WRITES.items():
             await active.call("update", path, dict(fields))
         await comparison.compare(**lookups)
         document = orjson.loads(dumps((await active.call("read", "sys/internal/specs/openapi")).data))
-        assert [*filter(itemgetter(1), comparison.not_as(document))] == [(NO_KEYS, ["none of ['keys']"])]
+        assert [*filter(itemgetter(1), comparison.schema_violations(document))] == [(NO_KEYS, ["none of ['keys']"])]
 
-        for path in reversed([*resources, *MORE]):
+        for path in reversed([*resources, *EXTRA_WRITES]):
             if path not in mounts:
-                await answer(active, "delete", path, {})  # some cannot be deleted
+                await local_response(active, "delete", path, {})  # some cannot be deleted
         await active.call("update", "sys/wrapping/unwrap", {"token": lookups["wrapping"]})
         await active.call("update", "auth/token/revoke", {"token": token})
         await comparison.compare(**lookups)
-    unchanged_sys_routes = [item for item in comparison.unchanged() if item[1].startswith("sys/")]
-    assert [item for item in unchanged_sys_routes if not SAME_FOREVER.match(item[1])] == [], (
+    unchanged_sys_routes = [item for item in comparison.unchanged_routes() if item[1].startswith("sys/")]
+    assert [item for item in unchanged_sys_routes if not CONSTANT_ROUTES.match(item[1])] == [], (
         "change what they show, in MORE"
     )
-    assert len(comparison.answers) > 300
+    assert len(comparison.responses) > 300
     assert [item for item in caplog.records if item.levelno >= logging.ERROR] == []

@@ -9,8 +9,8 @@ import orjson
 import pytest
 from caveau.server.config import ConfigError, ServerConfig, UserLockoutConfig
 from caveau.server.config.decode import decode
-from caveau.server.config.directives import as_json, directives, reloaded_settings, settings_from_json
-from caveau.server.config.known import LISTENER, SERVER, TELEMETRY
+from caveau.server.config.directives import as_json, directives, reloadable_settings, settings_from_json
+from caveau.server.config.ignored_directives import LISTENER, SERVER, TELEMETRY
 from caveau.tests.docs.settings import BLOCKS
 
 FRAMES = {
@@ -26,7 +26,7 @@ FRAMES = {
 DIRECTIVES = [(block, name) for block, cls in BLOCKS.items() for name in directives(cls)]
 
 
-def read(block: str, body: str) -> Any:
+def decode_block(block: str, body: str) -> Any:
     """Decode a file that has ``body`` inside the given block, and return that block's configuration."""
     decoded = decode(FRAMES[block].format(body), "f")
     assert decoded["notices"] == ()
@@ -52,7 +52,7 @@ def example(block: str, name: str) -> str:
 @pytest.mark.parametrize(("block", "name"), DIRECTIVES, ids=[":".join(pair) for pair in DIRECTIVES])
 def test_the_example_of_a_directive_sets_its_field_and_no_other(block, name):
     field, _ = directives(BLOCKS[block])[name]
-    unset, config = read(block, ""), read(block, example(block, name))
+    unset, config = decode_block(block, ""), decode_block(block, example(block, name))
     changed = {
         candidate.name
         for candidate in fields(config)
@@ -67,7 +67,7 @@ def test_the_example_of_a_directive_sets_its_field_and_no_other(block, name):
 def test_what_a_reload_changes_reaches_workers_unchanged(block):
     """The server sends reloaded settings to its workers as JSON."""
     names = [name for name, (field, _) in directives(BLOCKS[block]).items() if field.metadata["reloads"]]
-    settings = reloaded_settings(read(block, "\n".join(example(block, name) for name in names)))
+    settings = reloadable_settings(decode_block(block, "\n".join(example(block, name) for name in names)))
     assert len(settings) == len(names) > 0
     sent = orjson.loads(orjson.dumps(settings, default=as_json))
     assert settings_from_json(BLOCKS[block], sent) == settings
@@ -80,15 +80,15 @@ def test_a_directive_that_vault_ignores_does_not_stop_the_server():
     assert "set unauthenticated_in_flight_requests_access in inflight_requests_logging" in notice
 
 
-KNOWN = [
+UNSUPPORTED = [
     *((name, level, "{}\n") for name, (level, _) in SERVER.items()),
     *((name, level, 'listener "tcp" {{\n{}\n}}') for name, (level, _) in LISTENER.items()),
     *((name, level, "telemetry {{\n{}\n}}") for name, (level, _) in TELEMETRY.items()),
 ]
 
 
-@pytest.mark.parametrize(("name", "level", "frame"), KNOWN, ids=[name for name, _, _ in KNOWN])
-def test_known_directives_without_effect_say_why(name, level, frame):
+@pytest.mark.parametrize(("name", "level", "frame"), UNSUPPORTED, ids=[name for name, _, _ in UNSUPPORTED])
+def test_unsupported_directives_report_the_reason(name, level, frame):
     text = frame.format(f"{name} = true")
     if level == "error":
         with pytest.raises(ConfigError, match=rf"^f:\d: {name}: "):
@@ -142,7 +142,7 @@ def test_known_directives_without_effect_say_why(name, level, frame):
         ("ui = ", "f:1: expected a value, found the end"),
     ],
 )  # fmt: skip
-def test_wrong_values_name_their_place(text, message):
+def test_invalid_values_are_reported_with_their_location(text, message):
     with pytest.raises(ConfigError) as error:
         decode(text, "f")
     assert message in str(error.value)
@@ -194,7 +194,7 @@ def test_what_vault_ignores_is_ignored_with_a_warning(text, message):
     'chroot_namespace = "team"',
     "x_forwarded_for_client_cert_keep_unauthorized = true",
 ])  # fmt: skip
-def test_a_server_does_not_start_with_less_protection_than_its_file_says(text):
+def test_unsupported_security_directives_are_errors(text):
     with pytest.raises(ConfigError, match=f"f:2: {text.split()[0]}: "):
         decode(f'listener "tcp" {{\n {text}\n}}', "f")
 
@@ -217,7 +217,7 @@ def test_an_invalid_value_does_not_switch_a_restriction_off():
     assert listener.disable_replication_status_endpoints
 
 
-def test_a_directive_that_is_refused_can_be_switched_off():
+def test_an_unsupported_directive_can_be_switched_off():
     assert decode('listener "tcp" {\n chroot_namespace = ""\n}', "f")["listeners"]
 
 
@@ -239,7 +239,7 @@ def test_all_problems_are_reported_together():
     assert [text.partition(" ")[0] for text in error.value.problems] == ["f:1:", "f:2:", "f:4:"]
 
 
-def test_headers_that_are_the_servers_are_left_out_of_answers():
+def test_reserved_headers_are_dropped_from_custom_response_headers():
     headers = '{ "200" = { "A" = "b" "X-Vault-Index" = "c" } }'
     document = decode(f'listener "tcp" {{\n custom_response_headers {headers}\n}}', "f")
     assert document["listeners"][0].response_headers(200) == {"A": "b"}

@@ -13,9 +13,9 @@ from caveau.server.config import (
     ServerConfig,
     check,
     cluster_address,
+    ineffective_directives,
     load,
-    not_here,
-    without_effect,
+    unresolved_templates,
 )
 
 BASE = """
@@ -45,7 +45,7 @@ def problems(*paths: str, environ: dict[str, str] | None = None) -> str:
     return str(error.value)
 
 
-def test_hcl_and_json_say_the_same(write):
+def test_hcl_and_json_are_equivalent(write):
     hcl = write(
         """
         storage "raft" {
@@ -222,7 +222,7 @@ def test_a_variable_turns_lockouts_off_or_on(write):
         assert config.user_lockout("userpass").disable_lockout is config.disable_user_lockout is disabled
 
 
-def test_a_wrong_variable_names_itself(write):
+def test_an_invalid_variable_is_named_in_the_error(write):
     assert "VAULT_DISABLE_USER_LOCKOUT" in problems(write(BASE), environ={"VAULT_DISABLE_USER_LOCKOUT": "perhaps"})
     assert problems(write(BASE), environ={"VAULT_LOG_LEVEL": "x"}).startswith("environment variable VAULT_LOG_LEVEL: ")
 
@@ -285,7 +285,7 @@ def test_an_empty_configuration_says_what_to_add(write):
         ('audit "file" "a" {}\naudit "socket" "a/" {}', ":8: an audit device at a is declared already, at "),
     ],
 )
-def test_the_whole_is_checked(write, text, message):
+def test_the_merged_configuration_is_validated(write, text, message):
     assert message in problems(write(BASE + text))
 
 
@@ -336,11 +336,11 @@ def test_addresses_may_be_templates(write):
 
 def test_a_configuration_may_be_for_another_machine(write):
     address = 'listener "tcp" {\n tls_disable = 1\n address = "{{ GetInterfaceIP `none0` }}:8200"\n}'
-    config = check(load([write(BASE + address)], {}), here=False)
-    assert len(list(not_here(config))) == 1
+    config = check(load([write(BASE + address)], {}), check_addresses=False)
+    assert len(list(unresolved_templates(config))) == 1
 
 
-def test_headers_of_an_answer():
+def test_response_headers_depend_on_the_status():
     listener = ListenerConfig(
         custom_response_headers={"default": {"A": "1", "B": "1"}, "4xx": {"B": "2"}, "404": {"B": "3", "C": "3"}}
     )
@@ -369,7 +369,7 @@ def test_files_as_windows_saves_them(tmp_path, encoding):
 def test_old_versions_of_tls_are_replaced_with_a_warning(write):
     listener = 'listener "tcp" {\n tls_cert_file = "c"\n tls_key_file = "k"\n '
     config = check(load([write(f'storage "inmem" {{}}\n{listener}tls_min_version = "tls10"\n}}')], {}))
-    [(level, text)] = without_effect(config)
+    [(level, text)] = ineffective_directives(config)
     assert level == "warn"
     assert "tls_min_version = tls10 acts as tls12" in text
     message = problems(write(f'storage "inmem" {{}}\n{listener}tls_max_version = "tls11"\n}}'))

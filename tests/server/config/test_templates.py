@@ -5,16 +5,16 @@ from __future__ import annotations
 from ipaddress import ip_interface
 
 import pytest
-from caveau.server.config.templates import Place, _interfaces, render
+from caveau.server.config.templates import InterfaceAddress, _interfaces, render
 
 ETHERNET = frozenset({"up", "broadcast", "multicast", "running"})
-PLACES = [
-    Place("lo", ip_interface("127.0.0.1/8"), frozenset({"up", "loopback"})),
-    Place("lo", ip_interface("::1/128"), frozenset({"up", "loopback"})),
-    Place("eth0", ip_interface("192.0.2.2/24"), ETHERNET, default=True),
-    Place("eth0", ip_interface("fd00::2/64"), ETHERNET, default=True),
-    Place("eth0", ip_interface("fe80::fc:ff:fe00:1/64"), ETHERNET, default=True),
-    Place("lab", ip_interface("10.217.155.254/24"), ETHERNET),
+INTERFACES = [
+    InterfaceAddress("lo", ip_interface("127.0.0.1/8"), frozenset({"up", "loopback"})),
+    InterfaceAddress("lo", ip_interface("::1/128"), frozenset({"up", "loopback"})),
+    InterfaceAddress("eth0", ip_interface("192.0.2.2/24"), ETHERNET, default=True),
+    InterfaceAddress("eth0", ip_interface("fd00::2/64"), ETHERNET, default=True),
+    InterfaceAddress("eth0", ip_interface("fe80::fc:ff:fe00:1/64"), ETHERNET, default=True),
+    InterfaceAddress("lab", ip_interface("10.217.155.254/24"), ETHERNET),
 ]
 
 
@@ -48,7 +48,7 @@ PLACES = [
     ],
 )  # fmt: skip
 def test_functions(template, text):
-    assert render(f"[{{{{ {template} }}}}", PLACES) == f"[{text}"
+    assert render(f"[{{{{ {template} }}}}", INTERFACES) == f"[{text}"
 
 
 @pytest.mark.parametrize(
@@ -62,7 +62,7 @@ def test_functions(template, text):
     ],
 )
 def test_in_an_address(text, result):
-    assert render(text, PLACES) == result
+    assert render(text, INTERFACES) == result
 
 
 @pytest.mark.parametrize(
@@ -85,9 +85,9 @@ def test_in_an_address(text, result):
         ("{{ GetAllInterfaces | limit few }}", "'few' is no number"),
     ],
 )
-def test_mistakes(text, message):
+def test_invalid_templates_are_rejected(text, message):
     with pytest.raises(ValueError) as error:  # noqa: PT011
-        render(text, PLACES)
+        render(text, INTERFACES)
     assert message in str(error.value)
 
 
@@ -98,14 +98,16 @@ def test_the_interfaces_of_this_machine_are_found():
 
 
 def test_patterns_have_the_syntax_of_go():
-    assert render('{{ GetAllInterfaces | include "name" "[[:digit:]]" | attr "name" }}', PLACES) == "eth0"
+    assert render('{{ GetAllInterfaces | include "name" "[[:digit:]]" | attr "name" }}', INTERFACES) == "eth0"
 
 
 def test_a_pattern_that_only_earlier_releases_accepted_selects_the_same_address(caplog):
-    assert render('{{ GetAllInterfaces | include "name" "^(?!lo|eth)" | attr "address" }}', PLACES) == "10.217.155.254"
+    assert (
+        render('{{ GetAllInterfaces | include "name" "^(?!lo|eth)" | attr "address" }}', INTERFACES) == "10.217.155.254"
+    )
     assert "rewrite the regular expression" in caplog.text
 
 
 def test_unquoted_arguments_and_unknown_escapes_still_work():
     template = r'{{ GetAllInterfaces | sort -size | include address "^10\.217" | limit 09 | attr name }}'
-    assert render(template, PLACES) == "lab"
+    assert render(template, INTERFACES) == "lab"

@@ -62,7 +62,7 @@ from caveau.server.config import values
         ("COLLECTOR", '"http://127.0.0.1:4318"', "http://127.0.0.1:4318"),
     ],
 )
-def test_values_as_people_write_them(kind, text, value):
+def test_common_spellings_are_parsed(kind, text, value):
     [item] = parse(f"name = {text}").items
     parsed = getattr(values, kind).parse(item.value)
     assert (parsed, type(parsed) is bool) == (value, type(value) is bool)

@@ -31,7 +31,7 @@ def tls(tmp_path_factory) -> Path:
 
 
 @pytest.fixture(autouse=True)
-def patient(monkeypatch):
+def tolerate_slow_disk(monkeypatch):
     """Raise the slow-disk threshold, because a disk that is shared with other tests is sometimes slow."""
     monkeypatch.setattr(storage, "_SLOW_SECONDS", 60.0)
 
@@ -58,21 +58,21 @@ def diagnosed(tmp_path, tls, data):
     return diagnose
 
 
-def named(report: Check, name: str) -> list[Check]:
+def find_checks(report: Check, name: str) -> list[Check]:
     """Return all checks with this name in the tree under ``report``."""
     return [check for _, check in report.walk() if check.name == name]
 
 
-def test_a_server_that_lacks_nothing(diagnosed):
+def test_a_valid_configuration_passes(diagnosed):
     report = diagnosed(text="enable_unauthenticated_access = []")
     assert [(check.name, check.message) for _, check in report.walk() if check.status in ("warn", "error")] == []
     assert report.worst == "ok"
-    assert named(report, "Check Autounseal Encryption")[0].status == "skipped"
+    assert find_checks(report, "Check Autounseal Encryption")[0].status == "skipped"
 
 
 def test_all_errors_of_the_configuration_are_reported(diagnosed):
     report = diagnosed(text='cache_size = "x"\nlog_level = "loud"')
-    problems = [check.message for check in named(report, "Check Configuration Syntax")]
+    problems = [check.message for check in find_checks(report, "Check Configuration Syntax")]
     assert len(problems) == 2
     assert report.worst == "error"
     assert [check.name for check in report.children] == ["Check Operating System", "Parse Configuration"]
@@ -80,7 +80,7 @@ def test_all_errors_of_the_configuration_are_reported(diagnosed):
 
 def test_settings_without_effect_are_warned_of(diagnosed):
     report = diagnosed(text='telemetry {\n statsd_address = "127.0.0.1:8125"\n}')
-    (warning,) = named(report, "Check Directive")
+    (warning,) = find_checks(report, "Check Directive")
     assert "statsd_address" in warning.message
     assert "metrics are not pushed" in warning.message
     assert report.worst == "warn"
@@ -90,18 +90,18 @@ def test_an_address_that_is_taken(diagnosed):
     with socket.create_server(("127.0.0.1", 0)) as other:
         port = other.getsockname()[1]
         report = diagnosed(port=port)
-        (attempt,) = named(report, "Create Listeners")
+        (attempt,) = find_checks(report, "Create Listeners")
         assert (attempt.status, "another program listens there" in attempt.message) == ("error", True)
         assert attempt.advice == "Is the server running? Then use -skip=listener."
         skipped = diagnosed(port=port, skip=["listener"])
     assert skipped.worst == "ok"
-    assert named(skipped, "Start Listeners")[0].status == "skipped"
+    assert find_checks(skipped, "Start Listeners")[0].status == "skipped"
 
 
 def test_a_cluster_address_that_is_taken(diagnosed):
     with socket.create_server(("127.0.0.1", 0)) as other:
         taken = f'tls_disable = true\n cluster_address = "127.0.0.1:{other.getsockname()[1]}"'
-        (attempt,) = named(diagnosed(kind="raft", listener=taken), "Create Cluster Listeners")
+        (attempt,) = find_checks(diagnosed(kind="raft", listener=taken), "Create Cluster Listeners")
     assert (attempt.status, "another program listens there" in attempt.message) == ("error", True)
 
 
@@ -146,27 +146,27 @@ def test_log_files_are_not_created(diagnosed, tmp_path):
 
 def test_the_plugin_directory(diagnosed, tmp_path):
     report = diagnosed(text=f'plugin_directory = "{tmp_path}/none"')
-    (checked,) = named(report, "Check Plugins")
+    (checked,) = find_checks(report, "Check Plugins")
     assert (checked.status, "No such file" in checked.message) == ("warn", True)
     assert diagnosed(text=f'plugin_directory = "{tmp_path}"').worst == "ok"
 
 
 def test_no_tls(diagnosed):
     report = diagnosed(listener="tls_disable = true")
-    assert "TLS is disabled" in named(report, "Check Listener TLS")[0].message
+    assert "TLS is disabled" in find_checks(report, "Check Listener TLS")[0].message
     assert report.worst == "warn"
 
 
 def test_a_certificate_that_is_not_there(diagnosed):
     report = diagnosed(listener='tls_cert_file = "/nope.pem"\n tls_key_file = "/nope.key"')
-    assert "/nope.pem cannot be read" in named(report, "Check Listener TLS")[0].message
-    assert named(report, "Create Listeners") == []  # The listener could not be created without its certificate.
+    assert "/nope.pem cannot be read" in find_checks(report, "Check Listener TLS")[0].message
+    assert find_checks(report, "Create Listeners") == []  # The listener could not be created without its certificate.
 
 
 def test_a_certificate_that_the_server_gets_itself(diagnosed, data):
     acme = 'tls_acme_domains = ["localhost"]\n tls_acme_ca_directory = "pki"'
     report = diagnosed(listener=acme)
-    assert (report.worst, named(report, "Check Listener TLS")[0].message) == (
+    assert (report.worst, find_checks(report, "Check Listener TLS")[0].message) == (
         "ok",
         "The server gets a certificate when it runs.",
     )
@@ -177,27 +177,27 @@ def test_a_certificate_that_the_server_gets_itself(diagnosed, data):
     ("days", "status", "text"), [(0, "ok", "is valid until"), (-2, "error", "not valid before"),
                                  (20_000, "error", "has expired on")]
 )  # fmt: skip
-def test_how_long_a_certificate_is_good(tls, days, status, text):
+def test_certificate_validity_period(tls, days, status, text):
     report = Check("Check Listener TLS")
     listener = ListenerConfig(tls_cert_file=str(tls / CERT_FILE), tls_key_file=str(tls / KEY_FILE))
     certificates.check(report, listener, datetime.now(UTC) + timedelta(days=days))
-    first = named(report, "Check Validity")[0]
+    first = find_checks(report, "Check Validity")[0]
     assert (first.status, text in first.message) == (status, True)
 
 
-def test_a_certificate_that_ends_soon(tls):
+def test_a_certificate_that_expires_soon(tls):
     listener = ListenerConfig(tls_cert_file=str(tls / CERT_FILE), tls_key_file=str(tls / KEY_FILE))
     end = certificates.x509.load_pem_x509_certificate((tls / CERT_FILE).read_bytes()).not_valid_after_utc
     report = Check("Check Listener TLS")
     certificates.check(report, listener, end - timedelta(days=5, hours=1))
-    first = named(report, "Check Validity")[0]
+    first = find_checks(report, "Check Validity")[0]
     assert (first.status, "expires in 5 days" in first.message) == ("warn", True)
 
 
 def test_a_key_that_others_can_read(diagnosed, tls):
     (tls / KEY_FILE).chmod(0o644)
     try:
-        (report,) = named(diagnosed(), "Check Key Permissions")
+        (report,) = find_checks(diagnosed(), "Check Key Permissions")
     finally:
         (tls / KEY_FILE).chmod(0o600)
     assert report.status == "warn"
@@ -206,16 +206,16 @@ def test_a_key_that_others_can_read(diagnosed, tls):
 
 def test_a_directory_that_others_can_read(diagnosed, data):
     data.chmod(0o755)
-    (report,) = named(diagnosed(), "Check Storage Directory")
+    (report,) = find_checks(diagnosed(), "Check Storage Directory")
     assert (report.status, report.message) == ("warn", "too many permissions: perms are drwxr-xr-x")
 
 
-def test_nothing_is_created_where_nothing_is(diagnosed, data):
+def test_a_missing_store_is_not_created(diagnosed, data):
     report = diagnosed()
-    assert "There is no store yet" in named(report, "Check Storage Access")[0].message
+    assert "There is no store yet" in find_checks(report, "Check Storage Access")[0].message
     assert list(data.iterdir()) == []
     data.rmdir()
-    assert named(diagnosed(), "Check Storage Directory")[0].status == "warn"
+    assert find_checks(diagnosed(), "Check Storage Directory")[0].status == "warn"
     assert not data.exists()
 
 
@@ -223,18 +223,18 @@ def test_nothing_is_created_in_a_directory_whose_name_has_a_dot(diagnosed, data)
     directory = data / "v1.0"
     directory.mkdir(mode=0o700)
     report = diagnosed(path=directory)
-    assert "There is no store yet" in named(report, "Check Storage Access")[0].message
+    assert "There is no store yet" in find_checks(report, "Check Storage Access")[0].message
     assert list(directory.iterdir()) == []
 
 
-def test_the_directory_around_a_file_is_not_judged(diagnosed, data):
+def test_the_parent_directory_of_a_database_file_is_not_checked(diagnosed, data):
     data.chmod(0o755)  # Like /var/lib, which other applications need to access.
     file = data / "vault.db"
     assert diagnosed(path=file).worst == "ok"
-    asyncio.run(_made(file))
+    asyncio.run(_create_store(file))
     assert diagnosed(path=file).worst == "ok"
     file.chmod(0o644)
-    (report,) = named(diagnosed(path=file), "Check Storage Directory")
+    (report,) = find_checks(diagnosed(path=file), "Check Storage Directory")
     assert (report.status, report.advice) == ("warn", f"Run: chmod 600 {file}")
 
 
@@ -248,7 +248,7 @@ def test_a_store_is_written_and_left_as_it_was(diagnosed, data):
             await store.close()
 
     assert asyncio.run(contents()) == []
-    (report,) = named(diagnosed(), "Check Storage Access")
+    (report,) = find_checks(diagnosed(), "Check Storage Access")
     assert (report.status, report.message.startswith("A commit took ")) == ("ok", True)
     assert asyncio.run(contents()) == []
 
@@ -262,10 +262,10 @@ def test_a_store_in_use(diagnosed, data):
         finally:
             await store.close()
 
-    (report,) = named(asyncio.run(while_in_use()), "Check Storage Access")
+    (report,) = find_checks(asyncio.run(while_in_use()), "Check Storage Access")
     assert report.status == "error"
     assert report.advice == "The server is running: stop it, or use -skip=storage."
-    assert named(diagnosed(skip=["storage"]), "Check Storage")[0].status == "skipped"
+    assert find_checks(diagnosed(skip=["storage"]), "Check Storage")[0].status == "skipped"
 
 
 def test_limits_of_the_system(diagnosed, monkeypatch):
@@ -273,41 +273,41 @@ def test_limits_of_the_system(diagnosed, monkeypatch):
     monkeypatch.setattr(resource, "getrlimit", lambda _: (256, 256))
     monkeypatch.setattr(shutil, "disk_usage", lambda _: usage(100 << 30, 99 << 30, 1 << 30))
     report = diagnosed()
-    assert named(report, "Check Open File Limits")[0].message == "Open file limits are set to 256."
-    assert named(report, "Check Disk Usage")[0].message == "/ has 1024 MB left, 1% of the disk."
-    assert {check.status for check in named(report, "Check Disk Usage")} == {"warn"}
+    assert find_checks(report, "Check Open File Limits")[0].message == "Open file limits are set to 256."
+    assert find_checks(report, "Check Disk Usage")[0].message == "/ has 1024 MB left, 1% of the disk."
+    assert {check.status for check in find_checks(report, "Check Disk Usage")} == {"warn"}
 
 
 def test_a_store_of_another_user_is_not_opened(diagnosed, data, monkeypatch):
-    asyncio.run(_made(data))
+    asyncio.run(_create_store(data))
     before = sorted(data.iterdir())
     monkeypatch.setattr(os, "geteuid", lambda: 4242)
-    (report,) = named(diagnosed(), "Check Storage Access")
+    (report,) = find_checks(diagnosed(), "Check Storage Access")
     assert (report.status, report.advice) == ("warn", "Run this command as the same user as the server.")
     assert sorted(data.iterdir()) == before
 
 
-async def _made(data: Path) -> None:
+async def _create_store(data: Path) -> None:
     """Create an empty SQLite store at ``data``."""
     store = SqliteStore(data)
     await store.open()
     await store.close()
 
 
-def test_files_that_describe_the_server(diagnosed, tmp_path):
+def test_declarative_configuration_is_checked(diagnosed, tmp_path):
     files = tmp_path / "home.yaml"
     files.write_text("""sys/policies/acl/shop: {policy: 'path "shop" { capabilities = ["read"] }'}""")
-    (check,) = named(diagnosed(text=f'apply "{files}" {{}}'), f"Check Files in {files}")
+    (check,) = find_checks(diagnosed(text=f'apply "{files}" {{}}'), f"Check Files in {files}")
     assert (check.status, check.message) == ("ok", "They are valid.")
     files.write_text(files.read_text() + "\ntests: {shop: {cannot: {read: shop}}}")
-    (check,) = named(diagnosed(text=f'apply "{files}" {{}}'), f"Check Files in {files}")
+    (check,) = find_checks(diagnosed(text=f'apply "{files}" {{}}'), f"Check Files in {files}")
     assert (check.status, check.message.split(": ")[1]) == ("error", "shop can read shop")
 
 
 def test_missing_packages_for_traces_are_reported_like_other_errors(diagnosed, monkeypatch):
     monkeypatch.setitem(sys.modules, "opentelemetry.exporter.otlp.proto.http.trace_exporter", None)
     report = diagnosed(text='telemetry {\n otlp_endpoint = "http://127.0.0.1:1"\n}')
-    (traces,) = named(report, "Check Traces")
+    (traces,) = find_checks(report, "Check Traces")
     assert traces.status == "error"
     assert "pip install 'caveau[otel]'" in traces.message
-    assert named(report, "Start Listeners")
+    assert find_checks(report, "Start Listeners")

@@ -29,7 +29,7 @@ def chunked(body: bytes) -> bytes:
 
 
 @pytest.mark.parametrize("token", ["", "wrong"])
-async def test_without_a_valid_token_a_large_body_is_refused_before_it_arrives(server, token):
+async def test_without_a_valid_token_a_large_body_is_rejected_before_it_arrives(server, token):
     async with serving(server) as http:
         for lines in ((), ("expect: 100-continue",)):
             response = await http.send(head("kv-v2/data/a", token, f"content-length: {len(LARGE)}", *lines))
@@ -77,7 +77,7 @@ path "team/kv-v2/data/*" { capabilities = ["create", "update"] }
         ("POST", "team/sys/policies/acl/a", False),
     ],
 )
-async def test_a_large_body_is_only_wanted_where_the_token_may_write(server, method, path, invited):
+async def test_100_continue_is_sent_only_where_the_token_may_write(server, method, path, invited):
     await server.call("update", "sys/auth/userpass", {"type": "userpass"})
     await server.call("update", "sys/namespaces/team")
     await server.call("update", "team/sys/mounts/kv-v2", {"type": "kv-v2"})
@@ -91,33 +91,33 @@ async def test_a_large_body_is_only_wanted_where_the_token_may_write(server, met
             await http.close()
 
 
-async def test_a_refused_body_counts_as_a_use_of_the_token(server):
+async def test_a_rejected_body_counts_as_a_use_of_the_token(server):
     token = await server.token(["default"], num_uses=3)
     async with serving(server) as http:
-        assert (await http.ask("POST", "/v1/kv-v2/data/a", LARGE, token)).status == 403
-        assert (await http.ask("POST", "/v1/cubbyhole/a", LARGE, token)).status == 204
-        assert (await http.ask("GET", "/v1/cubbyhole/a", token=token)).status == 200
-        assert (await http.ask("GET", "/v1/cubbyhole/a", token=token)).status == 403
+        assert (await http.request("POST", "/v1/kv-v2/data/a", LARGE, token)).status == 403
+        assert (await http.request("POST", "/v1/cubbyhole/a", LARGE, token)).status == 204
+        assert (await http.request("GET", "/v1/cubbyhole/a", token=token)).status == 200
+        assert (await http.request("GET", "/v1/cubbyhole/a", token=token)).status == 403
 
 
-async def test_clients_that_send_the_whole_body_first_get_the_refusal_and_can_go_on(server):
+async def test_clients_that_send_the_whole_body_first_get_403_and_keep_the_connection(server):
     async with serving(server) as http:
         for _ in range(2):
-            assert (await http.ask("POST", "/v1/kv-v2/data/a", LARGE, token="wrong")).status == 403
+            assert (await http.request("POST", "/v1/kv-v2/data/a", LARGE, token="wrong")).status == 403
             response = await http.send(head("kv-v2/data/a", "wrong", "transfer-encoding: chunked") + chunked(LARGE))
             assert response.status == 403
-        assert (await http.ask("POST", "/v1/kv-v2/data/a", LARGE)).status == 200
+        assert (await http.request("POST", "/v1/kv-v2/data/a", LARGE)).status == 200
         response = await http.send(head("kv-v2/data/a", server.root, "transfer-encoding: chunked") + chunked(LARGE))
         assert response.status == 200
 
 
-async def test_refused_bodies_are_in_the_audit_log(server, tmp_path):
+async def test_rejected_bodies_are_audited(server, tmp_path):
     log = tmp_path / "audit.log"
     await server.call("update", "sys/audit/file", {"type": "file", "options": {"file_path": str(log)}})
     reader = await server.token(["default"], display_name="ann")
     async with serving(server) as http:
         for token, name in (("wrong", None), (reader, "token-ann")):
-            assert (await http.ask("POST", "/v1/kv-v2/data/a", LARGE, token)).status == 403
+            assert (await http.request("POST", "/v1/kv-v2/data/a", LARGE, token)).status == 403
             entries = [orjson.loads(line) for line in (await asyncio.to_thread(log.read_bytes)).splitlines()]
             assert [entry["type"] for entry in entries[-2:]] == ["request", "response"]
             assert entries[-1]["request"]["path"] == "kv-v2/data/a"
@@ -137,7 +137,7 @@ async def test_a_login_has_a_smaller_limit(server):
     await server.call("update", "sys/auth/userpass", {"type": "userpass"})
     path = "auth/userpass/login/a"
     async with serving(server, max_unauthenticated_request_size=100_000) as http:
-        assert (await http.ask("POST", f"/v1/{path}", {"password": "x" * 90_000})).status == 400
+        assert (await http.request("POST", f"/v1/{path}", {"password": "x" * 90_000})).status == 400
         for request in (
             head(path, "", "content-length: 100001"),
             head(path, "", "transfer-encoding: chunked") + chunked(LARGE),
@@ -164,10 +164,10 @@ async def arriving(http: Client, path: str = "kv-v2/data/b", body: bytes = LARGE
     """Yield a client that has sent the first third of a body and holds memory for it. ``send(REST)`` completes the
     body.
     """
-    budget = http.server.core.bodies.of(len(body), authenticated=True)
+    budget = http.server.core.bodies.for_body(len(body), authenticated=True)
     start = head(path, http.server.root, f"content-length: {len(body)}") + body[: len(body) // 3]
     async with sending(http, start) as client:
-        await until(lambda: any(share.received for share in budget._all.bodies))
+        await until(lambda: any(share.received for share in budget._global_pool.bodies))
         yield client
 
 
@@ -207,15 +207,15 @@ async def test_clients_that_announce_bodies_and_do_not_send_them_delay_nobody(sm
         for _ in range(20):
             await clients.enter_async_context(sending(http, request))
         for other, body, other_token in 3 * others:
-            response = await http.ask("POST", f"/v1/{other}", body, other_token, x_forwarded_for="192.0.2.2")
+            response = await http.request("POST", f"/v1/{other}", body, other_token, x_forwarded_for="192.0.2.2")
             assert response.status == 200, response.body
 
 
 async def test_large_bodies_of_a_client_wait_for_each_other_and_small_requests_do_not(small_budget):
     async with serving(small_budget) as http, arriving(http) as first, sending(http, b"") as second:
-        waits = asyncio.create_task(second.ask("POST", "/v1/kv-v2/data/c", LARGE))
+        waits = asyncio.create_task(second.request("POST", "/v1/kv-v2/data/c", LARGE))
         for size in (10, 50_000, 300_000):
-            assert (await http.ask("POST", "/v1/kv-v2/data/a", {"data": {"a": "x" * size}})).status == 200
+            assert (await http.request("POST", "/v1/kv-v2/data/a", {"data": {"a": "x" * size}})).status == 200
         assert not waits.done()
         assert (await first.send(REST)).status == 200
         assert (await waits).status == 200
@@ -224,52 +224,52 @@ async def test_large_bodies_of_a_client_wait_for_each_other_and_small_requests_d
 async def test_a_slow_client_can_go_on_although_others_need_memory(small_budget):
     other = await small_budget.token(["default"])
     async with serving(small_budget) as http, arriving(http) as slow:
-        assert (await http.ask("POST", "/v1/cubbyhole/a", LARGE, other)).status == 204
+        assert (await http.request("POST", "/v1/cubbyhole/a", LARGE, other)).status == 204
         assert (await slow.send(REST)).status == 200
 
 
-async def test_who_waits_for_too_long_is_told_to_try_again_later(small_budget, monkeypatch):
-    monkeypatch.setattr(body_budget, "_PATIENCE", 0)
+async def test_waiting_too_long_for_memory_returns_503_with_retry_after(small_budget, monkeypatch):
+    monkeypatch.setattr(body_budget, "_MAX_WAIT_CHECKS", 0)
     async with serving(small_budget) as http, arriving(http) as first:
-        response = await http.ask("POST", "/v1/cubbyhole/a", LARGE, await small_budget.token(["default"]))
+        response = await http.request("POST", "/v1/cubbyhole/a", LARGE, await small_budget.token(["default"]))
         assert (response.status, response.headers["retry-after"]) == (503, "5")
         assert "max_total_request_size" in response.errors[0]
         assert (await first.send(REST)).status == 200
-        assert (await http.ask("POST", "/v1/kv-v2/data/a", LARGE)).status == 200
+        assert (await http.request("POST", "/v1/kv-v2/data/a", LARGE)).status == 200
 
 
-async def test_who_sends_no_more_is_told_if_others_need_the_memory(small_budget, monkeypatch):
-    monkeypatch.setattr(body_budget, "_SILENCE", 0)
+async def test_a_stalled_upload_gets_503_if_others_need_the_memory(small_budget, monkeypatch):
+    monkeypatch.setattr(body_budget, "_MAX_SLOW_CHECKS", 0)
     async with serving(small_budget) as http, arriving(http) as slow:
-        assert (await http.ask("POST", "/v1/kv-v2/data/a", LARGE)).status == 200
+        assert (await http.request("POST", "/v1/kv-v2/data/a", LARGE)).status == 200
         response = await slow.send(b"")
         assert response.status == 503
         assert "arrived slowly" in response.errors[0]
 
 
-async def test_memory_is_given_back_however_a_request_ends(small_budget):
-    budget = small_budget.core.bodies.of(len(LARGE), authenticated=True)
+async def test_memory_is_released_however_a_request_ends(small_budget):
+    budget = small_budget.core.bodies.for_body(len(LARGE), authenticated=True)
     async with serving(small_budget) as http:
         async with arriving(http):
             pass
-        await until(lambda: not budget._all.used)
+        await until(lambda: not budget._global_pool.used)
     async with serving(small_budget, max_request_duration=0.2) as http:
         start = head("kv-v2/data/a", small_budget.root, f"content-length: {len(LARGE)}") + LARGE[:MB]
         async with sending(http, start) as late:
             assert (await late.send(b"")).status == 503
-        await until(lambda: not budget._all.used)
+        await until(lambda: not budget._global_pool.used)
 
 
-async def test_who_waits_for_memory_is_not_late(small_budget):
+async def test_waiting_for_memory_does_not_count_towards_the_read_timeout(small_budget):
     server = small_budget
     async with serving(server, http_read_timeout=1.5) as http:
-        budget = server.core.bodies.of(len(LARGE), authenticated=True)
-        share = await budget.share("another", 3 * MB, lambda error: None)
-        await share.hold(3 * MB)
+        budget = server.core.bodies.for_body(len(LARGE), authenticated=True)
+        share = await budget.acquire("another", 3 * MB, lambda error: None)
+        await share.record_received(3 * MB)
         await share.complete()
-        pending = asyncio.create_task(http.ask("POST", "/v1/kv-v2/data/a", LARGE))
+        pending = asyncio.create_task(http.request("POST", "/v1/kv-v2/data/a", LARGE))
         assert not (await asyncio.wait({pending}, timeout=3))[0]
-        share.end()
+        share.release()
         assert (await pending).status == 200
 
 
@@ -305,6 +305,6 @@ async def test_no_step_of_a_large_request_takes_long(server, tmp_path, steps, va
     async with serving(server) as http:
         for token, status in ((None, 200), ("wrong", 403)):
             steps.clear()
-            assert (await http.ask("POST", "/v1/kv-v2/data/a", body, token=token)).status == status
+            assert (await http.request("POST", "/v1/kv-v2/data/a", body, token=token)).status == status
             assert max(steps) < 0.2
-        assert (await http.ask("GET", "/v1/kv-v2/data/a")).json["data"]["data"] == orjson.loads(body)["data"]
+        assert (await http.request("GET", "/v1/kv-v2/data/a")).json["data"]["data"] == orjson.loads(body)["data"]

@@ -13,7 +13,7 @@ from caveau.server.anomalies.detector import Finding
 from caveau.server.events import events, subscription
 from caveau.server.events.subscription import Subscription
 from caveau.tests.server.cluster.fake import cluster
-from caveau.tests.server.leasing import give, serve
+from caveau.tests.server.leasing import issue_lease, serve
 from caveau.tests.server.overhttp import serving
 from caveau.tests.server.subscribing import subscribed
 
@@ -124,13 +124,13 @@ async def test_each_change_of_a_lease_is_an_event():
                 (f"lease/{type_}", {**metadata, "operation": operation, "modified": str(operation != "expire").lower()})
                 for type_, operation in expected
             ]
-            assert await subscriber.told(len(expected)) == expected_events
+            assert await subscriber.types_and_metadata(len(expected)) == expected_events
 
-        lease = await give(db)
+        lease = await issue_lease(db)
         await db.call("update", "sys/leases/renew", {"lease_id": lease})
         await db.call("update", "sys/leases/revoke", {"lease_id": lease, "sync": True})
         await expect_events(("issued", "issue"), ("renewed", "renew"), ("revoked", "revoke"), lease=lease)
-        lease = await give(db)
+        lease = await issue_lease(db)
         await db.call("update", "sys/leases/revoke", {"lease_id": lease})  # This revocation runs in the background.
         users.broken = "the database is down"
         await db.reap()
@@ -138,12 +138,12 @@ async def test_each_change_of_a_lease_is_an_event():
         db.clock.advance(20)
         await db.reap()
         await expect_events(("issued", "issue"), ("revoked", "revoke"), lease=lease)
-        lease = await give(db)
+        lease = await issue_lease(db)
         db.clock.advance(3601)
         await db.reap()
         await expect_events(("issued", "issue"), ("expired", "expire"), lease=lease)
         token = await db.token(["root"])
-        lease = await give(db, token=token)
+        lease = await issue_lease(db, token=token)
         users.broken = "the database is down"
         await db.call("update", "auth/token/revoke", {"token": token})
         await db.reap()
@@ -151,7 +151,7 @@ async def test_each_change_of_a_lease_is_an_event():
         db.clock.advance(20)
         await db.reap()
         await expect_events(("issued", "issue"), ("revoked", "revoke"), lease=lease)
-        assert not db.tenant.revocations._cut_short
+        assert not db.tenant.revocations._revoked_early
     await db.seal()
 
 
@@ -170,7 +170,7 @@ async def test_only_what_the_policies_allow(server):
 
 @pytest.mark.parametrize("ending", ["revoke", "expire", "policy", "approval", "seal", "stop"])
 async def test_subscribers_without_permission_are_disconnected(server, ending, monkeypatch):
-    monkeypatch.setattr(subscription, "_CHECK_SECONDS", 0.05)
+    monkeypatch.setattr(subscription, "_TOKEN_CHECK_INTERVAL_SECONDS", 0.05)
     await server.policy("mine", POLICY)
     token = await server.token(["mine"], ttl="1h")
     async with serving(server) as client, subscribed(client, token=token) as subscriber:
@@ -188,13 +188,13 @@ async def test_subscribers_without_permission_are_disconnected(server, ending, m
         elif ending == "seal":
             await server.seal()
         else:
-            server.tenant.namespaces.events.end()
+            server.tenant.namespaces.events.close_subscriptions()
         await subscriber.closed()
 
 
 async def test_namespaces_are_separate(server):
     for name in ("a", "a/b", "c"):
-        await server.call("update", f"sys/namespaces/{name.rpartition('/')[2]}", namespace=_above(name))
+        await server.call("update", f"sys/namespaces/{name.rpartition('/')[2]}", namespace=_parent_namespace(name))
         await server.call("update", "sys/mounts/kv", {"type": "kv-v2"}, namespace=f"{name}/")
     async with (
         serving(server) as client,
@@ -214,7 +214,7 @@ async def test_namespaces_are_separate(server):
         assert paths == ["kv/data/x", "kv/data/y"]
 
 
-def _above(name):
+def _parent_namespace(name):
     return f"{name.rpartition('/')[0]}/" if "/" in name else ""
 
 
@@ -245,7 +245,7 @@ async def test_a_filter_selects_events(server, path_test):
         ("", {"json": "true"}, "did not specify eventType"),
     ],
 )
-async def test_invalid_subscriptions_are_refused(server, path, data, message):
+async def test_invalid_subscriptions_are_rejected(server, path, data, message):
     with pytest.raises(InvalidRequest, match=message):
         await server.call("read", f"sys/events/subscribe/{path}", data)
 
@@ -259,7 +259,7 @@ async def test_without_permission_there_is_no_websocket(server):
             assert denial.value.status == 403
 
 
-async def test_events_are_lines_for_other_clients(server):
+async def test_clients_without_websockets_get_ndjson(server):
     async with serving(server) as client, aiohttp.ClientSession() as session:
         url = f"http://{client.listener.address}/v1/sys/events/subscribe/kv-v2/data-write?json=true"
         async with session.get(url, headers={"X-Vault-Token": server.root}) as response:
@@ -271,7 +271,7 @@ async def test_events_are_lines_for_other_clients(server):
                 assert event["data"]["event"]["metadata"]["path"] == f"kv-v2/data/{name}"
 
 
-async def test_the_websocket_answers_pings_and_closes(server):
+async def test_the_websocket_handles_ping_and_close_frames(server):
     async with serving(server) as client, subscribed(client) as subscriber:
         await subscriber.socket.send_str("nobody reads this")
         await subscriber.socket.ping(b"there?")
@@ -292,7 +292,7 @@ async def test_a_client_that_is_too_slow_is_disconnected(server):
         await anext(slow.lines())
 
 
-async def test_unusual_requests_are_events_for_those_who_may_read_them(server):
+async def test_anomaly_events_require_permission_to_read_anomalies(server):
     finding = Finding(1_750_000_000.0, "refusals", "userpass-eve", "", "10.0.0.7", "40 requests were refused")
     rule = 'path "sys/anomalies" {{ capabilities = ["read", "list", "subscribe"{}] subscribe_event_types = ["*"] }}'
     allowed = 'path "sys/events/subscribe/*" { capabilities = ["read"] }'
@@ -303,7 +303,7 @@ async def test_unusual_requests_are_events_for_those_who_may_read_them(server):
         subscribed(client, "anomaly/*", await server.token(["with"])) as reader,
         subscribed(client, "*", await server.token(["without"])) as other,
     ):
-        server.core.anomalies._tell(finding)
+        server.core.anomalies._report_finding(finding)
         payload = (await reader.next())["data"]
         assert payload["event_type"] == "anomaly/refusals"
         assert payload["event"]["metadata"] == {
@@ -320,7 +320,7 @@ async def test_unusual_requests_are_events_for_those_who_may_read_them(server):
 
 
 async def test_a_standby_passes_the_events_of_the_active_node_on(monkeypatch):
-    monkeypatch.setattr(subscription, "_CHECK_SECONDS", 0.05)
+    monkeypatch.setattr(subscription, "_TOKEN_CHECK_INTERVAL_SECONDS", 0.05)
     async with cluster() as two:
         active, standby = two.nodes
         async with subscribed(standby.client) as subscriber:
@@ -332,12 +332,12 @@ async def test_a_standby_passes_the_events_of_the_active_node_on(monkeypatch):
                 pass
         # Anomaly events come from the node that the client is connected to.
         async with subscribed(standby.client, "anomaly/*") as subscriber:
-            standby.core.anomalies._tell(Finding(1.0, "rate", "a", "", "", "100 requests"))
+            standby.core.anomalies._report_finding(Finding(1.0, "rate", "a", "", "", "100 requests"))
             assert await subscriber.types(1) == ["anomaly/rate"]
 
 
 async def test_nothing_is_created_without_subscribers(server, monkeypatch):
-    monkeypatch.setattr(events.Events, "_send", None)
+    monkeypatch.setattr(events.Events, "_enqueue", None)
     await server.call("update", "kv-v2/data/a", {"data": {}})
     with pytest.raises(PermissionDenied):
         await server.call("read", "sys/events/subscribe/kv*", {"json": "true"}, "")

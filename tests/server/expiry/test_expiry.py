@@ -40,16 +40,16 @@ def expiry():
     return index
 
 
-async def note(index, when, kind, id_):
+async def schedule(index, when, kind, id_):
     async def add(txn):
         index.add(txn, when, kind, id_)
 
     await index.store.run(add)
 
 
-async def test_ends_what_is_due_in_the_order_of_time(expiry):
+async def test_due_entries_expire_in_time_order(expiry):
     for when, name in ((30.0, "c"), (10.5, "a"), (20.0, "b"), (1e10, "far")):
-        await note(expiry, when, "thing", name)
+        await schedule(expiry, when, "thing", name)
     assert await expiry.reap(10.4) == 0
     assert await expiry.reap(20.0) == 2
     assert await expiry.reap(29.9) == 0
@@ -57,16 +57,16 @@ async def test_ends_what_is_due_in_the_order_of_time(expiry):
     assert expiry.ended == ["a", "b", "c"]
 
 
-async def test_ends_each_once_however_many_there_are(expiry):
+async def test_each_of_many_entries_expires_once(expiry):
     names = [f"n{i}" for i in range(700)]
     for i, name in enumerate(names):
-        await note(expiry, 5.0 + i % 3, "thing", name)
+        await schedule(expiry, 5.0 + i % 3, "thing", name)
     while await expiry.reap(100.0):
         pass
     assert sorted(expiry.ended) == sorted(names)
 
 
-async def test_ends_each_once_for_two_that_ask_at_the_same_time(expiry):
+async def test_each_entry_expires_once_with_concurrent_reapers(expiry):
     async def end(txn, id_):
         await asyncio.sleep(0)
         expiry.ended.append(id_)
@@ -74,14 +74,14 @@ async def test_ends_each_once_for_two_that_ask_at_the_same_time(expiry):
     expiry.register("thing", end=end)
     names = [f"n{i}" for i in range(700)]
     for name in names:
-        await note(expiry, 5.0, "thing", name)
+        await schedule(expiry, 5.0, "thing", name)
     async with asyncio.timeout(60):
         while any(await asyncio.gather(expiry.reap(100.0), expiry.reap(100.0))):
             pass
     assert sorted(expiry.ended) == sorted(names)
 
 
-async def test_several_entries_can_end_in_one_transaction(expiry, monkeypatch):
+async def test_several_entries_can_expire_in_one_transaction(expiry, monkeypatch):
     commits = []
     commit = expiry.store.commit
 
@@ -90,14 +90,14 @@ async def test_several_entries_can_end_in_one_transaction(expiry, monkeypatch):
         await commit(txn)
 
     for i in range(64):
-        await note(expiry, 5.0, "thing", f"n{i:02}")
+        await schedule(expiry, 5.0, "thing", f"n{i:02}")
     monkeypatch.setattr(expiry.store, "commit", count)
     assert await expiry.reap(10.0) == 64
     assert len(commits) == 4
     assert expiry.ended == [f"n{i:02}" for i in range(64)]
 
 
-async def test_no_more_begin_than_the_pace_allows_unless_they_are_late(expiry, monkeypatch):
+async def test_expirations_are_throttled_unless_they_are_overdue(expiry, monkeypatch):
     pauses = []
     sleep = asyncio.sleep
 
@@ -109,14 +109,14 @@ async def test_no_more_begin_than_the_pace_allows_unless_they_are_late(expiry, m
     monkeypatch.setattr(asyncio, "sleep", pause)
     for now in (5.5, 500.0):
         for i in range(64):
-            await note(expiry, 5.0, "thing", f"n{i:02}")
+            await schedule(expiry, 5.0, "thing", f"n{i:02}")
         pauses.clear()
         assert await expiry.reap(now) == 64
         assert bool(pauses) is (now < 60)
 
 
 async def test_removed_entries_do_not_expire(expiry):
-    await note(expiry, 5.0, "thing", "a")
+    await schedule(expiry, 5.0, "thing", "a")
 
     async def remove(txn):
         expiry.remove(txn, 5.0, "thing", "a")
@@ -125,10 +125,10 @@ async def test_removed_entries_do_not_expire(expiry):
     assert await expiry.reap(10.0) == 0
 
 
-async def test_an_entry_that_cannot_end_is_retried_and_does_not_delay_others(expiry, caplog):
-    await note(expiry, 1.0, "broken", "x")
-    await note(expiry, 2.0, "thing", "a")
-    await note(expiry, 1.0, "kind-of-a-plugin-that-is-gone", "y")
+async def test_a_failed_expiration_is_retried_and_does_not_delay_others(expiry, caplog):
+    await schedule(expiry, 1.0, "broken", "x")
+    await schedule(expiry, 2.0, "thing", "a")
+    await schedule(expiry, 1.0, "kind-of-a-plugin-that-is-gone", "y")
     with caplog.at_level(logging.CRITICAL, "caveau.server.expiry"):
         assert await expiry.reap(10.0) == 3
         assert expiry.ended == ["a"]
@@ -136,14 +136,14 @@ async def test_an_entry_that_cannot_end_is_retried_and_does_not_delay_others(exp
         assert await expiry.reap(1000.0) == 2
 
 
-async def test_a_store_out_of_reach_keeps_what_is_due(expiry):
-    await note(expiry, 1.0, "unreachable", "x")
+async def test_due_entries_are_kept_while_the_store_is_unreachable(expiry):
+    await schedule(expiry, 1.0, "unreachable", "x")
     for _ in range(2):
         with pytest.raises(StoreError):
             await expiry.reap(10.0)
 
 
-async def test_an_expired_token_is_refused_before_it_is_reaped(server):
+async def test_an_expired_token_is_denied_before_it_is_reaped(server):
     token = await server.token(["default"], ttl="1h")
     server.clock.advance(3599.5)
     await server.call("read", "auth/token/lookup-self", token=token)
@@ -152,7 +152,7 @@ async def test_an_expired_token_is_refused_before_it_is_reaped(server):
         await server.call("read", "auth/token/lookup-self", token=token)
 
 
-async def test_reaping_a_token_takes_its_cubbyhole_and_its_children(server):
+async def test_reaping_a_token_removes_its_cubbyhole_and_its_children(server):
     await server.policy("maker", 'path "auth/token/create" { capabilities = ["update"] }')
     before = set(await server.plain())
     parent = await server.token(["maker", "default"], ttl="1h")
@@ -192,7 +192,7 @@ async def test_a_token_renewed_while_it_is_reaped_lives_on(server):
     assert await server.alive(token)
 
 
-async def test_tokens_that_expired_while_sealed_end_after_unsealing(server):
+async def test_tokens_that_expired_while_sealed_are_reaped_after_unsealing(server):
     token = await server.token(["default"], ttl="1h")
     await server.call("update", "cubbyhole/x", {"a": 1}, token)
     await server.seal()
@@ -203,7 +203,7 @@ async def test_tokens_that_expired_while_sealed_end_after_unsealing(server):
     assert not await server.keys_stored("namespaces/root/sys/expire/")
 
 
-async def test_a_wrapping_token_takes_what_it_keeps(server):
+async def test_reaping_a_wrapping_token_deletes_the_wrapped_response(server):
     before = set(await server.plain())
     await server.call("read", "sys/mounts", wrap_ttl=60.0)
     assert set(await server.plain()) > before

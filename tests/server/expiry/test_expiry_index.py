@@ -12,7 +12,7 @@ from caveau.tests.server.harness import Server, SlowStore
 from caveau.tests.storage.doubles import PlainCipher
 
 PREFIX = "namespaces/abc/"
-LOOK = "sys/expire/"
+EXPIRE_PREFIX = "sys/expire/"
 
 
 @pytest.fixture
@@ -23,23 +23,23 @@ def expiry_index():
     return expiry_index
 
 
-async def note(expiry_index: ExpiryIndex, when: float, name: str = "a") -> None:
+async def schedule(expiry_index: ExpiryIndex, when: float, name: str = "a") -> None:
     async def add(txn):
         expiry_index.add(txn, PREFIX, when, "thing", name)
 
     await expiry_index.store.run(add)
 
 
-async def test_a_namespace_that_nobody_has_looked_at_may_have_something_due(expiry_index):
+async def test_an_unscanned_namespace_may_have_due_entries(expiry_index):
     assert expiry_index.may_have_due(PREFIX, 0.0)
     assert not await expiry_index.has_due(expiry_index.store, PREFIX, 5.0)
     assert not expiry_index.may_have_due(PREFIX, 1e10)
 
 
-async def test_the_first_of_a_namespace_is_known_to_the_millisecond(expiry_index):
-    await note(expiry_index, 20.0005)
+async def test_the_earliest_expiration_is_tracked_to_the_millisecond(expiry_index):
+    await schedule(expiry_index, 20.0005)
     await expiry_index.has_due(expiry_index.store, PREFIX, 0.0)
-    await note(expiry_index, 10.0005, "b")
+    await schedule(expiry_index, 10.0005, "b")
     assert (expiry_index.may_have_due(PREFIX, 9.999), expiry_index.may_have_due(PREFIX, 10.0001)) == (False, True)
     assert expiry_index.may_have_due("namespaces/root/", 0.0)
 
@@ -50,14 +50,14 @@ async def test_an_entry_added_during_a_search_is_found(expiry_index, monkeypatch
 
     async def slow(*args, **options):
         names = await list_(*args, **options)
-        await note(expiry_index, 3.0)
+        await schedule(expiry_index, 3.0)
         return names
 
     monkeypatch.setattr(expiry_index.store, "list", slow)
     assert await expiry_index.has_due(expiry_index.store, PREFIX, 3.0)
 
 
-async def test_a_namespace_whose_look_failed_is_looked_at_again(expiry_index, monkeypatch):
+async def test_a_namespace_is_scanned_again_after_a_failed_scan(expiry_index, monkeypatch):
     async def fail(*args, **options):
         raise StoreError("the disk is gone")
 
@@ -81,7 +81,7 @@ async def test_only_namespaces_with_something_due_are_searched(monkeypatch):
     scanned, list_ = [], namespaces.store.list
 
     async def record_scan(prefix="", *args, **options):
-        if prefix.endswith(LOOK) and not prefix.startswith("namespaces/root/"):
+        if prefix.endswith(EXPIRE_PREFIX) and not prefix.startswith("namespaces/root/"):
             scanned.append(prefix)
         return await list_(prefix, *args, **options)
 
@@ -93,6 +93,6 @@ async def test_only_namespaces_with_something_due_are_searched(monkeypatch):
     assert len(set(scanned)) == 300
     await server.call("update", "sys/leases/revoke-prefix/auth/token", {"sync": False}, namespace="n499/")
     assert await namespaces.reaper.reap() == 1
-    assert scanned[-1] == f"{namespaces.at('n499/').prefix}{LOOK}"
+    assert scanned[-1] == f"{namespaces.by_path('n499/').prefix}{EXPIRE_PREFIX}"
     assert await namespaces.reaper.reap() == 0
     await server.seal()

@@ -39,12 +39,12 @@ async def test_a_limit_from_creation_to_deletion(db):
     "data", [{}, {"max_leases": 0}, {"max_leases": -1}, {"max_leases": 1, "path": "none"},
              {"max_leases": 1, "path": "db", "role": "a"}, {"max_leases": 1, "path": "auth/token", "role": "a"}],
 )  # fmt: skip
-async def test_invalid_quotas_are_refused(db, data):
+async def test_invalid_quotas_are_rejected(db, data):
     with pytest.raises(InvalidRequest):
         await db.call("update", f"{COUNT}/q", data)
 
 
-async def test_a_lease_too_many_is_refused_and_undone(db):
+async def test_a_lease_over_the_quota_is_rejected_and_revoked(db):
     await db.call("update", f"{COUNT}/q", {"max_leases": 2, "path": "db"})
     leases = [(await db.call("read", "db/creds/a")).lease_id for _ in range(2)]
     with pytest.raises(RateLimited, match='request path "db/creds/a": lease count quota exceeded'):
@@ -59,7 +59,7 @@ async def test_a_lease_too_many_is_refused_and_undone(db):
     assert 'quota_lease_count_counter{name="q"} 2' in text
 
 
-async def test_a_token_too_many(db):
+async def test_a_token_over_the_quota_is_rejected(db):
     await db.call("update", f"{COUNT}/q", {"max_leases": 1, "path": "auth/token"})
     await db.token(["default"])
     for params in ({}, {"type": "batch"}):
@@ -69,7 +69,7 @@ async def test_a_token_too_many(db):
     await db.call("read", "db/creds/a")
 
 
-async def test_a_login_too_many(db):
+async def test_a_login_over_the_quota_is_rejected(db):
     await db.call("update", "sys/auth/userpass", {"type": "userpass"})
     await db.call("update", "auth/userpass/users/ann", {"password": "pass"})
     await db.call("update", f"{COUNT}/q", {"max_leases": 1, "path": "auth/userpass"})
@@ -90,7 +90,7 @@ async def test_logins_of_a_method_that_was_disabled_do_not_count(db):
         await db.call("delete", "sys/auth/userpass")
 
 
-async def test_all_leases_of_the_server(db):
+async def test_a_global_quota(db):
     await db.call("update", f"{COUNT}/q", {"max_leases": 2})
     await db.call("read", "db/creds/a")
     await db.token(["default"])
@@ -100,7 +100,7 @@ async def test_all_leases_of_the_server(db):
     await db.call("read", "db/creds/a")
 
 
-async def _refused(db, op, path, **data):
+async def _assert_quota_exceeded(db, op, path, **data):
     with pytest.raises(RateLimited):
         await db.call(op, path, data)
 
@@ -115,28 +115,28 @@ async def test_a_path_in_a_mount(db):
     await db.call("update", f"{COUNT}/q", {"max_leases": 2, "path": "db/creds/a"})
     assert await _count(db) == 1  # Existing leases are counted, but only those of this path.
     kept = await db.call("read", "db/creds/a")
-    await _refused(db, "read", "db/creds/a")
+    await _assert_quota_exceeded(db, "read", "db/creds/a")
     await db.call("read", "db/creds/b")
     await db.call("read", "db/creds/ab")
     await db.call("update", "sys/leases/revoke", {"lease_id": kept.lease_id, "sync": True})
     assert await _count(db) == 1
     await db.call("read", "db/creds/a")
-    await _refused(db, "read", "db/creds/a")
+    await _assert_quota_exceeded(db, "read", "db/creds/a")
     await db.seal()
     await db.unseal()
-    await _refused(db, "read", "db/creds/a")  # The quota also applies immediately after a restart.
+    await _assert_quota_exceeded(db, "read", "db/creds/a")  # The quota also applies immediately after a restart.
     assert (
         'quota_lease_count_counter{name="q"} 2'
         in (await db.call("read", "sys/metrics", {"format": "prometheus"})).body.decode()
     )
 
 
-async def test_paths_that_begin_alike(db):
+async def test_a_quota_with_a_path_prefix(db):
     await db.call("update", f"{COUNT}/q", {"max_leases": 2, "path": "db/creds/we*"})
     await db.call("read", "db/creds/web")
     await db.call("read", "db/creds/west")
     await db.call("read", "db/creds/w")
-    await _refused(db, "read", "db/creds/web")
+    await _assert_quota_exceeded(db, "read", "db/creds/web")
     await db.call("update", f"{COUNT}/web", {"max_leases": 2, "path": "db/creds/web"})  # more specific
     await db.call("read", "db/creds/web")
     assert (await _count(db), await _count(db, "web")) == (3, 2)
@@ -155,7 +155,7 @@ async def test_a_path_of_token_creation(db):
     await db.token(["default"], at="auth/token/create-orphan")
 
 
-async def test_a_role_of_logins(db):
+async def test_a_quota_for_a_login_role(db):
     await db.call("update", "sys/auth/approle", {"type": "approle"})
     for role in ("a", "b"):
         await db.call("update", f"auth/approle/role/{role}", {"role_id": role, "bind_secret_id": False,
@@ -191,11 +191,11 @@ async def test_a_quota_of_a_namespace_that_nobody_has_used(db):
     assert await _count(db) == 0
 
 
-async def test_leases_that_come_while_a_quota_counts(db):
+async def test_leases_that_change_while_a_quota_is_counting(db):
     for number in range(3):
         await db.call("read", f"db/creds/{number}")
     index = db.tenant.leases.index
-    walk, seen = index.below, []
+    walk, seen = index.walk, []
 
     async def added(txn):
         index.add(txn, "db/creds/0/zzz")
@@ -209,9 +209,9 @@ async def test_leases_that_come_while_a_quota_counts(db):
                 await db.call("update", "sys/leases/revoke-prefix/db/creds/1")
                 await db.call("update", "sys/leases/revoke", {"lease_id": id_, "sync": True})
 
-    index.below = below
+    index.walk = below
     await db.call("update", f"{COUNT}/q", {"max_leases": 9, "path": "db/creds/*"})
     assert await _count(db) == 2
-    index.below = walk
+    index.walk = walk
     db.tenant.leases.index.watches.clear()
     assert await _count(db) == 2

@@ -26,7 +26,7 @@ async def test_leases_that_change_during_the_first_count_are_counted_once():
     store = Store(InmemStore(), PlainCipher())
     index = LeaseIndex(store, "n/")
     await change(index, store, add=["m/a", "m/b", "m/c", "m/d", "m/e"])
-    walk = index.below
+    walk = index.walk
 
     async def below(prefix=""):
         async for id_ in walk(prefix):
@@ -36,7 +36,7 @@ async def test_leases_that_change_during_the_first_count_are_counted_once():
             if id_ == "m/e":
                 await change(index, store, remove=["m/cc", "m/b"])
 
-    index.below = below
+    index.walk = below
     await index.count_all()
     assert index.counts == {"m/": 4}  # aa, c, e, z
     await change(index, store, add=["x/1"], remove=["m/z"])
@@ -47,16 +47,16 @@ async def test_counting_begins_again_after_a_failure():
     store = Store(InmemStore(), PlainCipher())
     index = LeaseIndex(store, "n/")
     await change(index, store, add=["m/a", "m/b"])
-    walk = index.below
+    walk = index.walk
 
     async def below(prefix=""):
         yield "m/a"
         raise StoreError("the database is away")
 
-    index.below = below
+    index.walk = below
     with pytest.raises(StoreError):
         await index.count_all()
-    index.below = walk
+    index.walk = walk
     await change(index, store, add=["m/c"])
     await index.count_all()
     assert index.counts == {"m/": 3}
@@ -67,11 +67,11 @@ async def test_the_walk_goes_through_folders_in_order():
     index = LeaseIndex(store, "n/")
     ids = sorted([*(f"a/b/{n:04}" for n in range(600)), "a/b-c/x", "a/b", "z/1", *(f"m/{n:03}/x" for n in range(300))])
     await change(index, store, add=ids)
-    assert [id_ async for id_ in index.below()] == ids
-    assert [id_ async for id_ in index.below("a/b-c/")] == ["a/b-c/x"]
+    assert [id_ async for id_ in index.walk()] == ids
+    assert [id_ async for id_ in index.walk("a/b-c/")] == ["a/b-c/x"]
 
 
 @given(st.text())
-def test_an_id_is_one_segment_and_comes_back(id_):
+def test_an_escaped_id_is_one_segment_and_round_trips(id_):
     assert "/" not in escape(id_)
     assert unescape(escape(id_)) == id_

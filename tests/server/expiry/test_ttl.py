@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.limits import lesser
-from caveau.server.expiry.ttl import duration_text, grant
+from caveau.framework.limits import min_limit
+from caveau.server.expiry.ttl import calculate_ttl, duration_text
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
@@ -15,17 +15,26 @@ limits = st.one_of(st.just(0), positive)
 
 @given(wanted=seconds, default=seconds, system_max=positive, max_ttl=limits, explicit_max=limits, age=seconds)
 def test_nothing_outlives_the_tightest_limit(wanted, default, system_max, max_ttl, explicit_max, age):
-    life = grant(wanted=wanted, default=default, system_max=system_max, max_ttl=max_ttl, explicit_max=explicit_max,
-                 start=1000.0, now=1000.0 + age)  # fmt: skip
+    life = calculate_ttl(
+        wanted=wanted,
+        default=default,
+        system_max=system_max,
+        max_ttl=max_ttl,
+        explicit_max=explicit_max,
+        start=1000.0,
+        now=1000.0 + age,
+    )
     assert life.ttl >= 0
-    assert age + life.ttl <= max(age, lesser(system_max, max_ttl, explicit_max))
+    assert age + life.ttl <= max(age, min_limit(system_max, max_ttl, explicit_max))
     assert life.ttl <= (wanted or default)
     assert bool(life.warnings) == (life.ttl < (wanted or default))
 
 
 @given(period=positive, system_max=positive, explicit_max=limits, age=seconds, wanted=seconds)
-def test_a_period_is_given_at_every_renewal_whatever_is_asked(period, system_max, explicit_max, age, wanted):
-    life = grant(wanted=wanted, default=1, system_max=system_max, explicit_max=explicit_max, period=period,
+def test_a_period_is_granted_at_every_renewal_regardless_of_the_increment(
+    period, system_max, explicit_max, age, wanted
+):
+    life = calculate_ttl(wanted=wanted, default=1, system_max=system_max, explicit_max=explicit_max, period=period,
                  start=0.0, now=float(age))  # fmt: skip
     assert life.ttl <= min(period, system_max)
     if explicit_max:
@@ -37,7 +46,7 @@ def test_a_period_is_given_at_every_renewal_whatever_is_asked(period, system_max
 @given(wanted=positive, system_max=positive, start=st.floats(0, 2e9), delay=st.floats(0, 0.4))
 def test_fractions_of_a_second_take_nothing_away(wanted, system_max, start, delay):
     assume(wanted <= system_max - 1)
-    assert grant(wanted=wanted, default=1, system_max=system_max, start=start, now=start + delay).ttl == wanted
+    assert calculate_ttl(wanted=wanted, default=1, system_max=system_max, start=start, now=start + delay).ttl == wanted
 
 
 @pytest.mark.parametrize(
@@ -56,7 +65,7 @@ def test_fractions_of_a_second_take_nothing_away(wanted, system_max, start, dela
 def test_reduced_lifetimes_come_with_a_warning(asked, ttl, warning):
     asked = dict(asked)
     age = asked.pop("age", 0)
-    life = grant(**({"wanted": 0} | asked), default=600, system_max=3600, start=0.0, now=float(age))
+    life = calculate_ttl(**({"wanted": 0} | asked), default=600, system_max=3600, start=0.0, now=float(age))
     assert (life.ttl, life.warnings) == (ttl, [warning] if warning else [])
 
 
@@ -79,5 +88,5 @@ def test_duration_text(number, text):
     ],
 )
 def test_the_limits_of_a_period(arguments, ttl, warned):
-    life = grant(wanted=0, default=600, system_max=3600, start=1000.0, now=1100.0, **arguments)
+    life = calculate_ttl(wanted=0, default=600, system_max=3600, start=1000.0, now=1100.0, **arguments)
     assert (life.ttl, bool(life.warnings)) == (ttl, warned)

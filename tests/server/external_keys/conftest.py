@@ -8,7 +8,7 @@ from caveau.tests.server.harness import Server
 CONFIGS = "sys/external-keys/configs"
 
 
-class User(Server):
+class ExternalKeysServer(Server):
     """A test server with shortcuts for the external keys API. They all use the configuration named ``keys``."""
 
     async def configure(self, **settings):
@@ -30,7 +30,7 @@ class User(Server):
 
 @pytest.fixture
 async def user(libraries):
-    user = User(kms_libraries=libraries)
+    user = ExternalKeysServer(kms_libraries=libraries)
     await user.start(("pki", "transit"))
     yield user
     await user.seal()

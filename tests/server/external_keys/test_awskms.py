@@ -10,7 +10,7 @@ from types import SimpleNamespace
 import pytest
 from botocore.session import Session
 from caveau.framework.errors import InvalidRequest
-from caveau.tests.peers import NOWHERE
+from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.storage.seals.conftest import _no_cloud  # noqa: F401
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
@@ -78,7 +78,7 @@ async def aws(user, config):
 @pytest.mark.parametrize(
     ("key", "more"), [("p384", {}), ("rsa", {}), ("rsa", {"use_pss": True, "signature_bits": 512})]
 )
-async def test_an_authority(aws, kms, key, more):
+async def test_a_ca_with_a_kms_key(aws, kms, key, more):
     await aws.use("root", "pki", kms_key_id=getattr(kms, key))
     named = {"external_key_ref": "keys:root", "common_name": "Root", "ttl": "1000h", **more}
     root = x509.load_pem_x509_certificate((await aws.post("pki/root/generate/kms", **named))["certificate"].encode())
@@ -112,9 +112,9 @@ async def test_a_replaced_key_does_not_sign(aws, kms):
         await aws.post("transit/sign/signs", input=INPUT)
 
 
-async def test_without_an_answer(aws, config, kms):
+async def test_an_unreachable_kms_is_reported_without_credentials(aws, config, kms):
     await aws.transit_key("signs", kms_key_id=kms.p256)
-    await aws.configure(**config | {"endpoint": f"http://{NOWHERE}"})
+    await aws.configure(**config | {"endpoint": f"http://{REFUSING_ADDRESS}"})
     with pytest.raises(
         InvalidRequest, match='failed to use external key "keys:signs": AWS KMS cannot be reached'
     ) as error:
@@ -147,6 +147,6 @@ async def test_the_servers_own_credentials_are_not_sent_elsewhere(aws, config):
         ("a", {"plugin": "awskms", "colour": "red"}, "unknown setting 'colour'"),
     ],
 )
-async def test_mistakes_are_named(aws, path, body, problem):
+async def test_invalid_settings_are_reported(aws, path, body, problem):
     with pytest.raises(InvalidRequest, match=problem):
         await aws.call("update", f"{CONFIGS}/{path}", body)

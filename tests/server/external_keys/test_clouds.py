@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 from caveau.framework.errors import InvalidRequest
 from caveau.tests.rsa_keys import RSA
-from caveau.tests.server.conftest import Authority
+from caveau.tests.server.conftest import CertificateAuthority
 from caveau.tests.storage.seals import test_azurekeyvault as azure
 from caveau.tests.storage.seals import test_gcpckms as google
 from caveau.tests.storage.seals.conftest import _no_cloud  # noqa: F401
-from caveau.tests.storage.seals.keepers import Refusal, serving
+from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, padding
 from cryptography.hazmat.primitives.asymmetric.utils import Prehashed, decode_dss_signature
@@ -36,33 +36,33 @@ def _sign(name: str, digest: bytes) -> bytes:
     return PAIRS[name].sign(digest, *([ec.ECDSA(hashed)] if name == "ec" else [padding.PKCS1v15(), hashed]))
 
 
-class Google(google.Google):
-    def answer(self, request, body):
+class Google(google.FakeGoogle):
+    def handle(self, request, body):
         if request.path == "/token":
-            return super().answer(request, body)
+            return super().handle(request, body)
         assert request.headers["Authorization"] == f"Bearer {google.TOKEN}"
         name, _, operation = request.path.removeprefix(google.KEYS).partition("/cryptoKeyVersions/1")
         if name not in PAIRS:
-            raise Refusal(404, {"error": {"code": 404, "message": f"CryptoKeyVersion {name} not found."}})
+            raise ErrorResponse(404, {"error": {"code": 404, "message": f"CryptoKeyVersion {name} not found."}})
         if operation == "/publicKey":
             public = PAIRS[name].public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
             return {"pem": public.decode()}
         fields = json.loads(body)
         if operation == ":asymmetricDecrypt":
-            return {"plaintext": _text(PAIRS[name].decrypt(base64.b64decode(fields["ciphertext"]), OAEP))}
+            return {"plaintext": _base64url(PAIRS[name].decrypt(base64.b64decode(fields["ciphertext"]), OAEP))}
         assert operation == ":asymmetricSign"
-        return {"signature": _text(_sign(name, base64.b64decode(fields["digest"]["sha256"])))}
+        return {"signature": _base64url(_sign(name, base64.b64decode(fields["digest"]["sha256"])))}
 
 
-class Azure(azure.Azure):
-    def answer(self, request, body):
+class Azure(azure.FakeAzure):
+    def handle(self, request, body):
         path = request.path.partition("?")[0]
         if not path.startswith("/keys/"):
-            return super().answer(request, body)
+            return super().handle(request, body)
         assert request.headers["Authorization"] == f"Bearer {azure.TOKEN}"
         _, _, name, version, *operation = path.split("/")
         if name not in PAIRS or version != "1":
-            raise Refusal(404, {"error": {"code": "KeyNotFound", "message": f"The key {name} was not found"}})
+            raise ErrorResponse(404, {"error": {"code": "KeyNotFound", "message": f"The key {name} was not found"}})
         if not operation:
             algorithm = ECAlgorithm if name == "ec" else RSAAlgorithm
             jwk = algorithm.to_jwk(PAIRS[name].public_key(), as_dict=True)
@@ -71,15 +71,15 @@ class Azure(azure.Azure):
         value = base64.urlsafe_b64decode(fields["value"] + "==")
         if operation == ["decrypt"]:
             assert fields["alg"] == "RSA-OAEP-256"
-            return {"value": _text(PAIRS[name].decrypt(value, OAEP))}
+            return {"value": _base64url(PAIRS[name].decrypt(value, OAEP))}
         assert (operation, fields["alg"]) == (["sign"], {"ec": "ES256", "rsa": "RS256"}[name])
         signature = _sign(name, value)
         if name == "ec":
             signature = b"".join(number.to_bytes(32) for number in decode_dss_signature(signature))
-        return {"value": _text(signature)}
+        return {"value": _base64url(signature)}
 
 
-def _text(raw: bytes) -> str:
+def _base64url(raw: bytes) -> str:
     return base64.urlsafe_b64encode(raw).decode().rstrip("=")
 
 
@@ -89,11 +89,11 @@ def services(tmp_path_factory):
     variables.
     """
     directory, gcp = tmp_path_factory.mktemp("clouds"), Google()
-    authority, context = Authority(directory), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    authority, context = CertificateAuthority(directory), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     pair = authority.issue("azure")
     context.load_cert_chain(pair.cert, pair.key)
-    with serving(gcp.answer) as http, serving(Azure().answer, context) as https:
-        account = Path(google.account(directory / "account.json", gcp.private, http)).read_text()
+    with serve_json(gcp.handle) as http, serve_json(Azure().handle, context) as https:
+        account = Path(google.write_service_account(directory / "account.json", gcp.private, http)).read_text()
         location = {"project": "house", "region": "europe-west3", "endpoint": f"http://{http}"}
         application = {"tenant_id": "house", "client_id": azure.CLIENT, "client_secret": azure.SECRET}
         yield {
@@ -111,7 +111,7 @@ def services(tmp_path_factory):
 
 
 @pytest.mark.parametrize("plugin", ["gcpckms", "azurekeyvault"])
-async def test_an_authority_and_transit_keys(user, services, plugin, monkeypatch):
+async def test_a_ca_and_transit_keys(user, services, plugin, monkeypatch):
     config, key, environment = services[plugin]
     for name, value in environment.items():
         monkeypatch.setenv(name, value)

@@ -59,7 +59,7 @@ async def use(server, key, **settings):
 
 
 @pytest.mark.parametrize(("key", "more"), [("ec", {}), ("rsa", {}), ("rsa", {"use_pss": True})])
-async def test_an_authority_whose_key_stays_in_the_module(server, key, more):
+async def test_a_ca_whose_key_stays_in_the_hsm(server, key, more):
     await use(server, key)
 
     async def post(path, **body):
@@ -135,12 +135,12 @@ async def test_settings_are_shown_changed_and_deleted(server):
         ("hsm/keys/k/grants/pki", {}, 'key "k" not found'),
     ],
 )
-async def test_mistakes_are_named(server, path, body, problem):
+async def test_invalid_settings_are_reported(server, path, body, problem):
     with pytest.raises(InvalidRequest, match=problem):
         await server.call("update", f"{CONFIGS}/{path}", body)
 
 
-async def test_a_wrong_pin_is_given_once(server):
+async def test_a_wrong_pin_is_tried_only_once(server):
     """HSM tokens lock after a few wrong PINs."""
     for _ in range(2):
         with pytest.raises(InvalidRequest, match="refuses the PIN, which is not tried again"):

@@ -99,7 +99,7 @@ async def test_a_key_that_may_no_longer_be_used_or_is_gone(hsm):
     assert (await hsm.post("transit/verify/ec", input=INPUT, signature=signature))["valid"]
 
 
-async def test_the_key_does_not_leave_the_module(hsm):
+async def test_the_key_does_not_leave_the_hsm(hsm):
     await hsm.transit_key("ec", label="ec")
     await hsm.post("transit/keys/ec/config", exportable=True, allow_plaintext_backup=True)
     for path in ("export/signing-key/ec", "byok-export/ec/ec", "backup/ec"):
@@ -131,7 +131,7 @@ async def test_the_key_does_not_leave_the_module(hsm):
         ("sign/rsa", {"input": INPUT, "hash_algorithm": "sha3-256"}, "do not support sha3-256"),
     ],
 )
-async def test_mistakes_are_named(hsm, path, body, problem):
+async def test_invalid_requests_are_reported(hsm, path, body, problem):
     for name in ("ec", "rsa", "aes"):
         await hsm.transit_key(name, label=name)
     with pytest.raises(InvalidRequest, match=problem):

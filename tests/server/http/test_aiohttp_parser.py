@@ -33,22 +33,22 @@ assert sys.modules["aiohttp"] is aiohttp
 """
 
 
-def runs(code: str) -> None:
+def assert_runs(code: str) -> None:
     process = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False)
     assert process.returncode == 0, process.stderr
 
 
 def test_the_server_does_without_the_client():
-    runs(SERVER)
+    assert_runs(SERVER)
 
 
 def test_a_plug_in_that_needs_the_client_gets_it():
-    runs(SERVER + CLIENT)
+    assert_runs(SERVER + CLIENT)
 
 
 def test_the_version_is_known_before_anything_else():
-    runs("import caveau.server.http.listeners, aiohttp; assert aiohttp.__version__")
+    assert_runs("import caveau.server.http.listeners, aiohttp; assert aiohttp.__version__")
 
 
-def test_an_aiohttp_that_is_there_already_is_left_alone():
-    runs(LATE)
+def test_an_already_imported_aiohttp_is_left_alone():
+    assert_runs(LATE)

@@ -29,36 +29,36 @@ def clock(monkeypatch):
     return now
 
 
-def served(clock, cpus, monkeypatch, *pauses):
+def polling_turns(clock, cpus, monkeypatch, *pauses):
     """Return the number of loop iterations spent polling after each response, for a client that pauses for these
     times.
     """
-    monkeypatch.setattr(busy_poll, "processors", lambda: cpus)
+    monkeypatch.setattr(busy_poll, "available_cpus", lambda: cpus)
     loop = Loop(clock)
     poller, turns = busy_poll.BusyPoll(loop), []
     for pause in pauses:
         clock[0] += pause
-        poller.came(poller)
+        poller.on_request(poller)
         loop.turns = 0
-        poller.answered()
+        poller.on_response()
         loop.run()
         turns.append(loop.turns)
     return turns
 
 
 def test_the_loop_waits_for_a_client_that_comes_back_soon(clock, monkeypatch):
-    first, second, third = served(clock, 2, monkeypatch, 1, 50e-6, 1)
+    first, second, third = polling_turns(clock, 2, monkeypatch, 1, 50e-6, 1)
     assert (first, third) == (0, 0)
     assert 190 < second < 210
 
 
 def test_the_loop_sometimes_tries_to_wait_for_a_slower_client(clock, monkeypatch):
-    turns = served(clock, 2, monkeypatch, *[400e-6] * 20)
+    turns = polling_turns(clock, 2, monkeypatch, *[400e-6] * 20)
     assert [number for number, polled in enumerate(turns) if polled] == [8, 17]
 
 
-def test_the_only_processor_is_left_to_the_client(clock, monkeypatch):
-    assert served(clock, 1, monkeypatch, 50e-6, 50e-6, 50e-6) == [0, 0, 0]
+def test_there_is_no_polling_on_a_single_cpu(clock, monkeypatch):
+    assert polling_turns(clock, 1, monkeypatch, 50e-6, 50e-6, 50e-6) == [0, 0, 0]
 
 
 def test_the_server_is_crowded_until_it_had_one_client_for_a_while(clock):
@@ -66,19 +66,19 @@ def test_the_server_is_crowded_until_it_had_one_client_for_a_while(clock):
     crowded = []
     for client, pause in (("a", 1), ("a", 0.05), ("b", 0.05), ("b", 0.2), ("a", 0.01)):
         clock[0] += pause
-        poller.came(client)
-        crowded.append(poller.crowded)
+        poller.on_request(client)
+        crowded.append(poller.has_multiple_clients)
     assert crowded == [True, True, True, False, True]
 
 
-def test_the_loop_does_not_wait_while_a_request_is_being_answered(clock, monkeypatch):
-    monkeypatch.setattr(busy_poll, "processors", lambda: 2)
+def test_the_loop_does_not_poll_while_a_request_is_in_flight(clock, monkeypatch):
+    monkeypatch.setattr(busy_poll, "available_cpus", lambda: 2)
     loop = Loop(clock)
     poller = busy_poll.BusyPoll(loop)
-    poller.answered()
-    poller.came(poller)
-    poller.answered()
+    poller.on_response()
+    poller.on_request(poller)
+    poller.on_response()
     assert loop.waiting
-    poller.came(poller)
+    poller.on_request(poller)
     loop.run()
     assert loop.turns == 1

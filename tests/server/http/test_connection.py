@@ -7,15 +7,15 @@ import socket
 import struct
 
 import pytest
-from caveau.server.http.answer import Answer, Stream
 from caveau.server.http.connection import Connection
 from caveau.server.http.listeners import Listener
+from caveau.server.http.response import HttpResponse, StreamingResponse
 from caveau.tests.server import overhttp
 from caveau.tests.server.harness import Server
-from caveau.tests.server.sockets import GET, ask, both_loops, dial, exchange, hello, plain, serving, until
+from caveau.tests.server.sockets import GET, both_loops, dial, exchange, hello, plain, send_get, serving, until
 
 
-class Gate:
+class CommitGate:
     """Blocks the server's commits until ``open`` is called."""
 
     def __init__(self, server: Server) -> None:
@@ -47,26 +47,26 @@ def head(server: Server, *headers: str, version: str = "1.1", path: str = "/v1/k
 
 
 BODY = b'{"k":"v"}'
-WAITS = "Expect: 100-continue"
+EXPECT_CONTINUE = "Expect: 100-continue"
 
 
 @pytest.mark.parametrize(
     ("framing", "body"), [("Content-Length: 9", BODY), ("Transfer-Encoding: chunked", b"9\r\n%b\r\n0\r\n\r\n" % BODY)]
 )
-async def test_a_client_with_expect_100_continue_is_asked_for_its_body(server, framing, body):
+async def test_expect_100_continue_gets_a_100(server, framing, body):
     async with overhttp.serving(server) as http:
         for _ in range(3):
-            assert (await http.send(head(server, framing, WAITS))).status == 100
+            assert (await http.send(head(server, framing, EXPECT_CONTINUE))).status == 100
             assert (await http.send(body)).status == 204
 
 
-async def test_a_client_that_has_sent_its_body_is_not_asked_for_it(server):
+async def test_no_100_is_sent_after_the_body_or_for_http_1_0(server):
     async with overhttp.serving(server) as http:
         length = f"Content-Length: {len(BODY)}"
         for _ in range(3):
-            assert (await http.send(head(server, length, WAITS) + BODY)).status == 204
-        pending = asyncio.create_task(http.send(head(server, length, WAITS, version="1.0")))
-        await until(lambda: any(connection.under_way(0) for connection in http.listener._server.connections))
+            assert (await http.send(head(server, length, EXPECT_CONTINUE) + BODY)).status == 204
+        pending = asyncio.create_task(http.send(head(server, length, EXPECT_CONTINUE, version="1.0")))
+        await until(lambda: any(connection.in_flight_request(0) for connection in http.listener._server.connections))
         http._writer.write(BODY)
         assert (await pending).status == 204
 
@@ -74,22 +74,22 @@ async def test_a_client_that_has_sent_its_body_is_not_asked_for_it(server):
 @pytest.mark.parametrize(
     ("path", "length", "status"), [("/v1/kv-v1/a", 1 << 40, 413), ("/nowhere", 9, 404), ("/v1/sys/health", 9, 405)]
 )
-async def test_a_body_that_will_not_be_read_is_not_asked_for(server, path, length, status):
+async def test_no_100_is_sent_for_a_body_that_will_not_be_read(server, path, length, status):
     async with overhttp.serving(server) as http:
-        response = await http.send(head(server, f"Content-Length: {length}", WAITS, path=path))
+        response = await http.send(head(server, f"Content-Length: {length}", EXPECT_CONTINUE, path=path))
         assert (response.status, response.headers["connection"]) == (status, "close")
 
 
 @pytest.mark.parametrize("wrong", [b"xyz\r\n", b"2\r\nabcd\r\n", b"-2\r\nab\r\n"])
-async def test_a_body_that_turns_out_malformed_is_refused(server, wrong):
+async def test_a_malformed_chunked_body_is_rejected(server, wrong):
     async with overhttp.serving(server) as http:
-        assert (await http.send(head(server, "Transfer-Encoding: chunked", WAITS))).status == 100
+        assert (await http.send(head(server, "Transfer-Encoding: chunked", EXPECT_CONTINUE))).status == 100
         assert (await http.send(b"3\r\nabc\r\n" + wrong)).errors == ["malformed HTTP request"]
 
 
-async def test_requests_behind_one_that_waits_are_answered_in_their_order(server):
+async def test_pipelined_requests_are_served_in_order(server):
     async with overhttp.serving(server) as http:
-        gate = Gate(server)
+        gate = CommitGate(server)
         head = f"Host: x\r\nX-Vault-Token: {server.root}\r\n"
         write = f'POST /v1/kv-v1/a HTTP/1.1\r\n{head}Content-Length: 9\r\n\r\n{{"k":"v"}}'
         pending = asyncio.create_task(http.send(write.encode()))
@@ -103,7 +103,7 @@ async def test_requests_behind_one_that_waits_are_answered_in_their_order(server
         assert response.json["data"] == {"k": "v"}
 
 
-async def test_list_behind_another_request_is_a_list(server):
+async def test_a_pipelined_list_request_is_parsed_as_list(server):
     async with overhttp.serving(server) as http:
         await http.send(head(server, f"Content-Length: {len(BODY)}") + BODY)
         get = head(server).replace(b"POST", b"GET")
@@ -114,12 +114,12 @@ async def test_list_behind_another_request_is_a_list(server):
 
 
 @both_loops
-async def test_a_handler_that_fails_answers_500_in_json(caplog):
+async def test_a_handler_that_fails_returns_500_in_json(caplog):
     async def broken(_request):
         raise RuntimeError("secret detail")
 
     async with serving(plain(), broken) as listener:
-        response = await ask(listener)
+        response = await send_get(listener)
     assert b" 500 " in response.splitlines()[0]
     assert response.endswith(b'{"errors":["internal error"]}\n')
     assert b"secret detail" not in response
@@ -130,9 +130,9 @@ def connections(listener: Listener) -> list[Connection]:
     return [connection for connection in listener._server.connections if connection.transport is not None]
 
 
-def has_come(listener: Listener, *, part: bool) -> bool:
+def has_received(listener: Listener, *, part: bool) -> bool:
     """Return whether all complete requests have been served and, if ``part`` is set, part of another has arrived."""
-    return [(connection.idle, connection._parser.between) for connection in connections(listener)] == [
+    return [(connection.idle, connection._parser.between_requests) for connection in connections(listener)] == [
         (not part, not part)
     ]
 
@@ -141,7 +141,7 @@ def pass_time(listener: Listener, seconds: float) -> None:
     """Run the connection timeouts as if ``seconds`` had passed."""
     for connection in connections(listener):
         connection._arriving_since = connection._arriving_since and connection._arriving_since - seconds
-        connection.expire(asyncio.get_running_loop().time(), listener.config)
+        connection.check_timeouts(asyncio.get_running_loop().time(), listener.config)
 
 
 @pytest.mark.parametrize(
@@ -156,7 +156,7 @@ async def test_slow_headers_are_cut_off(data, answer):
     async with serving(plain()) as listener:
         reader, writer = await dial(listener)
         writer.write(data)
-        await until(lambda: has_come(listener, part=bool(data)))
+        await until(lambda: has_received(listener, part=bool(data)))
         pass_time(listener, 11)
         assert (await reader.read())[:12] == answer
         writer.close()
@@ -200,7 +200,7 @@ async def test_connections_are_cut_off_after_whole_requests_only_if_another_has_
         for packet in (*packets[:-1], packets[-1] + part):
             writer.write(packet)
             await asyncio.sleep(0.005)
-        await until(lambda: len(handled) == request_count and has_come(listener, part=bool(part)))
+        await until(lambda: len(handled) == request_count and has_received(listener, part=bool(part)))
         pass_time(listener, 11)
         if not part:
             writer.write(GET.replace(b"Host", b"Connection: close\r\nHost"))
@@ -214,7 +214,7 @@ async def test_connections_are_cut_off_after_whole_requests_only_if_another_has_
 async def test_slow_bodies_are_cut_off(server):
     async with overhttp.serving(server) as http:
         pending = asyncio.create_task(http.send(head(server, "Content-Length: 10") + b'{"k"'))
-        await until(lambda: any(connection.under_way(0) for connection in connections(http.listener)))
+        await until(lambda: any(connection.in_flight_request(0) for connection in connections(http.listener)))
         pass_time(http.listener, 11)  # more than headers may take
         assert not pending.done()
         pass_time(http.listener, 20)
@@ -222,13 +222,13 @@ async def test_slow_bodies_are_cut_off(server):
 
 
 @both_loops
-async def test_a_client_waits_for_a_reader_that_is_slower():
+async def test_a_slow_handler_applies_backpressure():
     requests, read = [], asyncio.Event()
 
     async def slow(request):
         requests.append(request)
         await read.wait()
-        return Answer(200, b"%d" % len(await request.content.read()))
+        return HttpResponse(200, b"%d" % len(await request.content.read()))
 
     async with serving(plain(), slow) as listener:
         reader, writer = await dial(listener)
@@ -248,7 +248,7 @@ async def test_a_client_that_leaves_in_the_middle_of_its_body_is_no_error(caplog
     async def reading(request):
         started.set()
         try:
-            return Answer(200, await request.content.read())
+            return HttpResponse(200, await request.content.read())
         except ConnectionError:
             failed.set()
             raise
@@ -290,7 +290,7 @@ async def test_idle_connections_are_closed():
 
 @pytest.mark.parametrize("waits", [False, True])
 @both_loops
-async def test_a_client_that_has_asked_all_and_says_so_is_answered(waits):
+async def test_a_client_that_half_closes_gets_all_responses(waits):
     async def handler(request):
         await asyncio.sleep(0.02 * waits)
         return await hello(request)
@@ -306,7 +306,7 @@ async def test_a_client_that_has_asked_all_and_says_so_is_answered(waits):
 
 
 @both_loops
-async def test_a_client_that_still_sends_reads_why_it_is_refused(monkeypatch):
+async def test_a_client_that_is_still_sending_receives_the_error(monkeypatch):
     async with serving(plain()) as listener:
         assert (await exchange(listener, GET[:-2] + b"X-A: " + b"a" * (8 << 20))).startswith(b"HTTP/1.1 431")
 
@@ -317,7 +317,7 @@ async def test_clients_that_do_not_read_are_cut_off():
 
     async def big(_request):
         requested.set()
-        return Answer(200, b"x" * (64 << 20))
+        return HttpResponse(200, b"x" * (64 << 20))
 
     async with serving(plain(http_write_timeout=0.1), big) as listener:
         host, port = listener.address.rsplit(":", 1)
@@ -340,7 +340,7 @@ async def test_a_stream_that_ends_after_its_client_has_left_is_no_error(caplog):
         await ends.wait()
 
     async def handler(_request):
-        return Stream(200, pieces())
+        return StreamingResponse(200, pieces())
 
     async with serving(plain(), handler) as listener:
         reader, writer = await dial(listener)

@@ -140,7 +140,7 @@ def test_certificate_from_a_proxy(form, der):
         (base64.b64encode(b"0" * (65 << 10)).decode(), ()),
     ],
 )
-def test_a_header_without_a_certificate_is_refused(value, decoders):
+def test_a_header_without_a_certificate_is_rejected(value, decoders):
     config = listener("10.0.0.0/8", client_cert_header="Client-Cert", client_cert_decoders=decoders)
     with pytest.raises(InvalidRequest, match="header Client-Cert has no certificate"):
         client_certificates(request(PROXY, Client_Cert=value), config)
@@ -178,7 +178,7 @@ def test_envoys_header_cannot_be_extended_by_a_subject(der):
         client_certificates(request(PROXY, Client_Cert=f'Cert="{other}",Hash=11'), config)
 
 
-def test_a_header_beside_the_proxys_own_is_refused(der):
+def test_a_duplicate_certificate_header_is_rejected(der):
     config = listener("10.0.0.0/8", client_cert_header="Client-Cert")
     sent = request(PROXY, Client_Cert=base64.b64encode(der).decode())
     sent.headers.add("Client-Cert", base64.b64encode(der).decode())

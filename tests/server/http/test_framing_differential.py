@@ -156,7 +156,7 @@ def parse_with_caveau(packets, connection):
             except BadHttp:
                 return requests
             request, size, packet = started or request, size + len(packet) - len(rest), rest
-            if request is not None and parser.between:
+            if request is not None and parser.between_requests:
                 requests.append(Parsed(request.method, request.raw_path, request.content.read_nowait(), size))
                 if not request.keep_alive:
                     return requests
@@ -221,12 +221,12 @@ async def test_the_head_cache_frames_requests_like_h11(connection):
             request, rest = parser.feed(data, connection)
         except BadHttp:
             continue
-        if request is None or rest or not parser.between:
+        if request is None or rest or not parser.between_requests:
             continue
-        cache.learn(data, request)
+        cache.store(data, request)
         for packet in (data, data[:-1], data + SMUGGLED, mutate(rng, data), mutate(rng, data)):
-            if (cached := cache.request(packet, connection)) is not None:
-                assert_h11_agrees(Parsed(cached.method, cached.raw_path, cached.whole, len(packet)), packet)
+            if (cached := cache.lookup(packet, connection)) is not None:
+                assert_h11_agrees(Parsed(cached.method, cached.raw_path, cached.inline_body, len(packet)), packet)
                 hits += 1
     assert hits > STREAMS / 20
 

@@ -23,24 +23,24 @@ async def http():
 
 
 @pytest.fixture
-def taken(monkeypatch) -> list[bytes]:
+def cache_hits(monkeypatch) -> list[bytes]:
     """Record the requests that are served from the cache without parsing."""
     taken: list[bytes] = []
-    request = HeadCache.request
+    request = HeadCache.lookup
 
     def recording(head_cache, data, protocol):
         if (cached := request(head_cache, data, protocol)) is not None:
             taken.append(data)
         return cached
 
-    monkeypatch.setattr(HeadCache, "request", recording)
+    monkeypatch.setattr(HeadCache, "lookup", recording)
     return taken
 
 
-async def test_headers_that_come_again_need_no_parser(http, taken):
+async def test_repeated_headers_are_not_parsed_again(http, cache_hits):
     for name in ("a", "b", "a"):
-        await http.ask("GET", f"/v1/kv-v1/{name}")
-    assert len(taken) == 2
+        await http.request("GET", f"/v1/kv-v1/{name}")
+    assert len(cache_hits) == 2
 
 
 @pytest.mark.parametrize(
@@ -55,29 +55,29 @@ async def test_headers_that_come_again_need_no_parser(http, taken):
     ],
     ids=["HTTP/1.0", "the last one", "another verb", "another path", "a long one", "chunked"],
 )
-async def test_unusual_requests_are_parsed_each_time(http, taken, request_):
+async def test_unusual_requests_are_parsed_each_time(http, cache_hits, request_):
     fields = f"Host: x\r\nX-Vault-Token: {http.server.root}\r\n"
     await http.send(f"GET /v1/kv-v1/a HTTP/1.1\r\n{fields}\r\n".encode())
     data = request_.format(fields).encode("latin-1")
     for _ in range(3):
         assert (await http.send(data)).status in (200, 204, 404)
-    assert not taken
+    assert not cache_hits
 
 
-async def test_a_body_that_comes_later_is_waited_for(http, taken):
+async def test_a_body_that_comes_later_is_waited_for(http, cache_hits):
     fields = f"Host: x\r\nX-Vault-Token: {http.server.root}\r\nContent-Length: 7\r\n\r\n"
     head, body = f"POST /v1/kv-v1/a HTTP/1.1\r\n{fields}".encode(), b'{"x":3}'
     for _ in range(3):
         assert (await http.send(head + body)).status == 204
-    assert taken == [head + body] * 2
+    assert cache_hits == [head + body] * 2
     http._writer.write(head)
     for _ in range(20):
         await asyncio.sleep(0)
     assert (await http.send(body)).status == 204
-    assert len(taken) == 2
+    assert len(cache_hits) == 2
 
 
-async def test_two_requests_in_one_packet_are_both_answered(http):
+async def test_two_requests_in_one_packet_are_both_served(http):
     one = f"GET /v1/kv-v1/a HTTP/1.1\r\nHost: x\r\nX-Vault-Token: {http.server.root}\r\n\r\n".encode()
     for _ in range(3):
         assert (await http.send(one + one)).status == 200
@@ -85,7 +85,7 @@ async def test_two_requests_in_one_packet_are_both_answered(http):
         assert (await http.send(one)).status == 200
 
 
-async def test_a_body_that_is_taken_as_it_comes_is_whole(http, monkeypatch):
+async def test_a_streamed_body_is_complete(http, monkeypatch):
     bodies = []
 
     async def handle(incoming):
@@ -94,11 +94,11 @@ async def test_a_body_that_is_taken_as_it_comes_is_whole(http, monkeypatch):
 
     monkeypatch.setattr(http.server.core, "handle", handle)
     for _ in range(3):
-        assert (await http.ask("POST", "/v1/sys/storage/raft/snapshot", b"snapshot")).status == 204
+        assert (await http.request("POST", "/v1/sys/storage/raft/snapshot", b"snapshot")).status == 204
     assert bodies == [b"snapshot"] * 3
 
 
-async def test_a_request_directly_after_a_body_is_answered(http):
+async def test_a_request_directly_after_a_body_is_served(http):
     fields = f"Host: x\r\nX-Vault-Token: {http.server.root}\r\n"
     post = f'POST /v1/kv-v1/b HTTP/1.1\r\n{fields}Content-Length: 7\r\n\r\n{{"x":2}}'.encode()
     get = f"GET /v1/kv-v1/b HTTP/1.1\r\n{fields}\r\n".encode()
@@ -108,23 +108,23 @@ async def test_a_request_directly_after_a_body_is_answered(http):
         assert (await http.send(b"")).json["data"] == {"x": 2}
 
 
-async def test_headers_are_forgotten(http, taken):
+async def test_the_cache_can_be_cleared(http, cache_hits):
     for _ in range(2):
-        await http.ask("GET", "/v1/kv-v1/a")
-    http.listener._server.head_cache.forget()
-    await http.ask("GET", "/v1/kv-v1/a")
-    assert len(taken) == 1
+        await http.request("GET", "/v1/kv-v1/a")
+    http.listener._server.head_cache.clear()
+    await http.request("GET", "/v1/kv-v1/a")
+    assert len(cache_hits) == 1
 
 
-async def test_forgotten_headers_are_freed_immediately(http):
+async def test_cleared_headers_are_freed_immediately(http):
     for _ in range(3):
-        await http.ask("GET", "/v1/kv-v1/a")
+        await http.request("GET", "/v1/kv-v1/a")
     head_cache = http.listener._server.head_cache
     references = [weakref.ref(headers) for headers in head_cache._headers.values() if headers.heads]
     assert references
     gc.disable()
     try:
-        head_cache.forget()
+        head_cache.clear()
         assert not [head for head in references if head() is not None]
     finally:
         gc.enable()

@@ -15,7 +15,7 @@ from caveau.framework.storage import Batch
 from caveau.server.logs.logs import StandardFormat
 from caveau.storage.inmem import InmemStore
 from caveau.tests.server.harness import Server
-from caveau.tests.server.overhttp import Answer, Client, serving
+from caveau.tests.server.overhttp import Client, RawResponse, serving
 
 
 def nested(levels: int) -> dict:
@@ -25,16 +25,16 @@ def nested(levels: int) -> dict:
     return value
 
 
-async def test_json_over_a_limit_is_refused_by_its_name(server):
+async def test_json_over_a_limit_is_rejected_with_the_name_of_the_limit(server):
     async with serving(server, max_json_object_entry_count=2, max_request_json_strings=20) as http:
-        assert (await http.ask("POST", "/v1/kv-v1/a", {"a": 1, "b": 2})).status == 204
-        rejected = await http.ask("POST", "/v1/kv-v1/a", {"a": 1, "b": 2, "c": 3})
+        assert (await http.request("POST", "/v1/kv-v1/a", {"a": 1, "b": 2})).status == 204
+        rejected = await http.request("POST", "/v1/kv-v1/a", {"a": 1, "b": 2, "c": 3})
         assert rejected.status == 400
         assert rejected.errors == [
             "refused JSON input due to high complexity: an object has too many entries; "
             "max_json_object_entry_count is 2 (a setting of the server's listener)"
         ]
-        rejected = await http.ask("POST", "/v1/kv-v1/a", {"a": ["x"] * 20})
+        rejected = await http.request("POST", "/v1/kv-v1/a", {"a": ["x"] * 20})
         assert (rejected.status, "max_request_json_strings is 20" in rejected.errors[0]) == (400, True)
 
 
@@ -44,7 +44,7 @@ async def test_complex_json_without_a_token_is_rejected_by_default(server):
     row = b"[" + b"0," * 999 + b"0]"
     async with serving(server) as http:
         for value, status in ((b"[" * 200_000 + b"]" * 200_000, 400), (b"[" + b",".join([row] * 3000) + b"]", 413)):
-            response = await http.ask("POST", "/v1/auth/userpass/login/ann", b'{"a":%b}' % value, token="")
+            response = await http.request("POST", "/v1/auth/userpass/login/ann", b'{"a":%b}' % value, token="")
             assert response.status == status
             assert "max_" in response.errors[0]  # names the limit
 
@@ -52,57 +52,57 @@ async def test_complex_json_without_a_token_is_rejected_by_default(server):
 async def test_json_as_deep_as_is_accepted_comes_back_whole(server):
     async with serving(server) as http:
         deepest = nested(499)
-        assert (await http.ask("POST", "/v1/kv-v1/a", dumps({"a": deepest}))).status == 204
-        assert (await http.ask("GET", "/v1/kv-v1/a")).json["data"] == {"a": deepest}
+        assert (await http.request("POST", "/v1/kv-v1/a", dumps({"a": deepest}))).status == 204
+        assert (await http.request("GET", "/v1/kv-v1/a")).json["data"] == {"a": deepest}
         data = nested(499)  # The body itself adds one more level.
-        assert (await http.ask("POST", "/v1/kv-v2/data/a", dumps({"data": data}))).status == 200
-        assert (await http.ask("GET", "/v1/kv-v2/data/a")).json["data"]["data"] == data
-        assert (await http.ask("GET", "/v1/kv-v2/subkeys/a")).status == 200
+        assert (await http.request("POST", "/v1/kv-v2/data/a", dumps({"data": data}))).status == 200
+        assert (await http.request("GET", "/v1/kv-v2/data/a")).json["data"]["data"] == data
+        assert (await http.request("GET", "/v1/kv-v2/subkeys/a")).status == 200
         patch = {"content_type": "application/merge-patch+json"}
-        assert (await http.ask("PATCH", "/v1/kv-v2/data/a", dumps({"data": data}), **patch)).status == 200
-        wrapped = await http.ask("GET", "/v1/kv-v2/data/a", x_vault_wrap_ttl="60")
+        assert (await http.request("PATCH", "/v1/kv-v2/data/a", dumps({"data": data}), **patch)).status == 200
+        wrapped = await http.request("GET", "/v1/kv-v2/data/a", x_vault_wrap_ttl="60")
         token = wrapped.json["wrap_info"]["token"]
-        assert (await http.ask("POST", "/v1/sys/wrapping/unwrap", token=token)).json["data"]["data"] == data
-        rejected = await http.ask("POST", "/v1/kv-v1/a", dumps({"a": nested(500)}))
+        assert (await http.request("POST", "/v1/sys/wrapping/unwrap", token=token)).json["data"]["data"] == data
+        rejected = await http.request("POST", "/v1/kv-v1/a", dumps({"a": nested(500)}))
         assert (rejected.status, "max_json_depth is 500" in rejected.errors[0]) == (400, True)
 
 
-async def test_a_listener_may_insist_on_the_header_that_browsers_do_not_send(server):
+async def test_a_listener_can_require_x_vault_request(server):
     async with serving(server, require_request_header=True) as http:
         for value in (None, "True", "false"):
-            rejected = await http.ask("GET", "/v1/sys/health", x_vault_request=value)
+            rejected = await http.request("GET", "/v1/sys/health", x_vault_request=value)
             assert (rejected.status, rejected.errors) == (412, ['missing "X-Vault-Request" header'])
-        assert (await http.ask("GET", "/v1/sys/health", x_vault_request="true")).status == 200
+        assert (await http.request("GET", "/v1/sys/health", x_vault_request="true")).status == 200
 
 
 async def test_a_listener_for_metrics_serves_nothing_else(server):
     async with serving(server, role="metrics_only") as http:
-        assert (await http.ask("GET", "/v1/sys/health")).status == 200
+        assert (await http.request("GET", "/v1/sys/health")).status == 200
         for path in ("/v1/kv-v1/a", "/v1/sys/seal-status", "/v1/sys/mounts", "/v1/auth/token/lookup-self"):
-            assert (await http.ask("GET", path)).status == 404
-        assert (await http.ask("POST", "/v1/sys/unseal", {"key": "x"})).status == 404
+            assert (await http.request("GET", path)).status == 404
+        assert (await http.request("POST", "/v1/sys/unseal", {"key": "x"})).status == 404
 
 
 async def test_metrics_can_have_another_path_where_nothing_else_is_served(server):
     async with serving(server, role="metrics_only", metrics_path="/metrics") as http:
-        assert "# TYPE" in (await http.ask("GET", "/metrics?format=prometheus")).body.decode()
-        assert (await http.ask("GET", "/v1/kv-v1/a")).status == 404
+        assert "# TYPE" in (await http.request("GET", "/metrics?format=prometheus")).body.decode()
+        assert (await http.request("GET", "/v1/kv-v1/a")).status == 404
     async with serving(server, metrics_path="/metrics") as http:
-        assert (await http.ask("GET", "/metrics")).status == 404
+        assert (await http.request("GET", "/metrics")).status == 404
 
 
 async def test_a_listener_without_metrics(server):
     async with serving(server, disallow_metrics=True) as http:
-        rejected = await http.ask("GET", "/v1/sys/metrics")
+        rejected = await http.request("GET", "/v1/sys/metrics")
         assert (rejected.status, rejected.errors) == (403, ["metrics endpoint is disabled for this listener"])
-        assert (await http.ask("GET", "/v1/sys/mounts")).status == 200
+        assert (await http.request("GET", "/v1/sys/mounts")).status == 200
 
 
 async def test_unauthenticated_access_applies_only_to_paths_in_sys(server):
     async with serving(server, unauthenticated_metrics_access=True, unauthenticated_pprof_access=True) as http:
         for path in ("metrics", "pprof/goroutine"):
-            assert (await http.ask("GET", f"/v1/sys/{path}", token="")).status == 200
-            assert (await http.ask("GET", f"/v1/{path}", token="")).status == 403
+            assert (await http.request("GET", f"/v1/sys/{path}", token="")).status == 200
+            assert (await http.request("GET", f"/v1/{path}", token="")).status == 403
 
 
 async def test_a_trailing_slash_does_not_bypass_the_settings_of_a_listener(server):
@@ -110,14 +110,14 @@ async def test_a_trailing_slash_does_not_bypass_the_settings_of_a_listener(serve
     settings = {"disallow_metrics": True, "redact_version": True, "disable_unauthed_generate_root_endpoints": True}
     async with serving(server, **settings) as http:
         for prefix in ("/v1/team/sys", "/v1/sys"):
-            tuned = await http.ask("POST", f"{prefix}/mounts/sys/tune", {"trim_request_trailing_slashes": True})
+            tuned = await http.request("POST", f"{prefix}/mounts/sys/tune", {"trim_request_trailing_slashes": True})
             assert tuned.status == 204
-            assert (await http.ask("GET", f"{prefix}/seal-status/", token="")).json["version"] == ""
-        assert (await http.ask("POST", "/v1/sys/generate-root/attempt/", token="")).status == 405
-        assert (await http.ask("GET", "/v1/sys/metrics/")).status == 403
+            assert (await http.request("GET", f"{prefix}/seal-status/", token="")).json["version"] == ""
+        assert (await http.request("POST", "/v1/sys/generate-root/attempt/", token="")).status == 405
+        assert (await http.request("GET", "/v1/sys/metrics/")).status == 403
 
 
-class HeldStore(InmemStore):
+class BlockingStore(InmemStore):
     """A store whose commits block until ``released`` is set. ``holds`` is set while a commit is blocked."""
 
     def __init__(self) -> None:
@@ -141,10 +141,10 @@ class HeldStore(InmemStore):
         return later()
 
 
-async def status(http: Client, expected: int, verb: str, path: str, body: object = None) -> None:
+async def wait_for_status(http: Client, expected: int, verb: str, path: str, body: object = None) -> None:
     """Repeat a request until it returns the status ``expected``."""
     async with asyncio.timeout(60):
-        while (await http.ask(verb, path, body)).status != expected:  # noqa: ASYNC110
+        while (await http.request(verb, path, body)).status != expected:  # noqa: ASYNC110
             await asyncio.sleep(0.01)
 
 
@@ -155,12 +155,14 @@ TOO_LONG = "the request took longer than max_request_duration, 60 seconds, and w
 def pass_time(http: Client, seconds: float) -> None:
     """Run the connection timeouts as if ``seconds`` had passed."""
     for connection in tuple(http.listener._server.connections):
-        connection.expire(asyncio.get_running_loop().time() + seconds, http.listener.config)
+        connection.check_timeouts(asyncio.get_running_loop().time() + seconds, http.listener.config)
 
 
-async def overdue(http: Client, begun: asyncio.Event, verb: str, path: str, body: object = None) -> Answer:
+async def send_and_time_out(
+    http: Client, begun: asyncio.Event, verb: str, path: str, body: object = None
+) -> RawResponse:
     """Send a request, make it time out once ``begun`` is set, and return its response."""
-    pending = asyncio.create_task(http.ask(verb, path, body))
+    pending = asyncio.create_task(http.request(verb, path, body))
     async with asyncio.timeout(60):
         await begun.wait()
     pass_time(http, LIMIT + 1)
@@ -168,15 +170,15 @@ async def overdue(http: Client, begun: asyncio.Event, verb: str, path: str, body
 
 
 @pytest.fixture
-async def held() -> AsyncIterator[tuple[Server, HeldStore]]:
-    store = HeldStore()
+async def held() -> AsyncIterator[tuple[Server, BlockingStore]]:
+    store = BlockingStore()
     server = await Server(store).start(("kv-v1",))
     yield server, store
     store.released.set()
     await server.core.stop()
 
 
-async def test_a_request_that_takes_too_long_is_stopped_and_answered(server, monkeypatch):
+async def test_a_request_that_takes_too_long_is_cancelled_with_503(server, monkeypatch):
     begun, stopped = asyncio.Event(), []
 
     async def endless(incoming):
@@ -190,19 +192,19 @@ async def test_a_request_that_takes_too_long_is_stopped_and_answered(server, mon
     async with serving(server, max_request_duration=LIMIT) as http:
         with monkeypatch.context() as patch:
             patch.setattr(server.core, "handle", endless)
-            response = await overdue(http, begun, "GET", "/v1/kv-v1/a")
+            response = await send_and_time_out(http, begun, "GET", "/v1/kv-v1/a")
         assert (response.status, response.headers["connection"], stopped) == (503, "close", ["kv-v1/a"])
         assert response.errors[0].startswith(TOO_LONG)
-        assert (await http.ask("GET", "/v1/sys/health")).status == 200
+        assert (await http.request("GET", "/v1/sys/health")).status == 200
 
 
-async def test_the_limit_is_looked_at_by_itself(server, monkeypatch):
+async def test_the_duration_limit_is_enforced_automatically(server, monkeypatch):
     monkeypatch.setattr(server.core, "handle", lambda incoming: asyncio.Event().wait())
     async with serving(server, max_request_duration=0.05) as http:
-        assert (await http.ask("GET", "/v1/kv-v1/a")).status == 503
+        assert (await http.request("GET", "/v1/kv-v1/a")).status == 503
 
 
-async def test_a_snapshot_takes_as_long_as_there_is_data(server, monkeypatch):
+async def test_snapshots_are_exempt_from_the_duration_limit(server, monkeypatch):
     async def slow(incoming):
         pass_time(http, LIMIT + 1)
         await asyncio.sleep(0)  # The request would be cancelled here.
@@ -211,8 +213,8 @@ async def test_a_snapshot_takes_as_long_as_there_is_data(server, monkeypatch):
     async with serving(server, max_request_duration=LIMIT) as http:
         monkeypatch.setattr(server.core, "handle", slow)
         for verb in ("GET", "POST"):
-            assert (await http.ask(verb, "/v1/sys/storage/raft/snapshot")).status == 204
-        assert (await http.ask("GET", "/v1/kv-v1/a")).errors[0].startswith(TOO_LONG)
+            assert (await http.request(verb, "/v1/sys/storage/raft/snapshot")).status == 204
+        assert (await http.request("GET", "/v1/kv-v1/a")).errors[0].startswith(TOO_LONG)
 
 
 async def test_quick_requests_are_not_added_up(server, monkeypatch):
@@ -229,33 +231,33 @@ async def test_quick_requests_are_not_added_up(server, monkeypatch):
     async with serving(server, max_request_duration=LIMIT) as http:
         monkeypatch.setattr(server.core, "handle", slow)
         for _ in range(4):
-            assert (await http.ask("GET", "/v1/kv-v1/a")).status == 404
+            assert (await http.request("GET", "/v1/kv-v1/a")).status == 404
 
 
 async def test_a_commit_continues_after_the_time_limit_of_its_request(held):
     server, store = held
     async with serving(server, max_request_duration=LIMIT) as http:
         store.hold()
-        response = await overdue(http, store.holds, "POST", "/v1/kv-v1/a", {"b": "c"})
+        response = await send_and_time_out(http, store.holds, "POST", "/v1/kv-v1/a", {"b": "c"})
         assert response.errors[0].startswith(TOO_LONG)
         store.released.set()
-        assert (await http.ask("GET", "/v1/kv-v1/a")).json["data"] == {"b": "c"}
+        assert (await http.request("GET", "/v1/kv-v1/a")).json["data"] == {"b": "c"}
 
 
-async def test_a_mount_is_made_or_unmade_whole_though_the_answer_says_that_it_took_too_long(held):
+async def test_mounting_and_unmounting_complete_after_a_timeout(held):
     server, store = held
     async with serving(server, max_request_duration=LIMIT) as http:
         for body, verb, expected in (({"type": "kv"}, "POST", 200), (None, "DELETE", 400)):
             store.hold()
-            response = await overdue(http, store.holds, verb, "/v1/sys/mounts/new", body)
+            response = await send_and_time_out(http, store.holds, verb, "/v1/sys/mounts/new", body)
             assert response.errors[0].startswith(TOO_LONG)
             store.released.set()
-            await status(http, expected, "GET", "/v1/sys/mounts/new")
+            await wait_for_status(http, expected, "GET", "/v1/sys/mounts/new")
         # The path is free again, so the mount was purged.
-        await status(http, 204, "POST", "/v1/sys/mounts/new", {"type": "kv"})
+        await wait_for_status(http, 204, "POST", "/v1/sys/mounts/new", {"type": "kv"})
 
 
-async def test_sealing_goes_on_to_its_end(held, monkeypatch):
+async def test_sealing_completes_after_a_timeout(held, monkeypatch):
     server, _ = held
     begun, go_on, closed = asyncio.Event(), asyncio.Event(), asyncio.Event()
     close = server.tenant.close
@@ -268,35 +270,35 @@ async def test_sealing_goes_on_to_its_end(held, monkeypatch):
 
     monkeypatch.setattr(server.tenant, "close", slow_close)
     async with serving(server, max_request_duration=LIMIT) as http:
-        response = await overdue(http, begun, "POST", "/v1/sys/seal")
+        response = await send_and_time_out(http, begun, "POST", "/v1/sys/seal")
         assert response.errors[0].startswith(TOO_LONG)
         go_on.set()
         async with asyncio.timeout(60):
             await closed.wait()
-        await status(http, 503, "GET", "/v1/sys/health")
+        await wait_for_status(http, 503, "GET", "/v1/sys/health")
         await server.unseal()
-        assert (await http.ask("GET", "/v1/kv-v1/none")).status == 404
+        assert (await http.request("GET", "/v1/kv-v1/none")).status == 404
 
 
-async def test_every_answer_can_name_the_host(server):
+async def test_every_response_can_name_the_host(server):
     server.core.config = replace(server.core.config, enable_response_header_hostname=True)
     async with serving(server) as http:
         for path in ("/v1/sys/health", "/v1/kv-v1/none", "/none", "/v1//sys/health"):
-            assert (await http.ask("GET", path)).headers["x-vault-hostname"] == socket.gethostname()
+            assert (await http.request("GET", path)).headers["x-vault-hostname"] == socket.gethostname()
     server.core.config = replace(server.core.config, enable_response_header_hostname=False)
     async with serving(server) as http:
-        assert "x-vault-hostname" not in (await http.ask("GET", "/v1/sys/health")).headers
+        assert "x-vault-hostname" not in (await http.request("GET", "/v1/sys/health")).headers
 
 
 async def test_completed_requests_can_be_logged(server, caplog):
     server.core.config = replace(server.core.config, log_requests_level="info")
     caplog.set_level("INFO", "caveau.server.access")
     async with serving(server) as http:
-        response = await http.ask("LIST", "/v1/kv-v1/a?after=hunter", token=server.root)
-        await http.ask("POST", "/v1/kv-v1/b", {"password": "hunter"})
-        await http.ask("GET", f"/v1/auth/token/lookup/{server.root}")
+        response = await http.request("LIST", "/v1/kv-v1/a?after=hunter", token=server.root)
+        await http.request("POST", "/v1/kv-v1/b", {"password": "hunter"})
+        await http.request("GET", f"/v1/auth/token/lookup/{server.root}")
         caplog.set_level("WARNING", "caveau.server.access")
-        await http.ask("GET", "/v1/kv-v1/unseen")
+        await http.request("GET", "/v1/kv-v1/unseen")
     lines = [StandardFormat().format(record) for record in caplog.records if record.name == "caveau.server.access"]
     assert len(lines) == 3
     assert re.search(
@@ -307,16 +309,16 @@ async def test_completed_requests_can_be_logged(server, caplog):
     assert not [line for line in lines if "hunter" in line or server.root in line]
 
 
-async def test_the_logged_id_is_the_one_in_the_answer(server, caplog):
+async def test_the_logged_id_is_the_one_in_the_response(server, caplog):
     server.core.config = replace(server.core.config, log_requests_level="info")
     caplog.set_level("INFO", "caveau.server.access")
     async with serving(server) as http:
-        response = await http.ask("GET", "/v1/sys/mounts")
+        response = await http.request("GET", "/v1/sys/mounts")
     assert caplog.records[-1].values["request_id"] == response.json["request_id"]
 
 
-async def test_requests_are_not_logged_unless_asked_for(server, caplog):
+async def test_requests_are_not_logged_by_default(server, caplog):
     caplog.set_level(1, "caveau.server.access")
     async with serving(server) as http:
-        await http.ask("GET", "/v1/sys/mounts")
+        await http.request("GET", "/v1/sys/mounts")
     assert not [record for record in caplog.records if record.name == "caveau.server.access"]

@@ -21,11 +21,11 @@ import pytest
 from caveau.server.config import ConfigError, ListenerConfig
 from caveau.server.http import listeners
 from caveau.server.http import tls as tls_module
-from caveau.server.http.answer import Answer
 from caveau.server.http.http_request import HttpRequest
 from caveau.server.http.listeners import Listener
-from caveau.server.process import renewal
-from caveau.tests.server.sockets import GET, ask, bind, both_loops, dial, exchange, hello, plain, serving, until
+from caveau.server.http.response import HttpResponse
+from caveau.server.process import certificate_watcher
+from caveau.tests.server.sockets import GET, bind, both_loops, dial, exchange, hello, plain, send_get, serving, until
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.x509.oid import NameOID
@@ -87,10 +87,10 @@ async def test_ipv6_and_every_address():
 
 
 @both_loops
-async def test_address_in_use_says_so():
+async def test_an_address_in_use_is_reported():
     async with serving(plain()) as listener:
         taken = ListenerConfig(address=listener.address, tls_disable=True, origin="server.hcl:3")
-        message = await asyncio.to_thread(bound, taken)
+        message = await asyncio.to_thread(bind_error, taken)
         assert message.startswith("server.hcl:3: cannot listen on ")
         assert "another program listens there" in message
 
@@ -99,12 +99,12 @@ async def test_address_in_use_says_so():
     ("number", "reason"),
     [(errno.EACCES, "CAP_NET_BIND_SERVICE"), (errno.EADDRNOTAVAIL, "this machine has no such address")],
 )
-def test_an_address_that_cannot_be_used_says_why(monkeypatch, number, reason):
+def test_an_unusable_address_is_reported_with_the_reason(monkeypatch, number, reason):
     def fail(*_, **__):
         raise OSError(number, "as the system says it (while attempting to bind)")
 
     monkeypatch.setattr(socket, "create_server", fail)
-    assert bound(plain()).endswith(reason)
+    assert bind_error(plain()).endswith(reason)
 
 
 @both_loops
@@ -118,7 +118,7 @@ async def test_connection_limit(caplog):
         first.close()
         await first.wait_closed()
         await until(lambda: not listener._server.connections)
-        assert (await ask(listener)).startswith(b"HTTP/1.1 200")
+        assert (await send_get(listener)).startswith(b"HTTP/1.1 200")
 
 
 @both_loops
@@ -133,7 +133,7 @@ async def test_connection_limit_of_tls(authority, tls, caplog):
         with contextlib.suppress(OSError):
             await first.wait_closed()
         await until(lambda: not listener._server.connections)
-        assert (await ask(listener, context)).startswith(b"HTTP/1.1 200")
+        assert (await send_get(listener, context)).startswith(b"HTTP/1.1 200")
 
 
 @both_loops
@@ -169,7 +169,7 @@ async def test_stop_is_bounded():
     listener = await bind(plain())
     await listener.serve(stuck)
     response = asyncio.create_task(exchange(listener, GET))
-    await until(lambda: [*listener.under_way(0)])
+    await until(lambda: [*listener.in_flight_requests(0)])
     await asyncio.wait_for(listener.stop(0.05), 60)
     assert await response == b""
 
@@ -188,7 +188,7 @@ async def test_tls_speaks_http_1_1_from_tls_1_2_up(authority, tls):
         assert (connection.version(), connection.selected_alpn_protocol()) == ("TLSv1.3", "http/1.1")
         writer.close()
         context.maximum_version = ssl.TLSVersion.TLSv1_2
-        assert (await ask(listener, context)).startswith(b"HTTP/1.1 200")
+        assert (await send_get(listener, context)).startswith(b"HTTP/1.1 200")
 
 
 @both_loops
@@ -197,7 +197,7 @@ async def test_tls_minimum_version(authority, tls):
         context = client_context(authority)
         context.maximum_version = ssl.TLSVersion.TLSv1_2
         with pytest.raises((ssl.SSLError, ConnectionError)):
-            await ask(listener, context)
+            await send_get(listener, context)
 
 
 @both_loops
@@ -210,7 +210,7 @@ async def test_tls_cipher_suites(authority, tls):
         context = client_context(authority)
         context.set_ciphers("ECDHE-ECDSA-AES128-GCM-SHA256")
         with pytest.raises((ssl.SSLError, ConnectionError)):
-            await ask(listener, context)
+            await send_get(listener, context)
 
 
 @both_loops
@@ -228,7 +228,7 @@ async def test_tls_key_exchange_preferences(authority, tls, ann, caplog, mode):
             context = client_context(authority, ann)
             context.set_ecdh_curve(curve)
             with contextlib.suppress(ssl.SSLError, ConnectionError):
-                assert (await ask(listener, context)).startswith(b"HTTP/1.1 200")
+                assert (await send_get(listener, context)).startswith(b"HTTP/1.1 200")
                 accepted.append(curve)
     assert accepted == (["prime256v1"] if requires else ["prime256v1", "secp384r1"])
     assert "Kyber is not supported" in caplog.text
@@ -238,7 +238,7 @@ async def test_tls_key_exchange_preferences(authority, tls, ann, caplog, mode):
 @both_loops
 async def test_a_listener_starts_with_a_warning_if_no_key_exchange_is_supported(authority, tls, caplog):
     async with serving(tls(tls_key_exchange_preferences=("Kyber",))) as listener:
-        assert (await ask(listener, client_context(authority))).startswith(b"HTTP/1.1 200")
+        assert (await send_get(listener, client_context(authority))).startswith(b"HTTP/1.1 200")
     assert "tls_key_exchange_preferences cannot be enforced" in caplog.text
 
 
@@ -246,7 +246,7 @@ async def test_a_listener_starts_with_a_warning_if_no_key_exchange_is_supported(
 async def test_insecure_cipher_suites_are_left_out_with_a_warning(authority, tls, caplog):
     suites = ("TLS_RSA_WITH_RC4_128_SHA", "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384")
     async with serving(tls(tls_max_version="tls12", tls_cipher_suites=suites)) as listener:
-        assert (await ask(listener, client_context(authority))).startswith(b"HTTP/1.1 200")
+        assert (await send_get(listener, client_context(authority))).startswith(b"HTTP/1.1 200")
     assert "f:1: tls_cipher_suites: suites with RC4 and 3DES are insecure and not offered" in caplog.text
 
 
@@ -270,7 +270,7 @@ async def test_silence_and_noise_on_a_tls_listener(authority, tls):
             # on a busy machine, a handshake can take longer than allowed
             while not response.startswith(b"HTTP/1.1 200"):
                 with contextlib.suppress(OSError):
-                    response = await ask(listener, client_context(authority))
+                    response = await send_get(listener, client_context(authority))
         assert not listener._handshakes
 
 
@@ -303,16 +303,16 @@ async def test_reload_changes_new_connections_and_keeps_old_ones(authority, tls)
         new.close()
 
 
-async def test_a_certificate_that_another_program_renews_is_used_without_a_signal(
+async def test_an_externally_renewed_certificate_is_used_without_a_signal(
     authority, server_pair, tls, monkeypatch, caplog
 ):
-    monkeypatch.setattr(renewal, "_LOOK_SECONDS", 0.01)
+    monkeypatch.setattr(certificate_watcher, "_POLL_INTERVAL_SECONDS", 0.01)
     renewed = asyncio.Event()
     async with serving(tls()) as listener:
-        watching = asyncio.create_task(renewal.watch([listener], renewed.set))
+        watching = asyncio.create_task(certificate_watcher.watch([listener], renewed.set))
         await asyncio.to_thread(server_pair.cert.write_text, "rubbish")
         await until(lambda: "keeps its old certificate" in caplog.text)
-        assert (await ask(listener, client_context(authority))).startswith(b"HTTP/1.1 200")
+        assert (await send_get(listener, client_context(authority))).startswith(b"HTTP/1.1 200")
         newer = (await asyncio.to_thread(authority.issue, "server")).serial  # Overwrites the listener's files.
         await renewed.wait()
         _, connection = await dial(listener, client_context(authority))
@@ -401,7 +401,7 @@ async def test_reload_takes_other_files(authority, tls):
 
 
 @pytest.mark.parametrize(("years", "problem"), [(100, "it expired at"), (-100, "Check the clock"), (0, "")])
-def test_a_certificate_that_clients_refuse_is_mentioned_in_the_log(tls, monkeypatch, caplog, years, problem):
+def test_a_certificate_outside_its_validity_period_is_logged(tls, monkeypatch, caplog, years, problem):
     class Clock(datetime.datetime):
         @classmethod
         def now(cls, tz=None):
@@ -409,7 +409,7 @@ def test_a_certificate_that_clients_refuse_is_mentioned_in_the_log(tls, monkeypa
 
     monkeypatch.setattr(tls_module, "datetime", Clock)
     listener = Listener(tls())
-    listener.load()
+    listener.load_certificates()
     assert problem in caplog.text
     assert bool(problem) == bool(caplog.records)
 
@@ -421,32 +421,32 @@ async def test_reload_of_bad_files_keeps_the_old_ones(authority, server_pair, tl
         await asyncio.to_thread(server_pair.cert.write_text, "rubbish")
         with pytest.raises(ConfigError, match=r"^f:1: tls_cert_file .*not a PEM certificate"):
             await listener.reload()
-        assert (await ask(listener, client_context(authority))).startswith(b"HTTP/1.1 200")
+        assert (await send_get(listener, client_context(authority))).startswith(b"HTTP/1.1 200")
 
 
 def test_a_certificate_in_place_of_the_key_is_named(server_pair, tls):
     with pytest.raises(ConfigError, match=r"crt contains no private key in PEM format\)$"):
-        Listener(tls(tls_key_file=str(server_pair.cert))).load()
+        Listener(tls(tls_key_file=str(server_pair.cert))).load_certificates()
 
 
 @both_loops
 async def test_client_certificates_required(authority, tls, ann, eve):
     config = tls(tls_require_and_verify_client_cert=True, tls_client_ca_file=str(authority.pem))
-    async with serving(config, _who) as listener:
-        assert (await ask(listener, client_context(authority, ann))).endswith(b"ann")
+    async with serving(config, _echo_common_name) as listener:
+        assert (await send_get(listener, client_context(authority, ann))).endswith(b"ann")
         for pair in (None, eve):
             with contextlib.suppress(ssl.SSLError, ConnectionError):
-                assert await ask(listener, client_context(authority, pair)) == b""
+                assert await send_get(listener, client_context(authority, pair)) == b""
 
 
 @both_loops
 async def test_client_certificates_that_nobody_verifies_are_passed_to_the_auth_method(authority, tls, ann, eve):
-    async with serving(tls(), _who) as listener:
+    async with serving(tls(), _echo_common_name) as listener:
         # No certificate is requested, so browsers do not prompt.
-        assert (await ask(listener, client_context(authority, ann))).endswith(b"nobody")
-        listener.ask_for_certificates()
+        assert (await send_get(listener, client_context(authority, ann))).endswith(b"nobody")
+        listener.request_client_certificates()
         for pair, name in ((ann, b"ann"), (eve, b"eve"), (None, b"nobody")):
-            assert (await ask(listener, client_context(authority, pair))).endswith(name)
+            assert (await send_get(listener, client_context(authority, pair))).endswith(name)
 
 
 @pytest.fixture
@@ -465,32 +465,32 @@ def forged(ann, eve, tmp_path):
 
 
 @pytest.mark.parametrize("version", [ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3])
-async def test_nobody_can_show_a_certificate_without_its_key(authority, tls, forged, version, caplog):
+async def test_a_client_certificate_without_its_key_is_rejected(authority, tls, forged, version, caplog):
     caplog.set_level(logging.INFO)
     context = client_context(authority)
     context.load_cert_chain(forged)
     context.maximum_version = version
-    async with serving(tls(tls_client_ca_file=str(authority.pem)), _who) as listener:
+    async with serving(tls(tls_client_ca_file=str(authority.pem)), _echo_common_name) as listener:
         with contextlib.suppress(ssl.SSLError, ConnectionError):
-            assert await ask(listener, context) == b""
+            assert await send_get(listener, context) == b""
         await until(lambda: "bad signature" in caplog.text)
 
 
 @both_loops
-async def test_connections_whose_clients_were_not_asked_end_with_the_next_answer(authority, tls):
+async def test_old_connections_are_closed_once_client_certificates_are_requested(authority, tls):
     async with serving(tls()) as listener:
         reader, writer = await dial(listener, client_context(authority))
         writer.write(GET)
         assert b"close" not in await reader.readuntil(b"\r\n\r\n")
         await reader.readexactly(len(b"hello "))
-        listener.ask_for_certificates()
+        listener.request_client_certificates()
         writer.write(GET)
         assert b"Connection: close" in await reader.read()
         writer.close()
 
 
 @both_loops
-async def test_large_bodies_where_clients_are_asked(authority, tls, ann):
+async def test_large_bodies_with_optional_client_certificates(authority, tls, ann):
     body = os.urandom(3 << 20)
     async with serving(tls(tls_client_ca_file=str(authority.pem)), _echo) as listener:
         context = client_context(authority, ann)
@@ -501,9 +501,9 @@ async def test_large_bodies_where_clients_are_asked(authority, tls, ann):
 
 
 @both_loops
-async def test_a_client_that_sends_single_bytes_where_clients_are_asked(authority, tls, ann):
+async def test_single_byte_writes_with_optional_client_certificates(authority, tls, ann):
     """TLS records arrive in fragments, and several requests arrive together."""
-    async with serving(tls(tls_client_ca_file=str(authority.pem)), _who) as listener:
+    async with serving(tls(tls_client_ca_file=str(authority.pem)), _echo_common_name) as listener:
         incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         client = client_context(authority, ann).wrap_bio(incoming, outgoing, server_hostname="127.0.0.1")
         reader, writer = await dial(listener)
@@ -531,31 +531,31 @@ async def test_a_client_that_sends_single_bytes_where_clients_are_asked(authorit
 async def test_an_intermediate_ca_is_enough_to_verify_client_certificates(tls, authority, ann):
     """The test trusts the leaf certificate itself, which OpenSSL treats like an intermediate CA without its root."""
     config = tls(tls_client_ca_file=str(ann.cert), tls_require_and_verify_client_cert=True)
-    async with serving(config, _who) as listener:
-        assert (await ask(listener, client_context(authority, ann))).endswith(b"ann")
+    async with serving(config, _echo_common_name) as listener:
+        assert (await send_get(listener, client_context(authority, ann))).endswith(b"ann")
 
 
 @both_loops
 async def test_client_certificates_off(authority, tls, ann):
     config = tls(tls_client_ca_file=str(authority.pem), tls_disable_client_certs=True)
-    async with serving(config, _who) as listener:
-        assert (await ask(listener, client_context(authority, ann))).endswith(b"nobody")
+    async with serving(config, _echo_common_name) as listener:
+        assert (await send_get(listener, client_context(authority, ann))).endswith(b"nobody")
 
 
-async def _echo(request: HttpRequest) -> Answer:
-    return Answer(200, await request.content.read())
+async def _echo(request: HttpRequest) -> HttpResponse:
+    return HttpResponse(200, await request.content.read())
 
 
-async def _who(request: HttpRequest) -> Answer:
+async def _echo_common_name(request: HttpRequest) -> HttpResponse:
     """Respond with the common name of the client certificate, or with ``nobody``."""
     der = next(iter(request.protocol.certificates), None)
     if der is None:
-        return Answer(200, b"nobody")
+        return HttpResponse(200, b"nobody")
     (name,) = x509.load_der_x509_certificate(der).subject.get_attributes_for_oid(NameOID.COMMON_NAME)
-    return Answer(200, name.value.encode())
+    return HttpResponse(200, name.value.encode())
 
 
-def bound(config: ListenerConfig) -> str:
+def bind_error(config: ListenerConfig) -> str:
     """Bind a listener that must fail to bind, and return the error message."""
     with pytest.raises(ConfigError) as error:
         Listener(config).bind()
@@ -572,21 +572,21 @@ def test_wrong_tls_files_say_what_is_wrong(authority, tmp_path):
         )
 
     assert (
-        bound(config(cert=tmp_path / "no"))
+        bind_error(config(cert=tmp_path / "no"))
         == f"f:1: tls_cert_file: {tmp_path}/no cannot be read: No such file or directory"
     )
-    assert f"is not the key of the certificate in {good.cert}" in bound(config(key=other.key))
-    assert "is encrypted; give a key without a passphrase" in bound(config(locked.cert, locked.key))
-    assert "holds no PEM certificates" in bound(config(tls_client_ca_file=str(good.key)))
+    assert f"is not the key of the certificate in {good.cert}" in bind_error(config(key=other.to_key))
+    assert "is encrypted; give a key without a passphrase" in bind_error(config(locked.cert, locked.key))
+    assert "holds no PEM certificates" in bind_error(config(tls_client_ca_file=str(good.key)))
     pem, damaged = good.cert.read_text().strip(), tmp_path / "spoilt.pem"
     for content, reason in (((pem + pem).encode(), "lacks a line break"), (pem.encode("utf-16"), "save it as UTF-8")):
         damaged.write_bytes(content)
-        assert f"({damaged} " in (message := bound(config(cert=damaged)))
+        assert f"({damaged} " in (message := bind_error(config(cert=damaged)))
         assert reason in message
-        assert reason in bound(config(tls_client_ca_file=str(damaged)))
+        assert reason in bind_error(config(tls_client_ca_file=str(damaged)))
     insecure = ("TLS_ECDHE_RSA_WITH_3DES_EDE_CBC_SHA",)
-    assert "all of these are insecure" in bound(config(tls_cipher_suites=insecure))
-    assert "TLS_NULL is not one of TLS_AES_128" in bound(config(tls_cipher_suites=("TLS_NULL",)))
+    assert "all of these are insecure" in bind_error(config(tls_cipher_suites=insecure))
+    assert "TLS_NULL is not one of TLS_AES_128" in bind_error(config(tls_cipher_suites=("TLS_NULL",)))
 
 
 # Unix sockets
@@ -620,7 +620,7 @@ async def test_a_stale_unix_socket_is_replaced_and_a_live_one_is_not(tmp_path):
     with socket.socket(socket.AF_UNIX) as dead:
         dead.bind(config.address)
     async with serving(config) as listener:
-        assert "another program listens there" in await asyncio.to_thread(bound, config)
+        assert "another program listens there" in await asyncio.to_thread(bind_error, config)
         reader, writer = await asyncio.open_unix_connection(config.address)
         writer.write(GET)
         assert (await reader.readline()).startswith(b"HTTP/1.1 200")
@@ -631,18 +631,18 @@ async def test_a_stale_unix_socket_is_replaced_and_a_live_one_is_not(tmp_path):
 def test_a_file_is_not_replaced_by_a_socket(tmp_path):
     config = ListenerConfig(type="unix", address=str(tmp_path / "s"))
     (tmp_path / "s").write_text("precious")
-    assert "the file exists and is not a socket" in bound(config)
+    assert "the file exists and is not a socket" in bind_error(config)
     assert (tmp_path / "s").read_text() == "precious"
 
 
-def test_the_socket_of_another_kind_of_program_is_not_replaced(tmp_path):
+def test_a_datagram_socket_of_another_process_is_not_replaced(tmp_path):
     config = ListenerConfig(type="unix", address=str(tmp_path / "s"))
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as log:  # such as /dev/log
         log.bind(config.address)
-        assert "another program listens there" in bound(config)
+        assert "another program listens there" in bind_error(config)
         assert (tmp_path / "s").exists()
 
 
 def test_unknown_socket_owner(tmp_path):
     config = ListenerConfig(type="unix", address=str(tmp_path / "s"), socket_user="no-such-user")
-    assert "no-such-user" in bound(config)
+    assert "no-such-user" in bind_error(config)

@@ -10,7 +10,7 @@ from caveau.tests.server.harness import enable
 from caveau.tests.server.overhttp import serving
 
 
-class Refused(InvalidRequest):
+class TeapotError(InvalidRequest):
     response = Response(status=418, body=b"teapot", content_type="text/plain", headers={"X-Cup": "1"})
 
 
@@ -22,7 +22,7 @@ class Echo(Engine):
         """Return the request body, or reject the request if the body is empty."""
         req.storage.put("last", req.body)
         if not req.body:
-            raise Refused
+            raise TeapotError
         return Response(body=req.body, content_type="application/ocsp-response")
 
     @head("echo", auth=False)
@@ -35,19 +35,23 @@ class Echo(Engine):
 
 @pytest.fixture
 async def http(server):
-    server.core.own_engines["echo"] = Echo
+    server.core.core_engines["echo"] = Echo
     await enable(server.tenant, MountEntry.new("echo/", "echo"))
     async with serving(server) as client:
         yield client
 
 
 async def test_bodies_errors_and_head(http):
-    response = await http.ask("POST", "/v1/echo/echo", b"0\x82\xff{", token="", content_type="application/ocsp-request")
+    response = await http.request(
+        "POST", "/v1/echo/echo", b"0\x82\xff{", token="", content_type="application/ocsp-request"
+    )
     assert (response.status, response.body) == (200, b"0\x82\xff{")
     assert response.headers["content-type"] == "application/ocsp-response"
-    response = await http.ask("POST", "/v1/echo/echo", b"", token="")
+    response = await http.request("POST", "/v1/echo/echo", b"", token="")
     assert (response.status, response.body, response.headers["x-cup"]) == (418, b"teapot", "1")
     for verb, status in (("GET", 204), ("HEAD", 200)):  # The rejected request stored nothing.
-        response = await http.ask(verb, "/v1/echo/echo", token="")
+        response = await http.request(verb, "/v1/echo/echo", token="")
         assert (response.status, response.headers["x-last"]) == (status, str(b"0\x82\xff{"))
-    assert (await http.ask("POST", "/v1/echo/echo", b"0\x82", token="")).errors[0].startswith("failed to decode JSON")
+    assert (
+        (await http.request("POST", "/v1/echo/echo", b"0\x82", token="")).errors[0].startswith("failed to decode JSON")
+    )

@@ -8,23 +8,23 @@ import logging
 import re
 
 import pytest
-from caveau.server.http.answer import Answer
 from caveau.server.http.connection import Server
 from caveau.server.http.http_request import HttpRequest
 from caveau.server.http.parsing import BadHttp, RequestParser
+from caveau.server.http.response import HttpResponse
 from caveau.tests.server.sockets import both_loops, exchange, plain, serving
 
 
-async def understood(request: HttpRequest) -> str:
+async def describe(request: HttpRequest) -> str:
     """Return the method, target and body of a request as one string."""
     return f"{request.method} {request.raw_path} {(await request.content.read()).decode('latin-1')}"
 
 
-async def echo(request: HttpRequest) -> Answer:
-    return Answer(200, (await understood(request)).encode())
+async def echo(request: HttpRequest) -> HttpResponse:
+    return HttpResponse(200, (await describe(request)).encode())
 
 
-async def read(data: bytes, size: int) -> list[str]:
+async def parse_all(data: bytes, size: int) -> list[str]:
     """Feed ``data`` to the parser in pieces of ``size`` bytes, and describe the requests that it finds."""
     connection = Server(echo, plain(), 1)()
     parser, parsed = RequestParser(), []
@@ -33,15 +33,15 @@ async def read(data: bytes, size: int) -> list[str]:
         while rest:
             request, rest = parser.feed(rest, connection)
             parsed += [request] if request else []
-    return [await understood(request) for request in parsed]
+    return [await describe(request) for request in parsed]
 
 
-def lines(text: str) -> bytes:
+def crlf(text: str) -> bytes:
     """Encode ``text`` with CRLF line endings."""
     return text.replace("\n", "\r\n").encode("latin-1")
 
 
-LAST = lines("GET /last HTTP/1.1\nHost: h\nConnection: close\n\n")
+LAST = crlf("GET /last HTTP/1.1\nHost: h\nConnection: close\n\n")
 
 
 @pytest.mark.parametrize(
@@ -69,11 +69,11 @@ LAST = lines("GET /last HTTP/1.1\nHost: h\nConnection: close\n\n")
          "PUT /a a\r\n\r\n"),
     ],
 )  # fmt: skip
-async def test_taken(request_, expected):
+async def test_accepted(request_, expected):
     """A request is parsed the same however it is fragmented, and does not affect its neighbours."""
-    data = lines(request_) * 2 + lines("GET /last HTTP/1.1\nHost: h\n\n")
+    data = crlf(request_) * 2 + crlf("GET /last HTTP/1.1\nHost: h\n\n")
     for size in (1, 2, 7, len(data)):
-        assert await read(data, size) == [expected, expected, "GET /last "]
+        assert await parse_all(data, size) == [expected, expected, "GET /last "]
 
 
 @pytest.mark.parametrize(
@@ -110,12 +110,12 @@ async def test_taken(request_, expected):
     ],
 )  # fmt: skip
 @both_loops
-async def test_refused(request_, status, caplog):
+async def test_rejected(request_, status, caplog):
     """The error includes a reason and follows the response to the preceding request. Nothing after it is read."""
-    first = lines("GET /first HTTP/1.1\nHost: h\n\n")
+    first = crlf("GET /first HTTP/1.1\nHost: h\n\n")
     with caplog.at_level(logging.DEBUG):
         async with serving(plain(), echo) as listener:
-            responses = await exchange(listener, first + lines(request_) + LAST)
+            responses = await exchange(listener, first + crlf(request_) + LAST)
     before, rejection = re.split(rb"HTTP/1\.1 (?=\d)", responses)[1:]
     assert before.endswith(b"GET /first ")
     head, _, body = rejection.partition(b"\r\n\r\n")
@@ -129,12 +129,12 @@ async def test_refused(request_, status, caplog):
 @pytest.mark.parametrize("size", [1000, 16 << 10, 1 << 20])
 async def test_which_line_is_too_long(size):
     with pytest.raises(BadHttp, match="request line"):
-        await read(lines("GET /" + "a" * 40_000 + " HTTP/1.1\nHost: h\n\n"), size)
+        await parse_all(crlf("GET /" + "a" * 40_000 + " HTTP/1.1\nHost: h\n\n"), size)
     with pytest.raises(BadHttp, match="header"):
-        await read(lines("GET /" + "a" * 20_000 + " HTTP/1.1\nHost: h\nX-A: " + "a" * 40_000 + "\n\n"), size)
+        await parse_all(crlf("GET /" + "a" * 20_000 + " HTTP/1.1\nHost: h\nX-A: " + "a" * 40_000 + "\n\n"), size)
 
 
-async def test_long_tokens_are_taken():
+async def test_long_tokens_are_accepted():
     async with serving(plain(), echo) as listener:
         token = b"X-Vault-Token: " + b"a" * 30_000 + b"\r\nHost:"
         assert b" 200 " in (await exchange(listener, LAST.replace(b"Host:", token))).splitlines()[0]
@@ -143,6 +143,6 @@ async def test_long_tokens_are_taken():
 async def test_bodies_are_not_decompressed():
     """A small body cannot become a big one in memory."""
     packed = gzip.compress(b"x" * 100_000)
-    head = lines(f"PUT /a HTTP/1.1\nHost: h\nContent-Encoding: gzip\nContent-Length: {len(packed)}\n\n")
+    head = crlf(f"PUT /a HTTP/1.1\nHost: h\nContent-Encoding: gzip\nContent-Length: {len(packed)}\n\n")
     async with serving(plain(), echo) as listener:
         assert packed.decode("latin-1").encode() in await exchange(listener, head + packed + LAST)

@@ -11,12 +11,12 @@ from caveau.server.tokens.tokens import TokenEntry
 from caveau.tests.server.harness import Server, enable
 
 
-class Identities(Server):
+class IdentityServer(Server):
     """A server with helpers for identity tests. ``mounts`` holds the entries of the auth mounts ``one`` and ``two``."""
 
     mounts: dict[str, MountEntry]
 
-    async def prepare(self) -> Identities:
+    async def prepare(self) -> IdentityServer:
         await self.start(("kv-v1",))
         self.mounts = {}
         # The engine type is irrelevant, because the tests call the identity store's login directly.
@@ -62,7 +62,7 @@ class Identities(Server):
 
 
 @pytest.fixture
-async def server() -> AsyncIterator[Identities]:
-    instance = await Identities().prepare()
+async def server() -> AsyncIterator[IdentityServer]:
+    instance = await IdentityServer().prepare()
     yield instance
     await instance.core.stop()

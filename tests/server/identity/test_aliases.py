@@ -10,7 +10,7 @@ async def alias(server, name, mount="one", **params):
     return await server.write("entity-alias", name=name, mount_accessor=server.accessor(mount), **params)
 
 
-async def test_a_login_under_an_alias_made_before_finds_its_entity(server):
+async def test_a_login_with_an_existing_alias_resolves_to_its_entity(server):
     ann = await server.entity("ann")
     created = await alias(server, "Ann@example.com", canonical_id=ann, custom_metadata={"k": "v"})
     assert created["canonical_id"] == ann
@@ -42,7 +42,7 @@ async def test_an_entity_has_one_alias_on_a_mount(server):
     assert {a["id"] for a in (await server.read(f"entity/id/{ann}"))["aliases"]} == {first["id"], second["id"]}
 
 
-async def test_a_renamed_alias_is_known_by_its_new_name_only(server):
+async def test_a_renamed_alias_resolves_only_by_its_new_name(server):
     created = await alias(server, "ann")
     assert await server.login("ann") == created["canonical_id"]
     await server.write(f"entity-alias/id/{created['id']}", name="anna")
@@ -52,7 +52,7 @@ async def test_a_renamed_alias_is_known_by_its_new_name_only(server):
         await server.write(f"entity-alias/id/{created['id']}", name="ANN")
 
 
-async def test_an_alias_written_by_its_name_is_written_whole_and_one_by_its_id_is_changed(server):
+async def test_a_write_by_name_replaces_an_alias_and_a_write_by_id_updates_it(server):
     created = await alias(server, "ann", custom_metadata={"k": "v"})
     await server.write(f"entity-alias/id/{created['id']}", name="anna")
     assert (await server.read(f"entity-alias/id/{created['id']}"))["custom_metadata"] == {"k": "v"}
@@ -69,7 +69,7 @@ async def test_an_alias_moves_to_another_entity(server):
     assert (await server.read(f"entity/id/{created['canonical_id']}"))["aliases"] == []
 
 
-async def test_an_unchanged_alias_gets_an_empty_answer(server):
+async def test_an_unchanged_alias_returns_an_empty_response(server):
     created = await alias(server, "ann")
     assert await alias(server, "ann") == {}
     assert await server.write(f"entity-alias/id/{created['id']}", name="ann") == {}
@@ -85,7 +85,7 @@ async def test_an_unchanged_alias_gets_an_empty_answer(server):
         ({"name": "a", "mount_accessor": "{one}", "custom_metadata": {"a": "v" * 513}}, "value is too long"),
     ],
 )
-async def test_invalid_aliases_are_refused(server, data, match):
+async def test_invalid_aliases_are_rejected(server, data, match):
     if data.get("mount_accessor") == "{one}":
         data = data | {"mount_accessor": server.accessor()}
     with pytest.raises(InvalidRequest, match=match):
@@ -102,7 +102,7 @@ async def test_deleting(server):
     assert await server.login("ann") != created["canonical_id"]
 
 
-async def test_aliases_can_be_moved_from_a_mount_that_is_gone(server):
+async def test_aliases_can_be_moved_from_a_disabled_mount(server):
     """Terraform does this when it replaces an auth method."""
     ann, group = await server.entity("ann"), await server.group("g", type="external")
     created = await alias(server, "ann", canonical_id=ann)

@@ -15,7 +15,7 @@ async def test_missing_parameters_keep_their_values(server):
     assert (entity["disabled"], entity["name"], entity["namespace_id"]) == (True, "ann", "root")
 
 
-async def test_names_are_one_whatever_their_case_and_are_free_again_after_a_change(server):
+async def test_names_are_case_insensitive_and_reusable_after_a_rename(server):
     id_ = await server.entity("Ann/of the/North")
     assert (await server.read("entity/name/ANN/of the/north"))["id"] == id_
     other = await server.entity("eve")
@@ -27,7 +27,7 @@ async def test_names_are_one_whatever_their_case_and_are_free_again_after_a_chan
 
 
 @pytest.mark.parametrize("kind", ["entity", "group"])
-async def test_a_name_in_the_path_changes_nothing_else(server, kind):
+async def test_an_id_in_the_body_must_match_the_name_in_the_path(server, kind):
     """Policies apply to the path, so the id of another entity in the body must not count."""
     ann, eve = [await getattr(server, kind)(name) for name in ("ann", "eve")]
     for name in ("eve", "new"):
@@ -38,7 +38,7 @@ async def test_a_name_in_the_path_changes_nothing_else(server, kind):
     assert (await server.read(f"{kind}/id/{eve}"))["policies"] == ("x",)
 
 
-async def test_last_update_moves_and_creation_stays(server):
+async def test_an_update_advances_last_update_time(server):
     id_ = await server.entity("ann")
     server.clock.advance(60)
     await server.write(f"entity/id/{id_}", policies=["a"])
@@ -59,7 +59,7 @@ async def test_last_update_moves_and_creation_stays(server):
         ({"metadata": {"é": "v"}}, "invalid characters"),
     ],
 )
-async def test_a_refused_entity_leaves_nothing_in_the_store(server, data, match):
+async def test_a_rejected_entity_leaves_nothing_in_the_store(server, data, match):
     before = await server.keys_stored()
     with pytest.raises(InvalidRequest, match=match):
         await server.write("entity", name="ann", **data)
@@ -79,7 +79,7 @@ async def test_deleting_leaves_nothing_behind(server):
     await server.call("delete", f"identity/entity/id/{id_}")
 
 
-async def test_many_are_deleted_at_once(server):
+async def test_batch_delete(server):
     ids = [await server.entity(name) for name in "abc"]
     await server.write("entity/batch-delete", entity_ids=[ids[0], "none", ids[2]])
     assert (await server.call("list", "identity/entity/id")).data["keys"] == [ids[1]]
@@ -101,7 +101,7 @@ async def test_lists(server):
     assert len(names) == 6
 
 
-async def test_policies_decide_who_may(server):
+async def test_the_default_policy_cannot_manage_entities(server):
     token = await server.token(["default"])
     for op, path in (("update", "entity"), ("read", "entity/name/x"), ("list", "entity/id"), ("delete", "entity/id/x")):
         with pytest.raises(PermissionDenied):
@@ -119,9 +119,9 @@ async def test_nothing_is_lost_when_the_server_seals(server):
     assert (await server.read("group/name/g"))["policies"] == ("P",)
 
 
-async def test_an_older_store_gets_the_mount_when_it_is_opened(server):
+async def test_the_identity_mount_is_added_to_an_older_store_on_unseal(server):
     entry = server.tenant.router.get("identity/").entry
-    await server.tenant.store.run(lambda txn: _forget(txn, "namespaces/root/" + entry.key))
+    await server.tenant.store.run(lambda txn: _delete_key(txn, "namespaces/root/" + entry.key))
     await server.seal()
     await server.unseal()
     mounts = (await server.call("read", "sys/mounts")).data
@@ -129,5 +129,5 @@ async def test_an_older_store_gets_the_mount_when_it_is_opened(server):
     assert [path for path in mounts if path == "cubbyhole/"] == ["cubbyhole/"]
 
 
-async def _forget(txn, key):
+async def _delete_key(txn, key):
     txn.delete(key)

@@ -6,7 +6,7 @@ import pytest
 from caveau.framework.errors import InvalidRequest, NotFound
 
 
-async def test_members_come_and_go(server):
+async def test_members_are_added_and_removed(server):
     one, two = await server.entity("one"), await server.entity("two")
     group = await server.group("Ops", member_entity_ids=[one, one], policies="P,a", metadata={"a": "b"})
     stored = await server.read("group/name/ops")
@@ -20,7 +20,7 @@ async def test_members_come_and_go(server):
     assert (stored["metadata"], stored["modify_index"]) == ({"a": "b"}, 3)
 
 
-async def test_groups_in_groups(server):
+async def test_nested_groups(server):
     ann = await server.entity("ann")
     low = await server.group("low", member_entity_ids=[ann], policies=["l"])
     mid = await server.group("mid", member_group_ids=[low], policies=["m"])
@@ -67,7 +67,7 @@ async def test_lists(server):
         ({"type": "external", "member_group_ids": ["none"]}, "set for external groups"),
     ],
 )
-async def test_a_refused_group_leaves_nothing_in_the_store(server, data, match):
+async def test_a_rejected_group_leaves_nothing_in_the_store(server, data, match):
     before = await server.keys_stored()
     with pytest.raises(InvalidRequest, match=match):
         await server.write("group", name="g", **data)

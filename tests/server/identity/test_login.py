@@ -10,15 +10,15 @@ import pytest
 from caveau.framework.errors import InvalidRequest, PermissionDenied
 from caveau.server.identity import directory
 from caveau.tests.server.harness import SlowStore
-from caveau.tests.server.identity.conftest import Identities
+from caveau.tests.server.identity.conftest import IdentityServer
 
 
-async def stored(server):
+async def stored_ciphertexts(server):
     """Return the ciphertext of every stored entry. It changes on each write, even if the plaintext does not."""
     return {key: await server.store.get(key) for key in await server.keys_stored()}
 
 
-async def test_the_first_login_makes_an_entity_and_later_ones_find_it(server):
+async def test_the_first_login_creates_an_entity_and_later_logins_reuse_it(server):
     first = await server.login("Bob", alias_meta={"city": "Bern"})
     assert await server.login("bob", alias_meta={"city": "Bern"}) == first
     assert await server.login("bob", "two") != first
@@ -29,7 +29,7 @@ async def test_the_first_login_makes_an_entity_and_later_ones_find_it(server):
     assert (alias["mount_path"], alias["mount_type"]) == ("auth/one/", "token")
 
 
-async def test_a_random_name_that_another_has_is_not_taken(server, monkeypatch):
+async def test_a_generated_name_is_regenerated_on_collision(server, monkeypatch):
     """A collision is likely among 80,000 entities, and the two would share what a templated policy grants."""
     random_names = iter([*["0a0a0a0a"] * 3, "0b0b0b0b"] * 2)
     monkeypatch.setattr(directory, "secrets", SimpleNamespace(token_hex=lambda size: next(random_names)))
@@ -41,9 +41,9 @@ async def test_a_random_name_that_another_has_is_not_taken(server, monkeypatch):
 
 async def test_a_login_that_changes_nothing_writes_nothing(server):
     await server.login("bob", alias_meta={"a": "b"})
-    before = await stored(server)
+    before = await stored_ciphertexts(server)
     await server.login("bob", alias_meta={"a": "b"})
-    assert await stored(server) == before
+    assert await stored_ciphertexts(server) == before
 
 
 async def test_metadata_of_the_alias_is_that_of_the_last_login(server):
@@ -66,7 +66,7 @@ async def test_a_disabled_entity_can_neither_log_in_nor_use_its_tokens(server):
 
 
 @pytest.mark.parametrize("type_", ["service", "batch"])
-async def test_policies_of_entity_and_groups_count_from_the_moment_they_are_written(server, type_):
+async def test_entity_and_group_policies_take_effect_immediately(server, type_):
     for name in ("of-entity", "of-group", "of-parent"):
         await server.policy(name, f'path "kv-v1/{name}" {{ capabilities = ["read"] }}')
     id_ = await server.login("bob")
@@ -89,7 +89,7 @@ async def test_policies_of_entity_and_groups_count_from_the_moment_they_are_writ
     assert await server.capabilities(token, "kv-v1/of-entity") == ["deny"]
 
 
-async def test_templates_are_filled_for_each_entity_and_anew_when_it_changes(server):
+async def test_templates_are_rendered_per_entity_and_again_when_it_changes(server):
     rules = (
         'path "kv-v1/{{identity.entity.name}}/*" { capabilities = ["read"] }\n'
         'path "kv-v1/meta/{{identity.entity.metadata.team}}" { capabilities = ["list"] }\n'
@@ -119,7 +119,7 @@ async def test_templates_are_filled_for_each_entity_and_anew_when_it_changes(ser
         await server.call("read", f"identity/entity/id/{bob}", token=eve_token)
 
 
-async def test_tokens_of_a_deleted_entity_are_refused(server):
+async def test_tokens_of_a_deleted_entity_are_denied(server):
     id_ = await server.login("bob")
     token = await server.token_of(id_)
     await server.capabilities(token, "kv-v1/a")
@@ -129,7 +129,7 @@ async def test_tokens_of_a_deleted_entity_are_refused(server):
     assert await server.login("bob") != id_
 
 
-async def test_external_groups_follow_what_the_login_says(server):
+async def test_external_group_membership_follows_the_group_aliases_of_the_login(server):
     groups = {name: await server.group(name, type="external", policies=[name]) for name in ("a", "b", "c")}
     for name, mount in (("a", "one"), ("b", "one"), ("c", "two")):
         await server.write("group-alias", name=name, mount_accessor=server.accessor(mount), canonical_id=groups[name])
@@ -159,7 +159,7 @@ async def test_members_leave_an_external_group_without_an_alias_when_they_log_in
     assert (await server.read(f"entity/id/{id_}"))["direct_group_ids"] == []
 
 
-async def test_memberships_end_with_the_auth_method_that_gave_them(server):
+async def test_disabling_an_auth_method_removes_its_external_group_memberships(server):
     groups = {mount: await server.group(mount, type="external", policies=[mount]) for mount in ("one", "two")}
     for mount, id_ in groups.items():
         await server.write("group-alias", name="g", mount_accessor=server.accessor(mount), canonical_id=id_)
@@ -181,7 +181,7 @@ async def test_an_external_group_keeps_its_members_when_it_is_written_with_empty
     assert (await server.read(f"group/id/{group}"))["member_entity_ids"] == [id_]
 
 
-async def test_a_profile_is_the_same_object_until_something_of_it_changes(server):
+async def test_a_profile_is_cached_until_it_changes(server):
     id_ = await server.login("bob")
     identity, store = server.tenant.identity, server.tenant.store
     group = await server.group("g", member_entity_ids=[id_], policies=["p"])
@@ -193,7 +193,7 @@ async def test_a_profile_is_the_same_object_until_something_of_it_changes(server
     assert (await identity.profile(store, id_)).policies == ("q",)
 
 
-async def test_a_login_and_a_look_up_show_the_policies_that_come_of_identity(server):
+async def test_login_and_lookup_return_identity_policies(server):
     await server.call("update", "sys/auth/userpass", {"type": "userpass"})
     await server.call("update", "auth/userpass/users/bob", {"password": "p", "token_policies": ["own", "both"]})
     login = (await server.call("update", "auth/userpass/login/bob", {"password": "p"}, "")).auth
@@ -241,8 +241,8 @@ async def test_a_token_role_binds_to_the_entity_of_an_alias_it_allows(server):
         await server.call("update", "auth/token/create/r", {"entity_alias": "bob"})
 
 
-async def test_logins_at_the_same_moment_make_one_entity():
-    server = await Identities(SlowStore()).prepare()
+async def test_concurrent_logins_create_one_entity():
+    server = await IdentityServer(SlowStore()).prepare()
     group = await server.group("devs", type="external")
     await server.write("group-alias", name="devs", mount_accessor=server.accessor(), canonical_id=group)
     names = ["ann", "bob", "Ann", "eve", "ANN", "bob"]
@@ -254,8 +254,8 @@ async def test_logins_at_the_same_moment_make_one_entity():
     await server.core.stop()
 
 
-async def test_names_that_are_taken_at_the_same_moment():
-    server = await Identities(SlowStore()).prepare()
+async def test_concurrent_writes_of_the_same_name_create_one_entity():
+    server = await IdentityServer(SlowStore()).prepare()
     responses = await asyncio.gather(*(server.write("entity", name=name) for name in ("ann", "Ann", "ANN")))
     assert sum("id" in response for response in responses) == 1
     assert len((await server.call("list", "identity/entity/id")).data["keys"]) == 1

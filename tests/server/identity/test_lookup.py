@@ -7,7 +7,7 @@ from caveau.framework.errors import InvalidRequest
 
 
 @pytest.mark.parametrize("kind", ["entity", "group"])
-async def test_every_way_finds_it_and_says_nothing_when_there_is_none(server, kind):
+async def test_each_lookup_key_returns_the_match_or_an_empty_response(server, kind):
     mount_params = {"mount_accessor": server.accessor()}
     if kind == "entity":
         id_ = await server.entity("ann")

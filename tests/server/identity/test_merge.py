@@ -10,7 +10,7 @@ async def merge(server, into, *others, **params):
     return await server.write("entity/merge", to_entity_id=into, from_entity_ids=list(others), **params)
 
 
-async def test_the_one_that_stays_gets_aliases_groups_and_tokens_of_the_other(server):
+async def test_the_target_entity_gets_the_aliases_groups_and_tokens_of_the_source(server):
     ann, other = await server.login("ann"), await server.login("ann", "two")
     group = await server.group("g", member_entity_ids=[other], policies=["of-group"])
     await server.write(f"entity/id/{ann}", policies=["mine"])
@@ -29,7 +29,7 @@ async def test_the_one_that_stays_gets_aliases_groups_and_tokens_of_the_other(se
     await server.call("read", "auth/token/lookup-self", token=token)
 
 
-async def test_tokens_follow_a_chain_of_mergers_and_end_with_the_last(server):
+async def test_tokens_follow_a_chain_of_merges_and_deletion_removes_the_chain(server):
     first, second, third = await server.login("a"), await server.entity("b"), await server.entity("c", policies=["p"])
     token = await server.token_of(first)
     await merge(server, second, first)
@@ -40,7 +40,7 @@ async def test_tokens_follow_a_chain_of_mergers_and_end_with_the_last(server):
     assert await server.keys_stored("namespaces/root/identity/") == []
 
 
-async def test_a_merge_asks_which_of_two_aliases_on_a_mount_to_keep(server):
+async def test_a_merge_with_conflicting_aliases_requires_choosing_one(server):
     ann, eve = await server.login("ann"), await server.login("eve")
     ids = {
         name: (await server.read(f"entity/id/{id_}"))["aliases"][0]["id"] for name, id_ in (("ann", ann), ("eve", eve))
@@ -80,7 +80,7 @@ async def test_merged_entities_cannot_share_a_mount(server):
         ({"to_entity_id": "{ann}", "from_entity_ids": ["none"]}, "merge from is invalid"),
     ],
 )
-async def test_invalid_merges_are_refused(server, data, match):
+async def test_invalid_merges_are_rejected(server, data, match):
     ann = await server.entity("ann")
     filled = {k: [i.format(ann=ann) for i in v] if isinstance(v, list) else v.format(ann=ann) for k, v in data.items()}
     with pytest.raises(InvalidRequest, match=match):

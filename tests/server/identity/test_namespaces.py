@@ -20,7 +20,7 @@ async def inner(server):
     return auth["entity_id"], auth["client_token"]
 
 
-async def test_an_entity_is_seen_in_its_namespace_only(server, inner):
+async def test_an_entity_is_visible_only_in_its_namespace(server, inner):
     id_, _ = inner
     data = (await server.call("read", f"identity/entity/id/{id_}", namespace="a/")).data
     assert data["aliases"][0]["mount_path"] == "auth/up/"
@@ -30,14 +30,14 @@ async def test_an_entity_is_seen_in_its_namespace_only(server, inner):
             await server.call("read", f"identity/entity/id/{id_}", namespace=other_namespace)
 
 
-async def test_names_of_one_namespace_are_free_in_another(server, inner):
+async def test_names_are_unique_per_namespace(server, inner):
     ids = {
         (await server.call("update", "identity/entity", {"name": "n"}, namespace=ns)).data["id"] for ns in ("", "a/")
     }
     assert len(ids) == 2
 
 
-async def test_policies_of_its_entity_reach_below_its_namespace(server, inner):
+async def test_entity_policies_apply_to_child_namespaces(server, inner):
     id_, token = inner
     rules = 'path "deep/sys/policies/acl/{{identity.entity.name}}" { capabilities = ["read"] }'
     await server.call("update", "sys/policies/acl/p", {"policy": rules}, namespace="a/")

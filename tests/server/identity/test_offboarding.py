@@ -92,7 +92,7 @@ async def test_the_caller_sees_only_names_that_they_may_list(server):
     assert (await offboard(server, ann, rules)).data["readable_secrets"] == ["kv-v2/family/wifi"]
 
 
-async def test_what_the_caller_may_not_do_is_reported(server):
+async def test_steps_that_the_caller_lacks_permission_for_are_reported(server):
     ann = await add_user(server, "ann", ANN, token_type="batch")
     await server.call("update", "sys/events/webhooks/a", WEBHOOK, await log_in(server, "ann"))
     response = await offboard(server, ann, MINIMAL + allow("kv-v2/*"))
@@ -132,7 +132,7 @@ async def test_nothing_changes_without_permission_to_revoke_tokens(server):
     assert await log_in(server, "ann")
 
 
-async def test_nobody_offboards_themselves(server):
+async def test_a_user_cannot_offboard_themselves(server):
     ann = await add_user(server, "ann", allow("*"))
     with pytest.raises(InvalidRequest, match="yourself"):
         await server.call("update", f"identity/entity/id/{ann}/offboard", token=await log_in(server, "ann"))

@@ -8,8 +8,8 @@ from caveau.server.identity import sessions
 from caveau.tests.server.harness import Server
 from caveau.tests.server.identity.accounts import PASSWORD, add_user, allow, log_in
 
-OWN = allow("identity/self/sessions", "identity/self/sessions/revoke", "auth/token/create")
-EARLIER_UI = """
+SELF_SERVICE_RULES = allow("identity/self/sessions", "identity/self/sessions/revoke", "auth/token/create")
+LEGACY_UI_RULES = """
 path "sys/leases/lookup/auth/userpass/login/{{identity.entity.aliases.ACCESSOR.name}}/" { capabilities = ["list", "sudo"] }
 path "sys/leases/revoke/auth/userpass/login/{{identity.entity.aliases.ACCESSOR.name}}/*" { capabilities = ["update"] }
 """  # noqa: E501
@@ -31,7 +31,7 @@ async def index_keys(server):
     return await server.keys_stored("namespaces/root/sys/token/entity/")
 
 
-@pytest.mark.parametrize("rules", [OWN, EARLIER_UI])
+@pytest.mark.parametrize("rules", [SELF_SERVICE_RULES, LEGACY_UI_RULES])
 async def test_users_list_and_revoke_their_own_sessions(server, rules):
     await add_user(server, "ann", rules)
     await add_user(server, "bob", rules)
@@ -65,7 +65,7 @@ async def test_having_an_entity_is_not_enough(server):
 
 
 async def test_child_tokens_belong_to_the_session_of_their_parent(server):
-    await add_user(server, "ann", OWN)
+    await add_user(server, "ann", SELF_SERVICE_RULES)
     current, other = await log_in(server, "ann"), await log_in(server, "ann")
     child, other_child = await server.token(by=current), await server.token(by=other)
     assert (await server.call("read", "identity/self/sessions", token=child)).data["total"] == 2
@@ -122,7 +122,7 @@ async def test_changing_the_password_revokes_the_other_sessions(server, keep):
 
 
 @pytest.mark.parametrize("path", ["auth/userpass/users/ann", "auth/userpass/users/ann/password"])
-async def test_the_routes_of_vault_revoke_nothing(server, path):
+async def test_vault_compatible_password_updates_revoke_nothing(server, path):
     await add_user(server, "ann")
     token = await log_in(server, "ann")
     await server.call("update", path, {"password": "another"})

@@ -44,7 +44,7 @@ async def test_an_invited_user_chooses_a_password_and_manages_the_account(server
     await server.call("update", "auth/userpass/users/mia/change-password", change, session)
 
 
-async def test_nobody_can_make_an_invitation_that_shows_another_name(server):
+async def test_an_invitation_for_another_user_cannot_be_forged(server):
     ann, mallory = await create(server, "ann"), await create(server, "mallory", password="known")
     session = await log_in(server, "mallory", "known")
     wrapped = await server.call("update", "sys/wrapping/wrap", {"name": "ann"}, session, wrap_ttl=60)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from caveau.framework import Lease
-from caveau.server.leases.lease import LeaseEntry, described, lifetime, reason, retry_delay
+from caveau.server.leases.lease import LeaseEntry, failure_message, format_lease, lease_lifetime, retry_delay
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -12,14 +12,14 @@ positive = st.integers(1, 10**8)
 
 
 @given(ttl=seconds, max_ttl=seconds, default=positive, maximum=positive, increment=seconds, age=seconds, bound=seconds)
-def test_no_lease_passes_any_of_its_bounds(ttl, max_ttl, default, maximum, increment, age, bound):
+def test_a_lease_never_exceeds_its_bounds(ttl, max_ttl, default, maximum, increment, age, bound):
     """The bounds come from the engine or its role, the mount (or the server), and the batch token that owns the
     lease.
     """
     issued, now = 1000.0, 1000.0 + age
     token_expiry = now + bound if bound else 0.0
     lease = Lease("k", ttl, max_ttl, issue_time=issued)
-    life = lifetime(lease, (min(default, maximum), maximum), increment, now, token_expiry)
+    life = lease_lifetime(lease, (min(default, maximum), maximum), increment, now, token_expiry)
     assert life.ttl >= 0
     assert age + life.ttl <= max(age, min(maximum, max_ttl or maximum))
     assert not bound or life.ttl <= bound
@@ -30,26 +30,26 @@ def test_no_lease_passes_any_of_its_bounds(ttl, max_ttl, default, maximum, incre
 
 
 @given(failures=st.integers(1, 6), luck=st.floats(0, 1, exclude_max=True))
-def test_attempts_are_ever_further_apart(failures, luck):
+def test_the_retry_delay_grows_with_each_failure(failures, luck):
     shortest, longest = retry_delay(failures, 0.0), retry_delay(failures, 1.0)
     assert shortest <= retry_delay(failures, luck) <= longest
     assert longest < retry_delay(failures + 1, 0.0)
 
 
-def test_a_record_reads_as_it_was_written():
+def test_a_lease_record_round_trips():
     entry = LeaseEntry("db/creds/a/x", "user", 1.5, 2.5, 2.5, 10, 20, False, {"user": "é", "n": [1]}, "t", 3.0, 1.75, 2,
                        "why")  # fmt: skip
     assert LeaseEntry.load(entry.dump()) == entry
     assert (entry.path, entry.irrevocable) == ("db/creds/a", True)
 
 
-def test_a_lease_without_an_end_shows_a_ttl_of_zero():
-    description = described("a/hx", "a", 0.0, 0.0, 0.0, renewable=False, now=5.0)
+def test_a_non_expiring_lease_reports_a_ttl_of_zero():
+    description = format_lease("a/hx", "a", 0.0, 0.0, 0.0, renewable=False, now=5.0)
     assert (description["ttl"], description["expire_time"], description["renewable"]) == (0, None, False)
 
 
 def test_the_description_of_a_lease():
-    assert described("a/x", "a", 0.0, 120.0, 60.0, renewable=True, now=60.5) == {
+    assert format_lease("a/x", "a", 0.0, 120.0, 60.0, renewable=True, now=60.5) == {
         "id": "a/x",
         "path": "a",
         "issue_time": "1970-01-01T00:00:00Z",
@@ -59,21 +59,21 @@ def test_the_description_of_a_lease():
         "ttl": 59,
     }
     for now in (120.0, 130.0):
-        expired = described("a/x", "a", 0.0, 120.0, 0.0, renewable=True, now=now)
+        expired = format_lease("a/x", "a", 0.0, 120.0, 0.0, renewable=True, now=now)
         assert (expired["ttl"], expired["renewable"], expired["last_renewal"]) == (0, False, None)
-    assert described("a/x", "a", 0.0, 0.0, 0.0, renewable=True, now=5.0)["renewable"]
+    assert format_lease("a/x", "a", 0.0, 0.0, 0.0, renewable=True, now=5.0)["renewable"]
 
 
 def test_an_engine_gets_the_fields_of_its_lease():
     entry = LeaseEntry("db/x", "user", 1.5, 2.5, 2.5, 10, 20, False, {"user": "a"})
-    assert entry.lease() == Lease("user", 10, 20, False, {"user": "a"}, "db/x", 1.5)
+    assert entry.to_lease() == Lease("user", 10, 20, False, {"user": "a"}, "db/x", 1.5)
 
 
 def test_a_lease_that_its_batch_token_shortens_keeps_its_warning():
     lease = Lease("k", 200)
-    assert lifetime(lease, (50, 100), 0, 1000.0).ttl == 100
+    assert lease_lifetime(lease, (50, 100), 0, 1000.0).ttl == 100
     for bound, ttl in [(1030.5, 30), (1000.5, 0), (900.0, 0)]:
-        life = lifetime(lease, (50, 100), 0, 1000.0, bound)
+        life = lease_lifetime(lease, (50, 100), 0, 1000.0, bound)
         assert (life.ttl, len(life.warnings)) == (ttl, 1)
 
 
@@ -83,4 +83,4 @@ def test_the_first_retry_is_after_ten_seconds_and_each_varies_by_a_quarter():
 
 def test_every_failure_has_a_message():
     errors = [TimeoutError(), OSError("refused"), OSError()]
-    assert list(map(reason, errors)) == ["no answer within 60 seconds", "refused", "OSError"]
+    assert list(map(failure_message, errors)) == ["no answer within 60 seconds", "refused", "OSError"]

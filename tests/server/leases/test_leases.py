@@ -6,12 +6,12 @@ import asyncio
 
 import pytest
 from caveau.framework.errors import InvalidRequest, NotFound, Unavailable
-from caveau.tests.server.leasing import alive, give, lookup
+from caveau.tests.server.leasing import alive, issue_lease, lookup
 
 # Issuing
 
 
-async def test_the_answer_with_a_secret_has_its_lease(db):
+async def test_a_dynamic_secret_response_includes_its_lease(db):
     response = await db.call("read", "db/creds/web")
     head, _, tail = response.lease_id.rpartition("/")
     assert (head, len(tail), tail.isalnum()) == ("db/creds/web", 24, True)
@@ -39,8 +39,8 @@ async def test_a_lease_is_bounded_by_role_and_mount(db, asked, ttl, warned):
     assert bool(response.warnings) == warned
 
 
-async def test_the_secret_ends_with_its_lease(db):
-    await give(db, ttl=60)
+async def test_the_secret_is_revoked_when_its_lease_expires(db):
+    await issue_lease(db, ttl=60)
     db.clock.advance(59)
     await db.reap()
     assert db.users.present == {"u1"}
@@ -49,9 +49,9 @@ async def test_the_secret_ends_with_its_lease(db):
     assert db.users.present == set()
 
 
-async def test_nothing_of_a_lease_is_left(db):
+async def test_an_expired_lease_leaves_nothing_in_storage(db):
     before = set(await db.plain())
-    await give(db, ttl=60)
+    await issue_lease(db, ttl=60)
     await db.call("update", "db/inner/x", {"ttl": 60})
     db.clock.advance(60)
     await db.reap()
@@ -59,7 +59,7 @@ async def test_nothing_of_a_lease_is_left(db):
 
 
 async def test_leases_that_expired_while_sealed_are_revoked_after_unsealing(db):
-    await give(db, ttl=60)
+    await issue_lease(db, ttl=60)
     users = db.users
     await db.seal()
     db.clock.advance(61)
@@ -70,14 +70,14 @@ async def test_leases_that_expired_while_sealed_are_revoked_after_unsealing(db):
     assert fresh.users == {"u1": 1}
 
 
-async def test_a_secret_that_could_not_be_stored_is_taken_back(db):
+async def test_a_secret_that_could_not_be_stored_is_revoked(db):
     async def meddle():
         async def write(txn):
             txn.put(db.tenant.router.get("db/").prefix + "clash", b"theirs")
 
         await db.tenant.store.run(write)
 
-    db.users.meddle = meddle
+    db.users.mid_request_hook = meddle
     with pytest.raises(Unavailable):
         await db.call("read", "db/clash/web")
     assert db.users.made == 1  # The handler was not retried.
@@ -86,10 +86,10 @@ async def test_a_secret_that_could_not_be_stored_is_taken_back(db):
     assert db.users.present == set()
 
 
-async def test_the_last_use_of_a_token_gives_no_lease(db):
+async def test_the_last_use_of_a_token_cannot_create_a_lease(db):
     token = await db.token(["all"], num_uses=1)
     with pytest.raises(InvalidRequest, match="token had one use left"):
-        await give(db, token=token)
+        await issue_lease(db, token=token)
     await db.reap()
     assert db.users.present == set()
 
@@ -105,8 +105,8 @@ async def test_a_wrapped_secret_has_its_lease_inside(db):
 # Renewal
 
 
-async def test_renewal_gives_what_was_asked_within_bounds(db):
-    id_ = await give(db, ttl=100, max_ttl=1000)
+async def test_renewal_grants_the_requested_increment_within_bounds(db):
+    id_ = await issue_lease(db, ttl=100, max_ttl=1000)
 
     async def renew(**params):
         return await db.call("update", "sys/leases/renew", {"lease_id": id_, **params})
@@ -127,12 +127,12 @@ async def test_renewal_gives_what_was_asked_within_bounds(db):
     assert await alive(db, id_)
 
 
-async def test_the_id_in_the_path_counts_and_not_the_one_in_the_body(db):
+async def test_the_lease_id_in_the_path_overrides_the_body(db):
     """Policies apply to the path."""
-    id_ = await give(db, ttl=100)
+    id_ = await issue_lease(db, ttl=100)
     for path in (f"sys/leases/renew/{id_}", f"sys/renew/{id_}"):
         assert (await db.call("update", path, {"increment": "30s"})).lease_duration == 30
-    other = await give(db)
+    other = await issue_lease(db)
     await db.policy("own", f'path "sys/leases/revoke/{id_}" {{ capabilities = ["update"] }}')
     token = await db.token(["own"])
     await db.call("update", f"sys/leases/revoke/{id_}", {"lease_id": other, "url_lease_id": other}, token)
@@ -140,15 +140,15 @@ async def test_the_id_in_the_path_counts_and_not_the_one_in_the_body(db):
 
 
 @pytest.mark.parametrize(("path", "runs"), [("db/creds/web", 1), ("db/inner/web", 2)])
-async def test_only_renewals_within_the_store_run_again(db, path, runs):
+async def test_only_storage_only_renewals_are_retried(db, path, runs):
     """A renewal that calls an external system is not retried after a conflict."""
     response = await db.call("read" if "creds" in path else "update", path, {"ttl": 100})
 
     async def meddle():
-        db.users.meddle = noop
+        db.users.mid_request_hook = noop
         await db.tenant.leases.renew(response.lease_id, 7)
 
-    noop, db.users.meddle = db.users.meddle, meddle
+    noop, db.users.mid_request_hook = db.users.mid_request_hook, meddle
     renewal = db.call("update", f"sys/leases/renew/{response.lease_id}", {"increment": 20})
     if runs == 1:
         with pytest.raises(Unavailable):
@@ -158,9 +158,9 @@ async def test_only_renewals_within_the_store_run_again(db, path, runs):
     assert db.users.renewals == [20, 7] + [20] * (runs - 1)
 
 
-async def test_a_refused_renewal_says_why(db):
-    fixed = await give(db, renewable=False)
-    brief = await give(db, ttl=10)
+async def test_a_rejected_renewal_reports_the_reason(db):
+    fixed = await issue_lease(db, renewable=False)
+    brief = await issue_lease(db, ttl=10)
     db.clock.advance(10)
     for id_, reason in ((fixed, "lease is not renewable"), (brief, "lease expired"), ("x", "lease not found"),
                         ("", "lease_id must be specified")):  # fmt: skip
@@ -169,7 +169,7 @@ async def test_a_refused_renewal_says_why(db):
 
 
 async def test_a_mount_whose_maximum_was_lowered_renews_no_further(db):
-    id_ = await give(db)
+    id_ = await issue_lease(db)
     await db.call("update", "sys/mounts/db/tune", {"default_lease_ttl": 60, "max_lease_ttl": 60})
     db.clock.advance(61)
     with pytest.raises(InvalidRequest, match="past the max TTL, cannot renew"):
@@ -180,7 +180,7 @@ async def test_a_mount_whose_maximum_was_lowered_renews_no_further(db):
 
 
 async def test_leases_are_listed_as_a_tree(db):
-    id_ = await give(db)
+    id_ = await issue_lease(db)
     assert (await db.call("list", "sys/leases/lookup")).data["keys"] == ["db/"]
     assert (await db.call("list", "sys/leases/lookup/db")).data["keys"] == ["creds/"]
     assert (await db.call("list", "sys/leases/lookup/db/creds/web")).data["keys"] == [id_.rpartition("/")[2]]
@@ -188,9 +188,9 @@ async def test_leases_are_listed_as_a_tree(db):
         await db.call("list", "sys/leases/lookup/none")
 
 
-async def test_counts_by_mount_follow_what_happens_and_survive_sealing(db):
+async def test_counts_by_mount_stay_accurate_and_survive_sealing(db):
     await db.tenant.leases.index.count_all()
-    ids = [await give(db, f"db/creds/r{n % 5}") for n in range(600)]
+    ids = [await issue_lease(db, f"db/creds/r{n % 5}") for n in range(600)]
     await db.token(["default"])
     assert (db.tenant.leases.index.count("db/"), db.tenant.leases.index.count("auth/token/")) == (600, 1)
     for id_ in ids[:100]:
@@ -201,7 +201,7 @@ async def test_counts_by_mount_follow_what_happens_and_survive_sealing(db):
     counting = asyncio.create_task(db.tenant.leases.index.count_all())
     for id_ in ids[100:200]:  # While the count is in progress.
         await db.call("update", "sys/leases/revoke", {"lease_id": id_})
-        await give(db, "db/creds/aaa")
+        await issue_lease(db, "db/creds/aaa")
         await asyncio.sleep(0)
     await counting
     assert db.tenant.leases.index.counts == {"db/": 500, "auth/token/": 1}

@@ -9,16 +9,16 @@ from time import perf_counter
 import pytest
 from caveau.framework import Lease
 from caveau.framework.errors import Conflict, InvalidRequest, Sealed, StoreError, Unavailable
-from caveau.server.expiry.expiry import Due, Lane
+from caveau.server.expiry.expiry import DueEntry, Lane
 from caveau.server.expiry.lease_index import escape
 from caveau.server.leases import revocations
-from caveau.server.leases.lease import ATTEMPTS, DAY, LeaseEntry
+from caveau.server.leases.lease import DAY_SECONDS, MAX_REVOKE_ATTEMPTS, LeaseEntry
 from caveau.server.leases.revocations import RevocationFailed
 from caveau.server.mounts.mounts import MountEntry
-from caveau.server.requests.request import Incoming
+from caveau.server.requests.request import LogicalRequest
 from caveau.server.tokens.entry import TokenEntry, lease_id
 from caveau.tests.server.harness import enable
-from caveau.tests.server.leasing import Codes, give, mount
+from caveau.tests.server.leasing import CodesEngine, issue_lease, mount
 
 PREFIX = "namespaces/root/sys/"
 
@@ -66,7 +66,7 @@ async def delete(db, key):
     await db.tenant.store.remove(key)
 
 
-def conflicting(db, monkeypatch, method):
+def inject_conflict(db, monkeypatch, method):
     """Make the first call of an engine method conflict with another commit, and return the list that records its
     requests.
     """
@@ -77,7 +77,7 @@ def conflicting(db, monkeypatch, method):
         await request.storage.get("contested")
         request.storage.put("contested", b"mine")
         if len(requests) == 1:
-            key = db.tenant.router.owner("db/x")[0].prefix + "contested"
+            key = db.tenant.router.match_lease("db/x")[0].prefix + "contested"
 
             async def write(txn):
                 txn.put(key, b"other")
@@ -94,7 +94,7 @@ def conflicting(db, monkeypatch, method):
 
 async def test_the_stored_form_of_a_lease(db):
     text, owner = await token(db)
-    id_, now = await give(db, token=text, ttl=100, max_ttl=200, renewable=False), db.clock.time()
+    id_, now = await issue_lease(db, token=text, ttl=100, max_ttl=200, renewable=False), db.clock.time()
     assert await record(db, id_) == LeaseEntry(
         id_, "user", now, now + 100, now + 100, 100, 200, False, {"user": "u1"}, owner.key
     )
@@ -111,7 +111,7 @@ async def test_the_stored_form_of_a_lease(db):
 @pytest.mark.parametrize(("path", "start"), [("creds/X", "db/creds/X/"), ("creds/", "db/creds/"), ("", "db/")])
 async def test_the_id_of_a_lease_is_its_path_and_a_random_name(db, path, start):
     lease = Lease("user")
-    db.tenant.leases.identify(db.tenant.router.owner("db/x")[0], path, lease)
+    db.tenant.leases.assign_id(db.tenant.router.match_lease("db/x")[0], path, lease)
     assert lease.id[:-24] == start
 
 
@@ -125,8 +125,8 @@ async def test_the_id_of_a_lease_is_its_path_and_a_random_name(db, path, start):
     ids=["no token", "service", "batch"],
 )
 async def test_the_token_to_which_a_lease_is_bound(db, owner, stored_token, bound):
-    db_mount, lease = db.tenant.router.owner("db/x")[0], Lease("user", id="db/a")
-    await db.tenant.store.run(lambda txn: db.tenant.leases.give(txn, db_mount, lease, owner))
+    db_mount, lease = db.tenant.router.match_lease("db/x")[0], Lease("user", id="db/a")
+    await db.tenant.store.run(lambda txn: db.tenant.leases.issue(txn, db_mount, lease, owner))
     entry = await record(db, "db/a")
     assert (entry.token, entry.bound, entry.expire_time) == (stored_token, bound, db.clock.time() + 3600)
 
@@ -166,7 +166,7 @@ async def test_the_reasons_for_which_a_renewal_is_rejected(db):
             await db.tenant.leases.renew(id_, 0)
 
 
-async def test_the_description_has_the_error_of_a_lease_and_the_browser_of_a_token(db):
+async def test_the_description_includes_the_revocation_error_and_the_login_browser(db):
     leases, now = db.tenant.leases, db.clock.time()
     plain = await leases.describe(db.tenant.store, (await add(db)).id)
     assert (plain["id"], plain["path"], plain["ttl"], plain["renewable"]) == (
@@ -190,8 +190,8 @@ async def test_leases_are_counted_by_mount_even_if_it_is_gone(db):
     await leases.index.count_all()
     await db.call("update", "sys/auth/a/b", {"type": "userpass"})
     entry = await add(db, "auth/a/b/login/x")
-    assert leases.accessor(entry.id).startswith("auth_userpass_")
-    assert leases.accessor("gone/a/x") == "mount-accessor-not-found"
+    assert leases.mount_accessor(entry.id).startswith("auth_userpass_")
+    assert leases.mount_accessor("gone/a/x") == "mount-accessor-not-found"
     await add(db, "auth/c/x")
     db.tenant.router.remove("auth/a/b/")
     await add(db, "auth/a/b/login/y")
@@ -209,24 +209,24 @@ async def test_a_new_quota_counts_the_stored_logins_of_its_role(db):
 
 async def test_an_irrevocable_lease_is_listed_until_it_is_tried_again(db):
     first, second = [await add(db, id_, error="why", failures=6, due=0.0) for id_ in ("db/a", "db/b")]
-    assert await db.tenant.leases.irrevocable() == [first, second]
-    assert await db.tenant.leases.irrevocable(1) == [first]
-    db.tenant.namespaces.expiry_index.soon.clear()
+    assert await db.tenant.leases.list_irrevocable() == [first, second]
+    assert await db.tenant.leases.list_irrevocable(1) == [first]
+    db.tenant.namespaces.expiry_index.wakeup.clear()
     await db.tenant.revocations.revoke_later(first.id)
     now = db.clock.time()
     assert await record(db, first.id) == replace(first, error="", failures=0, due=now, expire_time=now)
-    assert await db.tenant.leases.irrevocable() == [second]
-    assert db.tenant.namespaces.expiry_index.soon.is_set()
+    assert await db.tenant.leases.list_irrevocable() == [second]
+    assert db.tenant.namespaces.expiry_index.wakeup.is_set()
 
 
 async def test_a_secret_whose_request_failed_is_due_immediately_unless_its_lease_was_stored(db):
-    db_mount, now, stored = db.tenant.router.owner("db/x")[0], db.clock.time(), await add(db)
-    db.tenant.namespaces.expiry_index.soon.clear()
+    db_mount, now, stored = db.tenant.router.match_lease("db/x")[0], db.clock.time(), await add(db)
+    db.tenant.namespaces.expiry_index.wakeup.clear()
     for id_ in (stored.id, "db/lost"):
-        await db.tenant.leases.give_back(db_mount, Lease("user", internal={"user": "a"}, id=id_))
+        await db.tenant.leases.roll_back(db_mount, Lease("user", internal={"user": "a"}, id=id_))
     assert await record(db, stored.id) == stored
     assert await record(db, "db/lost") == LeaseEntry("db/lost", "user", now, now, now, 0, 0, False, {"user": "a"})
-    assert db.tenant.namespaces.expiry_index.soon.is_set()
+    assert db.tenant.namespaces.expiry_index.wakeup.is_set()
 
 
 @pytest.mark.parametrize(
@@ -238,8 +238,8 @@ async def test_a_secret_whose_request_failed_is_due_immediately_unless_its_lease
         ("revoke", "user", RevocationFailed),
     ],
 )
-async def test_only_calls_that_stay_in_the_store_are_repeated_after_a_conflict(db, monkeypatch, method, kind, error):
-    entry, requests = await add(db, kind=kind), conflicting(db, monkeypatch, method)
+async def test_only_storage_only_calls_are_retried_after_a_conflict(db, monkeypatch, method, kind, error):
+    entry, requests = await add(db, kind=kind), inject_conflict(db, monkeypatch, method)
     call = db.tenant.leases.renew(entry.id, 0) if method == "renew" else db.tenant.revocations.revoke(entry.id)
     if error:
         with pytest.raises(error, match="failed to revoke entry: ." if method == "revoke" else None):
@@ -253,7 +253,7 @@ async def test_only_calls_that_stay_in_the_store_are_repeated_after_a_conflict(d
 
 
 @pytest.mark.parametrize("kind", ["user", "inner"])
-async def test_events_tell_an_expiry_from_a_revocation(db, events, kind):
+async def test_events_distinguish_expiry_from_revocation(db, events, kind):
     revoked, queued, expired = [(await add(db, f"db/{name}", kind)).id for name in "abc"]
     start = perf_counter()
     await db.tenant.revocations.revoke(revoked)
@@ -271,8 +271,8 @@ async def test_events_tell_an_expiry_from_a_revocation(db, events, kind):
     assert 0 < timing.total < perf_counter() - start
 
 
-async def test_only_the_latest_queued_revocations_are_remembered(db, events, monkeypatch):
-    monkeypatch.setattr(revocations, "_REMEMBERED", 2)
+async def test_only_the_latest_queued_revocations_are_tracked(db, events, monkeypatch):
+    monkeypatch.setattr(revocations, "_MAX_TRACKED_EARLY_REVOCATIONS", 2)
     for name in "abc":
         await db.tenant.revocations.revoke_later((await add(db, f"db/{name}")).id)
     await db.reap()
@@ -300,24 +300,24 @@ async def test_only_an_external_revocation_has_a_timeout(db, monkeypatch):
         for _ in range(3):
             await asyncio.sleep(0)
 
-    monkeypatch.setattr(revocations, "EXTERNAL_SECONDS", 0)
+    monkeypatch.setattr(revocations, "EXTERNAL_TIMEOUT_SECONDS", 0)
     monkeypatch.setattr(db.users, "revoke", revoke)
     await db.tenant.revocations.revoke((await add(db, "db/a", "inner")).id)
     with pytest.raises(RevocationFailed, match="failed to revoke entry: no answer within"):
         await db.tenant.revocations.revoke((await add(db, "db/b")).id)
 
 
-async def test_failed_revocations_are_counted_and_end_in_a_daily_attempt(db):
-    entry = await add(db, failures=ATTEMPTS - 2)
+async def test_failed_revocations_are_counted_and_eventually_retried_daily(db):
+    entry = await add(db, failures=MAX_REVOKE_ATTEMPTS - 2)
     db.users.broken = "x" * 400
     db.clock.advance(61)
     await db.reap()
-    assert await record(db, entry.id) == replace(entry, failures=ATTEMPTS - 1, due=db.clock.time() + 160)
+    assert await record(db, entry.id) == replace(entry, failures=MAX_REVOKE_ATTEMPTS - 1, due=db.clock.time() + 160)
     db.clock.advance(160)
     await db.reap()
     error = ("out of retries: failed to revoke entry: " + "x" * 400)[:300]
-    assert await db.tenant.leases.irrevocable() == [
-        replace(entry, failures=ATTEMPTS, due=db.clock.time() + DAY, error=error)
+    assert await db.tenant.leases.list_irrevocable() == [
+        replace(entry, failures=MAX_REVOKE_ATTEMPTS, due=db.clock.time() + DAY_SECONDS, error=error)
     ]
 
 
@@ -347,9 +347,9 @@ async def test_revoking_the_lease_of_a_token_waits_for_its_descendants(db):
 async def test_a_prefix_is_a_whole_path_or_one_lease(db, later, prefix, left):
     for id_ in ("db/X/1", "db/X/2", "db/Xa/1"):
         await add(db, id_)
-    db.tenant.namespaces.expiry_index.soon.clear()
+    db.tenant.namespaces.expiry_index.wakeup.clear()
     await (db.tenant.revocations.revoke_prefix_later if later else db.tenant.revocations.revoke_prefix)(prefix)
-    assert db.tenant.namespaces.expiry_index.soon.is_set() is later
+    assert db.tenant.namespaces.expiry_index.wakeup.is_set() is later
     await db.reap()
     assert await keys(db) == {key for id_ in left for key in (f"lease/id/{id_}", expiry_key(db.clock.time() + 60, id_))}
 
@@ -363,7 +363,7 @@ async def test_a_queued_prefix_spares_the_leases_that_are_issued_afterwards(db):
     assert (await record(db, old.id), await record(db, new.id)) == (None, new)
 
 
-async def test_a_prefix_includes_tokens_unless_told_otherwise(db):
+async def test_a_prefix_includes_tokens_by_default(db):
     (text, _), secret = await token(db), await add(db, "db/" + "a" * 24)
     await db.tenant.revocations.revoke_prefix("", tokens=False)
     assert (await db.alive(text), await record(db, secret.id)) == (True, None)
@@ -372,7 +372,7 @@ async def test_a_prefix_includes_tokens_unless_told_otherwise(db):
 
 
 async def test_failures_under_a_prefix_are_counted(db, monkeypatch):
-    monkeypatch.setattr(revocations, "_SIDE_BY_SIDE", 1)
+    monkeypatch.setattr(revocations, "_MAX_CONCURRENT_REVOCATIONS", 1)
     for id_, kind in [("db/a", "inner"), ("db/b", "user"), ("db/c", "user")]:
         await add(db, id_, kind)
     db.users.broken = "down"
@@ -386,20 +386,20 @@ async def test_failures_under_a_prefix_are_counted(db, monkeypatch):
 
 @pytest.mark.parametrize(("count", "deleted"), [(2, True), (3, False)])
 async def test_few_tokens_of_a_disabled_mount_are_deleted_before_the_response(db, monkeypatch, count, deleted):
-    monkeypatch.setattr(revocations, "_AT_ONCE", 2)
+    monkeypatch.setattr(revocations, "_MAX_SYNC_REVOCATIONS", 2)
     entry = TokenEntry(path="auth/X/login", creation_time=db.clock.time())
     for _ in range(count):
         await db.tenant.store.run(lambda txn: db.tenant.tokens.create(txn, entry))
     other, _ = await token(db)
 
     async def disable(txn):
-        return db.tenant.revocations.end_tokens(txn, "auth/X/")
+        return db.tenant.revocations.revoke_mount_tokens(txn, "auth/X/")
 
     finish = await db.tenant.store.run(disable)
     assert await keys(db) == {expiry_key(db.clock.time(), "auth/X", "leases-under")}
-    db.tenant.namespaces.expiry_index.soon.clear()
+    db.tenant.namespaces.expiry_index.wakeup.clear()
     assert await finish() is deleted
-    assert db.tenant.tokens.is_revoking is db.tenant.namespaces.expiry_index.soon.is_set() is (not deleted)
+    assert db.tenant.tokens.is_revoking is db.tenant.namespaces.expiry_index.wakeup.is_set() is (not deleted)
     if not deleted:
         await db.reap()
     assert (await keys(db), await db.keys_stored(PREFIX + "lease/id/auth/X/")) == (set(), [])
@@ -407,7 +407,7 @@ async def test_few_tokens_of_a_disabled_mount_are_deleted_before_the_response(db
 
 
 async def test_the_leases_of_a_revoked_token_are_due_immediately(db, monkeypatch):
-    monkeypatch.setattr(revocations, "PAGE", 2)
+    monkeypatch.setattr(revocations, "PAGE_SIZE", 2)
     (_, owner), (_, without_leases) = await token(db), await token(db)
     for name in "abcdef":
         await add(db, f"db/{name}.x", token=owner.key)
@@ -416,7 +416,7 @@ async def test_the_leases_of_a_revoked_token_are_due_immediately(db, monkeypatch
         txn.put(f"{PREFIX}lease/token/{owner.key}/Absent.db%2Fa", b"")
 
     await db.tenant.store.run(point_to_deleted_namespace)
-    before, soon = await keys(db), db.tenant.namespaces.expiry_index.soon
+    before, soon = await keys(db), db.tenant.namespaces.expiry_index.wakeup
     soon.clear()
     await db.tenant.revocations.revoke(lease_id(without_leases))
     assert (await keys(db), soon.is_set()) == (before, False)
@@ -451,7 +451,7 @@ async def test_tidy_repairs_the_leases_of_missing_tokens(db):
     (_, valid), (_, lost) = await token(db), await token(db)
     kept = [await add(db, "db/a"), await add(db, "db/b", token=valid.key)]
     await add(db, "db/c", token=lost.key)
-    await delete(db, db.tenant.tokens.record(lost.key))
+    await delete(db, db.tenant.tokens.storage_key(lost.key))
     assert await db.tenant.revocations.tidy() == 2
     assert await db.keys_stored(PREFIX + "lease/id/auth/") == [f"{PREFIX}lease/id/{lease_id(valid)}"]
     assert (await record(db, "db/c")).due == db.clock.time()
@@ -465,11 +465,11 @@ async def test_the_mount_and_a_batch_token_limit_the_lifetime(db):
     batch, _ = await token(db, type="batch", ttl=100)
     assert (await db.call("read", "db/creds/web", token=batch)).lease_duration == 100
     with pytest.raises(InvalidRequest, match="token had one use left"):
-        await give(db, token=(await token(db, num_uses=1))[0])
+        await issue_lease(db, token=(await token(db, num_uses=1))[0])
 
 
-async def test_retries_are_spread_at_random(server):
-    draws = {server.tenant.revocations.luck() for _ in range(3)}
+async def test_retry_jitter_is_random(server):
+    draws = {server.tenant.revocations.jitter() for _ in range(3)}
     assert len(draws) == 3
     assert all(0 <= draw < 1 for draw in draws)
 
@@ -495,7 +495,7 @@ async def test_a_failure_of_the_store_stops_the_revocation_of_a_prefix(db, monke
 
 async def test_tokens_with_a_later_creation_time_than_the_clock_are_deleted_with_their_mount(db):
     async def disable(txn):
-        return db.tenant.revocations.end_tokens(txn, "auth/a/")
+        return db.tenant.revocations.revoke_mount_tokens(txn, "auth/a/")
 
     await db.tenant.store.run(disable)
     entry = TokenEntry(path="auth/a/login", creation_time=db.clock.time())
@@ -506,12 +506,12 @@ async def test_tokens_with_a_later_creation_time_than_the_clock_are_deleted_with
 
 @pytest.fixture
 async def codes(db):
-    db.core.own_engines["codes"] = Codes
+    db.core.core_engines["codes"] = CodesEngine
     return (await enable(db.tenant, MountEntry.new("codes/", "codes"))).engine
 
 
 @pytest.mark.usefixtures("codes")
-async def test_only_what_stays_in_the_store_shares_transactions(db):
+async def test_only_storage_only_expirations_share_transactions(db):
     lanes = {
         ("token", "a"): Lane("token", shared=True),
         ("leases-of", "a"): Lane("leases-of", shared=False),
@@ -519,10 +519,10 @@ async def test_only_what_stays_in_the_store_shares_transactions(db):
         ("lease", "db/a"): Lane("db/", shared=False),
         ("lease", "gone/a"): Lane("lease", shared=False),
     }
-    assert {key: db.tenant.expiry.lane(Due("", key[0], escape(key[1]), 0.0)) for key in lanes} == lanes
+    assert {key: db.tenant.expiry.lane(DueEntry("", key[0], escape(key[1]), 0.0)) for key in lanes} == lanes
 
 
-async def test_leases_that_stay_in_the_store_expire_in_one_transaction(db, codes, monkeypatch):
+async def test_storage_only_leases_expire_in_one_transaction(db, codes, monkeypatch):
     now, calls, commits, commit = db.clock.time(), [], [], db.store.commit
     later = [await add(db, "codes/later", "code"), await add(db, "codes/never", "code", due=0.0)]
     before = await keys(db)
@@ -541,14 +541,14 @@ async def test_leases_that_stay_in_the_store_expire_in_one_transaction(db, codes
     await db.reap()
     assert calls == [("revoke", None, entry.lease()) for entry in due]
     assert (len(commits), await keys(db)) == (1, before)
-    assert db.tenant.expiry.records["lease"]("codes%2Fa") == PREFIX + "lease/id/codes/a"
+    assert db.tenant.expiry.record_keys["lease"]("codes%2Fa") == PREFIX + "lease/id/codes/a"
 
 
-async def test_a_token_takes_its_leases_in_a_child_namespace_with_it(db):
+async def test_revoking_a_token_revokes_its_leases_in_a_child_namespace(db):
     await db.call("update", "sys/namespaces/team")
-    team, _ = await db.tenant.namespaces.select(Incoming("", "read", "x", namespace="team/"))
+    team, _ = await db.tenant.namespaces.select(LogicalRequest("", "read", "x", namespace="team/"))
     users, (text, owner) = await mount(db, tenant=team), await token(db)
-    await give(db, "team/db/creds/web", text)
+    await issue_lease(db, "team/db/creds/web", text)
     await db.tenant.revocations.revoke(lease_id(owner))
     await db.reap()
     assert users.users == {"u1": 1}
@@ -557,13 +557,13 @@ async def test_a_token_takes_its_leases_in_a_child_namespace_with_it(db):
 @pytest.mark.parametrize("by_tidy", [False, True])
 async def test_the_lease_id_of_a_missing_token_is_deleted(db, monkeypatch, by_tidy):
     _, lost = await token(db)
-    await delete(db, db.tenant.tokens.record(lost.key))
+    await delete(db, db.tenant.tokens.storage_key(lost.key))
 
     async def below(prefix=""):
         yield "auth/deleted/meanwhile"
         yield lease_id(lost)
 
-    monkeypatch.setattr(db.tenant.leases.index, "below", below)
+    monkeypatch.setattr(db.tenant.leases.index, "walk", below)
     await (db.tenant.revocations.tidy() if by_tidy else db.tenant.revocations.revoke_prefix_later("auth"))
     await db.reap()
     assert await db.keys_stored(PREFIX + "lease/id/") == []

@@ -10,29 +10,29 @@ from caveau.framework.errors import InvalidRequest, NotFound, StoreError
 from caveau.server.expiry import expiry
 from caveau.server.expiry.lease_index import escape
 from caveau.server.leases import revocations
-from caveau.server.leases.lease import ATTEMPTS, retry_delay
+from caveau.server.leases.lease import MAX_REVOKE_ATTEMPTS, retry_delay
 from caveau.server.mounts.mounts import MountEntry
 from caveau.storage.inmem import InmemStore
 from caveau.tests.server.harness import enable
-from caveau.tests.server.leasing import Codes, alive, give, lookup, mount, serve
+from caveau.tests.server.leasing import CodesEngine, alive, issue_lease, lookup, mount, serve
 
 
 @pytest.fixture
 async def codes(db):
     """The engine at ``codes/``, whose secrets exist only in storage."""
-    db.core.own_engines["codes"] = Codes
+    db.core.core_engines["codes"] = CodesEngine
     return (await enable(db.tenant, MountEntry.new("codes/", "codes"))).engine
 
 
 # Tokens
 
 
-async def test_leases_end_with_their_token(db):
+async def test_leases_are_revoked_with_their_token(db):
     token = await db.token(["all"], ttl="10m")
-    other = await give(db)
-    owned = [await give(db, token=token) for _ in range(3)]
+    other = await issue_lease(db)
+    owned = [await issue_lease(db, token=token) for _ in range(3)]
     child = await db.token(["all"], by=token)
-    owned.append(await give(db, token=child))
+    owned.append(await issue_lease(db, token=child))
     await db.call("update", "auth/token/revoke", {"token": token})
     await db.reap()
     assert db.users.present == {"u1"}
@@ -40,19 +40,19 @@ async def test_leases_end_with_their_token(db):
     assert not any([await alive(db, id_) for id_ in owned])
 
 
-async def test_leases_end_when_their_token_expires(db):
+async def test_leases_are_revoked_when_their_token_expires(db):
     token = await db.token(["all"], ttl="10m")
-    await give(db, token=token)
+    await issue_lease(db, token=token)
     db.clock.advance(601)
     await db.reap()
     await db.reap()
     assert db.users.present == set()
 
 
-async def test_a_token_of_many_leases_ends_at_once_and_they_after_it(db):
+async def test_a_token_with_many_leases_is_revoked_immediately_and_its_leases_later(db):
     token = await db.token(["all"])
     for _ in range(600):
-        await give(db, token=token)
+        await issue_lease(db, token=token)
     await db.call("update", "auth/token/revoke", {"token": token})
     assert not await db.alive(token)
     await db.reap()
@@ -69,10 +69,10 @@ async def test_a_lease_of_a_batch_token_does_not_outlive_it(db):
     assert renewed.lease_duration == 60
 
 
-async def test_a_lease_of_a_batch_token_ends_with_its_parent(db):
+async def test_a_lease_of_a_batch_token_is_revoked_with_the_parent_token(db):
     parent = await db.token(["all"])
     batch = await db.token(["all"], by=parent, type="batch")
-    await give(db, token=batch)
+    await issue_lease(db, token=batch)
     await db.call("update", "auth/token/revoke", {"token": parent})
     await db.reap()
     assert db.users.present == set()
@@ -91,7 +91,7 @@ async def test_a_token_is_a_lease_too(db):
         await db.call("list", "sys/leases/lookup/auth/token/create")
 
 
-async def test_revoking_the_prefix_of_a_login_path_ends_its_tokens(db):
+async def test_revoking_the_prefix_of_a_login_path_revokes_its_tokens(db):
     tokens = [await db.token(["default"]) for _ in range(3)]
     await db.call("update", "sys/leases/revoke-prefix/auth/token/create")
     assert [await db.alive(token) for token in tokens] == [False] * 3
@@ -101,9 +101,9 @@ async def test_revoking_the_prefix_of_a_login_path_ends_its_tokens(db):
 # Revocation
 
 
-async def test_revocation_takes_back_and_forgets(db):
+async def test_revocation_removes_the_secret_and_the_lease(db):
     for path, data in (("sys/leases/revoke", True), ("sys/revoke", True), ("sys/leases/revoke/", False)):
-        id_ = await give(db)
+        id_ = await issue_lease(db)
         await db.call("update", path if data else path + id_, {"lease_id": id_} if data else {})
         assert not await alive(db, id_)
         assert db.users.present == set()
@@ -111,7 +111,7 @@ async def test_revocation_takes_back_and_forgets(db):
 
 
 async def test_a_failed_revocation_is_reported_and_keeps_the_lease(db):
-    id_ = await give(db)
+    id_ = await issue_lease(db)
     db.users.broken = "connection refused"
     with pytest.raises(InvalidRequest, match="failed to revoke entry: connection refused"):
         await db.call("update", "sys/leases/revoke", {"lease_id": id_})
@@ -119,7 +119,7 @@ async def test_a_failed_revocation_is_reported_and_keeps_the_lease(db):
 
 
 async def test_revocation_in_the_background(db):
-    id_ = await give(db)
+    id_ = await issue_lease(db)
     response = await db.call("update", "sys/leases/revoke", {"lease_id": id_, "sync": False})
     assert response.status == 202
     assert (await lookup(db, id_))["ttl"] == 0
@@ -129,22 +129,22 @@ async def test_revocation_in_the_background(db):
 
 async def test_revocation_of_all_under_a_prefix(db):
     for path in ("db/creds/a", "db/creds/a", "db/creds/b", "db/creds/ab"):
-        await give(db, path)
+        await issue_lease(db, path)
     await db.call("update", "sys/leases/revoke-prefix/db/creds/a")
     assert db.users.present == {"u3", "u4"}
     await db.call("update", "sys/leases/revoke-prefix/db/cre")
     assert db.users.present == {"u3", "u4"}
     response = await db.call("update", "sys/revoke-prefix/db", {"sync": False})
     db.clock.advance(0.01)
-    await give(db)
+    await issue_lease(db)
     await db.reap()
     assert response.status == 202
     assert db.users.present == {"u5"}  # Issued after the revocation request.
 
 
-async def test_force_forgets_what_cannot_be_taken_back(db):
+async def test_force_deletes_leases_that_cannot_be_revoked(db):
     for _ in range(3):
-        await give(db)
+        await issue_lease(db)
     db.users.broken = "gone for good"
     with pytest.raises(InvalidRequest, match=r'failed to revoke "db/creds/web/\w+" \(3 / 3\): .*gone for good'):
         await db.call("update", "sys/leases/revoke-prefix/db")
@@ -153,8 +153,8 @@ async def test_force_forgets_what_cannot_be_taken_back(db):
         await db.call("list", "sys/leases/lookup/db")
 
 
-async def test_a_disabled_engine_takes_its_leases_with_it(db):
-    await give(db)
+async def test_disabling_an_engine_revokes_its_leases(db):
+    await issue_lease(db)
     db.users.broken = "connection refused"
     with pytest.raises(InvalidRequest, match="connection refused"):
         await db.call("delete", "sys/mounts/db")
@@ -164,10 +164,10 @@ async def test_a_disabled_engine_takes_its_leases_with_it(db):
     assert db.tenant.leases.index.count("db/") == 0
 
 
-async def test_a_database_that_is_gone_is_not_asked_for_every_lease(db):
+async def test_an_unreachable_database_is_not_called_for_every_lease(db):
     """Each attempt may take a minute."""
     for _ in range(50):
-        await give(db)
+        await issue_lease(db)
     db.users.broken = "no answer"
     for path, data in (("sys/mounts/db", None), ("sys/remount", {"from": "db", "to": "db2"})):
         db.users.users.clear()
@@ -178,25 +178,25 @@ async def test_a_database_that_is_gone_is_not_asked_for_every_lease(db):
     await db.call("delete", "sys/mounts/db")
 
 
-async def test_an_engine_whose_disabling_was_interrupted_takes_its_leases_with_it(db):
+async def test_an_interrupted_disable_revokes_the_leases_after_unseal(db):
     """The leases were issued while the engine was being disabled, just before the server was killed."""
-    await give(db)
+    await issue_lease(db)
     tenant, entry = db.tenant, db.tenant.router.get("db/").entry
 
     async def disable(txn):
         txn.put(tenant.namespace.prefix + entry.key, replace(entry, tainted=True).dump())
 
     await tenant.store.run(disable)
-    db.core.own_engines["users"] = lambda context: db.users
+    db.core.core_engines["users"] = lambda context: db.users
     await db.seal()
     await db.unseal()
-    await asyncio.gather(*db.tenant.running("purge db/"))
+    await asyncio.gather(*db.tenant.running_tasks("purge db/"))
     assert db.users.present == set()
-    assert await db.tenant.mounts.in_the_way(db.tenant.store, "db/") is None
+    assert await db.tenant.mounts.find_conflict(db.tenant.store, "db/") is None
 
 
-async def test_a_moved_engine_leaves_its_leases_behind(db):
-    await give(db)
+async def test_a_remount_revokes_the_leases(db):
+    await issue_lease(db)
     await db.call("update", "sys/remount", {"from": "db", "to": "db2"})
     assert db.users.present == set()
 
@@ -209,28 +209,28 @@ async def test_a_request_that_began_before_its_engine_was_disabled_leaves_nothin
         while db.tenant.router.get("db/"):  # noqa: ASYNC110
             await asyncio.sleep(0)
 
-    db.users.meddle = disable
-    await give(db, "db/clash/web")
+    db.users.mid_request_hook = disable
+    await issue_lease(db, "db/clash/web")
     await disabling[0]
     assert (db.users.present, db.users.users) == (set(), {"u1": 1})
 
 
 async def test_a_request_that_began_before_its_engine_was_moved_has_a_valid_lease(db):
-    db.users.meddle = lambda: db.call("update", "sys/remount", {"from": "db", "to": "db2"})
-    id_ = await give(db, "db/clash/web")
+    db.users.mid_request_hook = lambda: db.call("update", "sys/remount", {"from": "db", "to": "db2"})
+    id_ = await issue_lease(db, "db/clash/web")
     assert id_.startswith("db2/clash/web/")
     moved = db.tenant.router.get("db2/").engine
     await db.call("update", "sys/leases/revoke", {"lease_id": id_})
     assert moved.users == {"u1": 1}
 
 
-async def test_leases_that_are_given_while_an_engine_moves_are_revoked(db):
-    await give(db)
+async def test_leases_issued_during_a_remount_are_revoked(db):
+    await issue_lease(db)
     drop = db.users.drop
 
     async def give_another(req, lease):
         db.users.drop = drop
-        await give(db, "db/creds/a")
+        await issue_lease(db, "db/creds/a")
         await drop(req, lease)
 
     db.users.drop = give_another
@@ -244,24 +244,24 @@ async def test_leases_that_are_given_while_an_engine_moves_are_revoked(db):
 # Failures
 
 
-async def irrevocable(db, count=1):
+async def make_irrevocable(db, count=1):
     """Issue leases, exhaust their revocation attempts, and return their IDs."""
     await db.tenant.leases.index.count_all()
-    ids = [await give(db, ttl=60) for _ in range(count)]
+    ids = [await issue_lease(db, ttl=60) for _ in range(count)]
     db.users.broken = "no route to host"
     db.clock.advance(60)
-    for _ in range(ATTEMPTS):
+    for _ in range(MAX_REVOKE_ATTEMPTS):
         await db.reap()
         db.clock.advance(10_000)
     return ids
 
 
-async def test_failed_revocations_are_retried_less_and_less_often(db):
-    id_ = await give(db, ttl=60)
+async def test_failed_revocations_are_retried_with_backoff(db):
+    id_ = await issue_lease(db, ttl=60)
     db.users.broken = "no route to host"
     db.clock.advance(60)
     waits, waited = [], 0
-    while db.users.users.get("u1", 0) < ATTEMPTS:
+    while db.users.users.get("u1", 0) < MAX_REVOKE_ATTEMPTS:
         before = db.users.users.get("u1", 0)
         await db.reap()
         if db.users.users["u1"] > before:
@@ -276,10 +276,10 @@ async def test_failed_revocations_are_retried_less_and_less_often(db):
     for day in (1, 2):
         db.clock.advance(86_000)
         await db.reap()
-        assert db.users.users["u1"] == ATTEMPTS + day - 1
+        assert db.users.users["u1"] == MAX_REVOKE_ATTEMPTS + day - 1
         db.clock.advance(400)
         await db.reap()
-        assert db.users.users["u1"] == ATTEMPTS + day
+        assert db.users.users["u1"] == MAX_REVOKE_ATTEMPTS + day
     db.users.broken = ""
     db.clock.advance(86_400)
     await db.reap()
@@ -287,12 +287,12 @@ async def test_failed_revocations_are_retried_less_and_less_often(db):
     assert (await db.call("read", "sys/leases", {"type": "irrevocable"})).data["lease_count"] == 0
 
 
-def test_retries_are_spread():
+def test_retry_delays_have_jitter():
     assert [retry_delay(1, luck) for luck in (0.0, 0.5, 1.0)] == [7.5, 10.0, 12.5]
 
 
 async def test_irrevocable_leases_are_listed_and_counted(db):
-    ids = await irrevocable(db, 3)
+    ids = await make_irrevocable(db, 3)
     accessor = db.tenant.router.get("db/").entry.accessor
     listed = (await db.call("read", "sys/leases", {"type": "irrevocable"})).data
     assert listed["lease_count"] == 3
@@ -303,15 +303,15 @@ async def test_irrevocable_leases_are_listed_and_counted(db):
     assert (some.data["lease_count"], bool(some.warnings)) == (2, True)
     counted = (await db.call("read", "sys/leases/count", {"type": "irrevocable"})).data
     assert counted == {"lease_count": 3, "counts": {accessor: 3}}
-    assert db.tenant.namespaces.leases.irrevocable == 3
+    assert db.tenant.namespaces.leases.list_irrevocable == 3
     with pytest.raises(NotFound):
         await db.call("read", "sys/leases", {"type": "other"})
     with pytest.raises(InvalidRequest, match="limit must be 'none' or a positive integer"):
         await db.call("read", "sys/leases", {"type": "irrevocable", "limit": "-1"})
 
 
-async def test_an_irrevocable_lease_can_be_revoked_once_its_engine_is_well(db):
-    first, second, third = await irrevocable(db, 3)
+async def test_an_irrevocable_lease_can_be_revoked_once_its_engine_recovers(db):
+    first, second, third = await make_irrevocable(db, 3)
     db.users.broken = ""
     await db.call("update", "sys/leases/revoke", {"lease_id": first})
     await db.call("update", "sys/leases/revoke", {"lease_id": second, "sync": False})
@@ -320,7 +320,7 @@ async def test_an_irrevocable_lease_can_be_revoked_once_its_engine_is_well(db):
     db.users.broken = "again"
     await db.call("update", f"sys/leases/revoke-force/{third}")
     assert (await db.call("read", "sys/leases", {"type": "irrevocable"})).data["lease_count"] == 0
-    assert db.tenant.namespaces.leases.irrevocable == 0
+    assert db.tenant.namespaces.leases.list_irrevocable == 0
     assert db.tenant.namespaces.leases.total == 0
     assert not await db.keys_stored("namespaces/root/sys/lease/i")
 
@@ -328,9 +328,9 @@ async def test_an_irrevocable_lease_can_be_revoked_once_its_engine_is_well(db):
 async def test_an_engine_that_hangs_does_not_delay_others(db):
     other = await mount(db, "db2/")
     for _ in range(40):
-        await give(db, ttl=10)
+        await issue_lease(db, ttl=10)
     for _ in range(40):
-        await give(db, "db2/creds/x", ttl=20)
+        await issue_lease(db, "db2/creds/x", ttl=20)
     gate = asyncio.Event()
 
     async def hang(req, lease):
@@ -350,12 +350,12 @@ async def test_an_engine_that_hangs_does_not_delay_others(db):
 
 
 async def test_an_engine_that_hangs_does_not_delay_others_even_with_many_leases(db, monkeypatch):
-    for name, number in (("_PASSED", 16), ("_BATCH", 8), ("_SLOW_SECONDS", 0)):
+    for name, number in (("_MAX_SKIPPED_ENTRIES", 16), ("_PAGE_SIZE", 8), ("_SLOW_SECONDS", 0)):
         monkeypatch.setattr(expiry, name, number)
     other = await mount(db, "db2/")
     for _ in range(60):
-        await give(db, ttl=10)
-    await give(db, "db2/creds/x", ttl=20)
+        await issue_lease(db, ttl=10)
+    await issue_lease(db, "db2/creds/x", ttl=20)
     gate = asyncio.Event()
 
     async def hang(req, lease):
@@ -371,17 +371,17 @@ async def test_an_engine_that_hangs_does_not_delay_others_even_with_many_leases(
     await db.reap()
 
 
-async def test_memory_does_not_grow_with_leases_that_wait(db, monkeypatch):
-    monkeypatch.setattr(revocations, "_REMEMBERED", 3)
+async def test_memory_does_not_grow_with_queued_revocations(db, monkeypatch):
+    monkeypatch.setattr(revocations, "_MAX_TRACKED_EARLY_REVOCATIONS", 3)
     events = []
     monkeypatch.setattr(db.tenant.leases, "changed", lambda operation, id_: events.append((operation, id_)))
-    ids = [await give(db) for _ in range(5)]
+    ids = [await issue_lease(db) for _ in range(5)]
     for id_ in ids:
         await db.tenant.revocations.revoke_later(id_)
-    assert len(db.tenant.revocations._cut_short) == 3
+    assert len(db.tenant.revocations._revoked_early) == 3
     await db.reap()
     assert {id_ for operation, id_ in events if operation == "revoke"} == set(ids[2:])
-    assert not db.tenant.revocations._cut_short
+    assert not db.tenant.revocations._revoked_early
 
 
 async def code(db):
@@ -392,7 +392,7 @@ async def codes_left(db):
     return await db.tenant.storage(db.tenant.store, "codes/").list("code/")
 
 
-async def test_leases_of_the_store_alone_end_though_one_of_them_cannot(db, codes):
+async def test_storage_only_leases_expire_even_if_one_revocation_fails(db, codes):
     ids = [await code(db) for _ in range(5)]
     codes.broken = "3"
     db.clock.advance(61)
@@ -407,7 +407,7 @@ async def test_leases_of_the_store_alone_end_though_one_of_them_cannot(db, codes
     assert not await db.keys_stored("namespaces/root/sys/expire/")
 
 
-async def test_a_lease_of_the_store_alone_that_was_renewed_lives_on(db, codes):
+async def test_a_renewed_storage_only_lease_ignores_its_old_expiry(db, codes):
     id_ = await code(db)
     await db.call("update", "sys/leases/renew", {"lease_id": id_, "increment": 3600})
 
@@ -421,10 +421,10 @@ async def test_a_lease_of_the_store_alone_that_was_renewed_lives_on(db, codes):
     assert await alive(db, id_)
 
 
-async def test_a_server_killed_while_it_revokes_goes_on_after_the_next_unseal(db):
+async def test_interrupted_revocations_resume_after_the_next_unseal(db):
     token = await db.token(["all"])
     for _ in range(30):
-        await give(db, token=token)
+        await issue_lease(db, token=token)
     reached = asyncio.Event()
 
     async def hang(req, lease):
@@ -477,7 +477,7 @@ async def test_a_failing_store_does_not_count_as_a_failed_revocation():
 
 async def test_tidy_revokes_what_has_outlived_its_token(db):
     token = await db.token(["all"])
-    id_ = await give(db, token=token)
+    id_ = await issue_lease(db, token=token)
     key = db.tenant.tokens.hash(token)
 
     async def lose(txn):
@@ -486,7 +486,7 @@ async def test_tidy_revokes_what_has_outlived_its_token(db):
     await db.tenant.store.run(lose)
     first, second = await asyncio.gather(*(db.call("update", "sys/leases/tidy") for _ in range(2)))
     assert (first.status, second.warnings) == (202, ["Tidy operation already in progress."])
-    await asyncio.gather(*db.tenant.running("tidy leases"))
+    await asyncio.gather(*db.tenant.running_tasks("tidy leases"))
     await db.reap()
     assert not await alive(db, id_)
     with pytest.raises(NotFound):
@@ -506,7 +506,7 @@ async def below(db):
     return users
 
 
-async def test_a_token_ends_the_leases_it_took_in_a_namespace_below(db, below):
+async def test_revoking_a_token_revokes_its_leases_in_a_child_namespace(db, below):
     token = await db.token(["root"])
     response = await db.call("read", "db/creds/web", {}, token, namespace="n1/")
     assert response.lease_id.startswith("db/creds/web/")
@@ -518,7 +518,7 @@ async def test_a_token_ends_the_leases_it_took_in_a_namespace_below(db, below):
         await db.call("list", "sys/leases/lookup/db", namespace="n1/")
 
 
-async def test_a_deleted_namespace_takes_back_what_was_given_in_it(db, below):
+async def test_deleting_a_namespace_revokes_its_leases(db, below):
     await db.call("read", "db/creds/web", {}, namespace="n1/")
     namespaces = db.tenant.namespaces
     await db.tenant.store.run(lambda txn: namespaces.delete(txn, below.namespace))

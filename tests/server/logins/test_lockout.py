@@ -13,7 +13,7 @@ from caveau.tests.server.harness import Server
 MINUTE = 60
 
 
-async def with_ann(**config):
+async def server_with_ann(**config):
     server = await Server(**config).start()
     await server.call("update", "sys/auth/userpass", {"type": "userpass"})
     await server.call("update", "auth/userpass/users/ann", {"password": "right"})
@@ -22,7 +22,7 @@ async def with_ann(**config):
 
 @pytest.fixture
 async def server():
-    return await with_ann()
+    return await server_with_ann()
 
 
 async def login(server, name="ann", password="right"):
@@ -47,7 +47,7 @@ async def tune(server, **settings):
     await server.call("update", "sys/auth/userpass/tune", {"user_lockout_config": settings})
 
 
-async def test_five_failures_lock_out_for_a_quarter_of_an_hour(server):
+async def test_five_failures_lock_a_user_out_for_15_minutes(server):
     await fail(server, 4)
     await login(server)  # A successful login resets the failure count.
     await fail(server, 5)
@@ -69,20 +69,20 @@ async def test_failures_are_counted_across_spellings_of_a_name(server):
 
 
 @pytest.mark.parametrize("name", ["ann", "nobody"])
-async def test_a_lockout_does_not_tell_who_exists(server, name):
+async def test_a_lockout_does_not_reveal_whether_the_user_exists(server, name):
     await fail(server, 5, name)
     with pytest.raises(PermissionDenied):
         await login(server, name, "wrong")
 
 
-async def test_failures_that_lie_apart_do_not_add_up(server):
+async def test_the_failure_count_resets_over_time(server):
     for _ in range(10):
         await fail(server)
         server.clock.advance(15 * MINUTE)
     await login(server)
 
 
-async def test_after_a_lockout_one_may_fail_again(server):
+async def test_the_failure_count_resets_after_a_lockout(server):
     await fail(server, 5)
     server.clock.advance(15 * MINUTE)
     await fail(server, 4)
@@ -105,7 +105,7 @@ async def test_a_lockout_does_not_affect_other_users_and_mounts(server):
     await server.call("update", "auth/other/login/ann", {"password": "right"}, token="")
 
 
-async def test_locked_users_are_listed_and_let_in_again(server):
+async def test_locked_users_can_be_listed_and_unlocked(server):
     empty = await locked(server)
     assert empty == {
         "by_namespace": [{"namespace_id": "root", "namespace_path": "", "counts": 0, "mount_accessors": []}],
@@ -128,7 +128,7 @@ async def test_locked_users_are_listed_and_let_in_again(server):
     await login(server)
 
 
-async def test_whoever_tried_before_the_account_existed_can_log_in(server):
+async def test_creating_a_user_clears_earlier_failures_for_that_name(server):
     await fail(server, 5, "bob")
     with pytest.raises(PermissionDenied):
         await login(server, "bob")
@@ -137,7 +137,7 @@ async def test_whoever_tried_before_the_account_existed_can_log_in(server):
     await login(server, "bob")
 
 
-async def test_a_lockout_does_not_end_if_the_user_is_created_again(server):
+async def test_recreating_a_user_does_not_clear_the_lockout(server):
     await fail(server, 5)
     await server.call("delete", "auth/userpass/users/ann")
     await server.call("update", "auth/userpass/users/ann", {"password": "right"})
@@ -145,15 +145,15 @@ async def test_a_lockout_does_not_end_if_the_user_is_created_again(server):
         await login(server)
 
 
-async def test_a_namespace_sees_its_own(server):
+async def test_a_namespace_sees_only_lockouts_in_its_subtree(server):
     mount, tracker = server.tenant.router.get("auth/userpass/"), server.core.lockout
     for path in ("n1", "n2"):
         await server.call("update", f"sys/namespaces/{path}")
     namespaces = server.core.namespaces
-    root, child, sibling = [await namespaces.tenant(namespaces.at(path)) for path in ("", "n1/", "n2/")]
+    root, child, sibling = [await namespaces.tenant(namespaces.by_path(path)) for path in ("", "n1/", "n2/")]
     for name, tenant in (("ann", root), ("zoe", child), ("bob", sibling)):
         for _ in range(5):
-            await tracker.failed(tenant, mount, name, known=True)
+            await tracker.record_failure(tenant, mount, name, known=True)
     mount_accessor = mount.entry.accessor
 
     def seen(tenant):
@@ -194,14 +194,14 @@ async def test_a_mount_has_its_own_rules(server):
 
 
 @pytest.mark.parametrize("settings", [{"lockout_threshold": -1}, {"lockout_duration": "x"}, {"lockout_treshold": 3}])
-async def test_rules_that_are_refused(server, settings):
+async def test_invalid_settings_are_rejected(server, settings):
     with pytest.raises(InvalidRequest, match="user_lockout_config"):
         await tune(server, **settings)
 
 
 @pytest.mark.parametrize("disabled", [True, False])
-async def test_the_environment_decides_for_all_mounts(disabled):
-    server = await with_ann(disable_user_lockout=disabled)
+async def test_disable_user_lockout_overrides_mount_settings(disabled):
+    server = await server_with_ann(disable_user_lockout=disabled)
     await tune(server, lockout_disable=not disabled, lockout_threshold=2)
     await fail(server, 2)
     if disabled:
@@ -213,7 +213,7 @@ async def test_the_environment_decides_for_all_mounts(disabled):
 
 async def test_the_configuration_has_rules_for_a_method_and_for_all():
     rules = {"all": UserLockoutConfig(lockout_threshold=1), "userpass": UserLockoutConfig(lockout_threshold=2)}
-    server = await with_ann(user_lockouts=rules)
+    server = await server_with_ann(user_lockouts=rules)
     await server.call("update", "sys/auth/approle", {"type": "approle"})
     await server.call("update", "auth/approle/role/r", {"role_id": "r"})
     await fail(server, 2)
@@ -224,8 +224,8 @@ async def test_the_configuration_has_rules_for_a_method_and_for_all():
             await server.call("update", "auth/approle/login", {"role_id": "r", "secret_id": "x"}, token="")
 
 
-async def test_memory_is_bounded_and_a_flood_of_names_frees_no_user(server, monkeypatch):
-    monkeypatch.setattr(lockout, "_UNKNOWN", 3)
+async def test_memory_is_bounded_and_a_flood_of_names_unlocks_no_user(server, monkeypatch):
+    monkeypatch.setattr(lockout, "_MAX_UNKNOWN_NAMES", 3)
     await fail(server, 5)
     for number in range(10):
         await fail(server, 1, f"nobody-{number}")
@@ -249,7 +249,7 @@ async def test_lockouts_in_a_namespace(server):
     await server.call("update", "n1/auth/userpass/login/zoe", {"password": "right"}, token="")
 
 
-async def lock_out_zoe_below(server):
+async def lock_out_zoe_in_child_namespace(server):
     await server.call("update", "sys/namespaces/n1")
     await server.call("update", "n1/sys/auth/userpass", {"type": "userpass"})
     await server.call("update", "n1/auth/userpass/users/zoe", {"password": "right"})
@@ -258,8 +258,8 @@ async def lock_out_zoe_below(server):
             await server.call("update", "n1/auth/userpass/login/zoe", {"password": "wrong"}, token="")
 
 
-async def test_to_unlock_a_user_of_a_namespace_below_needs_a_rule_for_that(server):
-    await lock_out_zoe_below(server)
+async def test_unlocking_a_user_of_a_child_namespace_requires_permission_there(server):
+    await lock_out_zoe_in_child_namespace(server)
     mount_accessor = (await server.call("read", "n1/sys/auth/userpass")).data["accessor"]
     await server.policy("here", 'path "sys/locked-users/*" { capabilities = ["update"] }')
     await server.policy("below", 'path "n1/sys/locked-users/*" { capabilities = ["update"] }')
@@ -272,8 +272,8 @@ async def test_to_unlock_a_user_of_a_namespace_below_needs_a_rule_for_that(serve
     assert (await locked(server))["total"] == 0
 
 
-async def test_locked_users_of_a_namespace_below_are_shown_only_with_a_rule_for_that(server):
-    await lock_out_zoe_below(server)
+async def test_listing_locked_users_of_a_child_namespace_requires_permission_there(server):
+    await lock_out_zoe_in_child_namespace(server)
     await server.policy("here", 'path "sys/locked-users" { capabilities = ["read"] }')
     await server.policy("below", 'path "n1/sys/locked-users" { capabilities = ["read"] }')
     data = (await server.call("read", "sys/locked-users", token=await server.token(["here"]))).data
@@ -282,7 +282,7 @@ async def test_locked_users_of_a_namespace_below_are_shown_only_with_a_rule_for_
     assert data["by_namespace"][0]["mount_accessors"][0]["alias_identifiers"] == ["zoe"]
 
 
-async def test_lockouts_end_with_their_namespace(server):
+async def test_lockouts_are_deleted_with_their_namespace(server):
     for _ in range(2):
         await server.call("update", "sys/namespaces/n1")
         await server.call("update", "n1/sys/auth/userpass", {"type": "userpass"})
@@ -360,7 +360,7 @@ async def test_lockouts_of_a_mount_that_is_gone_are_deleted(server):
 
 
 async def test_lockouts_in_a_namespace_that_nobody_has_used_since_the_start(server):
-    await lock_out_zoe_below(server)
+    await lock_out_zoe_in_child_namespace(server)
     server = await restarted(server)
     assert (await locked(server))["total"] == 1
     server = await restarted(server)
@@ -368,7 +368,7 @@ async def test_lockouts_in_a_namespace_that_nobody_has_used_since_the_start(serv
         await server.call("update", "n1/auth/userpass/login/zoe", {"password": "right"}, token="")
 
 
-async def test_a_store_that_fails_unlocks_nobody(server, monkeypatch, caplog):
+async def test_a_storage_failure_does_not_prevent_a_lockout(server, monkeypatch, caplog):
     await fail(server, 4)
 
     async def change(entries):
@@ -408,7 +408,7 @@ async def test_spaces_and_accents_do_not_give_more_guesses():
 
 
 async def test_a_flood_of_names_does_not_fill_the_store(server, monkeypatch):
-    monkeypatch.setattr(lockout, "_UNKNOWN", 2)
+    monkeypatch.setattr(lockout, "_MAX_UNKNOWN_NAMES", 2)
     for number in range(5):
         await fail(server, 5, f"nobody-{number}")
     assert len(await records(server)) == 2

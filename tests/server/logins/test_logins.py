@@ -12,46 +12,46 @@ from caveau.tests.server.harness import Server
 HOUR = 3600
 
 
-class Who(Params):
+class LoginParams(Params):
     name: Annotated[str, Field("Who.")]
 
 
-class Door(Engine):
+class StubAuth(Engine):
     """An auth method that accepts every login and returns the ``Auth`` fields that the test sets."""
 
-    worth: dict[str, Any] = {}  # ``Auth`` fields of the next login.
-    renewed: dict[str, Any] | None = {}  # ``Auth`` fields of the next renewal, or None to reject it.
+    login_fields: dict[str, Any] = {}  # ``Auth`` fields of the next login.
+    renewal_fields: dict[str, Any] | None = {}  # ``Auth`` fields of the next renewal, or None to reject it.
 
     @update("login/{name}", auth=False)
-    async def login(self, req: Request, p: Who) -> Response:
+    async def login(self, req: Request, p: LoginParams) -> Response:
         """Log in."""
-        fields = {"policies": ["p"], "display_name": p.name, "internal": {"name": p.name}} | self.worth
+        fields = {"policies": ["p"], "display_name": p.name, "internal": {"name": p.name}} | self.login_fields
         return Response(auth=Auth(**fields), warnings=["mind the step"])
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
-        if self.renewed is None:
+        if self.renewal_fields is None:
             raise InvalidRequest("you have moved out")
         assert auth.internal == {"name": "ann"}
-        return Auth(auth.policies, **self.renewed)
+        return Auth(auth.policies, **self.renewal_fields)
 
 
 @pytest.fixture
 async def door():
-    Door.worth, Door.renewed = {}, {}
+    StubAuth.login_fields, StubAuth.renewal_fields = {}, {}
     server = Server()
-    server.core.own_engines["door"] = Door
+    server.core.core_engines["door"] = StubAuth
     await server.start()
     await server.call("update", "sys/auth/front/door", {"type": "door"})
     return server
 
 
-async def enter(door, **fields):
-    Door.worth = fields
+async def log_in(door, **fields):
+    StubAuth.login_fields = fields
     return await door.call("update", "auth/front/door/login/ann", token="")
 
 
-async def test_a_login_gives_a_token(door):
-    response = await enter(door, meta={"k": "v"}, ttl=HOUR, num_uses=3, bound_cidrs=["127.0.0.0/8"])
+async def test_a_login_returns_a_token(door):
+    response = await log_in(door, meta={"k": "v"}, ttl=HOUR, num_uses=3, bound_cidrs=["127.0.0.0/8"])
     auth = response.auth
     assert auth["policies"] == auth["token_policies"] == ("default", "p")
     assert (auth["metadata"], auth["lease_duration"], auth["renewable"]) == ({"k": "v"}, HOUR, True)
@@ -67,12 +67,12 @@ async def test_a_login_gives_a_token(door):
 
 async def test_lifetimes_are_bounded_by_the_mount(door):
     await door.call("update", "sys/auth/front/door/tune", {"default_lease_ttl": "1h", "max_lease_ttl": "2h"})
-    assert (await enter(door)).auth["lease_duration"] == HOUR
-    response = await enter(door, ttl=5 * HOUR)
+    assert (await log_in(door)).auth["lease_duration"] == HOUR
+    response = await log_in(door, ttl=5 * HOUR)
     assert response.auth["lease_duration"] == 2 * HOUR
     assert 'exceeded the effective max_ttl of "2h"' in response.warnings[-1]
-    assert (await enter(door, ttl=HOUR, explicit_max_ttl=60)).auth["lease_duration"] == 60
-    assert (await enter(door, period=600)).auth["lease_duration"] == 600
+    assert (await log_in(door, ttl=HOUR, explicit_max_ttl=60)).auth["lease_duration"] == 60
+    assert (await log_in(door, period=600)).auth["lease_duration"] == 600
 
 
 @pytest.mark.parametrize(
@@ -88,17 +88,17 @@ async def test_lifetimes_are_bounded_by_the_mount(door):
 )
 async def test_mount_and_method_decide_the_kind_of_token(door, mount, method, kind):
     await door.call("update", "sys/auth/front/door/tune", {"token_type": mount})
-    auth = (await enter(door, token_type=method)).auth
+    auth = (await log_in(door, token_type=method)).auth
     assert auth["token_type"] == kind
     assert auth["client_token"].startswith("hvs." if kind == "service" else "hvb.")
     assert auth["renewable"] is (kind == "service")
     assert await door.alive(auth["client_token"])
 
 
-async def test_a_limit_of_uses_applies_where_the_mount_gives_batch_tokens(door):
+async def test_a_use_limit_applies_on_a_mount_that_issues_batch_tokens(door):
     """A role with a use limit may predate the mount's token type setting."""
     await door.call("update", "sys/auth/front/door/tune", {"token_type": "batch"})
-    auth = (await enter(door, num_uses=1)).auth
+    auth = (await log_in(door, num_uses=1)).auth
     assert (auth["token_type"], auth["num_uses"]) == ("service", 1)
     await door.call("read", "auth/token/lookup-self", token=auth["client_token"])
     with pytest.raises(PermissionDenied):
@@ -107,17 +107,17 @@ async def test_a_limit_of_uses_applies_where_the_mount_gives_batch_tokens(door):
 
 @pytest.mark.advisory("HCSEC-2025-13", "CVE-2025-5999", "CVE-2025-54996")
 @pytest.mark.parametrize("policy", ["root", "ROOT ", "response-wrapping", "control-group"])
-async def test_no_login_gives_what_only_the_server_may(door, policy):
+async def test_a_login_cannot_grant_reserved_policies(door, policy):
     with pytest.raises(InvalidRequest):
-        await enter(door, policies=[policy])
+        await log_in(door, policies=[policy])
 
 
 async def test_without_the_default_policy(door):
-    assert (await enter(door, no_default_policy=True)).auth["policies"] == ("p",)
+    assert (await log_in(door, no_default_policy=True)).auth["policies"] == ("p",)
 
 
 async def test_a_wrapped_login_shows_the_accessor(door):
-    Door.worth = {}
+    StubAuth.login_fields = {}
     wrapped = await door.call("update", "auth/front/door/login/ann", token="", wrap_ttl=60.0)
     assert wrapped.wrap_info is not None
     inner = await door.call("update", "sys/wrapping/unwrap", token=wrapped.wrap_info.token)
@@ -125,36 +125,36 @@ async def test_a_wrapped_login_shows_the_accessor(door):
     assert await door.alive(inner.data["auth"]["client_token"])
 
 
-async def test_a_renewal_asks_the_method(door):
-    token = (await enter(door, ttl=HOUR)).auth["client_token"]
-    Door.renewed = {"ttl": 2 * HOUR, "max_ttl": 3 * HOUR}
+async def test_a_renewal_calls_the_auth_method(door):
+    token = (await log_in(door, ttl=HOUR)).auth["client_token"]
+    StubAuth.renewal_fields = {"ttl": 2 * HOUR, "max_ttl": 3 * HOUR}
     door.clock.advance(1800)
     assert (await door.call("update", "auth/token/renew-self", token=token)).auth["lease_duration"] == 2 * HOUR
     door.clock.advance(HOUR)
     response = await door.call("update", "auth/token/renew-self", {"increment": "5h"}, token=token)
     assert response.auth["lease_duration"] == 3 * HOUR - 1800 - HOUR  # At most three hours after the login.
-    Door.renewed = {"period": 120}
+    StubAuth.renewal_fields = {"period": 120}
     assert (await door.call("update", "auth/token/renew-self", token=token)).auth["lease_duration"] == 120
     assert (await door.lookup(token))["period"] == 120
 
 
-async def test_a_renewal_that_the_method_refuses(door):
-    token = (await enter(door, ttl=HOUR)).auth["client_token"]
-    Door.renewed = None
+async def test_the_auth_method_can_reject_a_renewal(door):
+    token = (await log_in(door, ttl=HOUR)).auth["client_token"]
+    StubAuth.renewal_fields = None
     with pytest.raises(InvalidRequest, match="moved out"):
         await door.call("update", "auth/token/renew-self", token=token)
     assert (await door.lookup(token))["ttl"] == HOUR
 
 
 async def test_later_settings_do_not_extend_the_explicit_maximum(door):
-    token = (await enter(door, ttl=HOUR, explicit_max_ttl=HOUR)).auth["client_token"]
-    Door.renewed = {"ttl": 2 * HOUR, "explicit_max_ttl": 0}
+    token = (await log_in(door, ttl=HOUR, explicit_max_ttl=HOUR)).auth["client_token"]
+    StubAuth.renewal_fields = {"ttl": 2 * HOUR, "explicit_max_ttl": 0}
     assert (await door.call("update", "auth/token/renew-self", token=token)).auth["lease_duration"] == HOUR
 
 
-async def test_past_the_maximum_no_renewal_helps(door):
-    token = (await enter(door, ttl=HOUR, explicit_max_ttl=HOUR)).auth["client_token"]
-    Door.renewed = {"explicit_max_ttl": 60}
+async def test_a_renewal_past_the_max_ttl_is_rejected(door):
+    token = (await log_in(door, ttl=HOUR, explicit_max_ttl=HOUR)).auth["client_token"]
+    StubAuth.renewal_fields = {"explicit_max_ttl": 60}
     door.clock.advance(120)
     with pytest.raises(InvalidRequest, match="past the max TTL"):
         await door.call("update", "auth/token/renew-self", token=token)
@@ -165,13 +165,13 @@ async def test_a_renewal_updates_the_groups_of_an_entity_that_was_merged(door):
     group = (await door.call("update", "identity/group", {"name": "admins", "type": "external"})).data["id"]
     alias = {"name": "admins", "mount_accessor": accessor, "canonical_id": group}
     await door.call("update", "identity/group-alias", alias)
-    auth = (await enter(door, alias_name="ann", group_aliases=["admins"])).auth
+    auth = (await log_in(door, alias_name="ann", group_aliases=["admins"])).auth
     into = (await door.call("update", "identity/entity", {"name": "ann"})).data["id"]
     merge = {"from_entity_ids": [auth["entity_id"]], "to_entity_id": into}
     await door.call("update", "identity/entity/merge", merge)
 
     async def members_after_renewal(*names):
-        Door.renewed = {"group_aliases": names}
+        StubAuth.renewal_fields = {"group_aliases": names}
         await door.call("update", "auth/token/renew-self", token=auth["client_token"])
         return (await door.call("read", f"identity/group/id/{group}")).data["member_entity_ids"]
 

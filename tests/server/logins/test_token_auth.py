@@ -81,7 +81,7 @@ async def test_a_child_has_some_of_its_parents_policies(server, maker, wanted, g
     assert await policies(server, await server.token(by=maker, **wanted)) == given
 
 
-async def test_default_is_not_given_by_who_lacks_it(server, maker):
+async def test_a_token_without_the_default_policy_cannot_grant_it(server, maker):
     bare = await server.token(["maker"], no_default_policy=True)
     assert await policies(server, await server.token(by=bare)) == ["maker"]
     assert await policies(server, await server.token(["maker"], by=bare)) == ["maker"]
@@ -100,7 +100,7 @@ async def test_sudo_gives_any_policy_but_root(server, maker):
             await server.token(requested, by=sudo)
 
 
-async def test_a_root_token_that_ends_gives_none_that_does_not(server):
+async def test_an_expiring_root_token_cannot_create_a_non_expiring_one(server):
     expiring = await server.token(["root"], ttl="1h")
     for at in ("auth/token/create", "auth/token/create-orphan", await role(server, "open")):
         for params in ({}, {"policies": ["root"]}, {"ttl": 0}, {"no_parent": True}):
@@ -124,7 +124,7 @@ async def test_a_wrapping_token_can_only_unwrap(server):
 
 
 @pytest.mark.parametrize("text", ["hvs.mine", "hvb.mine", "s.mine", "b.mine", "r.mine", "a.b", "x" * 1025, "new\nline"])
-async def test_texts_that_a_token_may_not_have(server, text):
+async def test_invalid_custom_token_ids_are_rejected(server, text):
     with pytest.raises(InvalidRequest, match="custom token ID"):
         await server.token(["default"], id=text)
 
@@ -132,7 +132,7 @@ async def test_texts_that_a_token_may_not_have(server, text):
 # Token roles
 
 
-async def test_roles_without_lists_give_what_their_user_has(server, maker):
+async def test_a_role_without_policy_lists_grants_the_callers_policies(server, maker):
     at = await role(server, "open")
     assert await policies(server, await server.token(by=maker, at=at)) == ["default", "maker"]
     for params in ({"policies": ["secret"]}, {"policies": ["root"]}, {"id": "chosen"}, {"period": "1h"}):
@@ -140,7 +140,7 @@ async def test_roles_without_lists_give_what_their_user_has(server, maker):
             await server.call("update", at, params, maker)
 
 
-async def test_a_role_decides_about_orphans_and_its_user_does_not(server, maker):
+async def test_the_role_and_not_the_caller_decides_whether_a_token_is_an_orphan(server, maker):
     child = await server.token(by=maker, at=await role(server, "child"), no_parent=True)
     orphan = await server.token(by=maker, at=await role(server, "orphan", orphan=True))
     assert not (await server.lookup(child))["orphan"]
@@ -196,7 +196,7 @@ async def test_roles_allow_and_forbid_policies(server, maker, lists, wanted, giv
 
 
 @pytest.mark.parametrize("lists", [{"allowed_policies": ["maker", "default"]}, {"disallowed_policies": ["x"]}])
-async def test_a_client_can_do_without_the_default_policy_of_a_role(server, maker, lists):
+async def test_no_default_policy_applies_to_role_tokens(server, maker, lists):
     at = await role(server, "r", **lists)
     assert await policies(server, await server.token(by=maker, at=at, no_default_policy=True)) == ["maker"]
 
@@ -252,7 +252,7 @@ async def test_the_shorter_period_of_role_and_request_applies(server):
         assert (await server.lookup(response.auth["client_token"]))["period"] == period
 
 
-async def test_a_renewal_gives_the_period_that_the_role_has_by_then(server):
+async def test_a_renewal_uses_the_current_period_of_the_role(server):
     at = await role(server, "r", token_period="1h")
     tokens = [await server.token(["default"], at=at, **params) for params in ({}, {"period": "30m"})]
     # Never more than the period requested at creation.
@@ -303,14 +303,14 @@ async def test_a_role_is_shown_as_it_was_written(server):
         {"token_type": "batch", "orphan": True, "renewable": False, "token_explicit_max_ttl": "1h"},
     ],
 )  # fmt: skip
-async def test_roles_that_are_refused(server, fields):
+async def test_invalid_roles_are_rejected(server, fields):
     with pytest.raises(InvalidRequest):
         await role(server, "r", **fields)
     with pytest.raises(NotFound):
         await server.call("read", "auth/token/roles/r")
 
 
-async def test_a_role_that_was_narrowed_narrows_what_its_tokens_get_next(server, maker):
+async def test_lowering_the_max_ttl_of_a_role_limits_later_renewals(server, maker):
     at = await role(server, "r", token_explicit_max_ttl="10h")
     token = await server.token(by=maker, at=at, ttl="1h")
     await role(server, "r", token_explicit_max_ttl="2h")
@@ -338,7 +338,7 @@ async def test_a_token_is_renewed_up_to_its_maximum(server):
         await server.call("update", "auth/token/renew-self", token=token)
 
 
-async def test_a_renewal_without_increment_gives_what_was_last_given(server):
+async def test_a_renewal_without_an_increment_reuses_the_last_ttl(server):
     token = await server.token(["default"], ttl="1h")
     for increment, granted in ((None, 3600), ("2h", 7200), (None, 7200), (60, 60), (None, 60), (0, 60)):
         data = {} if increment is None else {"increment": increment}
@@ -347,7 +347,7 @@ async def test_a_renewal_without_increment_gives_what_was_last_given(server):
         assert (await server.lookup(token))["ttl"] == granted
 
 
-async def test_a_renewal_past_the_maximum_is_refused_and_ends_nothing(server):
+async def test_a_renewal_past_the_max_ttl_is_rejected_and_keeps_the_token(server):
     token = await server.token(["default"], ttl="10h")
     server.clock.advance(7200)
     await server.call("update", "sys/auth/token/tune", {"max_lease_ttl": "1h", "default_lease_ttl": "1h"})
@@ -376,7 +376,7 @@ async def test_tokens_that_are_not_renewed(server, fields):
         await server.call("update", "auth/token/renew", {"token": server.root})
 
 
-async def test_a_renewal_does_not_give_uses_back(server):
+async def test_a_renewal_does_not_restore_uses(server):
     """Requests with a use-limited token run concurrently, so none may write back a stale use count."""
     server = await Server(SlowStore()).start()
     token = await server.token(["default"], num_uses=40, ttl="1h")
@@ -414,7 +414,7 @@ async def test_a_renewal_does_not_bring_a_revoked_token_back(fields):
 
 
 @pytest.mark.parametrize("at", ["auth/token/create", "auth/token/create-orphan"])
-async def test_no_child_is_born_to_a_revoked_token(at):
+async def test_a_child_created_during_its_parents_revocation_does_not_survive(at):
     """In either order, a child that its parent's revocation missed would remain valid."""
     for delay in range(30):
         server = await Server(SlowStore()).start()
@@ -442,7 +442,7 @@ async def test_no_child_is_born_to_a_revoked_token(at):
 
 @pytest.mark.parametrize("path", ["lookup", "renew", "revoke", "revoke-orphan"])
 @pytest.mark.parametrize("text", [1, None, ["x"], {"a": 1}, True])
-async def test_a_token_is_text(server, path, text):
+async def test_a_non_string_token_is_invalid(server, path, text):
     with pytest.raises(PermissionDenied, match="invalid token"):
         await server.call("update", f"auth/token/{path}", {"token": text})
 
@@ -458,7 +458,7 @@ async def test_a_token_is_text(server, path, text):
         ("create", {"ttl": "1" * 400}), ("renew", {"token": "x", "increment": "x"}),
     ],
 )  # fmt: skip
-async def test_bad_input_is_the_clients_mistake(server, path, data):
+async def test_bad_input_returns_400(server, path, data):
     with pytest.raises(CaveauError) as error:
         await server.call("update", f"auth/token/{path}", data)
     assert error.value.status == 400
@@ -474,7 +474,7 @@ async def test_revoke_orphan_needs_sudo(server, maker):
     assert not await server.alive(token)
 
 
-async def test_accessors_are_listed_to_who_has_sudo(server):
+async def test_listing_accessors_requires_sudo(server):
     await server.policy("lister", 'path "auth/token/accessors" { capabilities = ["list"] }')
     await server.policy("lister2", 'path "auth/token/accessors/" { capabilities = ["list"] }')
     token = await server.token(["lister", "lister2"])
@@ -492,7 +492,7 @@ async def test_lookups_show_how_a_token_was_created(server):
     assert 'Policy "no-such-policy" does not exist' in created.warnings
 
 
-async def test_a_root_token_of_the_server_has_no_lease_to_tell_of(server):
+async def test_the_initial_root_token_has_no_lease_fields(server):
     initial, created = await server.lookup(server.root), await server.lookup(await server.token(["root"]))
     assert created.keys() - initial.keys() == {"issue_time", "renewable"}
     assert (initial["path"], initial["display_name"], initial["ttl"], initial["expire_time"]) == (

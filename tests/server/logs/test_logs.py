@@ -162,7 +162,7 @@ def test_a_file_is_rotated_later_if_no_file_can_be_opened(tmp_path, monkeypatch)
     assert "second" not in file.read_text()
 
 
-def test_a_pipe_is_not_set_aside_and_a_link_stays(tmp_path):
+def test_a_pipe_is_not_rotated_and_a_link_is_kept(tmp_path):
     """``/dev/stdout`` is both a link and a pipe."""
     reading, writing = os.pipe()
     out, link = tmp_path / "out.log", tmp_path / "link.log"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from caveau.server.mounts.mounts import Mount, MountEntry, Router
 
 
-def test_a_long_path_is_looked_up_at_once():
+def test_a_long_path_is_looked_up_quickly():
     router = Router()
     mount = Mount(MountEntry.new("a/b/", "kv"), None, "")  # type: ignore[arg-type]  # the engine does not matter
     router.add(mount)

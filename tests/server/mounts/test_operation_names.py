@@ -36,4 +36,7 @@ def test_operations_have_vaults_names(table, type_, path, method, name):
 
 
 def test_an_engine_that_vault_does_not_have_is_named_after_its_type():
-    assert operation_names(MountEntry("here/", "notes")).of("read", "pages/{name}", alone=False) == "notes-read-page"
+    assert (
+        operation_names(MountEntry("here/", "notes")).operation_id("read", "pages/{name}", alone=False)
+        == "notes-read-page"
+    )

@@ -6,12 +6,12 @@ import os
 
 import pytest
 from caveau.framework.errors import InvalidRequest
-from caveau.server.mounts.catalog import Listed, Registered
+from caveau.server.mounts.catalog import CatalogEntry, PluginRegistration
 from caveau.server.mounts.plugin_directory import PluginDirectory
 
 
 @pytest.fixture
-def folder(tmp_path):
+def plugin_dir(tmp_path):
     inside = tmp_path / "plugins"
     (inside / "sub").mkdir(parents=True)
     for location in (inside, inside / "sub", tmp_path):
@@ -25,14 +25,14 @@ def folder(tmp_path):
     return inside
 
 
-def test_programs_in_the_directory(folder):
-    for location in (folder, folder.parent / "linked"):
+def test_binaries_in_the_directory_are_found(plugin_dir):
+    for location in (plugin_dir, plugin_dir.parent / "linked"):
         directory = PluginDirectory(str(location))
         for command in ("program", "./program", "/program", "link"):
-            assert directory.find(command) == folder / "program"
-    listed = Listed("auth", "x", {"v1.0.0": Registered("program", "ab", ("-a",), ("B=c",))})
-    plugin = PluginDirectory(str(folder)).program(listed, "v1.0.0")
-    assert (plugin.path, plugin.args, plugin.environment) == (str(folder / "program"), ("-a",), ("B=c",))
+            assert directory.find(command) == plugin_dir / "program"
+    listed = CatalogEntry("auth", "x", {"v1.0.0": PluginRegistration("program", "ab", ("-a",), ("B=c",))})
+    plugin = PluginDirectory(str(plugin_dir)).plugin_spec(listed, "v1.0.0")
+    assert (plugin.path, plugin.args, plugin.environment) == (str(plugin_dir / "program"), ("-a",), ("B=c",))
 
 
 @pytest.mark.advisory("CVE-2026-105816")
@@ -44,26 +44,26 @@ def test_programs_in_the_directory(folder):
         ("absent", "No such file"), ("/etc/passwd", "No such file"), ("circle", "validating"), ("a\0b", "validating"),
     ],
 )  # fmt: skip
-def test_other_files_are_refused(folder, command, reason):
+def test_other_files_are_refused(plugin_dir, command, reason):
     with pytest.raises(InvalidRequest, match=reason):
-        PluginDirectory(str(folder)).find(command)
+        PluginDirectory(str(plugin_dir)).find(command)
 
 
-def test_without_a_directory_there_are_no_programs():
+def test_no_binary_is_found_without_a_plugin_directory():
     with pytest.raises(InvalidRequest, match="not configured"):
         PluginDirectory().find("program")
 
 
-def test_files_that_others_may_change_can_be_refused(folder):
-    folder.chmod(0o755)
-    (folder / "program").chmod(0o775)
-    assert PluginDirectory(str(folder)).find("program")
+def test_files_with_insecure_permissions_can_be_rejected(plugin_dir):
+    plugin_dir.chmod(0o755)
+    (plugin_dir / "program").chmod(0o775)
+    assert PluginDirectory(str(plugin_dir)).find("program")
     with pytest.raises(InvalidRequest, match="insecure permissions 775"):
-        PluginDirectory(str(folder), checks=True).find("program")
-    (folder / "program").chmod(0o755)
-    assert PluginDirectory(str(folder), checks=True).find("program")
-    assert PluginDirectory(str(folder), checks=True, permissions=0o755).find("program")
+        PluginDirectory(str(plugin_dir), checks=True).find("program")
+    (plugin_dir / "program").chmod(0o755)
+    assert PluginDirectory(str(plugin_dir), checks=True).find("program")
+    assert PluginDirectory(str(plugin_dir), checks=True, permissions=0o755).find("program")
     with pytest.raises(InvalidRequest, match="does not have permissions 700"):
-        PluginDirectory(str(folder), checks=True, permissions=0o700).find("program")
+        PluginDirectory(str(plugin_dir), checks=True, permissions=0o700).find("program")
     with pytest.raises(InvalidRequest, match="not owned by uid"):
-        PluginDirectory(str(folder), checks=True, owner=os.getuid() + 1).find("program")
+        PluginDirectory(str(plugin_dir), checks=True, owner=os.getuid() + 1).find("program")

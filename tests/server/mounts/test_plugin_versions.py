@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from caveau.framework.errors import InvalidRequest
-from caveau.server.mounts.plugin_versions import normalized, order
+from caveau.server.mounts.plugin_versions import normalize_version, version_sort_key
 
 
 @pytest.mark.parametrize(
@@ -14,17 +14,17 @@ from caveau.server.mounts.plugin_versions import normalized, order
         ("1.0.0-beta.2", "v1.0.0-beta.2"), ("1.0.0-rc1+meta", "v1.0.0-rc1+meta"),
     ],
 )  # fmt: skip
-def test_versions_have_one_notation(given, stored):
-    assert normalized(given) == stored
+def test_versions_are_normalized(given, stored):
+    assert normalize_version(given) == stored
 
 
 @pytest.mark.parametrize("text", ["V1.0.0", "1.0.0-", "v1.0.0 ", "nonsense", "1" * 200])
-def test_what_is_no_version(text):
+def test_invalid_versions_are_rejected(text):
     with pytest.raises(InvalidRequest, match="not a valid semantic version"):
-        normalized(text)
+        normalize_version(text)
 
 
 def test_the_order_of_semantic_versioning():
     rising = ["", "v1.0.0-alpha", "v1.0.0-alpha.1", "v1.0.0-alpha.beta", "v1.0.0-beta", "v1.0.0-beta.2",
               "v1.0.0-beta.11", "v1.0.0-rc.1", "v1.0.0", "v1.2.0", "v1.10.0"]  # fmt: skip
-    assert sorted(set(rising), key=order) == rising
+    assert sorted(set(rising), key=version_sort_key) == rising

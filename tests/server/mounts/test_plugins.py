@@ -19,7 +19,7 @@ def test_built_in_plugins_are_found_without_searching_all_distributions(monkeypa
     assert plugins.load("secret", "kv").__module__.startswith("caveau.engines.kv")
     point = plugins.find("storage", "sqlite")
     assert plugins.is_builtin(point)
-    assert plugins.version(point) == plugins.OWN_VERSION
+    assert plugins.version(point) == plugins.BUILTIN_VERSION
 
 
 def test_other_plugins_are_found_but_cannot_replace_built_in_ones(monkeypatch):

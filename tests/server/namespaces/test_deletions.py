@@ -11,7 +11,7 @@ import pytest
 from caveau.framework.errors import NotFound, StoreError
 from caveau.server.namespaces import deletions
 from caveau.server.namespaces.deletions import Deletions
-from caveau.storage import clearing
+from caveau.storage import prefix_deletion
 from caveau.tests.server.cluster.fake import cluster
 from caveau.tests.server.harness import Server
 from caveau.tests.server.snapshots.snapshotting import KINDS, on_disk, put, restore, save, value
@@ -22,8 +22,8 @@ COUNT = 60
 
 @pytest.fixture(autouse=True)
 def _small_steps(monkeypatch):
-    monkeypatch.setattr(clearing, "STEP", 2)
-    monkeypatch.setattr(deletions, "_AT_ONCE", 4)
+    monkeypatch.setattr(prefix_deletion, "DELETE_BATCH_SIZE", 2)
+    monkeypatch.setattr(deletions, "_MAX_SYNC_DELETIONS", 4)
 
 
 @pytest.fixture
@@ -48,31 +48,31 @@ async def fill(server: Server, **call) -> str:
     return mount.prefix
 
 
-async def stored(server: Server, prefix: str) -> int:
+async def count_keys(server: Server, prefix: str) -> int:
     """Return the number of keys stored under ``prefix``."""
     return len(await server.tenant.store.keys(prefix, "", 10 * COUNT))
 
 
-async def finished(server: Server) -> None:
+async def wait_for_deletions(server: Server) -> None:
     """Wait until all data of removed mounts and namespaces has been deleted."""
     tenant = server.tenant
     while tenant.namespaces._deletions or await tenant.namespaces.deletions.all(tenant.store):  # noqa: ASYNC110
         await asyncio.sleep(0)
 
 
-async def test_the_path_of_a_large_mount_can_be_used_again_at_once(server):
+async def test_the_path_of_a_large_mount_can_be_reused_immediately(server):
     prefix = await fill(server)
     response = await server.call("delete", "sys/mounts/kv-v2")
     assert "The server deletes its data" in response.warnings[0]
-    assert await stored(server, prefix)
+    assert await count_keys(server, prefix)
     [deletion] = (await server.call("list", "sys/deletions")).data["key_info"].values()
     assert (deletion["path"], deletion["type"]) == ("kv-v2/", "kv")
     await server.call("update", "sys/mounts/kv-v2", {"type": "kv-v2"})
     with pytest.raises(NotFound):
         await server.call("list", "kv-v2/metadata")
     await put(server, "0", "new")
-    await finished(server)
-    assert not await stored(server, prefix)
+    await wait_for_deletions(server)
+    assert not await count_keys(server, prefix)
     assert await value(server, "0") == "new"
     with pytest.raises(NotFound):
         await server.call("list", "sys/deletions")
@@ -91,7 +91,7 @@ async def test_a_namespace_sees_only_its_own_deletions(server):
 
 
 @pytest.mark.parametrize("kind", KINDS)
-async def test_a_deletion_goes_on_after_a_seal_and_after_a_restore(kind: str, tmp_path: Path, may_go_on):
+async def test_a_deletion_resumes_after_a_seal_and_after_a_restore(kind: str, tmp_path: Path, may_go_on):
     async with on_disk(kind, tmp_path / "data") as server:
         prefix = await fill(server)
         whole = await save(server)
@@ -99,40 +99,40 @@ async def test_a_deletion_goes_on_after_a_seal_and_after_a_restore(kind: str, tm
         half = await save(server)
         await server.seal()
         await server.unseal()
-        assert await stored(server, prefix)
+        assert await count_keys(server, prefix)
         may_go_on.set()
-        await finished(server)
-        assert not await stored(server, prefix)
+        await wait_for_deletions(server)
+        assert not await count_keys(server, prefix)
 
         may_go_on.clear()
         await restore(server, half)
-        assert await stored(server, prefix)
+        assert await count_keys(server, prefix)
         may_go_on.set()
-        await finished(server)
-        assert not await stored(server, prefix)
+        await wait_for_deletions(server)
+        assert not await count_keys(server, prefix)
 
         await restore(server, half)
         await restore(server, whole)  # This restore happens while the data is being deleted.
-        await finished(server)
+        await wait_for_deletions(server)
         assert (await server.call("read", "kv-v2/data/0")).data
-        assert await stored(server, prefix) >= 2 * COUNT
+        assert await count_keys(server, prefix) >= 2 * COUNT
 
 
-async def test_the_next_active_node_goes_on(may_go_on):
+async def test_the_next_active_node_resumes_the_deletion(may_go_on):
     async with cluster() as two:
         first, second = two.nodes
         prefix = await fill(first)
         await first.call("delete", "sys/mounts/kv-v2")
-        two.lead(1)
-        await two.settled()
-        assert await stored(second, prefix)
+        two.set_leader(1)
+        await two.wait_until_settled()
+        assert await count_keys(second, prefix)
         may_go_on.set()
-        await finished(second)
-        assert not await stored(second, prefix)
+        await wait_for_deletions(second)
+        assert not await count_keys(second, prefix)
 
 
-async def test_a_deletion_that_fails_is_tried_again(server, monkeypatch, caplog):
-    monkeypatch.setattr(deletions, "_AGAIN_SECONDS", 0.0)
+async def test_a_failed_deletion_is_retried(server, monkeypatch, caplog):
+    monkeypatch.setattr(deletions, "_RETRY_SECONDS", 0.0)
     prefix = await fill(server)
     commit, failures = server.store.commit, iter(range(4))
 
@@ -144,13 +144,13 @@ async def test_a_deletion_that_fails_is_tried_again(server, monkeypatch, caplog)
     monkeypatch.setattr(server.store, "commit", failing)
     assert (await server.call("delete", "sys/mounts/kv-v2")).warnings
     await server.call("update", "sys/mounts/kv-v2", {"type": "kv-v2"})
-    await finished(server)
-    assert not await stored(server, prefix)
+    await wait_for_deletions(server)
+    assert not await count_keys(server, prefix)
     assert "the disk is full" in caplog.text
 
 
 @pytest.mark.parametrize("kind", ["inmem", *KINDS])
-async def test_others_hardly_wait_for_the_deletion_of_a_large_mount(kind: str, tmp_path: Path, monkeypatch):
+async def test_deleting_a_large_mount_does_not_block_the_event_loop(kind: str, tmp_path: Path, monkeypatch):
     """Regression test: deleting this many secrets used to block the event loop for a quarter of a second."""
     monkeypatch.undo()
     async with on_disk(kind, tmp_path / "data") as server:
@@ -164,6 +164,6 @@ async def test_others_hardly_wait_for_the_deletion_of_a_large_mount(kind: str, t
         await server.tenant.store.run(fill_up)
         async with watched_steps() as steps:
             await server.call("delete", "sys/mounts/kv-v2")
-            await finished(server)
-        assert not await stored(server, mount.prefix)
+            await wait_for_deletions(server)
+        assert not await count_keys(server, mount.prefix)
         steps.check()

@@ -38,7 +38,7 @@ async def token_in(server, name, policy="own"):
 
 
 async def tenant_at(server, path):
-    return await server.tenant.namespaces.tenant(server.tenant.namespaces.at(path))
+    return await server.tenant.namespaces.tenant(server.tenant.namespaces.by_path(path))
 
 
 @pytest.mark.advisory("CVE-2026-45808", "CVE-2026-55774")
@@ -54,7 +54,7 @@ async def tenant_at(server, path):
 )
 async def test_a_lease_of_another_namespace_cannot_be_managed(server, path):
     await leasing.mount(server, tenant=await tenant_at(server, "b/"))
-    lease_id = await leasing.give(server, "b/db/creds/web")
+    lease_id = await leasing.issue_lease(server, "b/db/creds/web")
     before = (await server.call("update", "b/sys/leases/lookup", {"lease_id": lease_id})).data
     body = {"lease_id": lease_id, "increment": "5h", "sync": True}
     attacker = await token_in(server, "a")

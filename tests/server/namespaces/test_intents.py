@@ -31,10 +31,10 @@ from caveau.tests.server.harness import Server, enable
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-MOMENT = 61.0  # Seconds until the server checks for intents whose request ended without settling them.
+SETTLE_DELAY_SECONDS = 61.0  # Seconds until the server checks for intents whose request ended without settling them.
 
 
-class Elsewhere:
+class ExternalSystem:
     """A fake external system with users and an administrator password.
 
     ``left`` is the number of steps, in this system or in the store, until the server crashes. A crash is simulated by
@@ -48,7 +48,7 @@ class Elsewhere:
         self.left: int | None = None
         self.dead = asyncio.Event()
         self.created = asyncio.Event()
-        self.made = 0
+        self.users_created = 0
         self.undone: list[str] = []
 
     async def step(self) -> None:
@@ -62,10 +62,10 @@ class Elsewhere:
             raise ConnectionError("the database is away")
 
 
-class MortalStore(InmemStore):
+class CrashingStore(InmemStore):
     """A store whose commits are crash points, both before the write and before it is acknowledged."""
 
-    def __init__(self, elsewhere: Elsewhere, other: InmemStore | None = None) -> None:
+    def __init__(self, elsewhere: ExternalSystem, other: InmemStore | None = None) -> None:
         super().__init__()
         self.elsewhere = elsewhere
         if other is not None:
@@ -75,7 +75,7 @@ class MortalStore(InmemStore):
         async def later() -> None:
             down, self.elsewhere.down = self.elsewhere.down, False
             await self.elsewhere.step()
-            await super(MortalStore, self).commit(batch)
+            await super(CrashingStore, self).commit(batch)
             await self.elsewhere.step()
             self.elsewhere.down = down
 
@@ -89,7 +89,7 @@ class Name(Params):
 class Accounts(Engine):
     """An engine that manages accounts in the external system."""
 
-    def __init__(self, context: Any, elsewhere: Elsewhere) -> None:
+    def __init__(self, context: Any, elsewhere: ExternalSystem) -> None:
         super().__init__(context)
         self.elsewhere = elsewhere
         self.pause: asyncio.Event | None = None
@@ -98,8 +98,8 @@ class Accounts(Engine):
     @read("creds/{name}", writes=True, external=True)
     async def creds(self, req: Request, p: Name) -> Response:
         """Create a user with a lease."""
-        self.elsewhere.made += 1
-        details = {"user": f"u{self.elsewhere.made}"}
+        self.elsewhere.users_created += 1
+        details = {"user": f"u{self.elsewhere.users_created}"}
         await req.intend("user", details)
         await self._create(details["user"])
         return Response(data=details, lease=Lease("user", internal=details))
@@ -194,19 +194,19 @@ class Accounts(Engine):
             req.storage.put("password", intent.details["new"].encode())
 
 
-class World:
+class Scenario:
     """A server with the engine mounted at ``db/``, and the external system that it manages."""
 
     def __init__(self) -> None:
-        self.elsewhere = Elsewhere()
-        self.server = self._server(MortalStore(self.elsewhere))
+        self.elsewhere = ExternalSystem()
+        self.server = self._server(CrashingStore(self.elsewhere))
 
     def _server(self, store: InmemStore) -> Server:
         server = Server(store)
-        server.core.own_engines["accounts"] = lambda context: Accounts(context, self.elsewhere)
+        server.core.core_engines["accounts"] = lambda context: Accounts(context, self.elsewhere)
         return server
 
-    async def start(self) -> World:
+    async def start(self) -> Scenario:
         await self.server.start()
         await enable(self.server.tenant, MountEntry.new("db/", "accounts"))
         return self
@@ -231,7 +231,7 @@ class World:
         died = self.elsewhere.dead.is_set()
         old = self.server
         if died:
-            self.server = self._server(MortalStore(self.elsewhere, old.store))
+            self.server = self._server(CrashingStore(self.elsewhere, old.store))
             self.server.keys, self.server.root, self.server.clock = old.keys, old.root, old.clock
             self.server.core.clock = old.clock
         rest = asyncio.all_tasks() - before - {task}
@@ -256,7 +256,7 @@ class World:
         prefix = self.server.tenant.router.get("db/").prefix  # type: ignore[union-attr]
         static = {key.rpartition("/")[2] for key in plain if key.startswith(f"{prefix}static/")}
         leases = [await self.server.tenant.leases.get(self.server.tenant.store, id_)
-                  async for id_ in self.server.tenant.leases.index.below("db/")]  # fmt: skip
+                  async for id_ in self.server.tenant.leases.index.walk("db/")]  # fmt: skip
         leased = {lease.internal["user"] for lease in leases}  # type: ignore[union-attr]
         assert self.elsewhere.users == static | leased
         assert self.elsewhere.password == plain.get(f"{prefix}password", b"first").decode()
@@ -265,12 +265,12 @@ class World:
 
 @pytest.fixture
 async def world():
-    world = await World().start()
+    world = await Scenario().start()
     yield world
     await world.server.core.stop()
 
 
-async def half_way(world: World) -> tuple[asyncio.Future[Response], asyncio.Event]:
+async def start_paused_request(world: Scenario) -> tuple[asyncio.Future[Response], asyncio.Event]:
     """Start a request that pauses after creating a user. Return the request, and the event that resumes it."""
     pause = world.engine.pause = asyncio.Event()
     request = asyncio.ensure_future(world.server.call("update", "db/static/web"))
@@ -278,7 +278,7 @@ async def half_way(world: World) -> tuple[asyncio.Future[Response], asyncio.Even
     return request, pause
 
 
-async def _error(world: World, op: str, path: str) -> str:
+async def _error(world: Scenario, op: str, path: str) -> str:
     with pytest.raises(CaveauError) as caught:
         await world.server.call(op, path)
     return str(caught.value)
@@ -293,10 +293,10 @@ CALLS = {
 
 
 @pytest.mark.parametrize("what", [*CALLS, "background"])
-async def test_a_server_may_die_at_every_step(what):
+async def test_a_server_may_crash_at_every_step(what):
     died, steps = True, 0
     while died:
-        world = await World().start()
+        world = await Scenario().start()
         await world.server.call("update", "db/static/old")
         background = what == "background"
         work = world.engine.rotate_in_the_background() if background else world.server.call(*CALLS[what])
@@ -310,11 +310,11 @@ async def test_a_server_may_die_at_every_step(what):
 
 
 async def test_successful_requests_are_not_undone():
-    world = await World().start()
+    world = await Scenario().start()
     await world.server.call(*CALLS["creds"])
     await world.server.call(*CALLS["static"])
     await world.server.call(*CALLS["rotate"])
-    world.server.clock.advance(MOMENT)
+    world.server.clock.advance(SETTLE_DELAY_SECONDS)
     await world.server.reap()
     assert world.elsewhere.users == {"u1", "web"}
     assert world.elsewhere.password == "first+"
@@ -329,7 +329,7 @@ def test_the_store_and_the_other_system_agree_after_any_crash(lives):
     """Run concurrent requests on servers that crash one after another, even during recovery."""
 
     async def scenario() -> None:
-        world = await World().start()
+        world = await Scenario().start()
         for calls, steps in lives:
 
             async def life(calls=calls) -> None:
@@ -359,7 +359,7 @@ async def test_a_request_that_fails_leaves_nothing(world):
     world.engine.meddle = meddle
     with pytest.raises(Unavailable):
         await world.server.call("update", "db/static/web")
-    await asyncio.gather(*world.server.tenant.running())
+    await asyncio.gather(*world.server.tenant.running_tasks())
     assert world.elsewhere.undone == ["web"]
     await world.check()
 
@@ -371,7 +371,7 @@ async def test_unsettled_intents_are_retried_and_listed(world):
 
     world.engine.meddle = fail
     assert await _error(world, "update", "db/static/web") == "no"
-    await asyncio.gather(*world.server.tenant.running())
+    await asyncio.gather(*world.server.tenant.running_tasks())
     intents = (await world.server.call("list", "sys/intents")).data
     [info] = intents["key_info"].values()
     assert (info["path"], info["kind"], info["failures"]) == ("db/static/web", "static", 1)
@@ -405,7 +405,7 @@ async def test_work_without_a_request_leaves_nothing_either(world):
 
     with pytest.raises(ConnectionError):
         await fail()
-    await asyncio.gather(*world.server.tenant.running())
+    await asyncio.gather(*world.server.tenant.running_tasks())
     await world.engine.rotate_in_the_background()
     assert (world.elsewhere.undone, world.elsewhere.password) == (["web"], "first+")
     await world.check()
@@ -427,10 +427,10 @@ async def test_another_mount_is_disabled_without_waiting_for_a_database_that_han
 
     world.engine.meddle = fail
     await _error(world, "update", "db/static/web")
-    assert world.server.tenant.running("recover ")
+    assert world.server.tenant.running_tasks("recover ")
     await world.server.call("update", "sys/mounts/other", {"type": "kv"})
     await asyncio.wait_for(world.server.call("delete", "sys/mounts/other"), 30)
-    assert world.server.tenant.running("recover ")
+    assert world.server.tenant.running_tasks("recover ")
     del world.elsewhere.step
     hangs.set()
 
@@ -453,14 +453,14 @@ async def test_a_mount_whose_work_is_being_undone_is_disabled_after_that(world):
     assert world.elsewhere.undone == ["web"]
 
 
-async def test_an_operator_may_forget_one(world):
+async def test_an_operator_may_delete_an_intent(world):
     async def fail() -> None:
         world.elsewhere.down = True
         raise InvalidRequest("no")
 
     world.engine.meddle = fail
     await _error(world, "update", "db/static/web")
-    await asyncio.gather(*world.server.tenant.running())
+    await asyncio.gather(*world.server.tenant.running_tasks())
     [id_] = (await world.server.call("list", "sys/intents")).data["keys"]
     with pytest.raises(PermissionDenied):
         await world.server.call("delete", f"sys/intents/{id_}", token=await world.server.token(["default"]))
@@ -477,49 +477,49 @@ async def test_an_operator_may_forget_one(world):
     await world.server.call("delete", "sys/mounts/db")
 
 
-async def test_nothing_is_undone_of_a_request_under_way(world):
-    request, pause = await half_way(world)
+async def test_an_in_flight_request_is_not_undone(world):
+    request, pause = await start_paused_request(world)
     for _ in range(3):
-        world.server.clock.advance(MOMENT)
+        world.server.clock.advance(SETTLE_DELAY_SECONDS)
         await world.server.reap()
     with pytest.raises(NotFound):
         await world.server.call("list", "sys/intents")
     assert not world.elsewhere.undone
     pause.set()
     await request
-    world.server.clock.advance(MOMENT)
+    world.server.clock.advance(SETTLE_DELAY_SECONDS)
     await world.server.reap()
     await world.check()
 
 
 async def test_a_request_that_outlives_a_sealing_is_waited_for(world):
-    request, pause = await half_way(world)
+    request, pause = await start_paused_request(world)
     await world.server.seal()
     await world.server.unseal()
-    world.server.clock.advance(MOMENT)
+    world.server.clock.advance(SETTLE_DELAY_SECONDS)
     await world.server.reap()
     assert world.elsewhere.users == {"web"}
     pause.set()
     with pytest.raises(CaveauError):
         await request
-    world.server.clock.advance(MOMENT)
+    world.server.clock.advance(SETTLE_DELAY_SECONDS)
     await world.server.reap()
     await world.check()
 
 
 async def test_intents_of_another_node_are_settled_only_after_its_request_has_ended():
-    elsewhere = Elsewhere()
+    elsewhere = ExternalSystem()
     async with cluster() as two:
         for tenant in two.nodes:
-            tenant.core.own_engines["accounts"] = lambda context: Accounts(context, elsewhere)
+            tenant.core.core_engines["accounts"] = lambda context: Accounts(context, elsewhere)
         first, second = two.nodes
         tenant = first.tenant
         await enable(tenant, MountEntry.new("db/", "accounts"))
         tenant.router.get("db/").engine.pause = pause = asyncio.Event()
         request = asyncio.ensure_future(first.call("update", "db/static/web"))
         await elsewhere.created.wait()
-        two.lead(1)
-        await two.settled()
+        two.set_leader(1)
+        await two.wait_until_settled()
         for _ in range(2):
             second.clock.advance(44)
             await second.reap()
@@ -539,20 +539,20 @@ async def test_intents_of_another_node_are_settled_only_after_its_request_has_en
 
 
 async def test_external_work_that_takes_too_long_is_cancelled_and_undone(world, monkeypatch):
-    monkeypatch.setattr("caveau.server.pipeline.transactions.EXTERNAL_SECONDS", 0.01)
+    monkeypatch.setattr("caveau.server.pipeline.transactions.EXTERNAL_TIMEOUT_SECONDS", 0.01)
     world.engine.pause = asyncio.Event()
     with pytest.raises(Unavailable, match="no answer within 60 seconds"):
         await world.server.call("update", "db/static/web")
-    await asyncio.gather(*world.server.tenant.running())
+    await asyncio.gather(*world.server.tenant.running_tasks())
     assert (world.elsewhere.users, world.elsewhere.undone) == (set(), ["web"])
 
 
-async def test_a_client_that_goes_away_changes_nothing(world):
-    request, pause = await half_way(world)
+async def test_a_client_disconnect_leaves_a_consistent_state(world):
+    request, pause = await start_paused_request(world)
     request.cancel()
     await asyncio.gather(request, return_exceptions=True)
     pause.set()
-    await asyncio.gather(*uncancelled._under_way)
+    await asyncio.gather(*uncancelled._running_tasks)
     await world.check()
 
 
@@ -564,10 +564,10 @@ async def test_intents_are_declared(world):
     await Request("update", "x", None).intend("user", {})  # type: ignore[arg-type]  # without a server
 
 
-async def test_a_deleted_namespace_takes_its_intents_along(world):
+async def test_intents_are_deleted_with_their_namespace(world):
     server = world.server
     await server.call("update", "sys/namespaces/ns")
-    namespace = server.core.namespaces.at("ns/")
+    namespace = server.core.namespaces.by_path("ns/")
     tenant = await server.core.namespaces.tenant(namespace)
     await enable(tenant, MountEntry.new("db/", "accounts"))
 
@@ -577,7 +577,7 @@ async def test_a_deleted_namespace_takes_its_intents_along(world):
 
     tenant.router.get("db/").engine.meddle = fail
     await _error(world, "update", "ns/db/static/web")
-    await asyncio.gather(*tenant.running())
+    await asyncio.gather(*tenant.running_tasks())
     assert len((await server.call("list", "ns/sys/intents")).data["keys"]) == 1
     with pytest.raises(NotFound):
         await server.call("list", "sys/intents")

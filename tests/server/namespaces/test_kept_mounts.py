@@ -8,7 +8,7 @@ from caveau.server.mounts import plugins
 from caveau.tests.adopting import adopt_mount
 from caveau.tests.server.harness import Server
 
-RIGHTS = {"configure": "", "write": "", "read": ".*"}
+PERMISSIONS = {"configure": "", "write": "", "read": ".*"}
 
 
 @pytest.fixture
@@ -19,9 +19,9 @@ async def upgraded(monkeypatch):
         patch.setattr(plugins, "find", lambda kind, name: None if name == "rabbitmq" else find(kind, name))
         report = await adopt_mount(server, "rabbitmq", {
             "config/lease": {"ttl": 3600 * 10**9, "max_ttl": 0},
-            "role/web": {"tags": "", "vhosts": {"/": RIGHTS}},
+            "role/web": {"tags": "", "vhosts": {"/": PERMISSIONS}},
         })  # fmt: skip
-        assert report.kept == {"rabbitmq/": "plugin not found in the catalog: rabbitmq"}
+        assert report.preserved == {"rabbitmq/": "plugin not found in the catalog: rabbitmq"}
         await restart(server)
         with pytest.raises(UnsupportedPath):
             await server.call("read", "rabbitmq/config/lease")
@@ -51,4 +51,4 @@ async def test_a_path_in_use_is_left_alone(upgraded, caplog):
     assert (await upgraded.call("list", "rabbitmq")).data == {"keys": ["x"]}
     await upgraded.call("delete", "sys/mounts/rabbitmq")
     await restart(upgraded)
-    assert (await upgraded.call("read", "rabbitmq/roles/web")).data["vhosts"] == {"/": RIGHTS}
+    assert (await upgraded.call("read", "rabbitmq/roles/web")).data["vhosts"] == {"/": PERMISSIONS}

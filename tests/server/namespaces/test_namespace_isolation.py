@@ -20,8 +20,8 @@ from caveau.framework.errors import CaveauError, PermissionDenied
 from caveau.tests.server.harness import Server, SlowStore
 
 STEPS = int(os.environ.get("CAVEAU_STEPS", "2000"))
-AT_ONCE = 8
-FEWEST_TOKENS = 24
+CONCURRENCY = 8
+MIN_TOKENS = 24
 PATHS = ("red/", "red/inner/", "blue/")
 MARK = re.compile(rb"mark-(root|red-inner|red|blue)-")
 
@@ -35,14 +35,14 @@ class Token:
     revoked: bool = False
 
     @property
-    def lives(self) -> bool:
-        return not self.revoked and (self.parent is None or self.parent.lives)
+    def is_valid(self) -> bool:
+        return not self.revoked and (self.parent is None or self.parent.is_valid)
 
 
 @dataclass(slots=True)
 class Walk:
     server: Server
-    dice: random.Random
+    rng: random.Random
     ids: dict[str, str] = field(default_factory=dict)
     tokens: list[Token] = field(default_factory=list)
     dead: list[Token] = field(default_factory=list)
@@ -66,9 +66,9 @@ class Walk:
             rules = 'path "*" { capabilities = ["create", "read", "update", "patch", "delete", "list", "sudo"] }'
             await self.server.call("update", f"sys/policies/acl/{mark}all", {"policy": rules}, namespace=path)
             for _ in range(6):
-                await self.grow(self.server.root, path)
+                await self.add_token(self.server.root, path)
 
-    async def grow(self, parent: str, path: str) -> None:
+    async def add_token(self, parent: str, path: str) -> None:
         """Create a token in the namespace ``path``, as a child of the token ``parent``."""
         body = {"policies": [f"{self.mark(path)}all"], "meta": {"mark": self.mark(path)}, "ttl": "10h"}
         response = await self.server.call("update", "auth/token/create", body, parent, namespace=path)
@@ -76,11 +76,11 @@ class Walk:
 
     def address(self, target: str, path: str) -> tuple[str, str]:
         """Split ``target`` randomly between the namespace header and the request path, and return both."""
-        cut = self.dice.choice([index for index in range(len(target) + 1) if index == 0 or target[index - 1] == "/"])
+        cut = self.rng.choice([index for index in range(len(target) + 1) if index == 0 or target[index - 1] == "/"])
         return target[:cut], target[cut:] + path
 
     async def step(self) -> None:
-        rng, actor, victim = self.dice, self.dice.choice(self.tokens), self.dice.choice(self.tokens)
+        rng, actor, victim = self.rng, self.rng.choice(self.tokens), self.rng.choice(self.tokens)
         target = rng.choice(("", *PATHS))
         mark, n = self.mark(target), rng.randrange(20)
         mount = rng.choice(("kv", f"{mark}mount", f"{self.mark(rng.choice(PATHS))}mount"))
@@ -125,25 +125,25 @@ class Walk:
         except CaveauError:
             return
         self.kinds.add(kind)
-        self.check_shown(kind, target, actor, victim, orjson.dumps([response.data, response.auth], default=str))
+        self.check_response(kind, target, actor, victim, orjson.dumps([response.data, response.auth], default=str))
         if kind == "token":
             self.tokens.append(Token(response.auth["client_token"], response.auth["accessor"], target, actor))
         elif kind == "revoke" and victim.home.startswith(target):
             victim.revoked = True
-            self.tokens = [token for token in self.tokens if token.lives] or self.tokens
+            self.tokens = [token for token in self.tokens if token.is_valid] or self.tokens
             self.dead.append(victim)
         elif kind == "wrap" and response.wrap_info:
             fetched = await self.server.call(
                 "update", "sys/wrapping/unwrap", {}, response.wrap_info.token, namespace=rng.choice(("", *PATHS))
             )
-            self.check_shown(kind, target, actor, victim, orjson.dumps(fetched.data))
-        if len(self.tokens) < FEWEST_TOKENS:
-            await self.grow(self.server.root, rng.choice(("", *PATHS)))
+            self.check_response(kind, target, actor, victim, orjson.dumps(fetched.data))
+        if len(self.tokens) < MIN_TOKENS:
+            await self.add_token(self.server.root, rng.choice(("", *PATHS)))
 
     def reaches(self, token: Token, target: str) -> bool:
         return target.startswith(token.home)
 
-    def check_shown(self, kind: str, target: str, actor: Token, victim: Token, content: bytes) -> None:
+    def check_response(self, kind: str, target: str, actor: Token, victim: Token, content: bytes) -> None:
         """Assert that a response contains only markers of namespaces that the request may reveal."""
         marks = set(MARK.findall(content))
         allowed = {self.mark(target)}
@@ -177,10 +177,10 @@ async def test_nothing_crosses_from_one_namespace_into_another(seed):
         while walk.done < STEPS:
             await walk.step()
 
-    await asyncio.gather(*(go() for _ in range(AT_ONCE)))
+    await asyncio.gather(*(go() for _ in range(CONCURRENCY)))
     assert len(walk.kinds) == 19, walk.kinds  # Every kind of request succeeded at least once.
     for token in walk.tokens + walk.dead:
-        assert await walk.alive(token) == token.lives, "a token was ended by one that does not reach it, or was not"
+        assert await walk.alive(token) == token.is_valid, "a token was ended by one that does not reach it, or was not"
     for key, value in (await walk.server.plain()).items():
         owner = next((path for path, id_ in walk.ids.items() if key.startswith(f"namespaces/{id_}/")), "")
         marks = {f"mark-{mark.decode()}-" for mark in MARK.findall(key.encode() + value)}

@@ -36,18 +36,18 @@ async def admin(server: Server, path: str, rules: str = EVERYTHING, **params) ->
     return (await server.call("update", "auth/token/create", body, namespace=path)).auth["client_token"]
 
 
-async def who(server: Server, path: str, token: str | None = None, **options) -> str:
+async def read_owner(server: Server, path: str, token: str | None = None, **options) -> str:
     """Read a secret and return its field ``i``, which identifies the namespace that it was written in."""
     data = (await server.call("read", path, token=token, **options)).data
     return orjson.loads(orjson.dumps(data))["i"]
 
 
-async def refused(server: Server, op: str, path: str, token: str, data=None, **options) -> None:
+async def assert_denied(server: Server, op: str, path: str, token: str, data=None, **options) -> None:
     with pytest.raises(PermissionDenied):
         await server.call(op, path, data, token, **options)
 
 
-async def deleted(server: Server, path: str) -> None:
+async def delete_namespace(server: Server, path: str) -> None:
     """Delete a namespace and wait until it is gone."""
     parent, _, name = path[:-1].rpartition("/")
     await server.call("delete", f"sys/namespaces/{name}", namespace=f"{parent}/" if parent else "")
@@ -61,10 +61,10 @@ async def deleted(server: Server, path: str) -> None:
     ("header", "path"), [("a/b/", "kv/who"), ("a/", "b/kv/who"), ("", "a/b/kv/who")], ids=["header", "both", "path"]
 )
 async def test_header_and_path_lead_to_the_same_namespace(nested, header, path):
-    assert await who(nested, path, namespace=header) == "a/b/"
+    assert await read_owner(nested, path, namespace=header) == "a/b/"
 
 
-async def test_an_unknown_namespace_in_the_header_is_not_found_whoever_asks(nested):
+async def test_an_unknown_namespace_in_the_header_is_not_found_for_any_token(nested):
     for token in (nested.root, "nonsense", ""):
         with pytest.raises(NotFound, match="namespace not found"):
             await nested.call("read", "kv/who", token=token, namespace="a/nowhere/")
@@ -77,7 +77,7 @@ async def test_without_namespaces_the_header_has_no_effect(server):
     await server.call("update", "sys/mounts/kv", {"type": "kv"})
     await server.call("update", "kv/app", {"i": "root"})
     for header in ("a/", "a/b/"):
-        assert await who(server, "kv/app", namespace=header) == "root"
+        assert await read_owner(server, "kv/app", namespace=header) == "root"
         assert "VAULT_NAMESPACE" in (await server.call("update", "kv/app", {"i": "root"}, namespace=header)).warnings[0]
         # These requests manage namespaces, so the header does matter.
         for op, path in (("update", "sys/namespaces/c"), ("list", "sys/namespaces/")):
@@ -85,7 +85,7 @@ async def test_without_namespaces_the_header_has_no_effect(server):
                 await server.call(op, path, namespace=header)
     await server.seal()
     await server.unseal()
-    assert await who(server, "kv/app", namespace="a/") == "root"
+    assert await read_owner(server, "kv/app", namespace="a/") == "root"
 
 
 async def test_a_namespace_that_was_deleted_never_becomes_the_root_one(server):
@@ -96,14 +96,14 @@ async def test_a_namespace_that_was_deleted_never_becomes_the_root_one(server):
         with pytest.raises(NotFound, match="namespace not found"):
             await server.call("read", "kv/app", namespace="a/")
         if server.core.namespaces:
-            await deleted(server, "other/")
+            await delete_namespace(server, "other/")
     await server.seal()
     await server.unseal()
     with pytest.raises(NotFound, match="namespace not found"):
         await server.call("read", "kv/app", namespace="a/")
 
 
-async def test_paths_for_the_whole_server_are_refused_in_a_namespace(nested):
+async def test_server_wide_paths_are_rejected_in_a_namespace(nested):
     for path in ("sys/health", "sys/seal", "sys/raw/core/keyring", "sys/rekey/init", "sys/generate-root/attempt",
                  "sys/storage/raft/snapshot", "sys/audit", "sys/config/cors", "sys/quotas/config", "sys/metrics",
                  "sys/host-info", "sys/rotate", "sys/key-status", "sys/step-down"):  # fmt: skip
@@ -128,18 +128,18 @@ async def test_a_namespace_begins_with_the_mounts_and_the_policy_that_the_root_o
 # Tokens
 
 
-async def test_a_token_serves_in_its_namespace_and_below_and_nowhere_else(nested):
+async def test_a_token_works_only_in_its_namespace_and_below(nested):
     for home in ("a/", "a/b/", "z/"):
         for target in ("a/", "a/b/", "z/", ""):
             token, path = nested.admins[home], "kv/who" if target else "sys/mounts"
             if target.startswith(home):
-                assert await who(nested, path, token, namespace=target) == target
+                assert await read_owner(nested, path, token, namespace=target) == target
             else:
-                await refused(nested, "read", path, token, namespace=target)
-                await refused(nested, "read", "auth/token/lookup", token, namespace=target)
+                await assert_denied(nested, "read", path, token, namespace=target)
+                await assert_denied(nested, "read", "auth/token/lookup", token, namespace=target)
 
 
-async def test_a_token_can_be_asked_about_itself_wherever_it_was_made(nested):
+async def test_token_self_operations_work_from_any_namespace(nested):
     """Clients that have only a token look it up to learn which namespace to use."""
     for namespace in ("", "z/", "a/b/"):
         token = await admin(nested, "a/", ttl="1h")
@@ -147,18 +147,18 @@ async def test_a_token_can_be_asked_about_itself_wherever_it_was_made(nested):
         assert (lookup["id"], lookup["namespace_path"]) == (token, "a/")
         assert (await nested.call("update", "auth/token/renew-self", token=token, namespace=namespace)).auth
         await nested.call("update", "auth/token/revoke-self", token=token, namespace=namespace)
-        await refused(nested, "read", "auth/token/lookup-self", token, namespace="a/")
+        await assert_denied(nested, "read", "auth/token/lookup-self", token, namespace="a/")
 
 
 async def test_policies_of_a_namespace_name_the_paths_of_those_below_it(nested):
     token = await admin(nested, "a/", 'path "b/kv/*" { capabilities = ["read"] }')
-    assert await who(nested, "kv/who", token, namespace="a/b/") == "a/b/"
-    assert await who(nested, "b/kv/who", token, namespace="a/") == "a/b/"
-    await refused(nested, "read", "kv/who", token, namespace="a/")
-    await refused(nested, "delete", "kv/who", token, namespace="a/b/")
+    assert await read_owner(nested, "kv/who", token, namespace="a/b/") == "a/b/"
+    assert await read_owner(nested, "b/kv/who", token, namespace="a/") == "a/b/"
+    await assert_denied(nested, "read", "kv/who", token, namespace="a/")
+    await assert_denied(nested, "delete", "kv/who", token, namespace="a/b/")
 
 
-async def test_texts_accessors_and_answers_name_the_namespace(nested):
+async def test_tokens_accessors_and_lookups_name_the_namespace(nested):
     id_ = (await nested.call("read", "sys/namespaces/a")).data["id"]
     for kind in ("service", "batch"):
         token = await admin(nested, "a/", type=kind)
@@ -182,12 +182,12 @@ async def test_there_is_no_list_of_tokens_where_there_are_none(nested):
         await nested.call("list", "auth/token/accessors", namespace="empty/")
 
 
-async def test_a_token_with_the_id_of_another_namespace_is_refused(nested):
+async def test_a_token_with_the_id_of_another_namespace_is_denied(nested):
     for kind in ("service", "batch"):
         bare = (await admin(nested, "a/", type=kind)).rpartition(".")[0]
         ids = [(await nested.call("read", f"sys/namespaces/{name}")).data["id"] for name in ("a", "z")]
         for text, namespace in ((bare, ""), (bare, "a/"), (f"{bare}.{ids[1]}", "z/"), (f"{bare}.{ids[0]}x", "a/")):
-            await refused(nested, "read", "auth/token/lookup-self", text, namespace=namespace)
+            await assert_denied(nested, "read", "auth/token/lookup-self", text, namespace=namespace)
 
 
 @pytest.mark.advisory("CVE-2026-40264")
@@ -220,18 +220,18 @@ async def test_tokens_below_are_managed_by_those_who_may_do_it_there(nested, op)
     data = (
         {"accessor": token["accessor"], "paths": ["kv/who"]} if "accessor" in op else {"token": token["client_token"]}
     )
-    await refused(nested, "update", path, here, data)
+    await assert_denied(nested, "update", path, here, data)
     await nested.call("update", "sys/namespaces/api-lock/lock/a/b")
     await admin(nested, "", f"{rule % path}\n{rule % f'a/b/{path}'}")
     await nested.call("update", path, data, here)
 
 
-async def test_a_token_made_from_above_dies_with_its_parent(nested):
+async def test_a_token_in_a_child_namespace_is_revoked_with_its_parent(nested):
     parent = await admin(nested, "a/")
     child = (await nested.call("update", "auth/token/create", {}, parent, namespace="a/b/")).auth
     assert child["policies"] == ("default",)
     await nested.call("update", "auth/token/revoke-self", token=parent, namespace="a/")
-    await refused(nested, "read", "auth/token/lookup-self", child["client_token"], namespace="a/b/")
+    await assert_denied(nested, "read", "auth/token/lookup-self", child["client_token"], namespace="a/b/")
 
 
 @pytest.mark.parametrize("kind", ["service", "batch"])
@@ -244,18 +244,18 @@ async def test_a_disabled_entity_cannot_use_tokens_that_it_has_made_below(nested
     below = (await nested.call("update", "auth/token/create", data, ada["client_token"], namespace="a/b/")).auth
     data["type"] = kind
     token = (await nested.call("update", "auth/token/create", data, below["client_token"], namespace="a/b/")).auth
-    assert await who(nested, "kv/who", token["client_token"], namespace="a/b/") == "a/b/"
+    assert await read_owner(nested, "kv/who", token["client_token"], namespace="a/b/") == "a/b/"
     hook = "sys/events/webhooks/chat", {"url": "https://127.0.0.1/", "event_types": "kv*", "enabled": False}
     assert not (await nested.call("update", *hook, token["client_token"], namespace="a/b/")).warnings
     entity = f"identity/entity/id/{ada['entity_id']}"
     await nested.call("update", entity, {"disabled": True}, namespace="a/")
     for auth in (ada, below, token):
-        await refused(nested, "read", "kv/who", auth["client_token"], namespace="a/b/")
+        await assert_denied(nested, "read", "kv/who", auth["client_token"], namespace="a/b/")
     assert "take_over=true" in (await nested.call("update", *hook, namespace="a/b/")).warnings[0]
     await nested.call("update", entity, {"disabled": False}, namespace="a/")
-    assert await who(nested, "kv/who", token["client_token"], namespace="a/b/") == "a/b/"
+    assert await read_owner(nested, "kv/who", token["client_token"], namespace="a/b/") == "a/b/"
     await nested.call("delete", entity, namespace="a/")
-    await refused(nested, "read", "kv/who", token["client_token"], namespace="a/b/")
+    await assert_denied(nested, "read", "kv/who", token["client_token"], namespace="a/b/")
 
 
 async def test_no_token_of_a_child_namespace_is_root(nested):
@@ -270,12 +270,12 @@ async def test_no_token_of_a_child_namespace_is_root(nested):
 
 async def test_there_is_no_root_policy_in_a_namespace(nested):
     assert (await nested.call("list", "sys/policies/acl", namespace="a/")).data["keys"] == ["admin", "default"]
-    tenant = await nested.core.namespaces.tenant(nested.core.namespaces.at("a/"))
+    tenant = await nested.core.namespaces.tenant(nested.core.namespaces.by_path("a/"))
     acl = await tenant.policies.acl(tenant.store, ("root",))
     assert not acl.allow("read", "kv/who").allowed
 
 
-async def test_tokens_end_in_namespaces_that_nobody_uses(nested):
+async def test_tokens_expire_in_idle_namespaces(nested):
     await admin(nested, "z/", ttl="10s")
     before = len(await nested.keys_stored())
     await nested.seal()
@@ -286,18 +286,18 @@ async def test_tokens_end_in_namespaces_that_nobody_uses(nested):
     assert len(await nested.keys_stored()) == before - 2 - 2
 
 
-async def test_cubbyholes_are_of_one_namespace_and_end_with_their_token_everywhere(nested):
+async def test_cubbyholes_are_per_namespace_and_all_are_deleted_with_their_token(nested):
     before = set(await nested.keys_stored())
     token = await admin(nested, "a/", ttl="1h")
     for path in ("a/", "a/b/"):
         await nested.call("update", "cubbyhole/x", {"i": path}, token, namespace=path)
     for path in ("a/", "a/b/"):
-        assert await who(nested, "cubbyhole/x", token, namespace=path) == path
+        assert await read_owner(nested, "cubbyhole/x", token, namespace=path) == path
     await nested.call("update", "auth/token/revoke-self", token=token, namespace="a/")
     assert set(await nested.keys_stored()) == before
 
 
-async def test_a_wrapped_answer_is_fetched_from_any_namespace_by_its_token_alone(nested):
+async def test_a_wrapped_response_can_be_unwrapped_from_any_namespace(nested):
     for made_in, fetch_in, token_in_body in (
         ("a/", "z/", False), ("a/", "", True), ("a/", "a/", False), ("a/", "a/b/", True), ("", "a/", False),
     ):  # fmt: skip
@@ -316,9 +316,9 @@ async def test_a_wrapped_answer_is_fetched_from_any_namespace_by_its_token_alone
 
 async def test_uses_of_a_token_are_counted_over_all_namespaces(nested):
     token = await admin(nested, "a/", num_uses=2)
-    await who(nested, "kv/who", token, namespace="a/")
-    await who(nested, "kv/who", token, namespace="a/b/")
-    await refused(nested, "read", "kv/who", token, namespace="a/")
+    await read_owner(nested, "kv/who", token, namespace="a/")
+    await read_owner(nested, "kv/who", token, namespace="a/b/")
+    await assert_denied(nested, "read", "kv/who", token, namespace="a/")
 
 
 async def test_capabilities_are_shown_for_paths_relative_to_the_namespace_of_the_request(nested):
@@ -338,7 +338,7 @@ async def test_capabilities_are_shown_for_paths_relative_to_the_namespace_of_the
 # The namespaces themselves
 
 
-async def test_names_that_cannot_be(nested):
+async def test_invalid_and_reserved_names_are_rejected(nested):
     for name in ("root", "sys", "auth", "cubbyhole", "identity", "audit", "x/y", "x y", "x+", "x*", "kv", "n" * 129):
         with pytest.raises(InvalidRequest):
             await nested.call("update", f"sys/namespaces/{name}", namespace="a/")
@@ -385,7 +385,7 @@ async def test_lists_show_what_is_below(nested):
         await nested.call("list", "sys/namespaces", namespace="a/b/")
 
 
-async def test_notes_are_set_patched_and_kept(nested):
+async def test_custom_metadata_is_set_patched_and_persisted(nested):
     await nested.call("update", "sys/namespaces/a", {"custom_metadata": {"x": "1", "y": "2"}})
     changed = await nested.call("patch", "sys/namespaces/a", {"custom_metadata": {"x": None, "z": "3"}})
     assert changed.data["custom_metadata"] == {"y": "2", "z": "3"}
@@ -397,17 +397,17 @@ async def test_notes_are_set_patched_and_kept(nested):
             await nested.call("patch", "sys/namespaces/a", {"custom_metadata": bad})
 
 
-async def test_a_deleted_namespace_leaves_nothing_and_its_tokens_serve_no_more(nested):
+async def test_a_deleted_namespace_leaves_no_data_and_no_valid_tokens(nested):
     before = set(await nested.keys_stored())
     await nested.call("update", "sys/namespaces/doomed")
     await nested.call("update", "sys/mounts/kv", {"type": "kv-v2"}, namespace="doomed/")
     for i in range(600):
         await nested.call("update", f"kv/data/{i}", {"data": {"x": i}}, namespace="doomed/")
     token = await admin(nested, "doomed/", no_parent=True)
-    await deleted(nested, "doomed/")
+    await delete_namespace(nested, "doomed/")
     assert set(await nested.keys_stored()) == before
     for namespace in ("", "a/"):
-        await refused(nested, "read", "auth/token/lookup-self", token, namespace=namespace)
+        await assert_denied(nested, "read", "auth/token/lookup-self", token, namespace=namespace)
     with pytest.raises(NotFound):
         await nested.call("read", "sys/namespaces/doomed")
 
@@ -431,14 +431,14 @@ async def test_a_deletion_that_failed_can_be_tried_again(nested, monkeypatch):
 
     with monkeypatch.context() as full:
         full.setattr(nested.core.namespaces, "_remove", fail)
-        await deleted(nested, "z/")
+        await delete_namespace(nested, "z/")
     assert (await nested.call("read", "sys/namespaces/z")).data["tainted"] is True
-    await deleted(nested, "z/")
+    await delete_namespace(nested, "z/")
     with pytest.raises(NotFound):
         await nested.call("read", "sys/namespaces/z")
 
 
-async def test_a_namespace_being_deleted_is_shown_and_answers_no_more(nested, monkeypatch):
+async def test_a_namespace_being_deleted_is_tainted_and_serves_no_requests(nested, monkeypatch):
     gate = asyncio.Event()
 
     async def blocked(txn, namespace):
@@ -448,7 +448,7 @@ async def test_a_namespace_being_deleted_is_shown_and_answers_no_more(nested, mo
     monkeypatch.setattr(nested.core.namespaces, "_remove", blocked)
     await nested.call("delete", "sys/namespaces/z")
     assert (await nested.call("read", "sys/namespaces/z")).data["tainted"] is True
-    await refused(nested, "read", "auth/token/lookup-self", nested.admins["z/"])
+    await assert_denied(nested, "read", "auth/token/lookup-self", nested.admins["z/"])
     with pytest.raises(NotFound):
         await nested.call("read", "kv/who", namespace="z/")
     with pytest.raises(InvalidRequest, match="being deleted"):
@@ -461,14 +461,14 @@ async def test_a_namespace_with_children_cannot_be_deleted(nested):
         await nested.call("delete", "sys/namespaces/a")
 
 
-async def test_a_locked_namespace_answers_nobody_until_it_is_unlocked(nested):
+async def test_a_locked_namespace_rejects_all_requests_until_it_is_unlocked(nested):
     key = (await nested.call("update", "sys/namespaces/api-lock/lock/a")).data["unlock_key"]
     assert key.encode() not in b"".join((await nested.plain()).values())
     for namespace in ("a/", "a/b/"):
         for token in (nested.root, nested.admins["a/"], "nonsense"):
             with pytest.raises(Unavailable, match='"a/" must be unlocked'):
                 await nested.call("read", "kv/who", token=token, namespace=namespace)
-    assert await who(nested, "kv/who", namespace="z/") == "z/"
+    assert await read_owner(nested, "kv/who", namespace="z/") == "z/"
     await nested.seal()
     await nested.unseal()
     with pytest.raises(Unavailable):
@@ -478,10 +478,10 @@ async def test_a_locked_namespace_answers_nobody_until_it_is_unlocked(nested):
         with pytest.raises(InvalidRequest):
             await nested.call("update", "sys/namespaces/api-lock/unlock/a", {"unlock_key": wrong}, unlocker)
     await nested.call("update", "sys/namespaces/api-lock/unlock/a", {"unlock_key": key}, unlocker)
-    assert await who(nested, "kv/who", namespace="a/b/") == "a/b/"
+    assert await read_owner(nested, "kv/who", namespace="a/b/") == "a/b/"
 
 
-async def test_wrapped_answers_of_a_locked_namespace_are_kept_until_it_is_unlocked(nested):
+async def test_wrapped_responses_of_a_locked_namespace_are_kept_until_it_is_unlocked(nested):
     response = await nested.call("read", "kv/who", namespace="a/b/", wrap_ttl=60.0)
     wrapped = response.wrap_info.token
     await nested.call("update", "sys/namespaces/api-lock/lock/a")
@@ -504,7 +504,7 @@ async def test_locking_from_inside_and_unlocking_with_sudo(nested):
         await nested.call("update", "sys/namespaces/api-lock/lock")
 
 
-async def test_the_interface_lists_the_namespaces_a_token_may_enter(nested):
+async def test_the_ui_lists_the_namespaces_a_token_may_enter(nested):
     token = await admin(nested, "", 'path "a/b/kv/*" { capabilities = ["read"] }')
     assert (await nested.call("read", "sys/internal/ui/namespaces", token=token)).data == {"keys": ["a/"]}
     assert (await nested.call("read", "sys/internal/ui/namespaces")).data == {"keys": ["a/", "z/"]}
@@ -514,7 +514,7 @@ async def test_the_interface_lists_the_namespaces_a_token_may_enter(nested):
 async def test_the_mount_of_a_path_is_found_in_namespaces_below(nested):
     response = await nested.call("read", "sys/internal/ui/mounts/b/kv/who", token=nested.admins["a/"], namespace="a/")
     assert response.data["path"] == "b/kv/"
-    await refused(nested, "read", "sys/internal/ui/mounts/z/kv/who", await nested.token(["default"]))
+    await assert_denied(nested, "read", "sys/internal/ui/mounts/z/kv/who", await nested.token(["default"]))
 
 
 # Many namespaces
@@ -525,12 +525,12 @@ async def test_namespaces_are_loaded_when_they_are_first_used(nested):
     await nested.unseal()
     namespaces = nested.core.namespaces
     assert not namespaces._open
-    await who(nested, "kv/who", nested.admins["z/"], namespace="z/")
+    await read_owner(nested, "kv/who", nested.admins["z/"], namespace="z/")
     assert [tenant.namespace.path for tenant in namespaces._open.values()] == ["z/"]
-    assert namespaces.at("") is ROOT
+    assert namespaces.by_path("") is ROOT
 
 
-async def test_a_store_that_is_away_does_not_fill_the_log(nested, monkeypatch, caplog):
+async def test_an_unreachable_store_does_not_flood_the_log(nested, monkeypatch, caplog):
     async def fail(*_, wait):
         raise StoreError("the database is away")
 

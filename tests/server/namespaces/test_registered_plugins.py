@@ -32,15 +32,15 @@ async def server(directory):
 async def register(server, program, path="secret/rooms", version="v1.4.0", *, args=(), sha256=""):
     """Write a catalog entry directly to storage, because registering through the API would start the plugin."""
     kind, _, name = path.partition("/")
-    registration = catalog.Registered("rooms", sha256 or program.sha256, tuple(args or (kind,)))
+    registration = catalog.PluginRegistration("rooms", sha256 or program.sha256, tuple(args or (kind,)))
     await server.tenant.store.run(lambda txn: catalog.register(txn, kind, name, version, registration))
 
 
-async def shown(server, point="rooms"):
+async def read_mount(server, point="rooms"):
     return (await server.call("read", f"sys/mounts/{point}")).data
 
 
-async def test_a_registered_program_is_mounted(server, program):
+async def test_a_registered_plugin_is_mounted(server, program):
     data = {"command": "rooms", "sha256": program.sha256}
     await server.call("update", "sys/plugins/catalog/secret/rooms", data)
     for path, data in (
@@ -49,7 +49,7 @@ async def test_a_registered_program_is_mounted(server, program):
     ):  # fmt: skip
         await server.call("update", f"sys/mounts/{path}", data)
         await server.call("update", f"{path}/room/x", {"floor": 1})
-        mount = await shown(server, path)
+        mount = await read_mount(server, path)
         assert (mount["type"], mount["running_sha256"]) == ("rooms", program.sha256)
         assert "deprecation_status" not in mount
 
@@ -60,7 +60,7 @@ async def test_a_mount_keeps_its_version_until_it_is_reloaded(server, program):
     await server.call("update", "sys/auth/guests", {"type": "guests"})
 
     async def versions():
-        mount = await shown(server, "auth/guests")
+        mount = await read_mount(server, "auth/guests")
         return mount["plugin_version"], mount["running_plugin_version"]
 
     assert await versions() == ("v1.10.0", "v1.10.0")
@@ -83,14 +83,14 @@ async def test_a_pinned_version_is_used_by_all_mounts(server, program):
     await server.call("update", "sys/auth/new", {"type": "guests"})
     await server.call("update", "sys/plugins/reload/backend", {"plugin": "guests"})
     for point in ("old", "new"):
-        assert (await shown(server, f"auth/{point}"))["running_plugin_version"] == "v1.2.0"
+        assert (await read_mount(server, f"auth/{point}"))["running_plugin_version"] == "v1.2.0"
     with pytest.raises(InvalidRequest, match="pinned to version"):
         await server.call("update", "sys/auth/more", {"type": "guests", "config": {"plugin_version": "v1.10.0"}})
     with pytest.raises(InvalidRequest, match="is in effect"):
         await server.call("update", "sys/auth/new/tune", {"plugin_version": "v1.10.0"})
 
 
-async def test_a_program_can_replace_an_engine_of_the_server_in_new_mounts(server, program):
+async def test_a_plugin_can_replace_a_builtin_engine_in_new_mounts(server, program):
     await server.call("update", "sys/mounts/before", {"type": "totp"})
     for name in ("totp", "kv"):
         await register(server, program, f"secret/{name}")
@@ -102,7 +102,7 @@ async def test_a_program_can_replace_an_engine_of_the_server_in_new_mounts(serve
     }.items():
         await server.call("update", f"sys/mounts/{point}", params)
     await server.call("update", "sys/plugins/reload/backend", {"plugin": "totp"})
-    checksums = [(await shown(server, point))["running_sha256"] for point in ("before", "new", "own", "kv")]
+    checksums = [(await read_mount(server, point))["running_sha256"] for point in ("before", "new", "own", "kv")]
     assert checksums == ["", program.sha256, "", ""]
     with pytest.raises(InvalidRequest, match="cannot read the data"):
         await server.call("update", "sys/mounts/before/tune", {"plugin_version": "v1.4.0"})
@@ -110,7 +110,7 @@ async def test_a_program_can_replace_an_engine_of_the_server_in_new_mounts(serve
         await server.call("update", "sys/mounts/more", {"type": "kv", "config": {"plugin_version": "v1.4.0"}})
 
 
-async def test_what_is_wrong_with_a_program_is_known_when_it_is_mounted(server, program):
+async def test_a_broken_plugin_is_reported_when_it_is_mounted(server, program):
     await register(server, program, "secret/changed", sha256="00" * 32)
     await register(server, program, "secret/other", args=["auth"])
     for kind, problem in (("changed", "checksum"), ("other", "auth")):
@@ -119,7 +119,7 @@ async def test_what_is_wrong_with_a_program_is_known_when_it_is_mounted(server, 
         assert server.tenant.router.get(f"{kind}/") is None
 
 
-async def test_a_missing_program_is_a_problem_of_its_mount_alone(server, program, directory):
+async def test_a_missing_binary_affects_only_its_mount(server, program, directory):
     await register(server, program)
     await server.call("update", "sys/mounts/rooms", {"type": "rooms"})
     await server.call("update", "sys/mounts/kv", {"type": "kv"})
@@ -133,7 +133,7 @@ async def test_a_missing_program_is_a_problem_of_its_mount_alone(server, program
         await server.call("read", "rooms/room/x")
     with pytest.raises(CaveauError):
         await server.call("update", "sys/leases/revoke", {"lease_id": lease, "sync": True})
-    assert (await shown(server))["type"] == "rooms"
+    assert (await read_mount(server))["type"] == "rooms"
     await asyncio.to_thread((directory / "moved").rename, directory / "rooms")
     await server.call("update", "sys/plugins/reload/backend", {"mounts": ["rooms"]})
     assert (await server.call("read", "rooms/room/x")).data["floor"] == 1
@@ -225,7 +225,7 @@ async def test_namespaces_use_what_the_root_namespace_has_registered(server, pro
     assert (await server.call("list", "rooms/room", namespace="team/")).data["keys"] == ["x"]
 
 
-async def test_a_registered_program_manages_databases(server, program, directory):
+async def test_a_registered_plugin_manages_databases(server, program, directory):
     await register(server, program, "database/folder", version="v1.0.0")
     await server.call("update", "sys/mounts/database", {"type": "database"})
     await asyncio.to_thread((directory / "root").write_text, "first")

@@ -28,14 +28,14 @@ async def value(server, path: str = "kv-v2/data/app") -> str:
     return orjson.loads(orjson.dumps(response.data["data"]))["v"]
 
 
-async def disabled(server, path: str = "kv-v2/") -> str:
+async def disable(server, path: str = "kv-v2/") -> str:
     """Disable a mount, and return the ID with which it can be restored."""
     await server.call("delete", f"sys/mounts/{path.strip('/')}")
     deletions = (await server.call("list", "sys/deletions")).data["key_info"]
     return next(id_ for id_, deletion in deletions.items() if deletion["path"] == path)
 
 
-async def test_a_mount_comes_back_with_its_data_and_settings(server):
+async def test_a_mount_is_restored_with_its_data_and_settings(server):
     await write(server, "one")
     await server.call("update", "sys/mounts/kv-v2/tune", {"description": "ours", "max_lease_ttl": "1h"})
     before = (await server.call("read", "sys/mounts/kv-v2")).data
@@ -54,7 +54,7 @@ async def test_a_mount_comes_back_with_its_data_and_settings(server):
 
 async def test_the_path_can_be_in_use_again(server):
     await write(server, "old")
-    id_ = await disabled(server)
+    id_ = await disable(server)
     await server.call("update", "sys/mounts/kv-v2", {"type": "kv-v2"})
     await write(server, "new")
     with pytest.raises(InvalidRequest, match="path is already in use"):
@@ -66,7 +66,7 @@ async def test_the_path_can_be_in_use_again(server):
 async def test_the_data_is_deleted_when_the_time_is_over(server):
     await write(server, "one")
     prefix = server.tenant.router.get("kv-v2/").prefix
-    id_ = await disabled(server)
+    id_ = await disable(server)
     await server.seal()
     await server.unseal()
     assert await server.tenant.store.keys(prefix, "", 10)
@@ -79,15 +79,15 @@ async def test_the_data_is_deleted_when_the_time_is_over(server):
         await server.call("list", "sys/deletions")
 
 
-async def test_the_data_can_be_deleted_at_once(server):
+async def test_the_data_can_be_deleted_immediately(server):
     await write(server, "one")
     prefix = server.tenant.router.get("kv-v2/").prefix
-    id_ = await disabled(server)
+    id_ = await disable(server)
     await server.call("delete", f"sys/deletions/{id_}")
     assert not await server.tenant.store.keys(prefix, "", 10)
 
 
-async def test_an_auth_method_comes_back_but_not_its_tokens(server):
+async def test_an_auth_method_is_restored_without_its_tokens(server):
     await server.call("update", "sys/auth/userpass", {"type": "userpass"})
     await server.call("update", "auth/userpass/users/ann", {"password": "secret"})
     login = {"password": "secret"}
@@ -107,7 +107,7 @@ async def test_work_that_became_due_in_the_meantime_is_done_soon(server):
     await write(server, "one")
     await server.call("delete", "kv-v2/metadata/app")
     server.clock.advance(DAY / 2)
-    id_ = await disabled(server)
+    id_ = await disable(server)
     server.clock.advance(DAY / 2 + 1)
     await server.reap()
     await server.call("update", f"sys/deletions/{id_}/restore")
@@ -120,8 +120,8 @@ async def test_work_that_became_due_in_the_meantime_is_done_soon(server):
     assert not await server.tenant.store.keys(prefix, "", 10)
 
 
-async def test_only_with_sudo(server):
-    id_ = await disabled(server)
+async def test_restoring_requires_sudo(server):
+    id_ = await disable(server)
     await server.policy("system", 'path "sys/*" { capabilities = ["create", "read", "update", "delete", "list"] }')
     with pytest.raises(PermissionDenied):
         await server.call("update", f"sys/deletions/{id_}/restore", token=await server.token(["system"]))
@@ -131,7 +131,7 @@ LOGIN = {"password": "secret"}
 
 
 @pytest.mark.parametrize("namespace", ["", "team/"])
-async def test_an_auth_method_stays_one_at_another_path(server, namespace):
+async def test_an_auth_method_restored_to_another_path_stays_under_auth(server, namespace):
     if namespace:
         await server.call("update", "sys/namespaces/team")
     await server.call("update", "sys/auth/people", {"type": "userpass"}, namespace=namespace)
@@ -153,8 +153,8 @@ async def test_an_auth_method_stays_one_at_another_path(server, namespace):
 
 
 @pytest.mark.parametrize("path", ["auth/kv", "auth", "sys/kv", "identity/kv", "cubbyhole", "audit/kv"])
-async def test_an_engine_does_not_get_among_the_auth_methods(server, path):
-    id_ = await disabled(server)
+async def test_an_engine_cannot_be_restored_to_a_reserved_path(server, path):
+    id_ = await disable(server)
     with pytest.raises(InvalidRequest, match="cannot mount"):
         await server.call("update", f"sys/deletions/{id_}/restore", {"path": path})
     await server.call("update", f"sys/deletions/{id_}/restore")
@@ -165,10 +165,10 @@ async def test_an_engine_does_not_get_among_the_auth_methods(server, path):
     ("mine", "sys/mounts/mine", ()),
     ("mine", "sys/remount", ("sys/mounts/mine",)),
 ])  # fmt: skip
-async def test_who_restores_a_mount_may_also_enable_and_move_it(server, path, missing, rules):
+async def test_restoring_requires_permission_to_enable_and_move_the_mount(server, path, missing, rules):
     """Otherwise, a caller could restore secrets to a path that is readable by users who had no access before."""
     await write(server, "one")
-    id_ = await disabled(server)
+    id_ = await disable(server)
     for name, paths in {"few": ("sys/deletions/*", "mine/*", *rules), "more": (missing,)}.items():
         text = "".join(
             f'path "{rule_path}" {{ capabilities = ["create", "read", "update", "sudo"] }}\n' for rule_path in paths
@@ -187,9 +187,9 @@ async def test_who_restores_a_mount_may_also_enable_and_move_it(server, path, mi
     ('allowed_parameters = { "type" = ["kv"], "options" = [], "config" = [] }', True),
     ('allowed_parameters = { "type" = ["transit"], "config" = [] }', False),
 ])  # fmt: skip
-async def test_a_mount_comes_back_only_with_settings_that_the_caller_may_give_it(server, condition, restores):
+async def test_restoring_enforces_the_callers_parameter_constraints(server, condition, restores):
     await server.call("update", "sys/mounts/kv-v2/tune", {"max_lease_ttl": "1h"})
-    id_ = await disabled(server)
+    id_ = await disable(server)
     capabilities = 'capabilities = ["update", "sudo"]'
     await server.policy(
         "some", f'path "sys/deletions/*" {{ {capabilities} }} path "sys/mounts/+" {{ {capabilities}\n{condition} }}'
@@ -202,8 +202,8 @@ async def test_a_mount_comes_back_only_with_settings_that_the_caller_may_give_it
             await server.call(*request)
 
 
-async def test_who_deletes_the_data_of_a_mount_may_also_disable_it(server):
-    id_ = await disabled(server)
+async def test_deleting_the_data_requires_permission_to_disable_the_mount(server):
+    id_ = await disable(server)
     await server.policy("few", 'path "sys/deletions/*" { capabilities = ["delete", "sudo"] }')
     with pytest.raises(PermissionDenied, match="needs the capability delete for sys/mounts/kv-v2"):
         await server.call("delete", f"sys/deletions/{id_}", token=await server.token(["few"]))
@@ -213,7 +213,7 @@ async def test_namespaces_restore_only_their_own_mounts(server):
     await server.call("update", "sys/namespaces/team")
     await server.call("update", "sys/mounts/kv", {"type": "kv-v2"}, namespace="team/")
     await server.call("delete", "sys/mounts/kv", namespace="team/")
-    id_ = await disabled(server)
+    id_ = await disable(server)
     [theirs] = (await server.call("list", "sys/deletions", namespace="team/")).data["keys"]
     for wrong, namespace in ((id_, "team/"), (theirs, "")):
         with pytest.raises(NotFound):
@@ -221,10 +221,10 @@ async def test_namespaces_restore_only_their_own_mounts(server):
     await server.call("update", f"sys/deletions/{theirs}/restore", namespace="team/")
 
 
-async def test_a_namespace_above_shows_disabled_mounts_to_who_may_list_them_below(server):
+async def test_deletions_in_child_namespaces_are_listed_only_with_permission_there(server):
     await server.call("update", "sys/namespaces/team")
     await server.call("update", "sys/mounts/kv-v2", {"type": "kv-v2"}, namespace="team/")
-    deletion_id = await disabled(server)
+    deletion_id = await disable(server)
     await server.call("delete", "sys/mounts/kv-v2", namespace="team/")
     for name, path in ("here", "sys/deletions"), ("below", "team/sys/deletions"):
         await server.policy(name, f'path "{path}" {{ capabilities = ["list"] }}')
@@ -239,7 +239,7 @@ async def test_a_namespace_above_shows_disabled_mounts_to_who_may_list_them_belo
     assert (await server.call("list", "sys/deletions", token=both)).data["keys"] == [deletion_id]
 
 
-async def test_disabled_mounts_end_with_their_namespace(server):
+async def test_disabled_mounts_are_deleted_with_their_namespace(server):
     await server.call("update", "sys/namespaces/team")
     await server.call("update", "sys/mounts/kv", {"type": "kv-v2"}, namespace="team/")
     await server.call("delete", "sys/mounts/kv", namespace="team/")

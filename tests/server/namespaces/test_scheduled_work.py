@@ -15,22 +15,22 @@ async def server():
     await server.seal()
 
 
-async def _versions(server, path=_KEY, **options):
+async def _latest_version(server, path=_KEY, **options):
     return (await server.call("read", path, **options)).data["latest_version"]
 
 
 async def test_scheduled_work_runs_once(server):
     await server.call("update", _KEY, {"auto_rotate_period": "1h"})
     await server.core.namespaces.reaper.reap()
-    assert await _versions(server) == 1
+    assert await _latest_version(server) == 1
     server.clock.advance(3601)
     await server.core.namespaces.reaper.reap()
-    assert await _versions(server) == 2
+    assert await _latest_version(server) == 2
     await server.core.namespaces.reaper.reap()
-    assert await _versions(server) == 2
+    assert await _latest_version(server) == 2
     server.clock.advance(3601)
     await server.core.namespaces.reaper.reap()
-    assert await _versions(server) == 3
+    assert await _latest_version(server) == 3
 
 
 async def test_less_than_a_millisecond_before_it_is_due_nothing_happens(server):
@@ -38,10 +38,10 @@ async def test_less_than_a_millisecond_before_it_is_due_nothing_happens(server):
     await server.call("update", _KEY, {"auto_rotate_period": "1h"})
     server.clock.advance(3599.9997)
     await server.core.namespaces.reaper.reap()
-    assert await _versions(server) == 1
+    assert await _latest_version(server) == 1
     server.clock.advance(0.002)
     await server.core.namespaces.reaper.reap()
-    assert await _versions(server) == 2
+    assert await _latest_version(server) == 2
 
 
 async def test_scheduled_work_survives_a_seal_and_a_move_of_the_mount(server):
@@ -51,7 +51,7 @@ async def test_scheduled_work_survives_a_seal_and_a_move_of_the_mount(server):
     await server.unseal()
     server.clock.advance(3601)
     await server.core.namespaces.reaper.reap()
-    assert await _versions(server, "moved/keys/k") == 2
+    assert await _latest_version(server, "moved/keys/k") == 2
 
 
 async def test_in_a_namespace(server):
@@ -60,7 +60,7 @@ async def test_in_a_namespace(server):
     await server.call("update", _KEY, {"auto_rotate_period": "1h"}, namespace="n/")
     server.clock.advance(3601)
     await server.core.namespaces.reaper.reap()
-    assert await _versions(server, namespace="n/") == 2
+    assert await _latest_version(server, namespace="n/") == 2
 
 
 async def test_nothing_is_left_of_a_mount_that_is_gone(server):
@@ -82,9 +82,9 @@ async def test_failed_work_is_retried(server, monkeypatch, caplog):
     monkeypatch.setattr(engine, "new_version", broken)
     server.clock.advance(3601)
     await server.core.namespaces.reaper.reap()
-    assert await _versions(server) == 1
+    assert await _latest_version(server) == 1
     assert "no entropy" in caplog.text
     monkeypatch.setattr(engine, "new_version", new_version)
     server.clock.advance(301)
     await server.core.namespaces.reaper.reap()
-    assert await _versions(server) == 2
+    assert await _latest_version(server) == 2

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import pytest
 from caveau.framework.errors import Sealed
-from caveau.server.requests.request import Incoming
+from caveau.server.requests.request import LogicalRequest
 
 
 async def test_a_namespace_uses_the_reloaded_configuration(server):
@@ -31,5 +31,5 @@ async def test_a_subrequest_fails_after_a_seal(server):
     old = server.tenant
     await server.core.seal.seal()
     with pytest.raises(Sealed):
-        await old.hooks.handle_subrequest(Incoming("id", "read", "sys/mounts", token=server.root))
+        await old.hooks.handle_subrequest(LogicalRequest("id", "read", "sys/mounts", token=server.root))
     assert not old.namespaces.in_service

@@ -8,11 +8,11 @@ import pytest
 from caveau.framework import Params, Response
 from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied, UnsupportedPath
 from caveau.framework.params import PageParams
-from caveau.server.mounts.layout import visits
+from caveau.server.mounts.layout import visited_namespaces_prefix
 from caveau.server.mounts.path_names import PathName
 from caveau.server.pipeline import authorization
 from caveau.server.requests.control_group import NeedsApproval
-from caveau.server.requests.request import CoreRequest, Incoming, Outcome
+from caveau.server.requests.request import CoreRequest, LogicalRequest, Outcome
 
 RULES = """
 path "sys/internal/ui/resultant-acl" { capabilities = ["read"] }
@@ -31,7 +31,7 @@ path "held" {
 NAME = (PathName(1, 0, str.lower),)
 
 
-class Audit:
+class FakeAudit:
     decision = request = None
 
     def found(self, request, decision):
@@ -50,7 +50,7 @@ async def request_for(server):
     token = await tenant.tokens.lookup(tenant.store, await server.token(["p"]))
 
     async def create(op, path, data=None, **fields):
-        incoming = Incoming("", op, path, data=data or {}, outcome=Outcome(audit=Audit()), **fields)
+        incoming = LogicalRequest("", op, path, data=data or {}, outcome=Outcome(audit=FakeAudit()), **fields)
         request = CoreRequest(op, path, None, incoming.data, incoming=incoming, tenant=tenant, token=token)
         request.root = tenant.store
         request.path_names = NAME if "/" in path else ()
@@ -64,7 +64,7 @@ async def test_a_token_is_valid_in_its_namespace_and_below_and_from_its_addresse
     await server.call("update", "sys/namespaces/team")
     await server.call("update", "auth/token/roles/near", {"token_bound_cidrs": "10.0.0.0/8"})
     root = server.tenant
-    team, _ = await root.namespaces.select(Incoming("", "read", "x", namespace="team/"))
+    team, _ = await root.namespaces.select(LogicalRequest("", "read", "x", namespace="team/"))
     inner = (await server.call("update", "auth/token/create", {"policies": ["x"]}, namespace="team/")).auth[
         "client_token"
     ]
@@ -76,7 +76,7 @@ async def test_a_token_is_valid_in_its_namespace_and_below_and_from_its_addresse
         (root, bound, "11.0.0.1", False),
         (root, "unknown", "", False),
     ]:
-        incoming = Incoming("", "read", "x", token, remote_address=address)
+        incoming = LogicalRequest("", "read", "x", token, remote_address=address)
         assert (await authorization.authenticate(tenant, root.store, incoming) is not None) is valid
         assert incoming.outcome.invalid_token is (token == "unknown")
 
@@ -85,7 +85,7 @@ async def test_policies_of_a_parent_namespace_see_the_full_path(server):
     await server.call("update", "sys/namespaces/team")
     await server.policy("p", 'path "team/*" { capabilities = ["create", "read", "update"] }')
     token = await server.token(["p"])
-    prefix = visits(server.tenant.tokens.hash(token))
+    prefix = visited_namespaces_prefix(server.tenant.tokens.hash(token))
     await server.call("update", "sys/mounts/kv", {"type": "kv"}, namespace="team/")
     await server.call("update", "kv/a", {"a": 1}, token, namespace="team/")
     with pytest.raises(NotFound):
@@ -99,18 +99,18 @@ async def test_policies_of_a_parent_namespace_see_the_full_path(server):
 
 
 @pytest.mark.parametrize("by_creator", [False, True])
-async def test_a_disabled_entity_loses_its_tokens_and_those_it_has_created(server, request_for, by_creator):
+async def test_tokens_owned_or_created_by_a_disabled_entity_are_denied(server, request_for, by_creator):
     id_ = (await server.call("update", "identity/entity", {"name": "ann"})).data["id"]
     request = await request_for("update", "cubbyhole/a")
     request.token = request.token._replace(**{"later": {"creator?": [id_, ""]}} if by_creator else {"entity_id": id_})
-    request.mount = server.tenant.router.owner("cubbyhole/a")[0]
+    request.mount = server.tenant.router.match_lease("cubbyhole/a")[0]
 
     async def load(txn):
         request.root = txn
         await authorization.load_policies(request)
 
     await server.tenant.store.run(load)
-    assert await server.keys_stored(visits(request.token.key)) == []
+    assert await server.keys_stored(visited_namespaces_prefix(request.token.key)) == []
     await server.call("update", f"identity/entity/id/{id_}", {"disabled": True})
     with pytest.raises(PermissionDenied):
         await server.tenant.store.run(load)
@@ -233,7 +233,7 @@ async def test_a_list_filter_can_refer_to_the_namespace_of_the_token(server, req
     await server.call("update", "sys/namespaces/team")
     await server.policy("p", 'path "sys/policies/acl/web" { capabilities = ["read"] }')
     request = await request_for("list", "kv/")
-    request.tenant, _ = await server.tenant.namespaces.select(Incoming("", "read", "x", namespace="team/"))
+    request.tenant, _ = await server.tenant.namespaces.select(LogicalRequest("", "read", "x", namespace="team/"))
     response = Response(data={"keys": ["admin", "web"]})
     await authorization.filter_keys(request, "sys/policies/acl/{{.key}}", response)
     assert response.data["keys"] == ["web"]

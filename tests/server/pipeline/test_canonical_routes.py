@@ -66,7 +66,7 @@ def touched(monkeypatch):
     return keys
 
 
-def fill(template, capture, name):
+def fill_route(template, capture, name):
     """Return a path of the route, with ``name`` as one of its captures. Other optional parts are left out."""
     plain = re.sub(r"\[(.*?)\]", lambda optional: optional[1] if "{" + capture in optional[1] else "", template)
     return re.sub(r"\{(\w+)(?::\w+)?\}", lambda m: name if m[1] == capture else SELECTORS.get(m[1], "other"), plain)
@@ -101,10 +101,10 @@ async def test_no_spelling_reaches_the_storage_of_a_denied_name(server, touched,
 
             async def keys_of(name, token=None, route=route, capture=capture):
                 touched.clear()
-                result = await attempt(server, route.op, point + fill(route.template, capture, name), token)
+                result = await attempt(server, route.op, point + fill_route(route.template, capture, name), token)
                 return set() if result == DENIED else set(touched)
 
-            await deny(server, route.op, point + fill(route.template, capture, NAME))
+            await deny(server, route.op, point + fill_route(route.template, capture, NAME))
             # In "hmac/probe/ ", the space is the optional next capture, so this is another path for the same name.
             spellings = [name for name in SPELLINGS if "[/" not in route.template or not name.startswith("probe/")]
             reached = {spelling: await keys_of(spelling, server.restricted) for spelling in spellings}
@@ -143,16 +143,16 @@ async def test_no_spelling_shows_or_changes_a_denied_object_of_the_server(server
     routes = [route for route in server.tenant.router["sys/"].engine.routes if route.template.startswith(prefix)]
     for route in routes:
         for capture in captures(route.template):
-            await deny(server, route.op, "sys/" + fill(route.template, capture, NAME))
+            await deny(server, route.op, "sys/" + fill_route(route.template, capture, NAME))
             for spelling in SPELLINGS:
                 data = await attempt(
-                    server, route.op, "sys/" + fill(route.template, capture, spelling), server.restricted
+                    server, route.op, "sys/" + fill_route(route.template, capture, spelling), server.restricted
                 )
                 assert MARKER not in json.dumps(data), (route.op, route.template, spelling)
                 assert await state() == before, (route.op, route.template, spelling)
 
 
-async def test_normalizing_a_canonical_name_changes_nothing(server):
+async def test_normalization_is_idempotent(server):
     engines = [plugins.load(kind, name) for kind in ("secret", "auth") for name in plugins.installed(kind)]
     routes = [route for engine in (*engines, *(mount.engine for mount in server.tenant.router))
               for route in getattr(engine, "routes", ())]  # fmt: skip

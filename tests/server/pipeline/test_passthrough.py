@@ -14,7 +14,7 @@ JWT = "eyJhbGciOiJSUzI1NiJ9.eyJzdWIiOiJhIn0.c2ln"
 HEADERS = ("Authorization", "Cookie", "X-Other", "X-Vault-MFA", "X-Vault-Token")
 
 
-class Curious(Engine):
+class HeaderEchoEngine(Engine):
     """Echoes the request headers, and returns ``auth`` from both a login route and an authenticated route."""
 
     @read("headers")
@@ -41,13 +41,13 @@ class Curious(Engine):
 @pytest.fixture
 async def server():
     server = await Server().start()
-    server.core.own_engines["curious"] = Curious
+    server.core.core_engines["curious"] = HeaderEchoEngine
     for entry in (MountEntry.new("curious/", "curious"), MountEntry.new("curious/", "curious", "auth")):
         await enable(server.tenant, entry.tuned(passthrough_request_headers=HEADERS))
     return server
 
 
-async def received(server, path, name, value, token):
+async def received_header(server, path, name, value, token):
     return (await server.call("read", f"curious/{path}", token=token, headers={name: value})).data.get(name)
 
 
@@ -65,14 +65,14 @@ async def test_no_header_with_the_token_reaches_an_engine(server, path, params):
         ("x-other", f"[{token}]"),
         ("x-other", f"another={server.root}"),
     ):
-        assert await received(server, path, name, value, token) is None, value
+        assert await received_header(server, path, name, value, token) is None, value
 
 
 async def test_credentials_for_the_engine_itself_are_passed_on(server):
     for value in ("Negotiate YIIC", f"Bearer {JWT}", "Basic dXNlcjpwYXNz", "Basic é"):
-        assert await received(server, "headers", "authorization", value, server.root) == value
-    assert await received(server, "headers", "cookie", "session=1", server.root) == "session=1"
-    assert await received(server, "public-headers", "authorization", f"Bearer {JWT}", JWT) == f"Bearer {JWT}"
+        assert await received_header(server, "headers", "authorization", value, server.root) == value
+    assert await received_header(server, "headers", "cookie", "session=1", server.root) == "session=1"
+    assert await received_header(server, "public-headers", "authorization", f"Bearer {JWT}", JWT) == f"Bearer {JWT}"
 
 
 async def test_only_the_login_path_of_an_auth_method_creates_a_token(server):

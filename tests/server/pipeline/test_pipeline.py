@@ -17,7 +17,7 @@ from caveau.framework.errors import (
     UnsupportedOperation,
     UnsupportedPath,
 )
-from caveau.server.requests.request import Incoming
+from caveau.server.requests.request import LogicalRequest
 from caveau.storage.inmem import InmemStore
 from caveau.tests.server.harness import Server, SlowStore
 
@@ -39,7 +39,7 @@ async def slow():
     await instance.core.stop()
 
 
-INVALID = "2 errors occurred:\n\t* permission denied\n\t* invalid token\n\n"
+INVALID_TOKEN_MESSAGE = "2 errors occurred:\n\t* permission denied\n\t* invalid token\n\n"
 
 # Authorization
 
@@ -90,13 +90,13 @@ async def test_sudo_paths_need_sudo(server):
     assert (await outcome(server, "update", "sys/rotate", token=strong))[0] == 200
 
 
-async def test_a_refusal_does_not_show_whether_something_exists(server):
+async def test_a_denial_does_not_reveal_whether_something_exists(server):
     """An unauthorized caller gets the same response whether or not the mount and path exist or the body is valid."""
     await server.call("update", "kv-v1/there", {"x": 1})
     await server.call("update", "kv-v2/data/there", {"data": {"x": 1}})
     weak = await server.token(["default"])
     for token, message in ((weak, "1 error occurred:\n\t* permission denied\n\n"), ("", "permission denied"),
-                        ("garbage", INVALID)):  # fmt: skip
+                        ("garbage", INVALID_TOKEN_MESSAGE)):  # fmt: skip
         for op, path, body in (
             ("read", "kv-v1/there", None), ("read", "kv-v1/absent", None), ("read", "kv-v2/data/there", None),
             ("read", "kv-v2/data/absent", None), ("read", "kv-v2/no-such-path", None), ("list", "kv-v1/", None),
@@ -111,7 +111,7 @@ async def test_a_refusal_does_not_show_whether_something_exists(server):
     assert (await server.call("read", "kv-v2/data/there")).data["metadata"]["version"] == 1
 
 
-async def test_callers_with_permission_learn_what_is_wrong(server):
+async def test_authorized_callers_get_specific_errors(server):
     for op, path, error in (
         ("read", "nothing/mounted/here", UnsupportedPath), ("read", "kv-v1/absent", NotFound),
         ("read", "auth/token/none", UnsupportedPath), ("delete", "sys/seal-status", UnsupportedOperation),
@@ -125,7 +125,7 @@ async def test_public_paths_ignore_invalid_tokens(server):
     expired = await server.token(["default"], ttl="1h")
     spent = await server.token(["default"], num_uses=1)
     await server.call("read", "auth/token/lookup-self", token=spent)
-    cidr_bound = await server.token(["default"], at=await _far_role(server))
+    cidr_bound = await server.token(["default"], at=await _create_cidr_bound_role(server))
     server.clock.advance(7200)
     for token in ("", "garbage", "hvb.garbage", "hvs." + "x" * 24, "\udcff", expired, spent, cidr_bound):
         for path in ("sys/health", "sys/seal-status"):
@@ -142,26 +142,30 @@ async def test_vaults_agent_learns_that_it_must_log_in_again(server):
     revoked, spent = await server.token(["default"]), await server.token(["default"], num_uses=1)
     await server.call("update", "auth/token/revoke", {"token": revoked})
     await server.call("read", "auth/token/lookup-self", token=spent)
-    cidr_bound = await server.token(["default"], at=await _far_role(server))
-    for token, message in ((revoked, INVALID), (spent, INVALID), (cidr_bound, "permission denied")):
+    cidr_bound = await server.token(["default"], at=await _create_cidr_bound_role(server))
+    for token, message in (
+        (revoked, INVALID_TOKEN_MESSAGE),
+        (spent, INVALID_TOKEN_MESSAGE),
+        (cidr_bound, "permission denied"),
+    ):
         for path in ("auth/token/lookup-self", "kv-v1/x", "no/such/path", "sys/internal/ui/mounts"):
             assert await outcome(server, "read", path, token=token) == (403, message), path
 
 
-async def _far_role(server: Server) -> str:
+async def _create_cidr_bound_role(server: Server) -> str:
     """Create a role that is bound to a CIDR other than the client's, and return its token creation path."""
     await server.call("update", "auth/token/roles/far", {"token_bound_cidrs": "10.0.0.0/8"})
     return "auth/token/create/far"
 
 
-async def test_paths_without_a_token_take_no_use(server):
+async def test_unauthenticated_paths_do_not_consume_a_token_use(server):
     token = await server.token(["default"], num_uses=1)
     for _ in range(3):
         await server.call("read", "sys/seal-status", token=token)
     await server.call("read", "auth/token/lookup-self", token=token)
 
 
-async def test_deleting_a_policy_disarms_tokens_at_once(server):
+async def test_changing_or_deleting_a_policy_affects_tokens_immediately(server):
     await server.policy("p", 'path "kv-v1/*" { capabilities = ["create", "read"] }')
     token = await server.token(["p"])
     await server.call("update", "kv-v1/x", {"a": 1}, token)
@@ -175,7 +179,7 @@ async def test_deleting_a_policy_disarms_tokens_at_once(server):
 
 @pytest.mark.parametrize("limit", ["x", "0x10", "1.5", "", "-1", "99", ["1", "2"], " 9 ", "9" * 5000])
 @pytest.mark.parametrize("path", ["kv-v2/metadata", "kv-v1"])
-async def test_no_limit_gets_round_the_policys(server, path, limit):
+async def test_no_limit_value_bypasses_the_pagination_limit(server, path, limit):
     await server.policy("p", 'path "kv-v*" { capabilities = ["list"] pagination_limit = 3 }')
     token = await server.token(["p"])
     for i in range(20):
@@ -197,10 +201,10 @@ async def test_concurrent_patches_lose_nothing(slow):
     await asyncio.gather(*(slow.call("patch", "kv-v2/data/n", {"data": {f"k{i}": i}}) for i in range(40)))
     read = await slow.call("read", "kv-v2/data/n")
     assert read.data["metadata"]["version"] == 41
-    assert orjson.loads(_text(read)) == {"start": 0} | {f"k{i}": i for i in range(40)}
+    assert orjson.loads(_secret_json(read)) == {"start": 0} | {f"k{i}": i for i in range(40)}
 
 
-def _text(response) -> bytes:
+def _secret_json(response) -> bytes:
     return orjson.dumps(response.data["data"])
 
 
@@ -210,16 +214,16 @@ async def test_a_counter_by_check_and_set_counts_every_success(slow):
     async def increment() -> None:
         while True:
             read = await slow.call("read", "kv-v2/data/n")
-            count, version = int(_text(read).split(b":")[1][:-1]), read.data["metadata"]["version"]
+            count, version = int(_secret_json(read).split(b":")[1][:-1]), read.data["metadata"]["version"]
             body = {"data": {"count": count + 1}, "options": {"cas": version}}
             if (await outcome(slow, "update", "kv-v2/data/n", body))[0] == 200:
                 return
 
     await asyncio.gather(*(increment() for _ in range(100)))
-    assert _text(await slow.call("read", "kv-v2/data/n")) == b'{"count":100}'
+    assert _secret_json(await slow.call("read", "kv-v2/data/n")) == b'{"count":100}'
 
 
-async def test_only_one_of_many_creates_what_must_be_new(slow):
+async def test_only_one_concurrent_write_with_cas_zero_succeeds(slow):
     body = {"data": {"x": 1}, "options": {"cas": 0}}
     results = await asyncio.gather(*(outcome(slow, "update", "kv-v2/data/new", body) for _ in range(20)))
     assert sorted(status for status, _ in results) == [200] + [400] * 19
@@ -266,7 +270,7 @@ async def test_nothing_is_written_by_a_token_that_was_revoked_meanwhile(gated, f
         await gated.call("read", "kv-v1/gate")
 
 
-async def test_the_last_use_does_not_end_the_others_under_way(gated):
+async def test_the_last_use_of_a_token_does_not_abort_its_in_flight_requests(gated):
     token = await gated.token(["p"], num_uses=2)
     first = asyncio.create_task(gated.call("update", "kv-v1/gate", {"a": 1}, token))
     await gated.store.reached.wait()
@@ -278,7 +282,7 @@ async def test_the_last_use_does_not_end_the_others_under_way(gated):
     assert len(await gated.keys_stored("namespaces/root/sys/token/id/")) == 1
 
 
-async def test_a_last_use_is_answered_though_sealing_keeps_its_token_from_being_removed(gated):
+async def test_the_last_use_gets_its_response_even_if_sealing_prevents_token_deletion(gated):
     await gated.call("update", "kv-v1/a", {"a": 1})
     await gated.policy("p", 'path "kv-v1/*" { capabilities = ["read"] }')
     token = await gated.token(["p"], num_uses=1)
@@ -292,7 +296,7 @@ async def test_a_last_use_is_answered_though_sealing_keeps_its_token_from_being_
     assert not await gated.alive(token)
 
 
-async def test_a_wrapped_answer_is_given_once(slow):
+async def test_a_wrapped_response_can_be_unwrapped_only_once(slow):
     """The wrapping token is used concurrently as the client token and in the bodies of other requests."""
     for delay in range(12):
         wrapped = await slow.call("update", "sys/wrapping/wrap", {"x": 1}, wrap_ttl=60.0)
@@ -324,7 +328,7 @@ async def test_a_wrapped_response_contains_no_data(server):
 # Sealing
 
 
-async def test_requests_in_flight_when_the_server_seals_end_with_503_or_are_done(slow):
+async def test_in_flight_requests_complete_or_return_503_when_the_server_seals(slow):
     """Sealing at any moment causes no internal errors and no partial writes."""
     requests = [
         ("update", "kv-v2/data/x", {"data": {"a": 1}}), ("read", "kv-v2/data/old", None), ("list", "kv-v1", None),
@@ -366,7 +370,7 @@ async def test_requests_in_flight_when_the_server_seals_end_with_503_or_are_done
         await outcome(slow, "delete", "sys/mounts/more")
 
 
-class Interrupted(Engine):
+class BlockingEngine(Engine):
     """Blocks a request until sealing cancels or fails it, depending on the mount point."""
 
     @read("wait")
@@ -383,7 +387,7 @@ class Interrupted(Engine):
 
 
 async def test_a_request_that_fails_because_the_server_is_sealed(server):
-    server.core.own_engines["interrupted"] = Interrupted
+    server.core.core_engines["interrupted"] = BlockingEngine
     requests = []
     for mount in ("cancels", "fails"):
         await server.call("update", f"sys/mounts/{mount}", {"type": "interrupted"})
@@ -411,7 +415,7 @@ async def test_a_request_that_outlives_sealing_and_unsealing_changes_nothing(gat
     assert orjson.dumps((await gated.call("read", "kv-v1/gate")).data) == b'{"old":1}'
 
 
-async def test_a_sealed_server_refuses_all_requests_in_the_same_way(server):
+async def test_a_sealed_server_rejects_all_requests_in_the_same_way(server):
     token = await server.token(["default"])
     await server.seal()
     for op, path, by in (("read", "kv-v1/x", token), ("read", "none", ""), ("update", "auth/token/create", server.root),
@@ -437,7 +441,7 @@ async def test_a_request_that_always_conflicts_gives_up(slow):
     """If every attempt conflicts with another write, the request returns 503 and stores nothing."""
 
     async def write_concurrently(other):
-        other.put("a", b"x")
+        other.write("a", b"x")
 
     async def always_conflict(txn):
         await txn.get("a")
@@ -449,9 +453,9 @@ async def test_a_request_that_always_conflicts_gives_up(slow):
     assert await slow.tenant.store.get("b") is None
 
 
-async def test_a_large_body_may_come_to_a_path_whose_last_slash_is_ignored(server):
+async def test_a_large_body_is_accepted_on_a_path_whose_trailing_slash_is_trimmed(server):
     await server.call("update", "sys/mounts/kv-v2/tune", {"trim_request_trailing_slashes": True})
     await server.policy("p", 'path "kv-v2/data/app" { capabilities = ["create", "update"] }')
-    incoming = Incoming("id", "update", "kv-v2/data/app/", token=await server.token(["p"]))
+    incoming = LogicalRequest("id", "update", "kv-v2/data/app/", token=await server.token(["p"]))
     assert await server.core.pipeline.check_sender(incoming)
     await server.call("update", "kv-v2/data/app/", {"data": {"a": "b"}}, incoming.token)

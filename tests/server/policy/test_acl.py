@@ -70,7 +70,7 @@ def test_capabilities(path: str, pairs: list[tuple[str, str]], expected: str) ->
 
 
 @pytest.mark.advisory("GHSA-xp3c-3jw3-4vcr")
-def test_6_a_real_list_asks_for_the_folder() -> None:
+def test_6_a_list_request_is_checked_against_the_folder_path() -> None:
     compiled = acl('path "a/b/" { capabilities = ["list", "scan"] }')
     assert compiled.capabilities("a/b") == ["deny"]
     for op in ("list", "scan"):
@@ -111,7 +111,7 @@ def test_nothing_is_allowed_without_a_rule() -> None:
         assert not empty.is_root
 
 
-def test_an_unknown_operation_is_refused() -> None:
+def test_an_unknown_operation_is_denied() -> None:
     assert not acl('path "a" { policy = "sudo" }').allow("sudo", "a").allowed
     assert not acl('path "a" { policy = "sudo" }').allow("head", "a").allowed
 
@@ -282,8 +282,8 @@ def test_list_filter_shows_what_may_be_read_or_listed() -> None:
     )
     decision = compiled.allow("list", "kv/d")
     keys = ["k", "w", "x", "sub/", "sub2/"]
-    assert compiled.visible(decision.filter_path, "kv/d", keys) == ["k", "sub/"]
-    assert compiled.visible(decision.filter_path, "kv/d/", keys) == ["k", "sub/"]
+    assert compiled.visible_keys(decision.filter_path, "kv/d", keys) == ["k", "sub/"]
+    assert compiled.visible_keys(decision.filter_path, "kv/d/", keys) == ["k", "sub/"]
 
 
 def test_resultant() -> None:
@@ -340,14 +340,14 @@ def test_grants_under_a_nested_mount() -> None:
         assert acl(f'path "{rule}" {{ policy = "read" }}').grants_under("a/b/") is expected, rule
 
 
-def test_look_ups_are_remembered_within_bounds() -> None:
+def test_the_lookup_cache_is_bounded() -> None:
     compiled = acl('path "a/*" { policy = "read" }')
     for number in range(5000):
         assert compiled.allow("read", f"a/{number}").allowed
         assert not compiled.allow("read", f"b/{number}").allowed
         assert compiled.allow("read", "a/" + "x" * 300 + str(number)).allowed
-    assert len(compiled._asked) <= 2048
-    assert max(map(len, compiled._asked)) <= 256
+    assert len(compiled._rule_cache) <= 2048
+    assert max(map(len, compiled._rule_cache)) <= 256
 
 
 QUICK = settings(deadline=None, max_examples=60)  # No deadline, so that a busy machine does not cause failures.
@@ -363,7 +363,7 @@ WORDS = st.sets(st.sampled_from(["read", "update", "list", "sudo", "deny"]))
 RULES = st.lists(st.tuples(RULE_PATHS, WORDS), max_size=6)
 
 
-def text_of(pairs: list[tuple[str, set[str]]]) -> str:
+def policy_text(pairs: list[tuple[str, set[str]]]) -> str:
     return "\n".join(
         f'path "{path}" {{ capabilities = [{", ".join(f"{chr(34)}{word}{chr(34)}" for word in sorted(words))}] }}'
         for path, words in pairs
@@ -373,7 +373,7 @@ def text_of(pairs: list[tuple[str, set[str]]]) -> str:
 @QUICK
 @given(RULES, PATHS)
 def test_no_more_is_granted_than_some_rule_says(pairs: list[tuple[str, set[str]]], path: str) -> None:
-    capabilities = set(acl(text_of(pairs)).capabilities(path))
+    capabilities = set(acl(policy_text(pairs)).capabilities(path))
     assert capabilities <= set().union({"deny"}, *(words for _, words in pairs))
     assert capabilities == {"deny"} or "deny" not in capabilities
 
@@ -383,16 +383,16 @@ def test_no_more_is_granted_than_some_rule_says(pairs: list[tuple[str, set[str]]
 def test_order_of_rules_and_their_division_into_policies_do_not_matter(
     pairs: list[tuple[str, set[str]]], path: str
 ) -> None:
-    expected = acl(text_of(pairs)).capabilities(path)
-    assert acl(text_of(pairs[::-1])).capabilities(path) == expected
-    assert acl(*(text_of([pair]) for pair in pairs)).capabilities(path) == expected
+    expected = acl(policy_text(pairs)).capabilities(path)
+    assert acl(policy_text(pairs[::-1])).capabilities(path) == expected
+    assert acl(*(policy_text([pair]) for pair in pairs)).capabilities(path) == expected
 
 
 @QUICK
 @given(RULES, PATHS, WORDS)
 def test_an_exact_rule_decides_alone(pairs: list[tuple[str, set[str]]], path: str, words: set[str]) -> None:
     others = [pair for pair in pairs if pair[0].lstrip("/") != path.lstrip("/")]
-    compiled = acl(text_of([*others, (path.lstrip("/"), words)]))
+    compiled = acl(policy_text([*others, (path.lstrip("/"), words)]))
     for op in ("read", "update"):
         assert compiled.allow(op, path).allowed == (op in words and "deny" not in words)
 
@@ -402,7 +402,7 @@ def test_an_exact_rule_decides_alone(pairs: list[tuple[str, set[str]]], path: st
 def test_deny_everything_adds_nothing_and_capabilities_agree_with_reads(
     pairs: list[tuple[str, set[str]]], path: str
 ) -> None:
-    compiled = acl(text_of(pairs))
+    compiled = acl(policy_text(pairs))
     for op in ("read", "update", "delete"):
         if compiled.allow(op, path).allowed:
             assert op in compiled.capabilities(path)
@@ -410,7 +410,7 @@ def test_deny_everything_adds_nothing_and_capabilities_agree_with_reads(
             assert compiled.grants_under("")
 
 
-def test_acls_of_many_entities_share_what_is_the_same_and_nothing_else():
+def test_acls_of_different_entities_share_only_identical_rules():
     policy = parse_policy("default", builtin.DEFAULT)
     entities = [SimpleNamespace(id=f"id-{n}", name=f"n{n}", metadata={}, aliases={}, groups=()) for n in range(11)]
     first = ACL([policy], entities[0], now=0)

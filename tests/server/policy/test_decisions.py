@@ -8,7 +8,7 @@ from caveau.framework import Field, Params
 from caveau.server.mounts.path_names import PathName
 from caveau.server.policy import ACL, parse_policy
 from caveau.server.policy.control import Control
-from caveau.server.policy.grant import Decision
+from caveau.server.policy.merged_rule import Decision
 
 ROOT = ACL([parse_policy("root", "")], now=0)
 ANN = SimpleNamespace(id="e", name="*", metadata={"plus": "+"}, aliases={}, groups=())
@@ -182,7 +182,7 @@ def test_merged_rules_keep_the_restrictions_of_each():
 def test_the_approvals_that_an_operation_needs():
     texts = [control("reads", "read", 20), control("sudo", "sudo", 10), ""]
     compiled = acl(*(rule("a", "read update sudo", text) for text in texts), rule("b", "read", control("all")))
-    reads, sudo = compiled.allow("read", "a").control.of(sudo=True)
+    reads, sudo = compiled.allow("read", "a").control.required_factors(sudo=True)
     assert (reads.name, sudo.name) == ("reads", "sudo")
     assert compiled.allow("read", "a").control == Control((reads,), (sudo,), 10)
     assert compiled.allow("update", "a").control == Control((), (sudo,), 10)
@@ -225,7 +225,7 @@ def test_a_more_specific_rule_for_a_similar_path_can_only_deny():
     assert acl(rule("u//*", "read")).decide("read", "u//a", route()).allowed
 
 
-def test_lists_and_reads_of_one_path_are_remembered_separately():
+def test_lists_and_reads_of_one_path_are_cached_separately():
     compiled = acl(rule("a", "read") + rule("a/", "list scan") + rule("b", "list"))
     for _ in range(2):
         assert all(compiled.allow(op, "a").allowed for op in ("read", "list", "scan"))
@@ -236,14 +236,14 @@ def test_lists_and_reads_of_one_path_are_remembered_separately():
 def test_a_rule_that_a_template_value_would_widen_is_named_in_denials():
     star, plus = "a/{{identity.entity.name}}", "b/{{identity.entity.metadata.plus}}/"
     compiled = acl(rule(star, "read") + rule(plus, "list scan") + rule("c", "read"))
-    first, second = compiled.barred
+    first, second = compiled.blocked
     assert (first.path, first.char, second.path, second.char) == ("a/*", "*", "b/+/", "+")
     message = f'the rule "{star}" of policy "p0" does not apply to ann, because the value of its template contains "*"'
-    assert first.told("ann") == message
+    assert first.explain("ann") == message
     for decide in deciders(compiled):
         assert decide("read", "a/x").reason == "no rule for this path; " + message.replace(" to ann", "")
         assert decide("read", "c").allowed
-    assert [compiled.barred_rule(op, path) for op in ("list", "scan") for path in ("b/x", "b/x/")] == [second] * 4
+    assert [compiled.blocked_rule(op, path) for op in ("list", "scan") for path in ("b/x", "b/x/")] == [second] * 4
     denied = compiled.allow("read", "a/*")
     assert (denied.path, denied.policies, compiled.capabilities("a/*")) == ("a/*", ("p0",), ["deny"])
 
@@ -254,8 +254,8 @@ def test_a_barred_rule_concerns_only_the_paths_that_it_would_match():
         rule(f"a/{plus}", "list") + rule(f"b/{plus}/", "read") + rule(f"c/{plus}/*", "read") + rule("c/*", "read")
         + rule("c/x/y", "deny")
     )  # fmt: skip
-    assert compiled.barred_rule("list", "a/x/").path == "a/+"
-    assert compiled.barred_rule("read", "b/x") is None
+    assert compiled.blocked_rule("list", "a/x/").path == "a/+"
+    assert compiled.blocked_rule("read", "b/x") is None
     assert (compiled.capabilities("c/+/"), compiled.capabilities("c/+x")) == (["deny"], ["read"])
     assert compiled.decide_without_body("read", "c/x/z", route()).reason == ""
     assert "does not apply" in compiled.decide("read", "c/x//y", route()).reason

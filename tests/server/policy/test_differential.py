@@ -25,7 +25,7 @@ REQUESTS = COMPARISONS // 10
 NOW = 1_800_000_000.0
 
 
-class Bao:
+class BaoClient:
     """A JSON client for OpenBao that uses one persistent connection."""
 
     def __init__(self, server: Server) -> None:
@@ -56,8 +56,8 @@ class Bao:
 
 
 @pytest.fixture(scope="module")
-def peer(bao: Server) -> Iterator[Bao]:
-    peer = Bao(bao)
+def peer(bao: Server) -> Iterator[BaoClient]:
+    peer = BaoClient(bao)
     status, _ = peer.call("POST", "sys/mounts/kv1", {"type": "kv"})
     assert status == 204
     yield peer
@@ -108,7 +108,7 @@ def random_path(rng: random.Random) -> str:
     return rng.choice(["", "", "", "/", "//"]) + "/".join(parts) + rng.choice(["", "", "/", "//"])
 
 
-def is_for_name(acl: ACL, path: str) -> bool:
+def matches_without_trailing_slash(acl: ACL, path: str) -> bool:
     """Return whether the rule that matches a folder is a rule for its name without the trailing slash.
 
     OpenBao uses such a rule only if no other rule matches, even a less specific one.
@@ -118,7 +118,7 @@ def is_for_name(acl: ACL, path: str) -> bool:
     return "+" in rule and rule[-1] != "*" and rule.count("/") < folder.count("/")
 
 
-def test_capabilities(peer: Bao, rng: random.Random) -> None:
+def test_capabilities(peer: BaoClient, rng: random.Random) -> None:
     compared = 0
     while compared < COMPARISONS:
         texts = [random_policy(rng) for _ in range(rng.choice([1, 1, 2, 3]))]
@@ -132,7 +132,7 @@ def test_capabilities(peer: Bao, rng: random.Random) -> None:
         different = {
             path: {"ours": ours[path], "bao": theirs[path]}
             for path in paths
-            if ours[path] != theirs[path] and not (path.endswith("/") and is_for_name(acl, path))
+            if ours[path] != theirs[path] and not (path.endswith("/") and matches_without_trailing_slash(acl, path))
         }
         assert not different, "\n".join([*texts, json.dumps(different, indent=1)])
         compared += len(paths)
@@ -141,15 +141,29 @@ def test_capabilities(peer: Bao, rng: random.Random) -> None:
 
 VALUES: list[Any] = ["x", "xy", "*", "", True, False, 1, 2.5, None, [], [1], {}, {"k": "x"}, "a*b", "axb"]
 """No lists of text: OpenBao does not compare their items."""
-LISTED = ['"x"', '"x*"', '"*y"', '"**"', '"*"', '""', "true", "1", '["x"]', "{}", '{ k = "x" }', '"a*b"', '"*x*"']
-IN_SEVERAL_WAYS = ["true", "1", '""', '"**"']
+VALUE_PATTERNS = [
+    '"x"',
+    '"x*"',
+    '"*y"',
+    '"**"',
+    '"*"',
+    '""',
+    "true",
+    "1",
+    '["x"]',
+    "{}",
+    '{ k = "x" }',
+    '"a*b"',
+    '"*x*"',
+]
+AMBIGUOUS_VALUES = ["true", "1", '""', '"**"']
 """What OpenBao denies only in one of the ways in which clients can write it."""
 NAMES = ["p", "q", "Foo", "foo", "*"]
 
 
 def random_parameters(rng: random.Random, key: str) -> str:
     entries = []
-    patterns = [pattern for pattern in LISTED if key == "allowed_parameters" or pattern not in IN_SEVERAL_WAYS]
+    patterns = [pattern for pattern in VALUE_PATTERNS if key == "allowed_parameters" or pattern not in AMBIGUOUS_VALUES]
     for _ in range(rng.choice([1, 1, 2, 3])):
         listed = ", ".join(rng.sample(patterns, rng.choice([0, 0, 1, 1, 2])))
         entries.append(f'"{rng.choice(NAMES)}" = [{listed}]')
@@ -173,7 +187,7 @@ def random_conditions(rng: random.Random) -> str:
     return "\n  ".join(lines)
 
 
-def test_requests(peer: Bao, rng: random.Random) -> None:
+def test_requests(peer: BaoClient, rng: random.Random) -> None:
     """Compare parameter constraints and wrapping TTL bounds, on a mount that accepts any write."""
     peer.call("POST", "kv1/a/b", {"v": 1})
     for _ in range(REQUESTS // 10):
@@ -194,7 +208,7 @@ def test_requests(peer: Bao, rng: random.Random) -> None:
             assert ours.allowed == (status != 403), (texts, method, body, wrap, status, response, ours)
 
 
-def test_operations(peer: Bao, rng: random.Random) -> None:
+def test_operations(peer: BaoClient, rng: random.Random) -> None:
     """Compare real requests, because a list or scan is matched differently than in a capabilities query."""
     for _ in range(REQUESTS // 20):
         texts = [
@@ -213,5 +227,5 @@ def test_operations(peer: Bao, rng: random.Random) -> None:
             method = {"list": "GET" if query else "LIST", "scan": "SCAN", "read": "GET", "delete": "DELETE"}[op]
             status, response = peer.call(method, path + query, token=token)
             ours = acl.allow(op, path)
-            if op not in ("list", "scan") or not is_for_name(acl, path):
+            if op not in ("list", "scan") or not matches_without_trailing_slash(acl, path):
                 assert ours.allowed == (status != 403), (texts, method, path, status, response, ours)

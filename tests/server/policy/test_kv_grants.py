@@ -20,7 +20,7 @@ from caveau.server.policy.kv_grants import (
     endpoints_of,
     is_folder,
     parent_folders,
-    reduces,
+    reduces_access,
     with_grants,
 )
 
@@ -79,7 +79,7 @@ def test_parent_folders(path, parents):
 
 
 def test_which_changes_of_level_reduce_access():
-    assert {(old, new) for old in ("", *LEVELS) for new in ("", *LEVELS) if reduces(old, new)} == {
+    assert {(old, new) for old in ("", *LEVELS) for new in ("", *LEVELS) if reduces_access(old, new)} == {
         ("reader", ""), ("reader", "writer"), ("writer", ""), ("writer", "reader"),
         ("editor", ""), ("editor", "reader"), ("editor", "writer"),
     }  # fmt: skip
@@ -172,14 +172,14 @@ def test_a_decision_names_the_path_of_its_grant():
 def test_granted_explains_which_grants_apply():
     user = acl({"v1/a/0": "writer", "v1/a/b/": "reader", "v1/a/c": "editor"}, family={"v1/a/": "writer"})
     family = {"grant: writer of v1/a/ for group family": ["create", "update"]}
-    assert user.granted("list", "v1/a") == {"grant: reader of v1/a/b/ for entity ann": ["list"], **family}
-    assert user.granted("read", "v1/a/x") == family
-    assert user.granted("read", "v1/a") == user.granted("read", "unshared/a") == {}
+    assert user.kv_grant_sources("list", "v1/a") == {"grant: reader of v1/a/b/ for entity ann": ["list"], **family}
+    assert user.kv_grant_sources("read", "v1/a/x") == family
+    assert user.kv_grant_sources("read", "v1/a") == user.kv_grant_sources("read", "unshared/a") == {}
     nested = acl({"v2/a/": "reader", "v2/a/b": "editor", "v2/c": "writer"})
-    assert nested.granted("list", "v2/metadata/a/") == {
+    assert nested.kv_grant_sources("list", "v2/metadata/a/") == {
         "grant: reader of v2/a/ for entity ann": ["list", "read", "scan"]
     }
-    assert nested.granted("read", "v2/metadata/c") == {}
+    assert nested.kv_grant_sources("read", "v2/metadata/c") == {}
 
 
 def test_the_restrictions_of_the_matching_rule_apply_to_grants():
@@ -250,13 +250,13 @@ def test_a_filtered_list_has_only_what_leads_to_something_readable():
     levels = {"v2/a/b": "reader", "v2/c": "reader", "v2/d": "writer", "v2/e/": "writer", "v2/f": "reader"}
     user = acl(levels, rule("v2/metadata/f", "deny") + rule("v2/+/g", "read") + rule("v2/detailed-metadata/h", "read"))
     keys = ["a", "a/", "c", "c/", "d", "e/", "f", "g"]
-    assert user.visible(FILTER, "v2/metadata/", keys) == ["a/", "c", "g"]
-    assert user.visible(FILTER, "v2/detailed-metadata/", [*keys, "h"]) == ["a/", "c", "g", "h"]
-    assert user.visible(FILTER, "unshared/", keys) == []
+    assert user.visible_keys(FILTER, "v2/metadata/", keys) == ["a/", "c", "g"]
+    assert user.visible_keys(FILTER, "v2/detailed-metadata/", [*keys, "h"]) == ["a/", "c", "g", "h"]
+    assert user.visible_keys(FILTER, "unshared/", keys) == []
     hidden = acl({"v2/": "reader"}, rule("v2/detailed-metadata/a", "deny"))
-    assert hidden.visible(FILTER, "v2/detailed-metadata/", ["a", "b"]) == ["b"]
-    assert hidden.visible(FILTER, "v2/metadata/", ["a", "b"]) == ["a", "b"]
-    assert acl({"v1/a": "reader"}).visible(FILTER, "v1/", ["a", "b"]) == ["a"]
+    assert hidden.visible_keys(FILTER, "v2/detailed-metadata/", ["a", "b"]) == ["b"]
+    assert hidden.visible_keys(FILTER, "v2/metadata/", ["a", "b"]) == ["a", "b"]
+    assert acl({"v1/a": "reader"}).visible_keys(FILTER, "v1/", ["a", "b"]) == ["a"]
 
 
 def test_a_folder_is_uniform_if_no_rule_or_grant_inside_of_it_differs():

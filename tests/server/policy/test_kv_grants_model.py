@@ -6,9 +6,9 @@ import random
 
 import pytest
 from caveau.framework.errors import InvalidRequest, NotFound
-from caveau.framework.secret_keeper import nothing
-from caveau.server.requests.request import Within
-from caveau.tests.server.grants import Sharing
+from caveau.framework.kv_backend import noop_handler
+from caveau.server.requests.request import ParentRequest
+from caveau.tests.server.grants import GrantsServer
 
 SEGMENTS = [
     "a", "ab", "A", "a ", " ", "*", "a*", "+", "+a", "{{identity.entity.name}}", "{{ .key }}", "}", "\\", "%2F", "data",
@@ -49,7 +49,7 @@ ACTIONS = {
 
 @pytest.fixture
 async def server():
-    server = await Sharing().start()
+    server = await GrantsServer().start()
     yield server
     await server.core.stop()
 
@@ -81,7 +81,7 @@ async def test_decisions_equal_the_model(server, mount, seed):
     with pytest.raises(InvalidRequest):
         await server.grant("ann", {f'{mount}/a"\n}}\npath "*': "editor"})
 
-    without_effect = Within(server.tenant.store, None, nothing)
+    without_effect = ParentRequest(server.tenant.store, None, noop_handler)
     for request, action in ACTIONS[mount].items():
         op, endpoint = request.split(" ")
         body = {"data": {}} if endpoint == "data/" else {"versions": [1]} if op == "update" else {}

@@ -78,13 +78,13 @@ def test_json_reads_like_hcl() -> None:
     "key",
     ["policy", "min_wrapping_ttl", "max_wrapping_ttl", "list_scan_response_keys_filter_path", "expiration", "comment"],
 )
-def test_null_in_json_is_as_if_it_were_not_there(key: str) -> None:
+def test_null_in_json_is_treated_as_absent(key: str) -> None:
     text = '{"path": {"a": {"capabilities": ["list"]%s}}}'
     assert parse_policy("p", text % f', "{key}": null').rules == parse_policy("p", text % "").rules
 
 
 @pytest.mark.parametrize("key", ["capabilities", "allowed_parameters", "denied_parameters", "required_parameters"])
-def test_null_is_no_list_or_map(key: str) -> None:
+def test_null_is_rejected_for_a_list_or_map(key: str) -> None:
     with pytest.raises(InvalidRequest, match=f'path "a": "?{key}"? must be a (list|map)'):
         parse_policy("p", f'{{"path": {{"a": {{"{key}": null}}}}}}')
 
@@ -200,7 +200,7 @@ def test_10_booleans_in_json_lists_are_lost() -> None:
         ('path "a/+b" {}', "'+' is only a wildcard as a whole segment"),  # 4
     ],
 )
-def test_warnings_where_a_rule_may_say_less_than_it_seems(text: str, warning: str) -> None:
+def test_misleading_rules_cause_warnings(text: str, warning: str) -> None:
     assert warning in warnings("\n" + text)
     assert "on line 2: " in warnings("\n" + text)
 
@@ -264,7 +264,7 @@ def test_control_groups(text: str) -> None:
     assert rule.factors == (Factor("x", ("read",), ("1",), ("a", "b"), 2, 300.0, True),)
 
 
-def test_what_is_given_twice_causes_a_warning():
+def test_a_duplicate_key_causes_a_warning():
     """One of the two lines is usually a mistake, and the result may grant more than its author intended."""
     policy = parse_policy("p", 'path "a" { capabilities = ["create", "read"]\n capabilities = ["read"] }')
     assert policy.rules[0].capabilities == {"create", "read"}

@@ -16,7 +16,7 @@ charsets = st.text(CHARACTERS, min_size=1, max_size=40).filter(lambda text: "${"
 rules = st.lists(st.tuples(charsets, st.integers(0, 10)), min_size=1, max_size=8)
 
 
-def text_of(length: int, given_rules: list[tuple[str, int]]) -> str:
+def policy_text(length: int, given_rules: list[tuple[str, int]]) -> str:
     blocks = [
         f'rule "charset" {{\n charset = "{chars}"\n min-chars = {min_chars}\n}}' for chars, min_chars in given_rules
     ]
@@ -24,12 +24,12 @@ def text_of(length: int, given_rules: list[tuple[str, int]]) -> str:
 
 
 @given(st.integers(4, 100), rules)
-def test_passwords_obey_the_policy(length, given_rules):
+def test_passwords_satisfy_the_policy(length, given_rules):
     if sum(min_chars for _, min_chars in given_rules) > length:
         with pytest.raises(InvalidRequest, match="require at least"):
-            parse_password_policy(text_of(length, given_rules))
+            parse_password_policy(policy_text(length, given_rules))
         return
-    password = parse_password_policy(text_of(length, given_rules)).generate()
+    password = parse_password_policy(policy_text(length, given_rules)).generate()
     assert len(password) == length
     assert set(password) <= {c for chars, _ in given_rules for c in chars}
     for chars, min_chars in given_rules:
@@ -37,7 +37,7 @@ def test_passwords_obey_the_policy(length, given_rules):
 
 
 @given(st.text())
-def test_any_text_is_a_policy_or_refused(text):
+def test_any_text_is_parsed_or_rejected(text):
     try:
         policy = parse_password_policy(text)
     except InvalidRequest:
@@ -45,20 +45,20 @@ def test_any_text_is_a_policy_or_refused(text):
     assert len(policy.generate()) == policy.length
 
 
-def test_required_characters_are_anywhere():
+def test_required_characters_appear_at_any_position():
     policy = PasswordPolicy(10, (Charset("1", 1), Charset("abc", 0)))
     positions = Counter(policy.generate().index("1") for _ in range(1000))
     assert set(positions) == set(range(10))
 
 
 def test_repeated_characters_in_a_charset_are_not_more_likely():
-    policy = parse_password_policy(text_of(100, [("aaaaaaaaab", 0)]))
+    policy = parse_password_policy(policy_text(100, [("aaaaaaaaab", 0)]))
     count = Counter("".join(policy.generate() for _ in range(50)))
     assert 0.4 < count["a"] / 5000 < 0.6
 
 
 def test_passwords_differ():
-    policy = parse_password_policy(text_of(20, [(CHARACTERS, 0)]))
+    policy = parse_password_policy(policy_text(20, [(CHARACTERS, 0)]))
     assert len({policy.generate() for _ in range(200)}) == 200
 
 
@@ -81,12 +81,12 @@ def test_passwords_differ():
         ("nonsense", "invalid password policy"),
     ],
 )
-def test_refused(text, error):
+def test_invalid_policies_are_rejected(text, error):
     with pytest.raises(InvalidRequest, match=error):
         parse_password_policy(text)
 
 
-def test_a_negative_minimum_is_none():  # Vault accepts it, and `operator adopt` migrates all policies.
+def test_a_negative_minimum_is_treated_as_zero():  # Vault accepts it, and `operator adopt` migrates all policies.
     text = 'length = 8\nrule "charset" { charset = "ab" min-chars = -1 }'
     assert parse_password_policy(text) == PasswordPolicy(8, (Charset("ab", 0),))
 

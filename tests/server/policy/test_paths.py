@@ -4,7 +4,7 @@ import re
 from itertools import product
 
 import pytest
-from caveau.server.policy.paths import PathRules, has_wild_segment, may_reach, specificity, usual_slashes
+from caveau.server.policy.paths import PathRules, can_match_prefix, has_wild_segment, normalize_slashes, specificity
 
 
 def joined(segments, lengths):
@@ -38,19 +38,19 @@ def test_rules_apply_in_the_order_of_their_priority(path):
     remaining = {rule: rule for rule in RULES}
     for rule in sorted((rule for rule in RULES if pattern(rule).fullmatch(path)), key=priority, reverse=True):
         rules = PathRules(remaining)
-        assert rules.find(path) == rules.find("//" + path) == rules.at(rule) == rule
+        assert rules.find(path) == rules.find("//" + path) == rules.get(rule) == rule
         del remaining[rule]
     assert PathRules(remaining).find(path) is None
-    assert PathRules(remaining).at("*") is None
+    assert PathRules(remaining).get("*") is None
 
 
 def test_a_directory_also_has_the_rules_for_its_name():
     rules = {rule: rule for rule in ["X/b/", "X/b", "X/b/*", "X/+", "X/*"]}
     for rule in list(rules):
-        assert PathRules(rules).find_either("/X/b/") == rule
+        assert PathRules(rules).find_for_list("/X/b/") == rule
         del rules[rule]
-    assert PathRules({"X/b/": 1, "X/": 2}).find_either("X/b") is None
-    assert PathRules({"X/b": 1}).find_either("X/b") == 1
+    assert PathRules({"X/b/": 1, "X/": 2}).find_for_list("X/b") is None
+    assert PathRules({"X/b": 1}).find_for_list("X/b") == 1
 
 
 @pytest.mark.parametrize(
@@ -61,13 +61,13 @@ def test_the_rules_that_can_match_below_a_prefix(prefix):
     below += [prefix + "a/a/a/", prefix + "/a/a/", prefix + "a/a/a/a"]
     rules = PathRules({rule: rule for rule in RULES})
     reaching = sorted(rule for rule in RULES if any(map(pattern(rule).fullmatch, below)))
-    assert sorted(rules.below(prefix)) == sorted(rules.below("/" + prefix)) == reaching
+    assert sorted(rules.matching_prefix(prefix)) == sorted(rules.matching_prefix("/" + prefix)) == reaching
     whole = {rule for rule in RULES if rule.endswith("*") and prefix.startswith(rule[:-1])}
-    assert sorted(rules.for_some("/" + prefix)) == [rule for rule in reaching if rule not in whole]
+    assert sorted(rules.partially_matching_prefix("/" + prefix)) == [rule for rule in reaching if rule not in whole]
 
 
 def test_a_plus_before_a_glob_is_assumed_to_reach_any_name():
-    assert may_reach("a/+*", "a/b/c")
+    assert can_match_prefix("a/+*", "a/b/c")
 
 
 def test_literal_paths_have_no_wildcards_and_yield_to_rules():
@@ -90,7 +90,7 @@ def test_a_plus_is_a_wildcard_at_the_start_of_a_segment():
     [("a/b", "a/b", "a/b"), ("a/b/", "a/b", "a/b/"), ("/a//b", "a/b", "a/b/"), ("/a", "/a", "/a")],
 )
 def test_usual_slashes(path, name, directory):
-    assert (usual_slashes(path, folder=False), usual_slashes(path, folder=True)) == (name, directory)
+    assert (normalize_slashes(path, folder=False), normalize_slashes(path, folder=True)) == (name, directory)
 
 
 def test_the_specificity_of_a_rule_does_not_depend_on_its_letters():

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied
 from caveau.server.policy import parse_policy
-from caveau.server.policy.policies import StoredPolicy, normalise
+from caveau.server.policy.policies import StoredPolicy, normalize_policy_names
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -13,9 +13,9 @@ names = st.lists(st.one_of(st.text(max_size=8), st.sampled_from(["root", " Root"
 
 
 @given(names=names, default=st.booleans())
-def test_names_are_normalised_once_and_for_all(names, default):
-    normalised = normalise(names, default=default)
-    assert normalise(normalised, default=False) == normalised
+def test_name_normalisation_is_idempotent(names, default):
+    normalised = normalize_policy_names(names, default=default)
+    assert normalize_policy_names(normalised, default=False) == normalised
     assert list(normalised) == sorted(set(normalised))
     assert all(name and name == name.strip().lower() for name in normalised)
     if "root" in normalised:
@@ -35,11 +35,11 @@ def test_names_are_normalised_once_and_for_all(names, default):
     ],
 )
 def test_normalise(given_names, default, found):
-    assert normalise(given_names, default=default) == found
+    assert normalize_policy_names(given_names, default=default) == found
 
 
 @pytest.mark.parametrize("name", ["root", "ROOT", "Root", "response-wrapping", "Control-Group"])
-async def test_policies_that_nobody_writes_or_deletes(server, name):
+async def test_reserved_policies_cannot_be_written_or_deleted(server, name):
     for op in ("update", "delete"):
         with pytest.raises(InvalidRequest, match="cannot"):
             await server.call(op, f"sys/policies/acl/{name}", {"policy": 'path "*" { capabilities = ["sudo"] }'})
@@ -58,14 +58,14 @@ async def test_default_can_be_changed_and_not_deleted(server):
         await server.call("list", "kv-v1", token=token)
 
 
-async def test_a_policy_of_any_spelling_is_one_policy(server):
+async def test_policy_names_are_case_insensitive(server):
     await server.policy("Team-A", 'path "kv-v1/*" { capabilities = ["create"] }')
     assert "team-a" in (await server.call("list", "sys/policies/acl")).data["keys"]
     token = await server.token(["TEAM-a"])
     await server.call("update", "kv-v1/x", {"a": 1}, token)
 
 
-async def test_no_policy_gives_what_root_gives(server):
+async def test_lookalikes_of_root_grant_nothing(server):
     """Only the exact name ``root`` is special. A lookalike is an ordinary policy name, and no such policy exists."""
     for name in ("r\u043eot", "ｒｏｏｔ", "root\u200b", "root/", "./root", "root\u0307"):
         token = await server.token([name], no_default_policy=True)
@@ -74,22 +74,22 @@ async def test_no_policy_gives_what_root_gives(server):
                 await server.call(op, path, token=token)
 
 
-async def test_a_rule_that_asks_for_a_second_factor_is_refused(server):
+async def test_a_rule_with_mfa_methods_is_rejected(server):
     """The requirement would not be enforced. A previously stored policy with such a rule still applies."""
     rule = 'path "kv-v1/*" { capabilities = ["create", "update"] mfa_methods = %s }'
     with pytest.raises(InvalidRequest, match="mfa_methods cannot be enforced"):
         await server.policy("p", rule % '["phone"]')
     await server.policy("p", rule % "[]")
     stored = StoredPolicy(rule % '["phone"]', parse_policy("old", rule % '["phone"]'))
-    await server.tenant.store.run(lambda txn: _saved(server, txn, stored))
+    await server.tenant.store.run(lambda txn: _save_policy(server, txn, stored))
     await server.call("update", "kv-v1/x", {"a": 1}, await server.token(["old"]))
 
 
-async def _saved(server, txn, stored):
+async def _save_policy(server, txn, stored):
     server.tenant.policies.save(txn, stored)
 
 
-async def test_a_rule_ends_when_it_says(server):
+async def test_a_rule_expires_at_its_expiration_time(server):
     at = "2025-06-15T16:06:40Z"  # 1_750_003_600
     await server.policy("p", f'path "kv-v1/*" {{ capabilities = ["create", "update"] expiration = "{at}" }}')
     token = await server.token(["p"])

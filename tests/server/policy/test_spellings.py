@@ -44,12 +44,12 @@ async def token(server):
         ("update", "sys/leases/revoke-prefix//auth", None),
     ],
 )
-async def test_a_rule_holds_for_other_spellings(server, token, op, path, data):
+async def test_a_rule_applies_to_other_spellings(server, token, op, path, data):
     with pytest.raises(PermissionDenied):
         await server.call(op, path, data, token)
 
 
-async def test_a_rule_for_the_spelling_of_the_request_goes_first(server, token):
+async def test_a_rule_for_the_spelling_of_the_request_takes_precedence(server, token):
     await server.call("update", "auth/userpass/users/Team-1", {"password": "x"}, token)
     assert (await server.call("read", "sys/policies/acl/Chiefs", token=token)).data["name"] == "chiefs"
 
@@ -70,7 +70,7 @@ async def test_names_of_secrets_are_case_sensitive(server, token):
         ('denied_parameters = { "token_policies" = ["chiefs"] }', False),
     ],
 )
-async def test_a_condition_holds_for_the_older_name_of_a_parameter(server, token, condition, allowed):
+async def test_a_condition_applies_to_the_legacy_name_of_a_parameter(server, token, condition, allowed):
     await server.policy("p", f'path "auth/userpass/users/*" {{ capabilities = ["create", "update"] {condition} }}')
     request = "update", "auth/userpass/users/bob", {"password": "x", "policies": "chiefs"}, token
     if allowed:

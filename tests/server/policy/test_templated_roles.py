@@ -5,14 +5,14 @@ from __future__ import annotations
 import pytest
 from caveau.framework.errors import PermissionDenied
 from caveau.tests.engines.ssh.conftest import ED25519
-from caveau.tests.server.identity.conftest import Identities
+from caveau.tests.server.identity.conftest import IdentityServer
 
 TEAM = "{{identity.entity.metadata.team}}"
 
 
 @pytest.fixture
 async def server():
-    server = await Identities().prepare()
+    server = await IdentityServer().prepare()
     await server.policy("user", 'path "engine/*" { capabilities = ["update"] }')
     yield server
     await server.core.stop()

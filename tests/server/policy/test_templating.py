@@ -7,7 +7,7 @@ from caveau.server.policy.templating import check_filter_path, check_template, f
 
 
 @dataclass(frozen=True)
-class Thing:
+class AliasOrGroup:
     id: str
     name: str
     metadata: dict[str, str] = field(default_factory=dict)
@@ -29,10 +29,10 @@ class Entity:
             "mail": "ann+test@example.com",
         }
     )
-    aliases: dict[str, Thing] = field(
-        default_factory=lambda: {"userpass_1": Thing("al-1", "ann@x", {"ip": "10"}, {"cost": "c7"})}
+    aliases: dict[str, AliasOrGroup] = field(
+        default_factory=lambda: {"userpass_1": AliasOrGroup("al-1", "ann@x", {"ip": "10"}, {"cost": "c7"})}
     )
-    groups: tuple[Thing, ...] = (Thing("g-1", "ops", {"floor": "3"}),)
+    groups: tuple[AliasOrGroup, ...] = (AliasOrGroup("g-1", "ops", {"floor": "3"}),)
 
 
 @pytest.mark.parametrize(
@@ -87,7 +87,7 @@ def test_without_an_entity_there_is_no_rule() -> None:
 def test_values_that_add_no_wildcard_are_accepted(key: str, rule: str, path: str) -> None:
     acl = _acl(rule.replace("{{}}", f"{{{{identity.entity.metadata.{key}}}}}"))
     assert acl.capabilities(path) == ["list", "read"]
-    assert acl.barred == []
+    assert acl.blocked == []
 
 
 def _acl(rule: str, other_rules: str = "", **flags: bool) -> ACL:
@@ -105,9 +105,7 @@ def _acl(rule: str, other_rules: str = "", **flags: bool) -> ACL:
         ("empty", "a/*{{}}", "a/x", "a/*"),
     ],
 )
-def test_a_value_that_would_widen_a_rule_takes_only_this_rule_away(
-    key: str, rule: str, wide: str, literal: str
-) -> None:
+def test_a_value_that_would_widen_a_rule_disables_only_that_rule(key: str, rule: str, wide: str, literal: str) -> None:
     rule = rule.replace("{{}}", f"{{{{identity.entity.metadata.{key}}}}}")
     other_rules = 'path "b" { policy = "write" }\npath "*" { capabilities = ["update"] }'
     acl = _acl(rule, other_rules)
@@ -177,7 +175,7 @@ def test_the_character_that_bars_a_rule(rule: str, name: str, slashes: bool | No
 
 
 def test_keys_of_metadata_can_contain_dots() -> None:
-    entity = Entity(aliases={"u": Thing("id", "name", {"a.b": "1"}, {"a.b": "2"})})
+    entity = Entity(aliases={"u": AliasOrGroup("id", "name", {"a.b": "1"}, {"a.b": "2"})})
     assert render("{{identity.entity.aliases.u.metadata.a.b}}", entity) == "1"
     assert render("{{identity.entity.aliases.u.custom_metadata.a.b}}", entity) == "2"
     assert render("{{identity.entity.custom_metadata.a}}", entity) is None

@@ -17,7 +17,7 @@ def directory(tmp_path):
     return tmp_path
 
 
-async def test_every_program_that_works_is_registered(directory, caplog):
+async def test_every_working_plugin_is_registered(directory, caplog):
     server = await Server(plugin_directory=str(directory)).start()
     await register_plugins(server.core, server.root)
     catalog = (await server.call("read", "sys/plugins/catalog")).data["detailed"]

@@ -14,7 +14,7 @@ from caveau.server.config import ConfigError, ServerConfig, check, load
 from caveau.server.core import Core
 from caveau.server.process.first_start import first_start
 from caveau.server.process.parts import make_seal
-from caveau.server.requests.request import Incoming
+from caveau.server.requests.request import LogicalRequest
 from caveau.server.seal.init import initialize
 from caveau.storage.inmem import InmemStore
 
@@ -144,19 +144,21 @@ def config(configured):
     return configured(BASE + REQUESTS)
 
 
-class Started:
+class ServerProcess:
     """Simulates a server process on ``store``, including self-initialization at startup."""
 
     def __init__(self, config: ServerConfig, store: InmemStore) -> None:
         self.core = Core(config, store, make_seal(config), clock=FakeClock())
 
-    async def start(self) -> Started:
+    async def start(self) -> ServerProcess:
         await self.core.start()
         await first_start(self.core)
         return self
 
     async def ask(self, op: str, path: str, token: str = "", **data: str):
-        return await self.core.handle(Incoming("id", op, path, token=token, data=data, remote_address="127.0.0.1"))
+        return await self.core.handle(
+            LogicalRequest("id", op, path, token=token, data=data, remote_address="127.0.0.1")
+        )
 
     async def login(self) -> str:
         return (await self.ask("update", "auth/userpass/login/admin", password="hunter2")).auth["client_token"]
@@ -166,13 +168,13 @@ async def test_a_new_server_is_ready_for_its_users_and_nobody_else(config, monke
     caplog.set_level("DEBUG", "caveau")
     monkeypatch.setenv("ADMIN_PASSWORD", "hunter2")
     store = InmemStore()
-    server = await Started(config, store).start()
+    server = await ServerProcess(config, store).start()
     token = await server.login()
     await server.ask("update", "secret/a", token, value="1")
     accessors = (await server.ask("list", "auth/token/accessors/", token)).data["keys"]
     assert len(accessors) == 2  # These belong to the two logins. The root token was revoked.
     await server.core.stop()
-    restarted = await Started(config, store).start()
+    restarted = await ServerProcess(config, store).start()
     response = await restarted.ask("read", "secret/a", await restarted.login())
     assert orjson.loads(orjson.dumps(response.data)) == {"value": "1"}
     assert "initialized automatically" in caplog.text
@@ -180,15 +182,15 @@ async def test_a_new_server_is_ready_for_its_users_and_nobody_else(config, monke
     await restarted.core.stop()
 
 
-async def test_a_request_that_failed_is_answered_once_it_is_mended(config, monkeypatch, caplog):
+async def test_a_failed_request_is_retried_at_the_next_start(config, monkeypatch, caplog):
     store = InmemStore()
-    server = await Started(config, store).start()
+    server = await ServerProcess(config, store).start()
     assert 'initialize "people", request "admin": ADMIN_PASSWORD is not in the environment' in caplog.text
     with pytest.raises(Exception, match="invalid username or password"):
         await server.login()
     await server.core.stop()
     monkeypatch.setenv("ADMIN_PASSWORD", "hunter2")
-    restarted = await Started(config, store).start()
+    restarted = await ServerProcess(config, store).start()
     token = await restarted.login()
     assert (await restarted.ask("read", "sys/mounts", token)).data["secret/"]["type"] == "kv"
     assert len((await restarted.ask("list", "auth/token/accessors/", token)).data["keys"]) == 2  # no root token is left
@@ -197,12 +199,12 @@ async def test_a_request_that_failed_is_answered_once_it_is_mended(config, monke
 
 async def test_no_root_token_is_left_after_a_failure(config):
     """The requests may have been removed from the configuration by the next start."""
-    server = await Started(config, store := InmemStore()).start()
+    server = await ServerProcess(config, store := InmemStore()).start()
     assert not [key for key in store.copy() if "/token/id/" in key]
     await server.core.stop()
 
 
-class Recorded(InmemStore):
+class RecordingStore(InmemStore):
     """A store that saves a copy of its contents after each commit, as a crash could leave them."""
 
     def __init__(self) -> None:
@@ -217,13 +219,13 @@ class Recorded(InmemStore):
 
 async def test_a_start_that_a_crash_cut_short_is_completed(configured, caplog):
     config = await asyncio.to_thread(configured, BASE + WITHOUT_PASSWORDS)
-    server = await Started(config, recorded := Recorded()).start()
+    server = await ServerProcess(config, recorded := RecordingStore()).start()
     await server.core.stop()
     assert len(recorded.states) > 10
     for state in recorded.states:
         store = InmemStore()
         store.replace(state)
-        server = await Started(config, store).start()
+        server = await ServerProcess(config, store).start()
         response = await server.ask("read", "secret/a", "admin's")
         assert orjson.loads(orjson.dumps(response.data)) == {"value": "1"}
         accessors = (await server.ask("list", "auth/token/accessors/", "admin's")).data["keys"]
@@ -232,16 +234,16 @@ async def test_a_start_that_a_crash_cut_short_is_completed(configured, caplog):
     assert not [record for record in caplog.records if record.levelname == "ERROR"]
 
 
-async def test_a_new_server_can_be_described_in_files(configured, tmp_path, caplog):
+async def test_a_new_server_can_apply_declarative_configuration(configured, tmp_path, caplog):
     people = "sys/auth/userpass: {type: userpass}\nauth/userpass/users/admin: {password: '%s'}\n"
     files = tmp_path / "people.yaml"
     config = await asyncio.to_thread(configured, BASE + f'initialize "home" {{ apply = "{files}" }}')
     await asyncio.to_thread(files.write_text, people % "@none")
-    server = await Started(config, store := InmemStore()).start()
+    server = await ServerProcess(config, store := InmemStore()).start()
     assert 'initialize "home", request "apply": people.yaml:2: password begins with @' in caplog.text
     await server.core.stop()
     await asyncio.to_thread(files.write_text, people % "hunter2")
-    restarted = await Started(config, store).start()
+    restarted = await ServerProcess(config, store).start()
     assert not [key for key in store.copy() if "/token/id/" in key]
     assert await restarted.login()
     await restarted.core.stop()
@@ -250,14 +252,14 @@ async def test_a_new_server_can_be_described_in_files(configured, tmp_path, capl
 async def test_a_forgotten_password(config, monkeypatch):
     """Without recovery shares, rerunning a request from the configuration is the way to reset the password."""
     monkeypatch.setenv("ADMIN_PASSWORD", "hunter2")
-    server = await Started(config, store := InmemStore()).start()
+    server = await ServerProcess(config, store := InmemStore()).start()
     token = await server.login()
     await server.ask("update", "auth/userpass/users/admin", token, password="forgotten")
     for _ in range(5):  # Fail until the user is locked out.
         with pytest.raises(CaveauError):
             await server.login()
     await server.core.stop()
-    server = await Started(replace(config, asked_again=("people/admin",)), store).start()
+    server = await ServerProcess(replace(config, asked_again=("people/admin",)), store).start()
     token = await server.login()
     # All of them belong to logins.
     assert len((await server.ask("list", "auth/token/accessors/", token)).data["keys"]) == 3
@@ -268,28 +270,28 @@ async def test_a_forgotten_password(config, monkeypatch):
 
 async def test_an_unfinished_start_is_mentioned_once_its_requests_are_gone(plain, config, caplog):
     store = InmemStore()
-    await (await Started(config, store).start()).core.stop()
+    await (await ServerProcess(config, store).start()).core.stop()
     caplog.clear()
-    server = await Started(plain, store).start()
+    server = await ServerProcess(plain, store).start()
     assert "the automatic initialization was not completed" in caplog.text
     await server.core.stop()
 
 
 @pytest.mark.parametrize("field", ['data = "x"', 'headers = ["x"]'])
-async def test_a_request_of_the_wrong_type_does_not_end_the_server(configured, caplog, field):
+async def test_a_request_of_the_wrong_type_does_not_stop_the_server(configured, caplog, field):
     request = f'initialize "a" {{ request "b" {{ operation = "update" path = "sys/auth/x" {field} }} }}'
     config = await asyncio.to_thread(configured, BASE + request)
-    server = await Started(config, InmemStore()).start()
+    server = await ServerProcess(config, InmemStore()).start()
     assert 'initialize "a", request "b": data and headers are maps' in caplog.text
     await server.core.stop()
 
 
 async def test_a_store_that_someone_else_initialized_is_not_changed(plain, config):
     store = InmemStore()
-    first = await Started(plain, store).start()
+    first = await ServerProcess(plain, store).start()
     root = (await initialize(first.core.seal))["root_token"]
     await first.core.stop()
-    server = await Started(config, store).start()
+    server = await ServerProcess(config, store).start()
     assert "userpass/" not in (await server.ask("read", "sys/auth", root)).data
     with pytest.raises(PermissionDenied):
         await server.ask("read", "sys/auth", "")
@@ -301,7 +303,7 @@ async def test_a_password_file_that_ends_with_a_line_break(configured, tmp_path,
     await asyncio.to_thread(file.write_bytes, b"hunter2\r\n")
     source = 'eval_source = "env", eval_type = "string", env_var = "ADMIN_PASSWORD", require_present = true'
     text = (BASE + REQUESTS).replace(source, f'eval_source = "file", path = "{file}"')
-    server = await Started(await asyncio.to_thread(configured, text), InmemStore()).start()
+    server = await ServerProcess(await asyncio.to_thread(configured, text), InmemStore()).start()
     assert f"{file} ends with a line break" in caplog.text
     login = await server.ask("update", "auth/userpass/login/admin", password="hunter2\r\n")
     assert login.auth is not None  # OpenBao also keeps the line break.
@@ -317,12 +319,12 @@ async def test_a_password_file_that_ends_with_a_line_break(configured, tmp_path,
     ('initialize "a" { request "b" { operation = "read" path = "x" } request "b" { operation = "read" path = "x" } }',
      "one name"),
 ])  # fmt: skip
-def test_mistakes_are_found_before_the_start(configured, text, problem):
+def test_invalid_requests_are_rejected_before_the_start(configured, text, problem):
     with pytest.raises(ConfigError, match=problem):
         configured(BASE + text)
 
 
-def test_people_who_hold_shares_initialize_themselves(configured):
+def test_self_initialization_requires_auto_unseal(configured):
     without_seal = BASE[: BASE.index("seal")]
     with pytest.raises(ConfigError, match="needs a seal that opens by itself"):
         configured(without_seal + REQUESTS)

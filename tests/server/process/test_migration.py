@@ -12,7 +12,7 @@ from caveau.framework.errors import InvalidRequest, StoreError, StoreInUse
 from caveau.framework.storage import Physical
 from caveau.server.config import ConfigError, StorageConfig
 from caveau.server.process import migration
-from caveau.server.process.migration import NOTE, Plan
+from caveau.server.process.migration import MARKER_KEY, Plan
 from caveau.server.process.parts import make_store
 from caveau.tests.postgresql import Cluster
 
@@ -54,9 +54,9 @@ async def fill(config: StorageConfig) -> None:
         await store.commit(ENTRIES)
 
 
-async def everything(config: StorageConfig) -> dict[str, bytes | None]:
+async def read_all(config: StorageConfig) -> dict[str, bytes | None]:
     async with opened(config) as store:
-        return {key: await store.get(key) async for key in migration._walk(store, "", "")}
+        return {key: await store.get(key) async for key in migration._walk_keys(store, "", "")}
 
 
 class Stop(Exception):
@@ -78,21 +78,21 @@ async def test_everything_is_copied_as_it_is(plan: Callable[..., Plan], parallel
     migration_plan = plan()
     await fill(migration_plan.source)
     assert (await migration.run(migration_plan, parallel=parallel)).total() == len(ENTRIES)
-    assert await everything(migration_plan.destination) == ENTRIES
-    assert await everything(migration_plan.source) == ENTRIES
+    assert await read_all(migration_plan.destination) == ENTRIES
+    assert await read_all(migration_plan.source) == ENTRIES
 
 
-async def test_entries_that_are_missing_at_the_end_are_named(
+async def test_entries_missing_from_the_destination_are_reported(
     plan: Callable[..., Plan], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     migration_plan, lost = plan(), "namespaces/root/logical/0007/a"
     await fill(migration_plan.source)
-    read = migration._read
+    read = migration._read_entries
 
     async def read_less(*arguments: Any) -> dict[str, bytes]:
         return {key: value for key, value in (await read(*arguments)).items() if key != lost}
 
-    monkeypatch.setattr(migration, "_read", read_less)
+    monkeypatch.setattr(migration, "_read_entries", read_less)
     with pytest.raises(StoreError, match=f"lacks 1 of 300 entries of secrets engines, such as {lost}"):
         await migration.run(migration_plan)
     async with opened(migration_plan.destination) as store:
@@ -110,7 +110,7 @@ async def test_between_sqlite_and_postgresql_and_back(
     assert (await migration.run(forward)).total() == len(ENTRIES)
     back = plan(source=database)
     assert (await migration.run(back)).total() == len(ENTRIES)
-    assert await everything(back.destination) == ENTRIES
+    assert await read_all(back.destination) == ENTRIES
 
 
 async def test_to_raft(plan: Callable[..., Plan], tmp_path: Path) -> None:
@@ -120,34 +120,36 @@ async def test_to_raft(plan: Callable[..., Plan], tmp_path: Path) -> None:
         await migration.run(plan(destination=raft))
     migration_plan = plan(destination=raft, address="https://127.0.0.1:8201")
     assert (await migration.run(migration_plan)).total() == len(ENTRIES)
-    assert await everything(migration_plan.destination) == ENTRIES
+    assert await read_all(migration_plan.destination) == ENTRIES
 
 
 @pytest.mark.parametrize("count", [1, 400, 2000])
-async def test_goes_on_where_it_was(plan: Callable[..., Plan], count: int) -> None:
+async def test_an_interrupted_migration_resumes(plan: Callable[..., Plan], count: int) -> None:
     migration_plan = plan()
     await fill(migration_plan.source)
     with pytest.raises(Stop):
-        await migration.run(migration_plan, told=stop_after(count))
+        await migration.run(migration_plan, on_progress=stop_after(count))
     for storage in (migration_plan.source, migration_plan.destination):
         async with opened(storage) as store:
             with pytest.raises(StoreError, match="not finished"):
                 await migration.check(store)
     copied: list[int] = []
-    assert (await migration.run(migration_plan, told=lambda number, _: copied.append(number))).total() == len(ENTRIES)
+    assert (await migration.run(migration_plan, on_progress=lambda number, _: copied.append(number))).total() == len(
+        ENTRIES
+    )
     assert 0 < copied[-1] <= len(ENTRIES) - count
-    assert await everything(migration_plan.destination) == ENTRIES
-    assert NOTE not in await everything(migration_plan.source)
+    assert await read_all(migration_plan.destination) == ENTRIES
+    assert MARKER_KEY not in await read_all(migration_plan.source)
 
 
 async def test_giving_up_empties_the_destination(plan: Callable[..., Plan]) -> None:
     migration_plan = plan()
     await fill(migration_plan.source)
     with pytest.raises(Stop):
-        await migration.run(migration_plan, told=stop_after(1))
+        await migration.run(migration_plan, on_progress=stop_after(1))
     assert await migration.reset(migration_plan) > 0
-    assert await everything(migration_plan.destination) == {}
-    assert await everything(migration_plan.source) == ENTRIES
+    assert await read_all(migration_plan.destination) == {}
+    assert await read_all(migration_plan.source) == ENTRIES
     assert await migration.reset(migration_plan) == 0
 
 
@@ -155,15 +157,15 @@ async def test_a_reset_leaves_what_no_migration_wrote(plan: Callable[..., Plan])
     migration_plan = plan()
     await fill(migration_plan.destination)
     await migration.reset(migration_plan)
-    assert await everything(migration_plan.destination) == ENTRIES
+    assert await read_all(migration_plan.destination) == ENTRIES
 
 
-async def test_a_destination_with_data_is_refused(plan: Callable[..., Plan]) -> None:
+async def test_a_destination_with_data_is_rejected(plan: Callable[..., Plan]) -> None:
     migration_plan = plan()
     await fill(migration_plan.destination)
     with pytest.raises(StoreError, match="is not empty"):
         await migration.run(migration_plan)
-    assert await everything(migration_plan.source) == {}
+    assert await read_all(migration_plan.source) == {}
 
 
 async def test_an_unfinished_migration_from_another_store_is_not_continued(
@@ -172,7 +174,7 @@ async def test_an_unfinished_migration_from_another_store_is_not_continued(
     first = plan()
     await fill(first.source)
     with pytest.raises(Stop):
-        await migration.run(first, told=stop_after(1))
+        await migration.run(first, on_progress=stop_after(1))
     other = plan(source=sqlite(tmp_path / "other"))
     await fill(other.source)
     with pytest.raises(StoreError, match="destination is part of another migration"):
@@ -182,18 +184,18 @@ async def test_an_unfinished_migration_from_another_store_is_not_continued(
         await migration.run(elsewhere)
 
 
-async def test_a_source_in_use_is_refused(plan: Callable[..., Plan], tmp_path: Path) -> None:
+async def test_a_source_in_use_is_rejected(plan: Callable[..., Plan], tmp_path: Path) -> None:
     async with opened(sqlite(tmp_path / "old")):
         with pytest.raises(StoreInUse):
             await migration.run(plan())
 
 
 @pytest.mark.parametrize("start", ["many/2", "a/", "é", "zzz"])
-async def test_from_a_key_on(plan: Callable[..., Plan], start: str) -> None:
+async def test_a_migration_can_start_at_a_key(plan: Callable[..., Plan], start: str) -> None:
     migration_plan = plan()
     await fill(migration_plan.source)
     await migration.run(migration_plan, start=start)
-    assert await everything(migration_plan.destination) == {k: v for k, v in ENTRIES.items() if k >= start}
+    assert await read_all(migration_plan.destination) == {k: v for k, v in ENTRIES.items() if k >= start}
 
 
 @pytest.mark.parametrize(
@@ -204,7 +206,7 @@ async def test_from_a_key_on(plan: Callable[..., Plan], start: str) -> None:
         ("storage_source {", "line 1"),
     ],
 )
-def test_mistakes_in_the_file(tmp_path: Path, text: str, message: str) -> None:
+def test_invalid_configuration_files_are_rejected(tmp_path: Path, text: str, message: str) -> None:
     (tmp_path / "m.hcl").write_text(text)
     with pytest.raises(ConfigError, match=message):
         migration.load(str(tmp_path / "m.hcl"), {})
@@ -212,9 +214,9 @@ def test_mistakes_in_the_file(tmp_path: Path, text: str, message: str) -> None:
 
 @pytest.fixture
 def postgresql_url(postgresql: Cluster) -> str:
-    return postgresql.url(postgresql.database())
+    return postgresql.url(postgresql.create_database())
 
 
-async def test_an_empty_source_is_a_mistake(plan: Callable[..., Plan]) -> None:
+async def test_an_empty_source_is_an_error(plan: Callable[..., Plan]) -> None:
     with pytest.raises(StoreError, match="the source is empty"):
         await migration.run(plan())

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 from caveau.server.config import ConfigError, check, load
-from caveau.server.process.parts import check_audits, make_seal, make_store, problems
+from caveau.server.process.parts import check_audits, find_config_errors, make_seal, make_store
 
 LISTENER = 'listener "tcp" {\n tls_disable = 1\n}\n'
 SQLITE = 'storage "sqlite" { path = "data" }\n'
@@ -48,21 +48,21 @@ def test_problems_are_the_errors_with_which_a_server_would_not_start(configured,
     config = configured(LISTENER + text)
     with pytest.raises(ConfigError) as error:
         make_all(config)
-    assert list(problems(config)) == [str(error.value)]
+    assert list(find_config_errors(config)) == [str(error.value)]
     assert str(error.value).startswith(problem)
     assert [file.name for file in tmp_path.iterdir()] == ["f"]
 
 
-def test_ciphers_are_looked_at_without_certificates(configured):
+def test_ciphers_are_checked_without_certificates(configured):
     tls = 'listener "tcp" {\n tls_cert_file = "c"\n tls_key_file = "k"\n tls_cipher_suites = "TLS_ROT13"\n}'
-    (problem,) = problems(configured(SQLITE + tls))
+    (problem,) = find_config_errors(configured(SQLITE + tls))
     assert "TLS_ROT13 is not one of" in problem
 
 
 def test_missing_environment_variables_are_no_problem(configured):
     seal = 'seal "transit" {\n address = "https://a"\n mount_path = "transit"\n key_name = "a"\n}'
     config = configured(f'{LISTENER}storage "postgresql" {{}}\n{seal}')
-    assert list(problems(config)) == []
+    assert list(find_config_errors(config)) == []
     with pytest.raises(ConfigError, match="needs token"):
         make_seal(config)
     with pytest.raises(ConfigError, match="needs connection_url"):
@@ -72,14 +72,14 @@ def test_missing_environment_variables_are_no_problem(configured):
 def test_files_may_be_on_another_machine(configured):
     join = 'retry_join { leader_api_addr = "https://a" leader_ca_cert_file = "/none.pem" }'
     config = configured(f'{LISTENER}storage "raft" {{ path = "a" {join} }}')
-    assert list(problems(config)) == []
+    assert list(find_config_errors(config)) == []
     with pytest.raises(ConfigError, match=r"/none\.pem|No such file"):
         make_store(config.storage)
 
 
-def test_vaults_directory_of_files_is_one_for_sqlite(configured, tmp_path):
+def test_file_storage_uses_sqlite_in_that_directory(configured, tmp_path):
     config = configured(LISTENER + 'storage "file" { path = "data" }')
-    assert list(problems(config)) == []
+    assert list(find_config_errors(config)) == []
     store = make_store(config.storage)
 
     async def use() -> None:
@@ -92,7 +92,7 @@ def test_vaults_directory_of_files_is_one_for_sqlite(configured, tmp_path):
 
 
 @pytest.mark.parametrize(("store", "file"), [("file", "core/_keyring"), ("raft", "vault.db")])
-def test_a_folder_with_data_of_vault_is_refused(configured, tmp_path, store, file):
+def test_a_directory_with_vault_data_is_rejected(configured, tmp_path, store, file):
     config = configured(LISTENER + f'storage "{store}" {{ path = "data" }}')
     (tmp_path / "data" / file).parent.mkdir(parents=True)
     (tmp_path / "data" / file).touch()

@@ -26,9 +26,9 @@ from caveau.server.config import ServerConfig, StorageConfig
 from caveau.server.process import migration
 from caveau.server.process.dev import CERT_FILE
 from caveau.server.process.dev_certificates import write_certificates
+from caveau.server.process.os_integration import pid_file
 from caveau.server.process.parts import make_store
-from caveau.server.process.surroundings import pid_file
-from caveau.tests.server.running import Run, port_of
+from caveau.tests.server.running import ServerProcess, port_of
 from cryptography import x509
 
 
@@ -36,10 +36,10 @@ from cryptography import x509
 def start(tmp_path):
     runs = []
 
-    def start(*arguments: str, **options: Any) -> Run:
+    def start(*arguments: str, **options: Any) -> ServerProcess:
         home = tmp_path / f"run{len(runs)}"
         home.mkdir()
-        runs.append(Run(home, *arguments, whole=True, **options))
+        runs.append(ServerProcess(home, *arguments, whole=True, **options))
         return runs[-1]
 
     yield start
@@ -95,7 +95,7 @@ def test_dev_with_the_first_version_of_kv(start, tmp_path):
     assert run.end() == 0
 
 
-def test_dev_with_a_folder_that_describes_the_server(start, tmp_path):
+def test_dev_with_declarative_configuration(start, tmp_path):
     (tmp_path / "files").mkdir()
     (tmp_path / "files" / "shop.yaml").write_text("sys/mounts/shop: {type: kv}\nshop/db: {user: app}\n")
     run = start(*DEV, f"-dev-seed={tmp_path}/files").started()
@@ -141,14 +141,14 @@ def test_dev_tls(start, tmp_path):
     assert run.end() == 0
 
 
-def test_dev_tls_for_a_name_with_other_letters(tmp_path):
+def test_dev_tls_for_an_internationalized_name(tmp_path):
     write_certificates(tmp_path, "127.0.0.1:0", ("münchen.example",))
     certificate = x509.load_pem_x509_certificate((tmp_path / CERT_FILE).read_bytes())
     names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     assert "xn--mnchen-3ya.example" in names.get_values_for_type(x509.DNSName)
 
 
-def test_dev_tls_in_a_temporary_folder_is_cleaned_up(start):
+def test_dev_tls_in_a_temporary_directory_is_cleaned_up(start):
     run = start(*DEV, "-dev-tls").started()
     run.wait_for(lambda: "VAULT_CACERT" in run.out)
     directory = Path(re.search(r"VAULT_CACERT='([^']+)'", run.out)[1]).parent
@@ -188,7 +188,7 @@ def test_dev_persist_comes_back_with_data_and_token(start, tmp_path):
     cluster = json.loads((tmp_path / "run0" / "c.json").read_text())
     assert cluster["root_token"] == token
     assert cluster["nodes"] == [{"api_address": f"http://127.0.0.1:{port_of(first)}"}]
-    assert first.end() == 0
+    assert first.release() == 0
     # A test suite that waits for the next server must not find a stale file.
     assert not (tmp_path / "run0" / "c.json").exists()
     (tmp_path / "seed.json").write_text('{"secret/a": {"b": "c"}}')
@@ -203,10 +203,10 @@ def test_dev_persist_comes_back_with_data_and_token(start, tmp_path):
 
 
 @pytest.mark.slow
-def test_dev_persist_unseals_itself_after_a_rekey_and_after_a_restore(start, tmp_path):
+def test_dev_persist_auto_unseals_after_a_rekey_and_after_a_restore(start, tmp_path):
     flags = (f"-dev-persist={tmp_path}/kept", "-dev-listen-address=127.0.0.1:0", "-dev-no-store-token")
 
-    def begin() -> tuple[Run, hvac.Client]:
+    def begin() -> tuple[ServerProcess, hvac.Client]:
         run, keys = start(*flags).started(), json.loads((tmp_path / "kept" / "dev-keys.json").read_text())
         return run, hvac.Client(f"http://127.0.0.1:{port_of(run)}", keys["root_token"], timeout=60)
 
@@ -327,7 +327,7 @@ def test_the_log_warns_if_key_share_operations_need_no_token(start, tmp_path, se
     assert ("generate-root and rekey without a token" in run.log) is (not setting)
 
 
-def test_sighup_lets_holders_of_key_shares_in_again(start, tmp_path):
+def test_sighup_reenables_unauthenticated_generate_root(start, tmp_path):
     """The operators have lost every token, and the server requires one to generate a root token."""
     file = tmp_path / "server.hcl"
     run = start(config(file, "enable_unauthenticated_access = []")).started()
@@ -506,7 +506,7 @@ def test_a_server_that_cannot_start_says_why(fail, tmp_path, text, message):
     assert message in fail("-config=server.hcl")
 
 
-def test_packages_that_are_missing_are_named(fail, tmp_path, monkeypatch):
+def test_missing_packages_are_reported(fail, tmp_path, monkeypatch):
     for name in [name for name in sys.modules if name.startswith("caveau.storage.postgresql")]:
         monkeypatch.delitem(sys.modules, name)
     monkeypatch.setitem(sys.modules, "asyncpg", None)
@@ -517,14 +517,14 @@ def test_packages_that_are_missing_are_named(fail, tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("kind", ["sqlite", "raft"])
-def test_a_store_that_was_not_migrated_whole(fail, tmp_path, kind):
+def test_a_partially_migrated_store_is_rejected(fail, tmp_path, kind):
     store = make_store(StorageConfig(type=kind, options={"path": str(tmp_path / "data")}))
 
     async def half() -> None:
         await store.open()
         if kind == "raft":
             await store.bootstrap("127.0.0.1:8201")
-        await store.commit({migration.NOTE: b"{}"})
+        await store.commit({migration.MARKER_KEY: b"{}"})
         await store.close()
 
     asyncio.run(half())
@@ -569,7 +569,7 @@ def test_a_directory_that_does_not_fit_dev_persist(fail, tmp_path):
     assert "damaged or not readable" in fail(*flags)
 
 
-def test_requests_in_flight_are_answered_before_the_end(start):
+def test_in_flight_requests_complete_before_shutdown(start):
     run = start(*DEV).started()
     with socket.create_connection(("127.0.0.1", port_of(run))) as client:
         body = b'{"data":{"a":"b"}}'

@@ -11,7 +11,7 @@ from caveau.server.config import RegistrationConfig, load
 from caveau.server.process import registration
 from caveau.server.process.registration import Registration
 from caveau.tests.auth.kubernetes_api import Api, kubernetes_api
-from caveau.tests.peers import NOWHERE
+from caveau.tests.peers import REFUSING_ADDRESS
 
 from ..harness import Server
 from ..sockets import until
@@ -31,11 +31,11 @@ def api(shared, tmp_path, monkeypatch) -> Api:
     shared.down, shared.pods = False, {POD: {"app": "caveau"}}
     for name, text in (("ca.crt", shared.ca), ("token", shared.token("secrets", "caveau")), ("namespace", "secrets")):
         (tmp_path / name).write_text(text + "\n")
-    monkeypatch.setattr(pod, "FOLDER", tmp_path)
+    monkeypatch.setattr(pod, "SERVICE_ACCOUNT_DIRECTORY", tmp_path)
     host, port = shared.address.removeprefix("https://").split(":")
     monkeypatch.setenv("KUBERNETES_SERVICE_HOST", host)
     monkeypatch.setenv("KUBERNETES_SERVICE_PORT", port)
-    monkeypatch.setattr(registration, "_LOOK_SECONDS", 0.005)
+    monkeypatch.setattr(registration, "_POLL_INTERVAL_SECONDS", 0.005)
     monkeypatch.setattr(registration, "_RETRY_SECONDS", (0.005, 0.01))
     return shared
 
@@ -47,7 +47,7 @@ def labels(api: Api) -> dict[str, str]:
 async def test_the_labels_follow_the_state_of_the_server(api, caplog):
     server = Server()
     registered = Registration(server.core, RegistrationConfig(pod_name="caveau-0"))
-    keeping = asyncio.create_task(registered.keep())
+    keeping = asyncio.create_task(registered.run())
     await until(lambda: "sealed" in labels(api))
     new = {"active": "false", "initialized": "false", "perf-standby": "false", "sealed": "true"}
     assert labels(api) == {"app": "caveau", "version": VAULT_VERSION, **new}
@@ -68,25 +68,34 @@ async def test_the_labels_follow_the_state_of_the_server(api, caplog):
     await server.unseal()
     await until(lambda: labels(api)["active"] == "true")
     keeping.cancel()
-    await registered.leave()
+    await registered.retire()
     assert (labels(api)["active"], labels(api)["sealed"]) == ("false", "true")
     await server.seal()
 
 
-@pytest.mark.parametrize(("change", "reason"), [
-    (lambda api, patch: patch.delenv("KUBERNETES_SERVICE_HOST"), "the server does not run in a pod"),
-    (lambda api, patch: (pod.FOLDER / "token").unlink(), "has no token and CA certificate"),
-    (lambda api, patch: api.pods.clear(), "the API server answered 404"),
-    (lambda api, patch: (pod.FOLDER / "token").write_text("x"), "the API server answered 401: Unauthorized"),
-    (lambda api, patch: patch.setenv("KUBERNETES_SERVICE_PORT", NOWHERE.split(":")[1]), "server cannot be reached"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("change", "reason"),
+    [
+        (lambda api, patch: patch.delenv("KUBERNETES_SERVICE_HOST"), "the server does not run in a pod"),
+        (lambda api, patch: (pod.SERVICE_ACCOUNT_DIRECTORY / "token").unlink(), "has no token and CA certificate"),
+        (lambda api, patch: api.pods.clear(), "the API server answered 404"),
+        (
+            lambda api, patch: (pod.SERVICE_ACCOUNT_DIRECTORY / "token").write_text("x"),
+            "the API server answered 401: Unauthorized",
+        ),
+        (
+            lambda api, patch: patch.setenv("KUBERNETES_SERVICE_PORT", REFUSING_ADDRESS.split(":")[1]),
+            "server cannot be reached",
+        ),
+    ],
+)
 async def test_the_log_says_why_the_pod_has_no_labels(api, caplog, monkeypatch, change, reason):
     await asyncio.to_thread(change, api, monkeypatch)
     registered = Registration(Server().core, RegistrationConfig(pod_name="caveau-0"))
-    keeping = asyncio.create_task(registered.keep())
+    keeping = asyncio.create_task(registered.run())
     await until(lambda: reason in caplog.text)
     keeping.cancel()
-    await registered.leave()  # There are no labels to reset.
+    await registered.retire()  # There are no labels to reset.
 
 
 def test_the_pod_is_named_in_the_configuration_or_by_the_environment(tmp_path):
@@ -97,10 +106,10 @@ def test_the_pod_is_named_in_the_configuration_or_by_the_environment(tmp_path):
     assert config.registration == RegistrationConfig(namespace="d", pod_name="c")
 
 
-@pytest.mark.parametrize("limit", ["_SECONDS", "_LEAVE_SECONDS"])
-async def test_the_log_says_if_the_api_server_does_not_answer_in_time(api, caplog, monkeypatch, limit):
+@pytest.mark.parametrize("limit", ["_REQUEST_TIMEOUT_SECONDS", "_DEREGISTER_TIMEOUT_SECONDS"])
+async def test_an_api_server_timeout_is_logged(api, caplog, monkeypatch, limit):
     registered = Registration(Server().core, RegistrationConfig(pod_name="caveau-0"))
     await registered._update()
     monkeypatch.setattr(registration, limit, 0)
-    await registered.leave()
+    await registered.retire()
     assert "no answer in time" in caplog.text

@@ -62,7 +62,7 @@ class People:
         """
         requester, approver = await self.token("ann"), await self.token("bob")
         await self.group("managers", "bob")
-        return requester, approver, *held(await self.server.call("read", "kv-v1/a", token=requester))
+        return requester, approver, *assert_held(await self.server.call("read", "kv-v1/a", token=requester))
 
 
 @pytest.fixture
@@ -70,12 +70,12 @@ async def people(server):
     return await People(server).start()
 
 
-def value(response):
+def response_data(response):
     """Return the response data as plain values. KV returns it as raw JSON."""
     return jsontext.loads(jsontext.dumps(response.data))
 
 
-def held(response):
+def assert_held(response):
     """Assert that the request was held for approval, and return its wrapping token and accessor."""
     assert response.data is None
     return response.wrap_info.token, response.wrap_info.accessor
@@ -85,7 +85,7 @@ async def authorize(server, token, accessor):
     return (await server.call("update", "sys/control-group/authorize", {"accessor": accessor}, token)).data["approved"]
 
 
-async def does_not_count(server, token, accessor, why):
+async def assert_not_counted(server, token, accessor, why):
     """Assert that the approval is not counted, with a warning that contains ``why``."""
     response = await server.call("update", "sys/control-group/authorize", {"accessor": accessor}, token)
     assert not response.data["approved"]
@@ -98,24 +98,24 @@ async def unwrap(server, token, by=None):
     return await server.call("update", "sys/wrapping/unwrap", {"token": token}, by)
 
 
-async def waits(server, token, by=None):
+async def assert_needs_approval(server, token, by=None):
     """Assert that unwrapping is denied because approvals are missing."""
     with pytest.raises(PermissionDenied, match="needs further approval"):
         await unwrap(server, token, by)
 
 
 @pytest.mark.parametrize("by_itself", [True, False])
-async def test_an_answer_waits_for_approval_and_is_given_once(server, people, by_itself):
+async def test_a_response_waits_for_approval_and_is_returned_once(server, people, by_itself):
     requester, approver = await people.token("ann"), await people.token("bob")
     await people.group("managers", "bob")
     response = await server.call("read", "kv-v1/a", token=requester)
-    token, accessor = held(response)
+    token, accessor = assert_held(response)
     assert (response.wrap_info.ttl, response.wrap_info.creation_path) == (4 * 3600, "kv-v1/a")
     by = None if by_itself else requester
-    await waits(server, token, by)
-    await waits(server, token, by)
+    await assert_needs_approval(server, token, by)
+    await assert_needs_approval(server, token, by)
     assert await authorize(server, approver, accessor)
-    assert value(await unwrap(server, token, by)) == {"x": "1"}
+    assert response_data(await unwrap(server, token, by)) == {"x": "1"}
     with pytest.raises(InvalidRequest, match="not valid or does not exist"):
         await unwrap(server, token, by)
 
@@ -123,18 +123,18 @@ async def test_an_answer_waits_for_approval_and_is_given_once(server, people, by
 async def test_a_write_is_carried_out_when_it_is_unwrapped(server, people):
     requester, approver = await people.token("ann"), await people.token("bob")
     await people.group("managers", "bob")
-    token, accessor = held(await server.call("update", "kv-v1/new", {"n": 12345678901234567890123}, requester))
+    token, accessor = assert_held(await server.call("update", "kv-v1/new", {"n": 12345678901234567890123}, requester))
     await authorize(server, approver, accessor)
     with pytest.raises(NotFound):
         await server.call("read", "kv-v1/new")
     await unwrap(server, token, requester)
-    assert value(await server.call("read", "kv-v1/new")) == {"n": 12345678901234567890123}
+    assert response_data(await server.call("read", "kv-v1/new")) == {"n": 12345678901234567890123}
 
 
 async def test_approvers_see_the_held_request(server, people):
     requester, approver = await people.token("ann"), await people.token("bob")
     await people.group("managers", "bob")
-    _, accessor = held(await server.call("update", "kv-v1/new", {"x": "2"}, requester))
+    _, accessor = assert_held(await server.call("update", "kv-v1/new", {"x": "2"}, requester))
     details = await server.call("update", "sys/control-group/request", {"accessor": accessor}, approver)
     assert details.data == {
         "approved": False, "request_operation": "update", "request_path": "kv-v1/new", "request_data": {"x": "2"},
@@ -151,24 +151,24 @@ async def test_approvers_see_the_held_request(server, people):
 async def test_only_others_in_the_group_approve(server, people):
     requester, approver, other = [await people.token(name) for name in ("ann", "bob", "eve")]
     await people.group("managers", "ann", "bob")
-    token, accessor = held(await server.call("read", "kv-v1/a", token=requester))
-    await does_not_count(server, requester, accessor, "the request is your own")
-    await does_not_count(server, other, accessor, "you are not in a group")
+    token, accessor = assert_held(await server.call("read", "kv-v1/a", token=requester))
+    await assert_not_counted(server, requester, accessor, "the request is your own")
+    await assert_not_counted(server, other, accessor, "you are not in a group")
     for entityless in (server.root, await server.token(["p"])):
         with pytest.raises(InvalidRequest, match="empty entity ID"):
             await authorize(server, entityless, accessor)
-    await waits(server, token, requester)
+    await assert_needs_approval(server, token, requester)
     assert await authorize(server, approver, accessor)
 
 
-async def test_nobody_approves_a_request_of_their_own_that_a_token_without_an_entity_made(server, people):
+async def test_a_token_without_an_entity_is_denied_unless_self_authorization_is_allowed(server, people):
     requester = await people.token("ann")
     await people.group("managers", "ann")
     entityless = await server.token(["p"], at="auth/token/create-orphan")
     with pytest.raises(PermissionDenied, match="use one with an entity"):
         await server.call("read", "kv-v1/a", token=entityless)
     await server.policy("p", RULES.replace("approvals = 1", "self_authorization = true"))
-    token, accessor = held(await server.call("read", "kv-v1/a", token=entityless))
+    token, accessor = assert_held(await server.call("read", "kv-v1/a", token=entityless))
     assert await authorize(server, requester, accessor)
     assert (await unwrap(server, token)).data
 
@@ -179,18 +179,18 @@ async def test_a_request_held_by_an_older_version_for_a_token_without_an_entity_
     entry = await server.tenant.tokens.lookup(server.tenant.store, token)
 
     async def forget_entity(txn):
-        waiting = await control_group.waiting_of(txn, entry)
+        waiting = await control_group.load_pending_request(txn, entry)
         txn.put(control_group._key(entry), replace(waiting, entity_id="").dump())
 
     await server.tenant.store.run(forget_entity)
-    await does_not_count(server, approver, accessor, "the request may be your own")
+    await assert_not_counted(server, approver, accessor, "the request may be your own")
 
 
 async def test_a_policy_can_let_requesters_approve_their_own_requests(server, people):
     requester = await people.token("ann")
     await people.group("managers", "ann")
     await server.policy("p", RULES.replace("approvals = 1", "self_authorization = true"))
-    token, accessor = held(await server.call("read", "kv-v1/a", token=requester))
+    token, accessor = assert_held(await server.call("read", "kv-v1/a", token=requester))
     assert await authorize(server, requester, accessor)
     assert (await unwrap(server, token)).data
 
@@ -201,13 +201,13 @@ async def test_every_factor_needs_its_approvals_of_different_people(server, peop
     await people.group("managers", member_group_ids=[await people.group("inner", "bob", "cat")])
     two = f'identity {{ group_ids = ["{leads}"] approvals = 2 }}'
     await server.policy("p", RULES.replace("    factor", f'    factor "leads" {{ {two} }}\n    factor'))
-    token, accessor = held(await server.call("read", "kv-v1/a", token=tokens["ann"]))
+    token, accessor = assert_held(await server.call("read", "kv-v1/a", token=tokens["ann"]))
     assert not await authorize(server, tokens["cat"], accessor)  # Counts for both factors.
     assert not await authorize(server, tokens["cat"], accessor)
     assert not await authorize(server, tokens["bob"], accessor)
-    await waits(server, token)
+    await assert_needs_approval(server, token)
     assert await authorize(server, tokens["dan"], accessor)
-    assert value(await unwrap(server, token)) == {"x": "1"}
+    assert response_data(await unwrap(server, token)) == {"x": "1"}
 
 
 async def test_factors_of_all_policies_add_up(server, people):
@@ -215,7 +215,7 @@ async def test_factors_of_all_policies_add_up(server, people):
     await people.group("managers", "bob")
     await people.group("leads", "cat")
     await server.policy("q", rule("kv-v1/*", "read", 'factor "q" { identity { group_names = ["leads"] } }'))
-    _, accessor = held(await server.call("read", "kv-v1/a", token=requester))
+    _, accessor = assert_held(await server.call("read", "kv-v1/a", token=requester))
     assert not await authorize(server, bob, accessor)
     assert await authorize(server, cat, accessor)
 
@@ -227,21 +227,21 @@ async def test_only_controlled_capabilities_wait(server, people):
     await server.policy("s", rule("sys/*", 'read", "sudo', only_sudo))
     token = await people.token("bob", ("s",))
     assert (await server.call("read", "sys/host-info", token=token)).data
-    held(await server.call("read", "sys/internal/inspect/router/root", token=token))
+    assert_held(await server.call("read", "sys/internal/inspect/router/root", token=token))
 
 
 async def test_root_tokens_need_no_approval(server, people):
     assert (await server.call("read", "kv-v1/a")).data
 
 
-async def test_an_approval_ages(server, people):
+async def test_an_approval_expires(server, people):
     requester, approver = await people.token("ann"), await people.token("bob")
     await people.group("managers", "bob")
     await server.policy("p", RULES.replace("approvals = 1", 'ttl = "10m"'))
-    token, accessor = held(await server.call("read", "kv-v1/a", token=requester))
+    token, accessor = assert_held(await server.call("read", "kv-v1/a", token=requester))
     assert await authorize(server, approver, accessor)
     server.clock.advance(600)
-    await waits(server, token)
+    await assert_needs_approval(server, token)
     assert await authorize(server, approver, accessor)
     assert (await unwrap(server, token)).data
 
@@ -257,7 +257,7 @@ async def test_an_approval_counts_only_as_long_as_its_approver_could_give_it(ser
         (entity, {"disabled": True}, {"disabled": False}),
     ):
         await server.call("update", path, without)
-        await waits(server, token)
+        await assert_needs_approval(server, token)
         details = (await server.call("update", "sys/control-group/request", {"accessor": accessor}, requester)).data
         assert (details["approved"], details["authorizations"]) == (False, [])
         await server.call("update", path, again)
@@ -270,16 +270,16 @@ async def test_entities_that_are_merged_after_an_approval_are_one_person(server,
     await server.policy("p", RULES.replace("approvals = 1", "approvals = 2"))
     tokens = {name: await people.token(name) for name in ("ann", "bob", "cat")}
     await people.group("managers", "bob", "cat")
-    token, accessor = held(await server.call("read", "kv-v1/a", token=tokens["ann"]))
+    token, accessor = assert_held(await server.call("read", "kv-v1/a", token=tokens["ann"]))
     assert [await authorize(server, tokens[name], accessor) for name in ("bob", "cat")] == [False, True]
     aliases = (await server.call("read", f"identity/entity/id/{people.ids[into]}")).data["aliases"]
     merged = {"from_entity_ids": [people.ids["bob"]], "to_entity_id": people.ids[into]}
     kept = {"conflicting_alias_ids_to_keep": [aliases[0]["id"]]}
     assert (await server.call("update", "identity/entity/merge", merged | kept)).data is None
-    await waits(server, token)
+    await assert_needs_approval(server, token)
 
 
-async def test_a_request_waits_as_long_as_its_policy_says(server, people):
+async def test_a_held_request_expires_after_the_control_group_ttl(server, people):
     requester, approver, token, accessor = await people.waiting()
     looked_up = (await server.call("update", "sys/wrapping/lookup", {"token": token}, "")).data
     assert (looked_up["creation_path"], looked_up["creation_ttl"]) == ("kv-v1/a", 4 * 3600)
@@ -292,7 +292,7 @@ async def test_a_request_waits_as_long_as_its_policy_says(server, people):
     assert not [key for key in await server.keys_stored() if key.endswith("control-group")]
 
 
-async def test_an_approval_replaces_no_policy(server, people):
+async def test_an_approval_does_not_bypass_the_acl(server, people):
     _asker, approver, token, accessor = await people.waiting()
     await authorize(server, approver, accessor)
     await server.policy("p", RULES.replace('"read", "update", "list"]', '"update", "list"]').replace('"read", ', ""))
@@ -304,11 +304,11 @@ async def test_a_stricter_policy_applies_to_requests_that_were_already_approved(
     _asker, approver, token, accessor = await people.waiting()
     await authorize(server, approver, accessor)
     await server.policy("p", RULES.replace("approvals = 1", "approvals = 2"))
-    again, _ = held(await unwrap(server, token))
-    await waits(server, again)
+    again, _ = assert_held(await unwrap(server, token))
+    await assert_needs_approval(server, again)
 
 
-async def test_the_request_ends_with_the_token_that_made_it(server, people):
+async def test_a_held_request_fails_after_its_token_is_revoked(server, people):
     requester, approver, token, accessor = await people.waiting()
     await authorize(server, approver, accessor)
     await server.call("update", "auth/token/revoke", {"token": requester})
@@ -319,11 +319,11 @@ async def test_the_request_ends_with_the_token_that_made_it(server, people):
 async def test_the_token_can_do_nothing_else(server, people):
     requester = await people.token("ann")
     for op, path in (("read", "kv-v1/a"), ("read", "cubbyhole/control-group"), ("read", "auth/token/lookup-self")):
-        token, _ = held(await server.call("read", "kv-v1/a", token=requester))
+        token, _ = assert_held(await server.call("read", "kv-v1/a", token=requester))
         with pytest.raises(PermissionDenied):
             await server.call(op, path, token=token)
         assert not await server.alive(token)
-    token, _ = held(await server.call("read", "kv-v1/a", token=requester))
+    token, _ = assert_held(await server.call("read", "kv-v1/a", token=requester))
     with pytest.raises(InvalidRequest, match="not valid"):
         await server.call("update", "sys/wrapping/rewrap", {"token": token}, requester)
 
@@ -334,7 +334,7 @@ async def test_an_approved_request_runs_once_even_if_many_unwrap_it(server, peop
     factor = 'factor "m" { identity { group_names = ["managers"] } }'
     await server.policy("t", rule("auth/token/create", "update", factor))
     maker = await people.token("ann", ("p", "t"))
-    token, accessor = held(await server.call("update", "auth/token/create", {"policies": ["p"]}, maker))
+    token, accessor = assert_held(await server.call("update", "auth/token/create", {"policies": ["p"]}, maker))
     await authorize(server, approver, accessor)
     results = await asyncio.gather(
         *(unwrap(server, token, by) for by in (None, requester, None, requester)), return_exceptions=True
@@ -342,7 +342,7 @@ async def test_an_approved_request_runs_once_even_if_many_unwrap_it(server, peop
     assert sorted(isinstance(result, CaveauError) for result in results) == [False, True, True, True]
 
 
-async def test_a_request_does_not_wait_if_its_token_ends_with_it(server, people):
+async def test_a_request_is_not_held_on_the_last_use_of_its_token(server, people):
     with pytest.raises(PermissionDenied, match="has no use left"):
         await server.call("read", "kv-v1/a", token=await people.token("ann", num_uses=1))
 
@@ -350,7 +350,7 @@ async def test_a_request_does_not_wait_if_its_token_ends_with_it(server, people)
 async def test_wrapping_and_limited_uses_are_kept(server, people):
     requester, approver = await people.token("ann", num_uses=2), await people.token("bob")
     await people.group("managers", "bob")
-    token, accessor = held(await server.call("read", "kv-v1/a", token=requester, wrap_ttl=60.0))
+    token, accessor = assert_held(await server.call("read", "kv-v1/a", token=requester, wrap_ttl=60.0))
     await authorize(server, approver, accessor)
     wrapped = (await unwrap(server, token)).wrap_info
     assert wrapped.ttl == 60
@@ -366,19 +366,19 @@ async def test_approvals_come_from_the_namespace_of_the_policy(server, people):
     await server.call("update", "ns/sys/policies/acl/p", {"policy": RULES})
     await server.call("update", "ns/auth/token/roles/r", {"allowed_entity_aliases": ["*"]})
     created = await server.call("update", "ns/auth/token/create/r", {"policies": ["p"], "entity_alias": "cat"})
-    token, accessor = held(await server.call("update", "ns/kv-v1/a", {"x": "2"}, created.auth["client_token"]))
+    token, accessor = assert_held(await server.call("update", "ns/kv-v1/a", {"x": "2"}, created.auth["client_token"]))
     await server.policy("p", RULES + RULES.replace('"kv-v1', '"ns/kv-v1').replace('"sys/c', '"ns/sys/c'))
     with pytest.raises(InvalidRequest, match="belong to the namespace of the policy"):
         await server.call("update", "ns/sys/control-group/authorize", {"accessor": accessor}, approver)
     with pytest.raises(InvalidRequest, match="invalid accessor"):
         await server.call("update", "sys/control-group/authorize", {"accessor": "nonsense"}, approver)
-    await waits(server, token)
+    await assert_needs_approval(server, token)
     requester = await people.token("ann")
-    token, accessor = held(await server.call("update", "ns/kv-v1/a", {"x": "3"}, requester))
+    token, accessor = assert_held(await server.call("update", "ns/kv-v1/a", {"x": "3"}, requester))
     approved = await server.call("update", "ns/sys/control-group/authorize", {"accessor": accessor}, approver)
     assert approved.data["approved"]
     await unwrap(server, token)
-    assert value(await server.call("read", "ns/kv-v1/a")) == {"x": "3"}
+    assert response_data(await server.call("read", "ns/kv-v1/a")) == {"x": "3"}
 
 
 async def test_explain_says_that_a_request_waits(server, people):
@@ -392,7 +392,7 @@ async def test_explain_says_that_a_request_waits(server, people):
 async def test_only_the_requester_and_approvers_see_the_data_of_a_held_request(server, people):
     requester, approver, other = [await people.token(name) for name in ("ann", "bob", "eve")]
     await people.group("managers", "bob")
-    _, accessor = held(await server.call("update", "kv-v1/new", {"x": "2"}, requester))
+    _, accessor = assert_held(await server.call("update", "kv-v1/new", {"x": "2"}, requester))
     for caller, data in (
         (requester, {"x": "2"}), (approver, {"x": "2"}), (server.root, {"x": "2"}),
         (other, None), (await server.token(["default"]), None),
@@ -410,7 +410,7 @@ async def test_the_use_of_sudo_for_a_parameter_waits_for_approval(server, people
     assert (await server.call("update", "auth/token/create", {"ttl": "1h"}, requester)).auth
     response = await server.call("update", "auth/token/create", {"period": "1h"}, requester)
     assert response.auth is None
-    token, accessor = held(response)
+    token, accessor = assert_held(response)
     assert await authorize(server, approver, accessor)
     created = await unwrap(server, token)
     assert (await server.lookup(created.auth["client_token"]))["period"] == 3600

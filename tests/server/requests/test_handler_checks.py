@@ -53,7 +53,7 @@ async def test_tuning_at_the_configuration_needs_no_second_rule(server, rules):
     assert (await server.call("read", TUNE)).data["description"] == "new"
 
 
-async def test_the_rule_for_a_type_of_plugin_applies_to_its_number(server):
+async def test_the_rule_for_a_plugin_type_applies_to_its_numeric_form(server):
     rules = {
         "sys/plugins/catalog/*": 'capabilities = ["update", "sudo"]',
         "sys/plugins/catalog/auth/*": 'capabilities = ["deny"]',

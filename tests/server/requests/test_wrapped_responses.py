@@ -9,9 +9,9 @@ import pytest
 from caveau.framework import Response
 from caveau.framework.errors import InvalidRequest, PermissionDenied, Unavailable
 from caveau.framework.messages import WrapInfo
-from caveau.server.mounts.layout import cubbyhole
+from caveau.server.mounts.layout import token_cubbyhole_prefix
 from caveau.server.requests import wrapping
-from caveau.server.requests.request import Incoming, Outcome
+from caveau.server.requests.request import LogicalRequest, Outcome
 
 UNWRAP, REWRAP, LOOKUP = (f"sys/wrapping/{name}" for name in ("unwrap", "rewrap", "lookup"))
 
@@ -22,9 +22,9 @@ async def wrap(tenant, response, ttl=60.0):
 
 async def unwrap(tenant, token, wrap_ttl=None):
     async def handler(txn):
-        incoming = Incoming("second", "update", UNWRAP, wrap_ttl=wrap_ttl)
+        incoming = LogicalRequest("second", "update", UNWRAP, wrap_ttl=wrap_ttl)
         request = SimpleNamespace(id="second", incoming=incoming, tenant=tenant, root=txn)
-        return await wrapping.unwrapped(request, (await wrapping.look_up(tenant, txn, token))[1])
+        return await wrapping.unwrap_response(request, (await wrapping.look_up(tenant, txn, token))[1])
 
     return await tenant.store.run(handler)
 
@@ -33,7 +33,7 @@ async def unwrap(tenant, token, wrap_ttl=None):
 async def team(server):
     """The tenant of a child namespace."""
     await server.call("update", "sys/namespaces/team")
-    return (await server.tenant.namespaces.select(Incoming("", "read", "x", namespace="team/")))[0]
+    return (await server.tenant.namespaces.select(LogicalRequest("", "read", "x", namespace="team/")))[0]
 
 
 @pytest.mark.parametrize(
@@ -68,7 +68,7 @@ async def test_the_stored_form_of_a_wrapped_response(server, team, requested, tt
     )  # fmt: skip
     assert (entry.creation_time, entry.expire_time, entry.explicit_max_ttl) == (now, now + ttl, ttl)
     response, wrap_metadata = [
-        json.loads(await team.store.get(cubbyhole(entry.key) + name)) for name in ("response", "wrapinfo")
+        json.loads(await team.store.get(token_cubbyhole_prefix(entry.key) + name)) for name in ("response", "wrapinfo")
     ]
     assert json.loads(response["response"]).items() >= {"request_id": "first", "data": {"a": 1}}.items()
     times = {"creation_time": now, "creation_ttl": max(1, int(requested))}
@@ -116,7 +116,7 @@ async def test_a_new_wrapping_token_starts_its_lifetime_now(server, team):
 async def test_a_wrapping_token_without_its_data_is_invalid(server, name):
     tenant = server.tenant
     info = await wrap(tenant, Response(data={}))
-    await tenant.store.remove(cubbyhole(tenant.tokens.hash(info.token)) + name)
+    await tenant.store.remove(token_cubbyhole_prefix(tenant.tokens.hash(info.token)) + name)
     with pytest.raises(InvalidRequest, match="wrapping token is not valid"):
         await unwrap(tenant, info.token)
 
@@ -128,25 +128,25 @@ async def test_an_ordinary_token_cannot_pose_as_a_wrapping_token(server):
         "update", "cubbyhole/wrapinfo", {"creation_path": "", "creation_time": 0, "creation_ttl": 1}, token
     )
     with pytest.raises(InvalidRequest, match="wrapping token is not valid"):
-        await wrapping.check(server.tenant, Incoming("", "update", UNWRAP, token))
+        await wrapping.check_wrapping_token(server.tenant, LogicalRequest("", "update", UNWRAP, token))
 
 
 async def test_the_token_of_a_request_that_awaits_approval_cannot_be_rewrapped(server):
     tenant = server.tenant
     entry, info = await tenant.store.run(
-        lambda txn: wrapping.issue(tenant, txn, "control-group", "kv/a", 60, server.clock.time(), "")
+        lambda txn: wrapping.issue_wrapping_token(tenant, txn, "control-group", "kv/a", 60, server.clock.time(), "")
     )
-    assert await wrapping.check(tenant, Incoming("", "update", UNWRAP, info.token)) == entry
-    assert await wrapping.check(tenant, Incoming("", "update", LOOKUP, info.token)) is None
+    assert await wrapping.check_wrapping_token(tenant, LogicalRequest("", "update", UNWRAP, info.token)) == entry
+    assert await wrapping.check_wrapping_token(tenant, LogicalRequest("", "update", LOOKUP, info.token)) is None
     with pytest.raises(InvalidRequest):
-        await wrapping.check(tenant, Incoming("", "update", REWRAP, info.token))
+        await wrapping.check_wrapping_token(tenant, LogicalRequest("", "update", REWRAP, info.token))
 
 
 async def test_a_response_of_a_locked_namespace_cannot_be_unwrapped_from_outside(server, team):
     info = await wrap(team, Response(data={}))
     await server.call("update", "sys/namespaces/api-lock/lock/team")
     with pytest.raises(Unavailable):
-        await wrapping.check(server.tenant, Incoming("", "update", UNWRAP, info.token))
+        await wrapping.check_wrapping_token(server.tenant, LogicalRequest("", "update", UNWRAP, info.token))
 
 
 @pytest.mark.parametrize(
@@ -160,7 +160,9 @@ async def test_a_response_of_a_locked_namespace_cannot_be_unwrapped_from_outside
 )
 def test_the_error_for_a_token_that_is_not_accepted(path, data, invalid, error, message):
     with pytest.raises(error, match=message):
-        raise wrapping.refusal(Incoming("", "update", path, "own", data, outcome=Outcome(invalid_token=invalid)))
+        raise wrapping.invalid_token_error(
+            LogicalRequest("", "update", path, "own", data, outcome=Outcome(invalid_token=invalid))
+        )
 
 
 async def test_only_a_public_response_has_a_size_limit(server):

@@ -5,18 +5,18 @@ import asyncio
 import pytest
 from caveau.framework import jsontext
 from caveau.framework.errors import InvalidRequest, PermissionDenied
-from caveau.server.edge.answers import render
+from caveau.server.edge.rendering import render
 
-PICK_UPS = ("sys/wrapping/unwrap", "sys/wrapping/rewrap")
+UNWRAP_PATHS = ("sys/wrapping/unwrap", "sys/wrapping/rewrap")
 
 
-async def wrapped(server) -> str:
+async def new_wrapping_token(server) -> str:
     return (await server.call("read", "sys/mounts", wrap_ttl=60.0)).wrap_info.token
 
 
-@pytest.mark.parametrize("at", PICK_UPS)
-async def test_a_used_wrapping_token_is_refused_for_every_caller(server, at):
-    token = await wrapped(server)
+@pytest.mark.parametrize("at", UNWRAP_PATHS)
+async def test_a_used_wrapping_token_is_rejected_for_every_caller(server, at):
+    token = await new_wrapping_token(server)
     await server.call("update", "sys/wrapping/unwrap", {}, token)
     for data, by in (({}, token), ({"token": token}, token), ({"token": token}, ""), ({"token": token}, None)):
         with pytest.raises(InvalidRequest, match="wrapping token is not valid or does not exist"):
@@ -24,7 +24,7 @@ async def test_a_used_wrapping_token_is_refused_for_every_caller(server, at):
 
 
 async def test_only_one_of_many_simultaneous_unwraps_succeeds(server):
-    token = await wrapped(server)
+    token = await new_wrapping_token(server)
     calls = (server.call("update", "sys/wrapping/unwrap", {}, token) for _ in range(8))
     results = await asyncio.gather(*calls, return_exceptions=True)
     errors = [result for result in results if isinstance(result, Exception)]
@@ -34,31 +34,31 @@ async def test_only_one_of_many_simultaneous_unwraps_succeeds(server):
     }
 
 
-@pytest.mark.parametrize("at", PICK_UPS)
+@pytest.mark.parametrize("at", UNWRAP_PATHS)
 async def test_a_missing_wrapping_token_is_reported(server, at):
     with pytest.raises(PermissionDenied, match="token is empty"):
         await server.call("update", at, {}, "")
 
 
-@pytest.mark.parametrize("at", PICK_UPS)
-async def test_a_stranger_picks_nothing_up(server, at):
-    token = await wrapped(server)
+@pytest.mark.parametrize("at", UNWRAP_PATHS)
+async def test_an_unauthenticated_caller_cannot_unwrap_or_rewrap(server, at):
+    token = await new_wrapping_token(server)
     for by in ("", "hvs.nonsense"):
         with pytest.raises(PermissionDenied):
             await server.call("update", at, {"token": token}, by)
     assert (await server.call("update", "sys/wrapping/unwrap", {"token": token})).data["data"]
 
 
-@pytest.mark.parametrize("at", [*PICK_UPS, "sys/wrapping/lookup"])
+@pytest.mark.parametrize("at", [*UNWRAP_PATHS, "sys/wrapping/lookup"])
 @pytest.mark.parametrize("token", ["", 5, ["a"]])
-async def test_an_invalid_wrapping_token_is_refused_for_every_caller(server, at, token):
+async def test_an_invalid_wrapping_token_is_rejected_for_every_caller(server, at, token):
     for by in ("", None):
         with pytest.raises(PermissionDenied, match="token in request body"):
             await server.call("update", at, {"token": token}, by)
 
 
 async def test_an_unwrapped_response_can_be_wrapped_again(server):
-    token = await wrapped(server)
+    token = await new_wrapping_token(server)
     by_name = await server.call("update", "sys/wrapping/unwrap", {"token": token}, wrap_ttl=30.0)
     assert by_name.data is None
     assert (by_name.wrap_info.ttl, by_name.wrap_info.creation_path) == (30, "sys/wrapping/unwrap")
@@ -69,14 +69,16 @@ async def test_an_unwrapped_response_can_be_wrapped_again(server):
             await server.call("update", "sys/wrapping/unwrap", {"token": spent})
 
 
-async def test_an_exchange_is_not_wrapped_itself(server):
-    fresh = await server.call("update", "sys/wrapping/rewrap", {"token": await wrapped(server)}, wrap_ttl=30.0)
+async def test_a_rewrap_response_is_not_wrapped_again(server):
+    fresh = await server.call(
+        "update", "sys/wrapping/rewrap", {"token": await new_wrapping_token(server)}, wrap_ttl=30.0
+    )
     assert (fresh.wrap_info.ttl, fresh.wrap_info.creation_path) == (60, "sys/mounts")
     assert "sys/" in (await server.call("update", "sys/wrapping/unwrap", {}, fresh.wrap_info.token)).data["data"]
 
 
 async def test_the_old_path_for_unwrapping_still_works(server):
-    response = await server.call("read", "cubbyhole/response", token=await wrapped(server))
+    response = await server.call("read", "cubbyhole/response", token=await new_wrapping_token(server))
     assert list(jsontext.loads(jsontext.dumps(response.data))) == ["response"]
     assert "sys/wrapping/unwrap" in response.warnings[0]
     await server.call("update", "cubbyhole/response", {"a": "b"})
@@ -110,7 +112,7 @@ async def test_wrapped_data_cannot_pose_as_a_raw_response(server):
     assert (response.body, response.data["data"]) == (None, data)
 
 
-async def test_a_stream_is_not_sent_to_a_client_that_asks_for_wrapping(server):
+async def test_a_streaming_response_cannot_be_wrapped(server):
     with pytest.raises(InvalidRequest, match="cannot be wrapped"):
         await server.call("read", "sys/events/subscribe/*", {"json": True}, wrap_ttl=60.0)
 

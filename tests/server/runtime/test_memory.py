@@ -10,7 +10,7 @@ from caveau.server.runtime import memory
 @pytest.fixture(autouse=True)
 def collector(monkeypatch):
     threshold = gc.get_threshold()
-    monkeypatch.setattr(memory, "_served", None)
+    monkeypatch.setattr(memory, "_last_owner", None)
     yield
     gc.unfreeze()
     gc.set_threshold(*threshold)
@@ -22,12 +22,12 @@ class Served:
 
 
 @pytest.mark.slow
-def test_nothing_of_what_served_stays():
+def test_frozen_server_state_is_collected_once_it_is_replaced():
     state = Served()
-    memory.settle(state)
+    memory.tune_gc(state)
     reference = weakref.ref(state)
     del state
     gc.collect()
     assert reference() is not None  # The object is frozen, so the collector skips it.
-    memory.settle(None)
+    memory.tune_gc(None)
     assert reference() is None

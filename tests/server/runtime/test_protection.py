@@ -28,6 +28,6 @@ print(is_readable())
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="other systems have no such setting")
-def test_programs_of_the_same_user_cannot_read_the_memory_of_the_server():
+def test_processes_of_the_same_user_cannot_read_the_memory_of_the_server():
     process = subprocess.run([sys.executable, "-c", CODE], capture_output=True, text=True, check=True)
     assert process.stdout.split() == ["True", "False"]

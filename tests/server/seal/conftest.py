@@ -26,7 +26,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from pysequoia import Tsk
 
 
-class SelfOpeningSeal:
+class FakeAutoSeal:
     """An auto-unseal seal with a fixed key, standing in for a key file or a cloud KMS."""
 
     type: ClassVar[str] = "static"
@@ -68,7 +68,7 @@ class Node:
     store: Physical
     seal: Seal
     clock: FakeClock = field(default_factory=FakeClock)
-    told: list[str] = field(default_factory=list)
+    hook_calls: list[str] = field(default_factory=list)
     tokens: list[str] = field(default_factory=list)
     revoked: list[str] = field(default_factory=list)
     failing: str = ""
@@ -91,7 +91,7 @@ class Node:
             version="0.1.0",
             build_date="2026-11-24T00:00:00Z",
             storage_type="inmem",
-            leaving=None if self.leaving is None else SealGroup({self.leaving.type: self.leaving}),
+            disabled_seals=None if self.leaving is None else SealGroup({self.leaving.type: self.leaving}),
         )
         self.rekey = Rekey(self.core, "barrier")
         self.rekey_recovery = Rekey(self.core, "recovery")
@@ -99,14 +99,14 @@ class Node:
 
     async def _on_unseal(self, barrier: Barrier) -> None:
         assert not barrier.sealed
-        self.told.append("unseal")
+        self.hook_calls.append("unseal")
         await self.store.commit({"mounts": barrier.encrypt("mounts", b"x")})
         if self.failing == "unseal":
             raise RuntimeError("mounts are broken")
 
     async def _on_seal(self) -> None:
         assert not self.core.sealed, "the barrier is still open"
-        self.told.append("seal")
+        self.hook_calls.append("seal")
         if self.failing == "seal":
             raise RuntimeError("flush failed")
 
@@ -122,7 +122,7 @@ class Node:
 
     async def init(self, shares: int = 3, threshold: int = 2, **params: Any) -> list[str]:
         """Initialize the server and return its unseal or recovery shares."""
-        if self.core.by_shares:
+        if self.core.uses_shamir:
             response = await initialize(self.core, secret_shares=shares, secret_threshold=threshold, **params)
             return list(response["keys"])
         response = await initialize(self.core, recovery_shares=shares, recovery_threshold=threshold, **params)
@@ -144,10 +144,10 @@ def node() -> Node:
 
 @pytest.fixture
 def auto_node() -> Node:
-    return Node(InmemStore(), SelfOpeningSeal())
+    return Node(InmemStore(), FakeAutoSeal())
 
 
-class Person:
+class PgpUser:
     """The owner of a PGP key pair. The server gets ``public``, and only ``read`` can decrypt its messages."""
 
     def __init__(self, name: str) -> None:
@@ -163,10 +163,10 @@ class Person:
 
 
 @pytest.fixture(scope="session")
-def alice() -> Person:
-    return Person("alice@x.y")
+def alice() -> PgpUser:
+    return PgpUser("alice@x.y")
 
 
 @pytest.fixture(scope="session")
-def bob() -> Person:
-    return Person("bob@x.y")
+def bob() -> PgpUser:
+    return PgpUser("bob@x.y")

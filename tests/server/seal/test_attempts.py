@@ -37,15 +37,15 @@ async def test_a_rejected_rekey_does_not_start(node):
 @pytest.mark.parametrize("by", ["nonce", "token", "waiting"])
 async def test_who_can_cancel_a_rekey(node, by):
     await node.open(1, 1)
-    node.rekey.cancel_named("", needs_nonce=True)  # there is nothing to cancel
+    node.rekey.cancel_with_nonce("", needs_nonce=True)  # there is nothing to cancel
     nonce = (await node.rekey.init(secret_shares=1, secret_threshold=1))["nonce"]
     node.clock.advance(599)
     with pytest.raises(InvalidRequest, match="without a token, pass its nonce"):
-        node.rekey.cancel_named("", needs_nonce=True)
+        node.rekey.cancel_with_nonce("", needs_nonce=True)
     with pytest.raises(InvalidRequest, match=f'nonce for this rekey operation is "{nonce}"'):
-        node.rekey.cancel_named("wrong", needs_nonce=False)
+        node.rekey.cancel_with_nonce("wrong", needs_nonce=False)
     node.clock.advance(by == "waiting")
-    node.rekey.cancel_named(nonce if by == "nonce" else "", needs_nonce=by != "token")
+    node.rekey.cancel_with_nonce(nonce if by == "nonce" else "", needs_nonce=by != "token")
     assert not (await node.rekey.status())["started"]
 
 

@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 from caveau.framework.errors import CaveauError
-from caveau.server.seal.generate_root import decode_token, token_shape
+from caveau.server.seal.generate_root import decode_token, to_openbao_format
 from caveau.server.seal.init import init_status, initialize
 from caveau.server.seal.rekey import rotate_status
 from caveau.server.seal.rotation import configure_rotation, key_status, rotate, rotation_config
@@ -22,11 +22,11 @@ from caveau.storage.inmem import InmemStore
 from caveau.storage.seals.shamir import ShamirSeal
 
 from ...peers import BAO_CONFIG, Server, bao_server_sealed
-from .conftest import Node, Person, SelfOpeningSeal, damaged
+from .conftest import FakeAutoSeal, Node, PgpUser, damaged
 
 pytestmark = pytest.mark.peer
 
-Answer = tuple[int, Any]
+StatusAndBody = tuple[int, Any]
 
 
 class Bao:
@@ -34,7 +34,7 @@ class Bao:
         self._netloc = server.netloc
         self.token = ""
 
-    async def __call__(self, method: str, path: str, **body: Any) -> Answer:
+    async def __call__(self, method: str, path: str, **body: Any) -> StatusAndBody:
         status, text = await asyncio.to_thread(self._request, method, path, json.dumps(body))
         response = json.loads(text) if text else None
         if isinstance(response, dict) and response.get("data") is not None:
@@ -48,7 +48,7 @@ class Bao:
                 return response.status, response.read()
 
 
-class Ours:
+class Caveau:
     def __init__(self, node: Node) -> None:
         core, rekey, root = node.core, node.rekey, node.root
 
@@ -59,7 +59,7 @@ class Ours:
             return rotate_status(await call)
 
         async def shaped(call: Awaitable[dict[str, Any]], update: bool) -> dict[str, Any]:
-            return token_shape(await call, update=update)
+            return to_openbao_format(await call, update=update)
 
         self._calls: dict[str, Callable[..., Awaitable[Any]]] = {
             "GET init": lambda: init_status(core),
@@ -102,7 +102,7 @@ class Ours:
             "POST generate-root-token/update": lambda **p: shaped(root.update(**p), True),
         }
 
-    async def __call__(self, method: str, path: str, **body: Any) -> Answer:
+    async def __call__(self, method: str, path: str, **body: Any) -> StatusAndBody:
         try:
             response = await self._calls[f"{method} {path}"](**body)
         except CaveauError as error:
@@ -113,14 +113,14 @@ class Ours:
 # Intentional differences: Caveau follows Vault in the name build_date and an otp_length of 28. Client errors return
 # 400, because a Vault client retries a 500 and the retry would count as a first share.
 BUILD_KEYS = {"commit_date": "build_date"}
-TEXTS = {
+MESSAGE_DIFFERENCES = {
     "root generation already in progress for this namespace": "root generation already in progress",
     "invalid key: failed to setup unseal key: crypto/aes: invalid key size 31": (
         "unable to retrieve stored keys: invalid key: an unseal key has 32 bytes, not 31"
     ),
 }
-FREE = {"version", "build_date", "cluster_name", "cluster_id", "install_time", "encryptions", "otp_length"}
-SECRET = {"keys", "keys_base64", "recovery_keys", "recovery_keys_base64"}
+VARYING_FIELDS = {"version", "build_date", "cluster_name", "cluster_id", "install_time", "encryptions", "otp_length"}
+SHARE_FIELDS = {"keys", "keys_base64", "recovery_keys", "recovery_keys_base64"}
 _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
@@ -128,15 +128,17 @@ def comparable(response: Any, key: str = "") -> Any:
     """Normalize a response for comparison, masking random values and intentional differences."""
     if isinstance(response, dict):
         response = {BUILD_KEYS.get(name, name): value for name, value in response.items() if name != "caveau_version"}
-        return {name: comparable(value, key if key in SECRET else name) for name, value in response.items()}
+        return {name: comparable(value, key if key in SHARE_FIELDS else name) for name, value in response.items()}
     if isinstance(response, list):
         return [comparable(item, key) for item in response]
-    if key in FREE or (key in ("root_token", "encoded_token", "encoded_root_token", "otp", "token") and response):
+    if key in VARYING_FIELDS or (
+        key in ("root_token", "encoded_token", "encoded_root_token", "otp", "token") and response
+    ):
         return type(response).__name__
-    if key in SECRET:
+    if key in SHARE_FIELDS:
         return len(response) if len(response) <= 66 else "PGP message"
     if isinstance(response, str):
-        for theirs, text in TEXTS.items():
+        for theirs, text in MESSAGE_DIFFERENCES.items():
             response = response.replace(theirs, text)
         response = re.sub(r"^1 error occurred:\n\t\* (.*)\n\n$", r"\1", response)
         response = re.sub(r"illegal base64 data at input byte \d+", "illegal base64 data", response)
@@ -147,7 +149,7 @@ def comparable(response: Any, key: str = "") -> Any:
 class Pair:
     """Sends each request to both servers, asserts that the responses match, and returns both."""
 
-    def __init__(self, bao: Bao, ours: Ours) -> None:
+    def __init__(self, bao: Bao, ours: Caveau) -> None:
         self._bao, self._ours = bao, ours
 
     async def __call__(
@@ -191,7 +193,7 @@ def both_damaged(shares: tuple[str, str]) -> tuple[str, str]:
 
 
 async def test_shamir(bao: Bao) -> None:
-    call = Pair(bao, Ours(Node(InmemStore(), ShamirSeal())))
+    call = Pair(bao, Caveau(Node(InmemStore(), ShamirSeal())))
     init = await _initialize(call)
     bao.token = init[0]["root_token"]
     await _unseal(call, init)
@@ -346,9 +348,9 @@ async def _generate_root(call: Pair, key: SharePair) -> None:
     await call("DELETE", "generate-root/attempt")
 
 
-async def test_self_opening_seal(static_bao: Bao) -> None:
+async def test_auto_unseal(static_bao: Bao) -> None:
     bao = static_bao
-    call = Pair(bao, Ours(Node(InmemStore(), SelfOpeningSeal())))
+    call = Pair(bao, Caveau(Node(InmemStore(), FakeAutoSeal())))
     await call("GET", "seal-status")
     await call("PUT", "init", {"secret_shares": 3, "secret_threshold": 2})
     await call("PUT", "init", {"recovery_shares": 2, "recovery_threshold": 1})
@@ -379,7 +381,7 @@ async def test_self_opening_seal(static_bao: Bao) -> None:
     await call("PUT", "unseal", key=keys[1])
 
 
-async def test_our_shares_of_its_key_open_openbao(bao: Bao) -> None:
+async def test_our_shares_of_its_key_unseal_openbao(bao: Bao) -> None:
     """Caveau can combine OpenBao's shares, and OpenBao accepts shares that Caveau splits from the result."""
     init = (await bao("PUT", "init", secret_shares=5, secret_threshold=3))[1]
     secret = shamir.combine([bytes.fromhex(key) for key in (init["keys"][i] for i in (4, 0, 2))])
@@ -391,9 +393,9 @@ async def test_our_shares_of_its_key_open_openbao(bao: Bao) -> None:
     assert status["sealed"] is False
 
 
-async def test_pgp(bao: Bao, alice: Person, bob: Person) -> None:
+async def test_pgp(bao: Bao, alice: PgpUser, bob: PgpUser) -> None:
     """Both servers return the same PGP-encrypted values in the same fields."""
-    call = Pair(bao, Ours(Node(InmemStore(), ShamirSeal())))
+    call = Pair(bao, Caveau(Node(InmemStore(), ShamirSeal())))
 
     def readable(responses: tuple[Any, Any]) -> list[tuple[str, str]]:
         return [

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from caveau.framework.errors import InvalidRequest
-from caveau.server.seal.generate_root import OTP_LENGTH, decode_token, encode_token, token_shape
+from caveau.server.seal.generate_root import OTP_LENGTH, decode_token, encode_token, to_openbao_format
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -16,7 +16,7 @@ IDLE = {
 }  # fmt: skip
 
 
-async def test_with_an_otp_made_here(node: Node) -> None:
+async def test_with_a_generated_otp(node: Node) -> None:
     keys = await node.open()
     assert await node.root.status() == IDLE
     attempt = await node.root.init()
@@ -37,7 +37,7 @@ async def test_with_an_otp_made_here(node: Node) -> None:
     assert await node.root.status() == IDLE
 
 
-async def test_with_an_otp_of_ones_own(node: Node) -> None:
+async def test_with_a_client_supplied_otp(node: Node) -> None:
     keys = await node.open()
     otp = "x" * OTP_LENGTH
     attempt = await node.root.init(otp=otp)
@@ -143,22 +143,22 @@ def test_encoding_reads_back(token: str, data: st.DataObject) -> None:
         ("QQ", "abc", "error xoring token: length of byte slices is not equivalent: 1 != 3"),
     ],
 )
-def test_decode_refuses(encoded: str, otp: str, text: str) -> None:
+def test_decode_rejects_invalid_input(encoded: str, otp: str, text: str) -> None:
     with pytest.raises(InvalidRequest, match=text):
         decode_token(encoded, otp)
 
 
 async def test_shape_of_generate_root_token(node: Node) -> None:
     keys = await node.open()
-    idle = token_shape(await node.root.status(), update=False)
+    idle = to_openbao_format(await node.root.status(), update=False)
     assert idle == {
         "complete": False, "otp": "", "otp_length": 28, "progress": 0, "required": 2, "started": False,
     }  # fmt: skip
     attempt = await node.root.init()
-    assert sorted(token_shape(attempt, update=False)) == [
+    assert sorted(to_openbao_format(attempt, update=False)) == [
         "complete", "nonce", "otp", "otp_length", "pgp_fingerprint", "progress", "required", "started",
     ]  # fmt: skip
-    after = token_shape(await node.root.update(keys[0], attempt["nonce"]), update=True)
+    after = to_openbao_format(await node.root.update(keys[0], attempt["nonce"]), update=True)
     assert sorted(after) == [
         "complete", "encoded_token", "nonce", "pgp_fingerprint", "progress", "required", "started",
     ]  # fmt: skip

@@ -14,7 +14,7 @@ from caveau.server.seal.shares import ShareConfig
 from .conftest import Node
 
 
-async def test_answer(node: Node) -> None:
+async def test_response(node: Node) -> None:
     assert await init_status(node.core) == {"initialized": False}
     response = await initialize(node.core, secret_shares=5, secret_threshold=3)
     assert list(response) == ["keys", "keys_base64", "root_token"]
@@ -27,7 +27,7 @@ async def test_answer(node: Node) -> None:
 
 async def test_server_is_set_up_for_the_token_and_sealed_again(node: Node) -> None:
     await node.init()
-    assert node.told == ["unseal", "seal"]
+    assert node.hook_calls == ["unseal", "seal"]
     assert node.core.sealed
 
 
@@ -52,7 +52,7 @@ async def test_a_single_share_is_the_key_itself(node: Node) -> None:
         ),
     ],
 )
-async def test_refused_configurations(node: Node, parameters: dict[str, Any], text: str) -> None:
+async def test_invalid_configurations_are_rejected(node: Node, parameters: dict[str, Any], text: str) -> None:
     with pytest.raises(InvalidRequest) as caught:
         await initialize(node.core, **parameters)
     assert str(caught.value) == f"invalid seal configuration: {text}"
@@ -106,16 +106,16 @@ async def test_bad_root_token_key_is_noticed_before_anything_is_made(node: Node)
     assert await init_status(node.core) == {"initialized": False}
 
 
-async def test_self_opening_seal_stays_open(auto_node: Node) -> None:
+async def test_auto_unseal_stays_unsealed(auto_node: Node) -> None:
     response = await initialize(auto_node.core, recovery_shares=3, recovery_threshold=2)
     assert list(response) == ["keys", "keys_base64", "recovery_keys", "recovery_keys_base64", "root_token"]
     assert response["keys"] == response["keys_base64"] == []
     assert len(response["recovery_keys"]) == 3
     assert not auto_node.core.sealed
-    assert auto_node.told == ["unseal"]
+    assert auto_node.hook_calls == ["unseal"]
 
 
-async def test_self_opening_seal_without_recovery_shares(auto_node: Node) -> None:
+async def test_auto_unseal_without_recovery_shares(auto_node: Node) -> None:
     response = await initialize(auto_node.core)
     assert list(response) == ["keys", "keys_base64", "root_token"]
     assert (await auto_node.core.status())["n"] == 0
@@ -124,7 +124,7 @@ async def test_self_opening_seal_without_recovery_shares(auto_node: Node) -> Non
         await auto_node.root.update("00" * 32, attempt["nonce"])
 
 
-async def test_self_opening_seal_refuses_secret_shares(auto_node: Node) -> None:
+async def test_auto_unseal_rejects_secret_shares(auto_node: Node) -> None:
     with pytest.raises(
         InvalidRequest, match="parameters secret_shares,secret_threshold not applicable to seal type static"
     ):
@@ -133,17 +133,17 @@ async def test_self_opening_seal_refuses_secret_shares(auto_node: Node) -> None:
         await initialize(auto_node.core, recovery_shares=1, recovery_threshold=2)
 
 
-async def test_a_self_opening_seal_rejects_pgp_keys_for_unseal_shares(auto_node: Node) -> None:
+async def test_auto_unseal_rejects_pgp_keys_for_unseal_shares(auto_node: Node) -> None:
     with pytest.raises(InvalidRequest, match="parameters pgp_keys not applicable"):
         await initialize(auto_node.core, pgp_keys=["key"])
 
 
 async def test_existing_shares_stay_valid_and_no_new_secret_is_returned(node: Node) -> None:
     async def prepare() -> None:
-        node.told.append("prepare")
+        node.hook_calls.append("prepare")
 
     node.core.hooks = replace(node.core.hooks, on_initialize=prepare)
     response = await initialize(node.core, existing=ExistingKey(b"k" * 32, ShareConfig(1, 1)), with_token=False)
     assert response == {"keys": [], "keys_base64": [], "root_token": ""}
-    assert (node.told, node.tokens) == (["prepare", "unseal", "seal"], [])
+    assert (node.hook_calls, node.tokens) == (["prepare", "unseal", "seal"], [])
     assert not (await node.core.unseal((b"k" * 32).hex()))["sealed"]

@@ -9,10 +9,10 @@ from caveau.framework.errors import InvalidRequest
 from caveau.server.seal.init import initialize
 from caveau.server.seal.rekey import rotate_status
 
-from .conftest import Node, Person
+from .conftest import Node, PgpUser
 
 
-async def test_init(node: Node, alice: Person, bob: Person) -> None:
+async def test_init(node: Node, alice: PgpUser, bob: PgpUser) -> None:
     response = await initialize(
         node.core,
         secret_shares=2,
@@ -29,7 +29,7 @@ async def test_init(node: Node, alice: Person, bob: Person) -> None:
     assert alice.read(base64.b64decode(response["root_token"])) == node.tokens[0]
 
 
-async def test_rekey_with_backup(node: Node, alice: Person, bob: Person) -> None:
+async def test_rekey_with_backup(node: Node, alice: PgpUser, bob: PgpUser) -> None:
     keys = await node.open()
     status = await node.rekey.init(
         secret_shares=3,
@@ -57,7 +57,7 @@ async def test_rekey_with_backup(node: Node, alice: Person, bob: Person) -> None
         await node.rekey.backup()
 
 
-async def test_backup_is_there_before_verification(node: Node, alice: Person) -> None:
+async def test_backup_is_there_before_verification(node: Node, alice: PgpUser) -> None:
     keys = await node.open()
     status = await node.rekey.init(
         secret_shares=1, secret_threshold=1, pgp_keys=[alice.public], backup=True, require_verification=True
@@ -69,7 +69,7 @@ async def test_backup_is_there_before_verification(node: Node, alice: Person) ->
     assert (await node.rekey.verify(share, response["verification_nonce"]))["complete"]
 
 
-async def test_generate_root(node: Node, alice: Person) -> None:
+async def test_generate_root(node: Node, alice: PgpUser) -> None:
     keys = await node.open()
     attempt = await node.root.init(pgp_key=alice.public)
     assert (attempt["pgp_fingerprint"], attempt["otp"]) == (alice.fingerprint, "")

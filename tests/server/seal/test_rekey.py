@@ -14,15 +14,15 @@ from caveau.framework.storage import Batch
 from caveau.server.seal.init import initialize
 from caveau.server.seal.rekey import Rekey, rotate_status
 from caveau.server.seal.root_key import RECOVERY_KEY, STORED_ROOT
-from caveau.storage import certain
+from caveau.storage import verified_commit
 from caveau.storage.inmem import InmemStore
 from caveau.storage.seals.shamir import ShamirSeal
 from caveau.tests.storage.doubles import FailingStore
 
-from .conftest import Node, SelfOpeningSeal, damaged
+from .conftest import FakeAutoSeal, Node, damaged
 
 
-async def reopens(node: Node, *keys: str) -> bool:
+async def can_unseal(node: Node, *keys: str) -> bool:
     """Return whether a new process on the same store unseals with ``keys``."""
     fresh = Node(node.store, ShamirSeal())
     try:
@@ -68,17 +68,17 @@ async def test_new_shares_replace_the_old(node: Node) -> None:
     assert (await node.core.status())["n"] == 5
     assert node.core.barrier.keyring.root_key != root_key
     assert node.core.barrier.decrypt("a", entry) == b"x"
-    assert not await reopens(node, *old[:2])
-    assert not await reopens(node, *old)
-    assert await reopens(node, *new[1:4])
+    assert not await can_unseal(node, *old[:2])
+    assert not await can_unseal(node, *old)
+    assert await can_unseal(node, *new[1:4])
 
 
 async def test_to_one_share_and_back(node: Node) -> None:
     keys = await node.open()
     (single,) = (await rekey(node.rekey, keys[:2], secret_shares=1, secret_threshold=1))["keys"]
-    assert await reopens(node, single)
+    assert await can_unseal(node, single)
     several = (await rekey(node.rekey, [single], secret_shares=3, secret_threshold=3))["keys"]
-    assert await reopens(node, *several)
+    assert await can_unseal(node, *several)
 
 
 async def test_without_a_nonce_or_with_a_wrong_one(node: Node) -> None:
@@ -104,7 +104,7 @@ async def test_repeated_and_wrong_shares(node: Node) -> None:
     await node.rekey.update("00" * 32, nonce)
     with pytest.raises(InvalidRequest, match="failed to compute root key: all parts must be the same length"):
         await node.rekey.update(keys[0], nonce)
-    assert await reopens(node, *keys[:2])
+    assert await can_unseal(node, *keys[:2])
 
 
 @pytest.mark.parametrize(
@@ -122,7 +122,7 @@ async def test_repeated_and_wrong_shares(node: Node) -> None:
         ),
     ],
 )
-async def test_refused_configurations(node: Node, parameters: dict[str, Any], text: str) -> None:
+async def test_invalid_configurations_are_rejected(node: Node, parameters: dict[str, Any], text: str) -> None:
     await node.open()
     with pytest.raises(InvalidRequest) as caught:
         await node.rekey.init(**parameters)
@@ -161,7 +161,7 @@ async def test_verification(node: Node) -> None:
         await node.rekey.update(old[0], response["nonce"])
     with pytest.raises(InvalidRequest, match=f'nonce for this verify operation is "{nonce}"'):
         await node.rekey.verify(new[0], "x")
-    assert await reopens(node, *old[:2]), "the old shares count until the new ones are shown"
+    assert await can_unseal(node, *old[:2]), "the old shares count until the new ones are shown"
 
     await node.rekey.verify(new[0], nonce)
     with pytest.raises(InvalidRequest, match="already been provided during this verify operation"):
@@ -178,8 +178,8 @@ async def test_verification(node: Node) -> None:
         "nonce": cancelled["nonce"],
         "complete": True,
     }
-    assert not await reopens(node, *old[:2])
-    assert await reopens(node, *new[:2])
+    assert not await can_unseal(node, *old[:2])
+    assert await can_unseal(node, *new[:2])
 
 
 async def test_cancelled_before_verification_changes_nothing(node: Node) -> None:
@@ -188,8 +188,8 @@ async def test_cancelled_before_verification_changes_nothing(node: Node) -> None
     node.rekey.cancel()
     with pytest.raises(InvalidRequest, match="no rekey in progress"):
         await node.rekey.verify(response["keys"][0], response["verification_nonce"])
-    assert await reopens(node, *old[:2])
-    assert not await reopens(node, *response["keys"])
+    assert await can_unseal(node, *old[:2])
+    assert not await can_unseal(node, *response["keys"])
 
 
 async def test_store_failure_keeps_the_old_shares_and_the_operation() -> None:
@@ -202,10 +202,10 @@ async def test_store_failure_keeps_the_old_shares_and_the_operation() -> None:
     with pytest.raises(StoreError, match="disk full"):
         await node.rekey.update(keys[1], nonce)
     store.failing = False
-    assert await reopens(node, *keys[:2])
+    assert await can_unseal(node, *keys[:2])
     await node.rekey.update(keys[0], nonce)
     response = await node.rekey.update(keys[1], nonce)
-    assert await reopens(node, *response["keys"])
+    assert await can_unseal(node, *response["keys"])
 
 
 async def test_root_key_alone_is_replaced_without_shares(node: Node, auto_node: Node) -> None:
@@ -215,7 +215,7 @@ async def test_root_key_alone_is_replaced_without_shares(node: Node, auto_node: 
         before = one.core.barrier.keyring.root_key
         await one.core.root_key.replace()
         assert one.core.barrier.keyring.root_key != before
-    assert await reopens(node, *keys[:2])
+    assert await can_unseal(node, *keys[:2])
     assert await Node(auto_node.store, auto_node.seal).core.auto_unseal()
 
 
@@ -228,8 +228,8 @@ async def test_standby_that_becomes_active_knows_the_new_seal_key(node: Node) ->
     new = (await rekey(node.rekey, old[:2], secret_shares=2, secret_threshold=2))["keys"]
     await standby.core.barrier.reload()
     await standby.core.root_key.replace()
-    assert await reopens(node, *new)
-    assert not await reopens(node, *old[:2])
+    assert await can_unseal(node, *new)
+    assert not await can_unseal(node, *old[:2])
 
 
 async def test_recovery_shares(auto_node: Node) -> None:
@@ -261,7 +261,7 @@ async def test_recovery_shares_with_verification(auto_node: Node) -> None:
     await rekey(operation, response["keys"], secret_shares=1, secret_threshold=1)
 
 
-async def test_barrier_of_a_self_opening_seal_gets_a_new_root_key(auto_node: Node) -> None:
+async def test_a_barrier_rekey_with_auto_unseal_replaces_the_root_key(auto_node: Node) -> None:
     keys = await auto_node.init()
     before = auto_node.core.barrier.keyring.root_key
     response = await rekey(auto_node.rekey, keys[:2], secret_shares=3, secret_threshold=2)
@@ -347,7 +347,7 @@ async def test_an_operation_that_waits_while_the_server_is_sealed(auto_node: Nod
     assert await auto_node.store.get("core/seal-config") == before
 
 
-class Interrupted(InmemStore):
+class InterruptedStore(InmemStore):
     """A store that loses its connection during the next commit of ``key`` and for the following read. ``stored``
     controls whether that commit is applied.
     """
@@ -378,9 +378,9 @@ class Interrupted(InmemStore):
 async def test_a_broken_connection_during_a_rekey_locks_nobody_out(
     monkeypatch: pytest.MonkeyPatch, kind: str, stored: bool
 ) -> None:
-    monkeypatch.setattr(certain, "_AGAIN_SECONDS", 0)
-    store = Interrupted()
-    node = Node(store, ShamirSeal() if kind == "barrier" else SelfOpeningSeal())
+    monkeypatch.setattr(verified_commit, "_RETRY_INTERVAL_SECONDS", 0)
+    store = InterruptedStore()
+    node = Node(store, ShamirSeal() if kind == "barrier" else FakeAutoSeal())
     old = await node.open()
     operation = node.rekey if kind == "barrier" else node.rekey_recovery
     store.key, store.stored = (STORED_ROOT if kind == "barrier" else RECOVERY_KEY), stored
@@ -395,11 +395,11 @@ async def test_a_broken_connection_during_a_rekey_locks_nobody_out(
 
 
 async def test_shares_that_may_be_valid_are_shown(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(certain, "_PATIENCE", 0)
-    store = Interrupted()
+    monkeypatch.setattr(verified_commit, "_VERIFY_TIMEOUT_SECONDS", 0)
+    store = InterruptedStore()
     node = Node(store, ShamirSeal())
     old = await node.open()
     store.key, store.stored = STORED_ROOT, True
     response = await rekey(node.rekey, old[:2], secret_shares=1, secret_threshold=1)
     assert "Keep the old ones" in response["warnings"][0]
-    assert await reopens(node, *response["keys"])
+    assert await can_unseal(node, *response["keys"])

@@ -11,7 +11,7 @@ from caveau.framework.errors import InvalidRequest, Sealed, StoreError, Unavaila
 from caveau.server.seal.init import initialize
 from caveau.server.seal.root_key import RECOVERY_KEY, SEAL_CONFIG, SHAMIR_KEY, STORED_ROOT, WrongShares
 from caveau.server.seal.shares import ShareConfig
-from caveau.server.seal.unseal import Invitation
+from caveau.server.seal.unseal import PendingJoin
 from caveau.storage.inmem import InmemStore
 from caveau.storage.seals.group import SealGroup
 from caveau.storage.seals.shamir import ShamirSeal
@@ -28,27 +28,27 @@ class Kms(StaticSeal):
     def __init__(self, *names):
         super().__init__(names[0], {name: name.encode() * 32 for name in names})
 
-    def _name(self, wrapped):
+    def _parse_key_name(self, wrapped):
         self.requests += 1
         if not self.reachable:
             raise StoreError("unreachable")
-        return super()._name(wrapped)
+        return super()._parse_key_name(wrapped)
 
 
-async def opened(seal):
+async def unsealed_node(seal):
     """Return an unsealed node, and its only key share."""
     node = Node(InmemStore(), seal)
     (share,) = await node.open(1, 1)
     return node, bytes.fromhex(share)
 
 
-async def stored(node):
+async def read_seal_entries(node):
     return await node.store.get(SEAL_CONFIG), await node.store.get(STORED_ROOT)
 
 
 @pytest.mark.parametrize("seal", [ShamirSeal, lambda: Kms("a")], ids=["shamir", "kms"])
 async def test_a_new_root_key_keeps_the_shares_valid(seal):
-    node, secret = await opened(seal())
+    node, secret = await unsealed_node(seal())
     before = node.core.barrier.keyring.root_key
     await node.core.root_key.replace()
     await node.core.root_key.replace()
@@ -57,12 +57,12 @@ async def test_a_new_root_key_keeps_the_shares_valid(seal):
     }  # fmt: skip
     restarted = Node(node.store, seal())
     for _ in range(2):
-        await restarted.core.open_with(secret)
-    assert restarted.told == ["unseal"]
+        await restarted.core.unseal_with_shares(secret)
+    assert restarted.hook_calls == ["unseal"]
     assert restarted.core.barrier.keyring.root_key == node.core.barrier.keyring.root_key != before
     await node.core.authorize(secret, "denied")
     problem = (
-        "invalid key: failed to decrypt" if node.core.by_shares else "recovery key does not match submitted values$"
+        "invalid key: failed to decrypt" if node.core.uses_shamir else "recovery key does not match submitted values$"
     )
     with pytest.raises(WrongShares, match=f"^denied: {problem}"):
         await node.core.authorize(bytes(32), "denied")
@@ -73,11 +73,11 @@ async def test_nothing_authorizes_without_a_recovery_key():
     await initialize(node.core)
     await node.core.root_key.replace()
     with pytest.raises(WrongShares, match="there is no recovery key"):
-        await node.core.root_key.by_authority_of(b"")
+        await node.core.root_key.unwrap_with_shares(b"")
 
 
-async def test_a_development_server_is_told_each_unseal_key():
-    node, secret = await opened(ShamirSeal())
+async def test_a_dev_server_receives_each_unseal_key():
+    node, secret = await unsealed_node(ShamirSeal())
     keys = []
 
     async def keep(key):
@@ -92,9 +92,9 @@ async def test_a_development_server_is_told_each_unseal_key():
 
 
 async def test_which_snapshots_a_configuration_can_open():
-    (shamir, _), (first, _), (second, _) = [await opened(seal) for seal in (ShamirSeal(), Kms("a"), Kms("b"))]
-    several, _ = await opened(SealGroup({"static": Kms("a"), "other": Kms("c")}))
-    snapshots = [await stored(node) for node in (shamir, first, second, several)]
+    (shamir, _), (first, _), (second, _) = [await unsealed_node(seal) for seal in (ShamirSeal(), Kms("a"), Kms("b"))]
+    several, _ = await unsealed_node(SealGroup({"static": Kms("a"), "other": Kms("c")}))
+    snapshots = [await read_seal_entries(node) for node in (shamir, first, second, several)]
     snapshots.append((b'{"type": "transit"}', snapshots[1][1]))
     migrating = Node(first.store, Kms("b"), leaving=Kms("a"))
     for node, opens, could_open in [
@@ -103,13 +103,15 @@ async def test_which_snapshots_a_configuration_can_open():
         (migrating, "01010", "11110"),
     ]:
         root_key = node.core.root_key
-        assert "".join([str(int(await root_key.opens(*snapshot))) for snapshot in snapshots]) == opens
-        assert "".join([str(int(await root_key.could_open(*snapshot))) for snapshot in snapshots]) == could_open
-    assert not await shamir.core.root_key.opens(*await stored((await opened(ShamirSeal()))[0]))
+        assert "".join([str(int(await root_key.current_seal_unwraps(*snapshot))) for snapshot in snapshots]) == opens
+        assert "".join([str(int(await root_key.any_seal_unwraps(*snapshot))) for snapshot in snapshots]) == could_open
+    assert not await shamir.core.root_key.current_seal_unwraps(
+        *await read_seal_entries((await unsealed_node(ShamirSeal()))[0])
+    )
 
 
 async def test_the_status_reports_a_migration_without_contacting_a_seal():
-    before, secret = await opened(Kms("a"))
+    before, secret = await unsealed_node(Kms("a"))
     new, old = Kms("b"), Kms("a")
     node, other = Node(before.store, new, leaving=old), Node(before.store, Kms("b"), leaving=Kms("a"))
     assert (await node.core.status())["migration"] is False  # The server has not checked yet.
@@ -126,12 +128,12 @@ async def test_the_status_reports_a_migration_without_contacting_a_seal():
 
 
 async def test_a_migration_leaves_nothing_of_the_previous_seal():
-    node, secret = await opened(ShamirSeal())
+    node, secret = await unsealed_node(ShamirSeal())
     for seal, leaving, gone in [(Kms("a"), None, SHAMIR_KEY), (ShamirSeal(), Kms("a"), RECOVERY_KEY)]:
         node = Node(node.store, seal, leaving=leaving)
         await node.core.unseal(secret.hex(), migrate=True)
         assert await node.store.get(gone) is None
-        assert node.core._migrating is None  # The shares were discarded.
+        assert node.core._migration_key is None  # The shares were discarded.
     await node.core.root_key.replace()
     await node.core.authorize(secret, "denied")
 
@@ -139,7 +141,7 @@ async def test_a_migration_leaves_nothing_of_the_previous_seal():
 @pytest.mark.parametrize("sealed_meanwhile", [False, True])
 @pytest.mark.parametrize("error", [StoreError, Unavailable])
 async def test_a_node_that_cannot_write_completes_the_migration_later(sealed_meanwhile, error):
-    before, secret = await opened(ShamirSeal())
+    before, secret = await unsealed_node(ShamirSeal())
     node = Node(before.store, Kms("a"))
     on_unseal = node._on_unseal
 
@@ -156,23 +158,23 @@ async def test_a_node_that_cannot_write_completes_the_migration_later(sealed_mea
     if sealed_meanwhile:  # Sealing discards the shares.
         await node.core.seal()
         await node.core.maintain()
-        assert node.core._migrating is None
+        assert node.core._migration_key is None
         return
-    node.core.root_key._examined = node.clock.time()
+    node.core.root_key._last_healthy = node.clock.time()
     await node.core.maintain(writes=False)
     assert (await node.core.status())["migration"]
     await node.core.maintain()
-    assert node.core._migrating is None
+    assert node.core._migration_key is None
     assert await Node(node.store, Kms("a")).core.auto_unseal()
 
 
 async def test_only_the_node_that_writes_moves_to_a_new_key():
-    before, _ = await opened(Kms("a"))
+    before, _ = await unsealed_node(Kms("a"))
     node = Node(before.store, Kms("b", "a"))
     await node.core.auto_unseal()
-    wrapped = await stored(node)
+    wrapped = await read_seal_entries(node)
     await node.core.maintain(writes=False)
-    assert (await stored(node), node.core.root_key.health()["fully_wrapped"]) == (wrapped, False)
+    assert (await read_seal_entries(node), node.core.root_key.health()["fully_wrapped"]) == (wrapped, False)
     node.clock.advance(601)
     await node.core.maintain()
     assert node.core.root_key.health()["fully_wrapped"] is True
@@ -180,12 +182,12 @@ async def test_only_the_node_that_writes_moves_to_a_new_key():
 
 
 async def test_the_health_of_the_seals():
-    shamir, _ = await opened(ShamirSeal())
-    assert await shamir.core.root_key.examine() is False
+    shamir, _ = await unsealed_node(ShamirSeal())
+    assert await shamir.core.root_key.check_seals() is False
     healthy = {"healthy": True, "backends": [{"name": "shamir", "healthy": True}], "fully_wrapped": True}
     assert shamir.core.root_key.health() == healthy
     first, second = Kms("a"), Kms("b")
-    node, _ = await opened(SealGroup({"a": first, "b": second}))
+    node, _ = await unsealed_node(SealGroup({"a": first, "b": second}))
     root_key = node.core.root_key
     await node.core.maintain()
     first.reachable = False
@@ -195,7 +197,7 @@ async def test_the_health_of_the_seals():
     node.clock.advance(1)
     since = {"healthy": False, "unhealthy_since": rfc3339(node.clock.time())}
     for _ in range(2):
-        assert await root_key.examine() is False
+        assert await root_key.check_seals() is False
         backends = [{"name": "a", **since}, {"name": "b", "healthy": True}]
         assert root_key.health() == {**since, "backends": backends, "fully_wrapped": False}
         node.clock.advance(1)
@@ -205,32 +207,32 @@ async def test_the_health_of_the_seals():
 
 
 async def test_the_root_key_is_not_renewed_while_no_seal_is_reachable():
-    before, _ = await opened(SealGroup({"static": Kms("a"), "removed": Kms("b")}))
+    before, _ = await unsealed_node(SealGroup({"static": Kms("a"), "removed": Kms("b")}))
     node = Node(before.store, seal := Kms("a"))
     seal.reachable = False
-    assert await node.core.root_key.examine() is False
+    assert await node.core.root_key.check_seals() is False
     seal.reachable = True
-    assert await node.core.root_key.examine() is True
+    assert await node.core.root_key.check_seals() is True
 
 
-async def test_a_missing_entry_or_seal_is_named():
-    node, _ = await opened(Kms("a"))
+async def test_a_missing_entry_or_seal_is_reported():
+    node, _ = await unsealed_node(Kms("a"))
     with pytest.raises(InvalidRequest, match="initialized with seal 'static', and the configuration names 'shamir'"):
-        await Node(node.store, ShamirSeal()).core.root_key.is_left()
+        await Node(node.store, ShamirSeal()).core.root_key.needs_migration()
     await node.store.commit({STORED_ROOT: None})
     with pytest.raises(StoreError, match="the store has lost 'core/stored-root'"):
         await node.core.root_key.read()
 
 
 async def test_a_root_key_from_another_process_unseals_once():
-    first, _ = await opened(ShamirSeal())
+    first, _ = await unsealed_node(ShamirSeal())
     node = Node(first.store, ShamirSeal())
     with pytest.raises(Sealed):
         async with node.core.unsealed():
             pass
     for _ in range(2):
-        await node.core.open_with_root(first.core.barrier.keyring.root_key)
-    assert node.told == ["unseal"]
+        await node.core.unseal_with_root_key(first.core.barrier.keyring.root_key)
+    assert node.hook_calls == ["unseal"]
     assert await node.core.required_config() == ShareConfig(1, 1)
 
 
@@ -241,18 +243,18 @@ async def test_an_invited_node_passes_the_shares_to_its_cluster(node):
         secrets.append(secret)
 
     assert not await node.core.initialized()
-    assert node.core._migrating is None
+    assert node.core._migration_key is None
     with pytest.raises(InvalidRequest, match="or 'reset' set to true"):
         await node.core.unseal()
-    node.core.invitation = Invitation(ShareConfig(1, 1), accept)
+    node.core.pending_join = PendingJoin(ShareConfig(1, 1), accept)
     assert await node.core.initialized()
     status = await node.core.unseal("ab" * 32)
     assert (status["initialized"], status["t"], status["sealed"], status["migration"]) == (True, 1, True, False)
     assert secrets == [b"\xab" * 32]
 
 
-async def test_an_outdated_node_retries_with_growing_pauses(monkeypatch):
-    node, _ = await opened(seal := Kms("a"))
+async def test_an_outdated_node_retries_with_backoff(monkeypatch):
+    node, _ = await unsealed_node(seal := Kms("a"))
     pauses = []
 
     async def pause(seconds):
@@ -261,6 +263,6 @@ async def test_an_outdated_node_retries_with_growing_pauses(monkeypatch):
 
     monkeypatch.setattr("asyncio.sleep", pause)
     seal.reachable = False
-    await node.core.outdated()
-    await node.core._reopening
+    await node.core.seal_for_stale_root_key()
+    await node.core._auto_unseal_task
     assert (pauses, node.core.sealed) == ([1.0, 2.0], False)

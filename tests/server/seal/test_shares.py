@@ -4,15 +4,23 @@ from __future__ import annotations
 
 import pytest
 from caveau.framework.errors import InvalidRequest
-from caveau.server.seal.shares import Collector, ShareConfig, check_nonce, checked, deal, decode_share, shown
+from caveau.server.seal.shares import (
+    ShareCollector,
+    ShareConfig,
+    check_nonce,
+    decode_share,
+    format_shares,
+    split_key,
+    validate_share_config,
+)
 
 SECRET = bytes(range(32))
 
 
 @pytest.mark.parametrize(("shares", "threshold"), [(1, 1), (2, 2), (3, 2), (255, 2)])
 def test_a_threshold_of_shares_gives_the_secret(shares, threshold):
-    config, collector = ShareConfig(shares, threshold), Collector()
-    dealt = deal(SECRET, config, checked(config, [], "seal"))
+    config, collector = ShareConfig(shares, threshold), ShareCollector()
+    dealt = split_key(SECRET, config, validate_share_config(config, [], "seal"))
     assert len(set(dealt)) == shares
     for share in dealt[:threshold]:
         assert collector.add(share) is True
@@ -35,17 +43,17 @@ def test_a_threshold_of_shares_gives_the_secret(shares, threshold):
 )
 def test_invalid_numbers_are_rejected(shares, threshold, keys, problem):
     with pytest.raises(InvalidRequest, match=f"^invalid seal configuration: {problem}$"):
-        checked(ShareConfig(shares, threshold), keys, "seal")
+        validate_share_config(ShareConfig(shares, threshold), keys, "seal")
 
 
 def test_a_share_is_encrypted_for_its_holder_in_hex(alice):
     config = ShareConfig(1, 1)
-    (message,) = deal(SECRET, config, checked(config, [alice.public], "seal"))
+    (message,) = split_key(SECRET, config, validate_share_config(config, [alice.public], "seal"))
     assert alice.read(message) == SECRET.hex()
 
 
 def test_shares_are_shown_and_accepted_in_hex_and_base64():
-    assert shown([b"\xff\x00"]) == {"keys": ["ff00"], "keys_base64": ["/wA="]}
+    assert format_shares([b"\xff\x00"]) == {"keys": ["ff00"], "keys_base64": ["/wA="]}
     assert decode_share("ff\n 00") == decode_share("/w A=") == b"\xff\x00"
     for text, problem in [
         ("", "must be specified in request body as JSON"),
@@ -57,7 +65,7 @@ def test_shares_are_shown_and_accepted_in_hex_and_base64():
 
 @pytest.mark.parametrize(("size", "problem"), [(15, "shorter than minimum 16"), (34, "longer than maximum 33")])
 def test_a_share_of_an_impossible_size_is_rejected(size, problem):
-    collector = Collector()
+    collector = ShareCollector()
     for add in (collector.add, lambda share, *prefix: collector.add_new(share, "rekey", *prefix)):
         for prefix in ([], ["invalid: "]):
             with pytest.raises(InvalidRequest, match=f"^{''.join(prefix)}key is {problem} bytes$"):
@@ -65,7 +73,7 @@ def test_a_share_of_an_impossible_size_is_rejected(size, problem):
 
 
 def test_a_repeated_share_and_shares_that_do_not_match_are_reported():
-    collector = Collector()
+    collector = ShareCollector()
     collector.add_new(bytes(16), "rekey")
     with pytest.raises(InvalidRequest, match="already been provided during this rekey operation"):
         collector.add_new(bytes(16), "rekey")

@@ -15,7 +15,7 @@ from caveau.server.seal.root_key import SEAL_CONFIG, STORED_ROOT
 from caveau.storage.inmem import InmemStore
 from caveau.storage.seals.shamir import ShamirSeal
 
-from .conftest import Node, SelfOpeningSeal, damaged
+from .conftest import FakeAutoSeal, Node, damaged
 
 
 async def test_status_before_and_after(node: Node) -> None:
@@ -34,7 +34,7 @@ async def test_status_before_and_after(node: Node) -> None:
     }  # fmt: skip
 
 
-async def test_any_threshold_of_shares_opens(node: Node) -> None:
+async def test_any_threshold_of_shares_unseals(node: Node) -> None:
     keys = await node.init(4, 3)
     for chosen in itertools.permutations(keys, 3):
         for key in chosen:
@@ -80,7 +80,7 @@ async def test_reset(node: Node) -> None:
         ("00" * 34, "invalid key: key is longer than maximum 33 bytes"),
     ],
 )
-async def test_invalid_shares_are_refused(node: Node, key: str, text: str) -> None:
+async def test_invalid_shares_are_rejected(node: Node, key: str, text: str) -> None:
     await node.init()
     with pytest.raises(InvalidRequest) as caught:
         await node.core.unseal(key)
@@ -94,7 +94,7 @@ async def test_uninitialized(node: Node) -> None:
     assert not await node.core.auto_unseal()
 
 
-async def test_migration_is_not_on_offer(node: Node) -> None:
+async def test_migrate_requires_a_migration_seal(node: Node) -> None:
     keys = await node.init()
     with pytest.raises(InvalidRequest, match="can't perform a seal migration, no migration seal found"):
         await node.core.unseal(keys[0], migrate=True)
@@ -107,7 +107,7 @@ async def test_wrong_combination_starts_over(node: Node) -> None:
         await node.core.unseal(keys[0])
     status = await node.core.status()
     assert (status["sealed"], status["progress"], status["nonce"]) == (True, 0, "")
-    assert node.told == ["unseal", "seal"]  # These calls come from initialization.
+    assert node.hook_calls == ["unseal", "seal"]  # These calls come from initialization.
     for key in keys[:2]:
         await node.core.unseal(key)
     assert not node.core.sealed
@@ -130,7 +130,7 @@ async def test_single_key_of_the_wrong_size(node: Node) -> None:
         await node.core.unseal(key[:-2])
 
 
-async def test_when_open_keys_are_ignored_and_reset_refused(node: Node) -> None:
+async def test_when_unsealed_keys_are_ignored_and_reset_is_rejected(node: Node) -> None:
     keys = await node.open()
     assert (await node.core.unseal(keys[2]))["progress"] == 0
     with pytest.raises(InvalidRequest, match="vault is unsealed"):
@@ -144,19 +144,19 @@ async def test_failing_setup_stays_sealed(node: Node) -> None:
     with pytest.raises(RuntimeError, match="mounts are broken"):
         await node.core.unseal(keys[1])
     assert node.core.sealed
-    assert node.told[-2:] == ["unseal", "seal"]
+    assert node.hook_calls[-2:] == ["unseal", "seal"]
     with pytest.raises(Sealed):
         node.core.barrier.encrypt("a", b"")
 
 
-async def test_seal_even_when_taking_down_fails(node: Node) -> None:
+async def test_seal_even_when_teardown_fails(node: Node) -> None:
     await node.open()
     node.failing = "seal"
     with pytest.raises(RuntimeError, match="flush failed"):
         await node.core.seal()
     assert node.core.sealed
     await node.core.seal()  # Sealing again has no effect.
-    assert node.told.count("seal") == 2
+    assert node.hook_calls.count("seal") == 2
 
 
 async def test_sealing_forgets_operations_in_progress(node: Node) -> None:
@@ -179,16 +179,16 @@ class YieldingStore(InmemStore):
         return await super().get(key)
 
 
-async def test_concurrent_shares_open_once() -> None:
+async def test_concurrent_shares_unseal_once() -> None:
     node = Node(YieldingStore(), ShamirSeal())
     keys = await node.init(4, 2)
-    node.told.clear()
+    node.hook_calls.clear()
     await asyncio.gather(*(node.core.unseal(key) for key in keys))
     assert not node.core.sealed
-    assert node.told == ["unseal"]
+    assert node.hook_calls == ["unseal"]
 
 
-async def test_tampered_store_does_not_open(node: Node) -> None:
+async def test_tampered_store_does_not_unseal(node: Node) -> None:
     keys = await node.init()
     stored = await node.store.get("core/keyring")
     assert stored is not None
@@ -199,19 +199,19 @@ async def test_tampered_store_does_not_open(node: Node) -> None:
     assert node.core.sealed
 
 
-async def test_self_opening_seal(auto_node: Node) -> None:
+async def test_auto_unseal(auto_node: Node) -> None:
     await auto_node.init()
     status = await auto_node.core.status()
     assert (status["type"], status["recovery_seal"], status["recovery_seal_type"]) == ("static", True, "shamir")
     assert (status["t"], status["n"]) == (2, 3)
-    again = Node(auto_node.store, SelfOpeningSeal())
+    again = Node(auto_node.store, FakeAutoSeal())
     assert await again.core.auto_unseal()
-    assert again.told == ["unseal"]
+    assert again.hook_calls == ["unseal"]
     assert await again.core.auto_unseal()
-    assert again.told == ["unseal"]
+    assert again.hook_calls == ["unseal"]
 
 
-async def test_self_opening_seal_sealed_by_hand_opens_with_recovery_shares(auto_node: Node) -> None:
+async def test_after_a_manual_seal_recovery_shares_unseal(auto_node: Node) -> None:
     keys = await auto_node.init()
     await auto_node.core.seal()
     await auto_node.core.unseal(keys[0])
@@ -222,7 +222,7 @@ async def test_self_opening_seal_sealed_by_hand_opens_with_recovery_shares(auto_
     assert not auto_node.core.sealed
 
 
-async def test_shamir_never_opens_by_itself(node: Node) -> None:
+async def test_shamir_never_auto_unseals(node: Node) -> None:
     await node.init()
     assert not await node.core.auto_unseal()
 
@@ -235,7 +235,7 @@ async def test_store_of_another_seal(auto_node: Node) -> None:
         await other.core.unseal(keys[0])
 
 
-async def test_another_node_on_the_same_store_opens_with_the_same_shares(node: Node) -> None:
+async def test_another_node_on_the_same_store_unseals_with_the_same_shares(node: Node) -> None:
     keys = await node.open()
     standby = Node(node.store, ShamirSeal())
     for key in keys[1:]:
@@ -256,7 +256,7 @@ async def test_nothing_secret_is_logged_or_stored_in_the_clear(node: Node, caplo
     assert not any(key in caplog.text for key in keys)
 
 
-async def test_which_other_stores_its_key_opens(node: Node, auto_node: Node) -> None:
+async def test_only_snapshots_of_the_same_seal_can_be_decrypted(node: Node, auto_node: Node) -> None:
     """A snapshot's root key can be decrypted only if the seal has not changed since."""
     snapshots = []
     for current in (node, auto_node):
@@ -264,11 +264,11 @@ async def test_which_other_stores_its_key_opens(node: Node, auto_node: Node) -> 
         snapshots.append([await current.store.get(key) for key in (SEAL_CONFIG, STORED_ROOT)])
         await current.core.root_key.replace()
     for current, own_entries, other_entries in ((node, *snapshots), (auto_node, *reversed(snapshots))):
-        assert await current.core.root_key.opens(*own_entries)
-        assert not await current.core.root_key.opens(*other_entries)
+        assert await current.core.root_key.current_seal_unwraps(*own_entries)
+        assert not await current.core.root_key.current_seal_unwraps(*other_entries)
 
 
-async def test_a_server_can_be_sealed_while_its_seal_does_not_answer(auto_node):
+async def test_a_server_can_be_sealed_while_its_seal_hangs(auto_node):
     await auto_node.init()
     called = asyncio.Event()
 
@@ -287,7 +287,7 @@ async def test_a_server_can_be_sealed_while_its_seal_does_not_answer(auto_node):
 
 
 @pytest.mark.parametrize("stopped", [False, True])
-async def test_a_server_whose_root_key_is_outdated_opens_by_itself(
+async def test_a_server_whose_root_key_is_outdated_auto_unseals(
     auto_node: Node, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, stopped: bool
 ) -> None:
     await auto_node.open()
@@ -299,12 +299,12 @@ async def test_a_server_whose_root_key_is_outdated_opens_by_itself(
             raise StoreError("the seal is out of reach")
         return await read()
 
-    monkeypatch.setattr(unseal, "_REOPEN_SECONDS", (0, 0))
+    monkeypatch.setattr(unseal, "_UNSEAL_BACKOFF_SECONDS", (0, 0))
     monkeypatch.setattr(auto_node.core.root_key, "read", fails_at_first)
     async with auto_node.core.lock:
-        await auto_node.core.outdated()
+        await auto_node.core.seal_for_stale_root_key()
         assert auto_node.core.sealed
-    task = auto_node.core._reopening
+    task = auto_node.core._auto_unseal_task
     assert task is not None
     if stopped:
         while not attempts:  # noqa: ASYNC110
@@ -320,6 +320,6 @@ async def test_a_server_whose_root_key_is_outdated_opens_by_itself(
 async def test_a_server_whose_root_key_is_outdated_waits_for_shares(node: Node) -> None:
     await node.open()
     async with node.core.lock:
-        await node.core.outdated()
+        await node.core.seal_for_stale_root_key()
     assert node.core.sealed
-    assert node.core._reopening is None
+    assert node.core._auto_unseal_task is None

@@ -28,7 +28,7 @@ class Bucket:
 
     async def handle(self, request: web.Request) -> web.Response:
         body = await request.read()
-        if not self._signed(request, body):
+        if not self._has_valid_signature(request, body):
             return _error(403, "SignatureDoesNotMatch", "The request signature we calculated does not match")
         raw = request.raw_path.partition("?")[0]
         name, _, key = unquote(raw).lstrip("/").partition("/")
@@ -68,7 +68,7 @@ class Bucket:
             text=f"<ListBucketResult>{continuation}{text}</ListBucketResult>", content_type="application/xml"
         )
 
-    def _signed(self, request: web.Request, body: bytes) -> bool:
+    def _has_valid_signature(self, request: web.Request, body: bytes) -> bool:
         """Verify the AWS Signature Version 4 by recomputing it from the request as it was received."""
         match = re.fullmatch(
             r"AWS4-HMAC-SHA256 Credential=(\S+), SignedHeaders=(\S+), Signature=(\S+)",

@@ -58,7 +58,7 @@ async def save(server: Server) -> bytes:
     return b"".join([piece async for piece in response.stream])
 
 
-async def sent(content: bytes, size: int = 1000) -> AsyncIterator[bytes]:
+async def in_chunks(content: bytes, size: int = 1000) -> AsyncIterator[bytes]:
     """Yield ``content`` in chunks of ``size`` bytes, like an upload."""
     for start in range(0, len(content), size):
         yield content[start : start + size]
@@ -66,10 +66,10 @@ async def sent(content: bytes, size: int = 1000) -> AsyncIterator[bytes]:
 
 async def restore(server: Server, content: bytes, *, force: bool = False, token: str | None = None) -> None:
     path = "sys/storage/raft/snapshot-force" if force else "sys/storage/raft/snapshot"
-    await server.call("update", path, token=token, content=sent(content))
+    await server.call("update", path, token=token, content=in_chunks(content))
 
 
-async def left(path: Path) -> list[Path]:
+async def leftover_files(path: Path) -> list[Path]:
     """Return the temporary files that snapshot operations left under ``path``."""
     return await asyncio.to_thread(
         lambda: [file for directory in path.rglob("*scratch") for file in directory.rglob("*")]

@@ -12,14 +12,14 @@ from typing import Any
 import pytest
 from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied, UnsupportedPath
 from caveau.framework.storage import LEADER_ADDRESS
-from caveau.server.snapshots.s3 import bucket as made
+from caveau.server.snapshots.s3 import bucket_from_options as made
 from caveau.server.sys.snapshot_auto import ScheduleParams
 from caveau.tests.server.harness import Server
 from caveau.tests.server.sockets import until
-from caveau.tests.storage.seals.keepers import Refusal, serving
+from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json
 
 from .bucket import KEY_ID, REGION, SECRET, Bucket, serving_bucket
-from .snapshotting import KINDS, left, on_disk, put, restore, value
+from .snapshotting import KINDS, leftover_files, on_disk, put, restore, value
 
 PATH = "sys/storage/raft/snapshot-auto"
 
@@ -38,13 +38,13 @@ def local(directory: Path, **fields: Any) -> dict[str, Any]:
     return {"interval": "1h", "storage_type": "local", "path_prefix": str(directory), **fields}
 
 
-async def taken(server: Server) -> None:
+async def take_due_snapshots(server: Server) -> None:
     """Stop the scheduler task, which waits on the real clock, and take the snapshots that are due by the test clock."""
     schedules = server.core.schedules
-    assert schedules._work is not None
-    schedules._work.cancel()
-    await asyncio.gather(schedules._work, return_exceptions=True)
-    await schedules.take_due()
+    assert schedules._task is not None
+    schedules._task.cancel()
+    await asyncio.gather(schedules._task, return_exceptions=True)
+    await schedules.take_due_snapshots()
 
 
 async def status(server: Server, name: str = "daily") -> dict[str, Any]:
@@ -62,18 +62,18 @@ async def test_a_scheduled_snapshot_can_be_restored(kind: str, tmp_path: Path) -
     async with on_disk(kind, tmp_path / "data") as server:
         await put(server, "app", "before")
         await configure(server, **local(tmp_path / "out"))
-        await taken(server)
+        await take_due_snapshots(server)
         (name,) = await files(tmp_path / "out")
         assert name == "vault-snapshot-20250615T150640Z.snap"
         file = tmp_path / "out" / name
         assert (await asyncio.to_thread(file.stat)).st_mode & 0o777 == 0o600
-        assert not await left(tmp_path)
+        assert not await leftover_files(tmp_path)
         await put(server, "app", "after")
         await restore(server, await asyncio.to_thread(file.read_bytes))
         assert await value(server, "app") == "before"
 
 
-async def test_by_itself(server: Server, tmp_path: Path) -> None:
+async def test_snapshots_are_taken_automatically(server: Server, tmp_path: Path) -> None:
     """Sealing stops the scheduler, and unsealing starts it again."""
     await configure(server, **local(tmp_path / "out"))
     await until(lambda: server.core.schedules.statuses["daily"].ended)
@@ -84,15 +84,15 @@ async def test_by_itself(server: Server, tmp_path: Path) -> None:
     assert await files(tmp_path / "out") == ["vault-snapshot-20250615T160640Z.snap"]
 
 
-async def test_the_newest_stay(server: Server, tmp_path: Path) -> None:
+async def test_the_newest_snapshots_are_retained(server: Server, tmp_path: Path) -> None:
     await configure(server, **local(tmp_path / "out", retain=2, file_prefix="a"))
-    await taken(server)
+    await take_due_snapshots(server)
     await asyncio.to_thread((tmp_path / "out" / "a-mine.snap").touch)
     for _ in range(3):
         server.clock.advance(3599)
-        await taken(server)
+        await take_due_snapshots(server)
         server.clock.advance(1)
-        await taken(server)
+        await take_due_snapshots(server)
     assert await files(tmp_path / "out") == [
         "a-20250615T170640Z.snap", "a-20250615T180640Z.snap", "a-mine.snap",
     ]  # fmt: skip
@@ -112,7 +112,7 @@ async def test_schedules_that_would_delete_each_others_snapshots_cause_a_warning
     assert await warnings("daily", retain=7, file_prefix="daily") == []
 
 
-async def test_a_folder_that_cannot_be_written_causes_a_warning(server: Server, tmp_path: Path) -> None:
+async def test_an_unwritable_directory_causes_a_warning(server: Server, tmp_path: Path) -> None:
     """Otherwise, operators would find out that they have no backups only when they need one."""
     await asyncio.to_thread((tmp_path / "file").write_text, "")
     response = await server.call("update", f"{PATH}/config/usb", local(tmp_path / "file" / "out"))
@@ -124,28 +124,28 @@ async def test_a_store_that_was_migrated_from_postgresql_can_be_saved(server: Se
     """Such a store contains the address of the former leader, which is not encrypted."""
     await server.core.seal.physical.commit({LEADER_ADDRESS: b"http://127.0.0.1:8200"})
     await configure(server, **local(tmp_path / "out"))
-    await taken(server)
+    await take_due_snapshots(server)
     assert (await status(server))["last_snapshot_error"] == ""
 
 
 async def test_a_clock_that_is_behind_after_a_start(server: Server, tmp_path: Path) -> None:
     """A clock that is behind does not cause old snapshots to be replaced, unless it stays behind."""
     await configure(server, **local(tmp_path / "out", retain=1))
-    await taken(server)
+    await take_due_snapshots(server)
     first = await files(tmp_path / "out")
     await server.seal()
     right = server.clock.time()
     server.clock.advance(-right)  # The clock is back in 1970.
     await server.unseal()
-    await taken(server)
+    await take_due_snapshots(server)
     server.clock.advance(60)
-    await taken(server)
+    await take_due_snapshots(server)
     assert await files(tmp_path / "out") == first
     server.clock.advance(right)
-    await taken(server)
+    await take_due_snapshots(server)
     assert await files(tmp_path / "out") == first
     server.clock.advance(-right + 540)
-    await taken(server)
+    await take_due_snapshots(server)
     assert await files(tmp_path / "out") == ["vault-snapshot-19700101T001000Z.snap"]
 
 
@@ -153,18 +153,18 @@ async def test_a_clock_that_was_ahead(server: Server, tmp_path: Path) -> None:
     """Once the clock is corrected, new snapshots are taken and retained."""
     server.clock.advance(400 * 86400)
     await configure(server, **local(tmp_path / "out", retain=2))
-    await taken(server)
+    await take_due_snapshots(server)
     server.clock.advance(3600)
-    await taken(server)
+    await take_due_snapshots(server)
     server.clock.advance(-400 * 86400)
-    await taken(server)
+    await take_due_snapshots(server)
     assert await files(tmp_path / "out") == [
         "vault-snapshot-20250615T160640Z.snap", "vault-snapshot-20260720T160640Z.snap",
     ]  # fmt: skip
     server.clock.advance(3599)
-    await taken(server)
+    await take_due_snapshots(server)
     server.clock.advance(1)
-    await taken(server)
+    await take_due_snapshots(server)
     assert await files(tmp_path / "out") == [
         "vault-snapshot-20250615T160640Z.snap", "vault-snapshot-20250615T170640Z.snap",
     ]  # fmt: skip
@@ -172,7 +172,7 @@ async def test_a_clock_that_was_ahead(server: Server, tmp_path: Path) -> None:
 
 async def test_status_and_metrics(server: Server, tmp_path: Path) -> None:
     await configure(server, **local(tmp_path / "out"))
-    await taken(server)
+    await take_due_snapshots(server)
     now = "2025-06-15T15:06:40Z"
     assert await status(server) == {
         "consecutive_errors": 0,
@@ -192,12 +192,12 @@ async def test_status_and_metrics(server: Server, tmp_path: Path) -> None:
 async def test_a_failed_snapshot_is_reported_and_retried(server: Server, tmp_path: Path) -> None:
     out = tmp_path / "out"
     await configure(server, **local(out))
-    await taken(server)
+    await take_due_snapshots(server)
     await asyncio.to_thread(lambda: ([file.unlink() for file in out.iterdir()], out.rmdir(), out.write_text("")))
     server.clock.advance(3600)
-    await taken(server)
+    await take_due_snapshots(server)
     server.clock.advance(300)
-    await taken(server)
+    await take_due_snapshots(server)
     current_status = await status(server)
     assert current_status["consecutive_errors"] == 2
     assert (
@@ -207,7 +207,7 @@ async def test_a_failed_snapshot_is_reported_and_retried(server: Server, tmp_pat
     assert current_status["last_good_snapshot"] == "2025-06-15T15:06:40Z"
     await asyncio.to_thread(out.unlink)
     server.clock.advance(300)
-    await taken(server)
+    await take_due_snapshots(server)
     current_status = await status(server)
     assert (current_status["consecutive_errors"], current_status["last_snapshot_error"]) == (0, "")
 
@@ -217,14 +217,14 @@ async def test_a_schedule_can_be_deleted_while_another_one_runs(
 ) -> None:
     for name in ("first", "second"):
         await configure(server, name, **local(tmp_path / "out", file_prefix=name))
-    await taken(server)
+    await take_due_snapshots(server)
     server.clock.advance(3600)
 
     async def delete_the_other(*_: object) -> None:
         await server.call("delete", f"{PATH}/config/second")
 
-    monkeypatch.setattr(server.core.schedules, "_put", delete_the_other)
-    await taken(server)
+    monkeypatch.setattr(server.core.schedules, "_save_to_target", delete_the_other)
+    await take_due_snapshots(server)
     assert (await status(server, "first"))["last_snapshot_start"] == "2025-06-15T16:06:40Z"
 
 
@@ -234,7 +234,7 @@ async def test_the_server_can_be_sealed_right_after_a_change(server: Server, tmp
     await configure(server, **local(tmp_path / "out"))
     schedules = server.core.schedules
     await until(lambda: schedules.statuses["daily"].ended)
-    schedules.use(schedules.all["daily"], schedules.statuses["daily"])
+    schedules.activate(schedules.all["daily"], schedules.statuses["daily"])
     for _ in range(steps):
         await asyncio.sleep(0)
     async with asyncio.timeout(30):
@@ -245,19 +245,19 @@ async def test_damage_of_the_store_is_found(server: Server, tmp_path: Path) -> N
     """A snapshot with an entry that cannot be decrypted fails, and does not replace a good one."""
     await put(server, "app", "x")
     await configure(server, **local(tmp_path / "out"))
-    await taken(server)
+    await take_due_snapshots(server)
     (key,) = [k for k in await server.keys_stored("namespaces/root/logical/") if "/versions/" in k or "app" in k][:1]
     entry = await server.store.get(key)
     await server.store.commit({key: entry[:-1] + bytes([entry[-1] ^ 1])})
     server.clock.advance(3600)
-    await taken(server)
+    await take_due_snapshots(server)
     assert "failed authentication" in (await status(server))["last_snapshot_error"]
     assert len(await files(tmp_path / "out")) == 1
 
 
-async def test_no_more_space_than_allowed(server: Server, tmp_path: Path) -> None:
+async def test_local_max_space_is_enforced(server: Server, tmp_path: Path) -> None:
     await configure(server, **local(tmp_path / "out", local_max_space=100))
-    await taken(server)
+    await take_due_snapshots(server)
     assert "would exceed local_max_space, 100" in (await status(server))["last_snapshot_error"]
     assert not await files(tmp_path / "out")
 
@@ -307,7 +307,7 @@ async def test_schedules_can_be_listed_shown_and_changed(server: Server, tmp_pat
         ({"storage_type": "aws-s3", "aws_s3_bucket": "b-b"}, "are required, here or in the environment"),
     ],
 )
-async def test_mistakes(server: Server, fields: dict[str, Any], message: str) -> None:
+async def test_invalid_schedules_are_rejected(server: Server, fields: dict[str, Any], message: str) -> None:
     with pytest.raises(InvalidRequest, match=message):
         await configure(server, **local(Path("/nowhere")) | fields)
     assert not server.core.schedules.all
@@ -334,11 +334,11 @@ def in_bucket(bucket: Bucket, **fields: Any) -> dict[str, Any]:
     }  # fmt: skip
 
 
-async def test_a_bucket_with_object_lock_that_has_too_many_requests(server: Server) -> None:
+async def test_a_throttled_bucket_with_object_lock(server: Server) -> None:
     async with serving_bucket() as bucket:
         bucket.locked, bucket.busy = True, 2
         await configure(server, **in_bucket(bucket))
-        await taken(server)
+        await take_due_snapshots(server)
         assert (await status(server))["last_snapshot_error"] == ""
         assert len(bucket.objects) == 1
 
@@ -359,7 +359,7 @@ async def test_a_bucket_that_may_only_be_written_to(server: Server, retain: int,
         bucket.denied = {"HEAD", "GET", "DELETE"}
         await configure(server, **in_bucket(bucket, retain=retain))
         for _ in range(2):
-            await taken(server)
+            await take_due_snapshots(server)
             current_status = await status(server)
             assert re.match(error, current_status["last_snapshot_error"].removeprefix("the snapshot is "))
             assert (current_status["consecutive_errors"], current_status["last_good_snapshot"]) == (
@@ -374,7 +374,7 @@ async def test_a_bucket_that_may_only_be_written_to(server: Server, retain: int,
     ("name", "options", "path_style"),
     [("backups", {}, False), ("my.backups", {}, True), ("my.backups", {"aws_s3_disable_tls": True}, False)],
 )
-def test_certificates_cover_no_bucket_with_dots(name: str, options: dict[str, Any], path_style: bool) -> None:
+def test_bucket_names_with_dots_use_path_style_with_tls(name: str, options: dict[str, Any], path_style: bool) -> None:
     params = dict.fromkeys(ScheduleParams.specs, "") | {"aws_s3_bucket": name, "aws_access_key_id": KEY_ID}
     assert made(params | {"aws_secret_access_key": SECRET} | options).path_style is path_style
 
@@ -389,10 +389,10 @@ def pod_identity(monkeypatch: pytest.MonkeyPatch) -> Iterator[list[str]]:
     def handle(request: Any, body: bytes) -> object:
         tokens.append(request.headers["Authorization"])
         if len(tokens) == 1:
-            raise Refusal(403, {"message": "no such role"})
+            raise ErrorResponse(403, {"message": "no such role"})
         return {"AccessKeyId": KEY_ID, "SecretAccessKey": SECRET, "Token": "session"}
 
-    with serving(handle) as address:
+    with serve_json(handle) as address:
         monkeypatch.setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", f"http://{address}/v1/credentials")
         monkeypatch.setenv("AWS_CONTAINER_AUTHORIZATION_TOKEN", "of the pod")
         yield tokens
@@ -401,10 +401,10 @@ def pod_identity(monkeypatch: pytest.MonkeyPatch) -> Iterator[list[str]]:
 async def test_into_a_bucket_with_the_role_of_the_pod(server: Server, pod_identity: list[str]) -> None:
     async with serving_bucket() as bucket:
         await configure(server, **in_bucket(bucket, aws_access_key_id="", aws_secret_access_key=""))
-        await taken(server)
+        await take_due_snapshots(server)
         assert "refused credentials with status 403" in (await status(server))["last_snapshot_error"]
         server.clock.advance(3600)
-        await taken(server)
+        await take_due_snapshots(server)
         assert (await status(server))["last_snapshot_error"] == ""
         assert bucket.headers["x-amz-security-token"] == "session"
     assert set(pod_identity) == {"of the pod"}
@@ -418,7 +418,7 @@ async def test_into_a_bucket(server: Server) -> None:
         await configure(server, **fields)
         bucket.objects["vault/a b/vault-snapshot-other"] = b""
         for _ in range(5):
-            await taken(server)
+            await take_due_snapshots(server)
             server.clock.advance(3600)
         current_status = await status(server)
         assert current_status["last_snapshot_error"] == ""
@@ -438,10 +438,10 @@ async def test_into_a_bucket(server: Server) -> None:
 
         bucket.full = True
         await configure(server, **fields)
-        await taken(server)
+        await take_due_snapshots(server)
         assert "HTTP 507: XMinioStorageFull: Storage backend" in (await status(server))["last_snapshot_error"]
         await configure(server, aws_secret_access_key="wrong")
-        await taken(server)
+        await take_due_snapshots(server)
         current_status = await status(server)
         assert "HTTP 403: SignatureDoesNotMatch" in current_status["last_snapshot_error"]
         assert "wrong" not in current_status["last_snapshot_error"]
@@ -458,7 +458,7 @@ async def test_the_server_can_be_sealed_while_a_snapshot_is_being_read(server: S
         finally:
             closed.set()
 
-    monkeypatch.setattr("caveau.server.snapshots.server_snapshots.pieces", slow_pieces)
+    monkeypatch.setattr("caveau.server.snapshots.server_snapshots.archive_chunks", slow_pieces)
     await configure(server, **local(tmp_path / "out"))
     assert await asyncio.to_thread(reading.wait, 30)
     try:

@@ -26,15 +26,15 @@ from caveau.server.config import ServerConfig
 from caveau.server.core import Core
 from caveau.server.seal.init import initialize
 from caveau.server.seal.shares import ShareConfig
-from caveau.server.seal.unseal import Invitation
-from caveau.storage.entry_stream import decoded
+from caveau.server.seal.unseal import PendingJoin
+from caveau.storage.entry_stream import decode_entries
 from caveau.storage.seals.group import SealGroup
 from caveau.storage.seals.static import StaticSeal
 from caveau.storage.sqlite import SqliteStore
 from caveau.tests.server.harness import Server
 from caveau.tests.server.overhttp import serving
 
-from .snapshotting import KINDS, left, members, on_disk, put, restore, save, sent, value
+from .snapshotting import KINDS, in_chunks, leftover_files, members, on_disk, put, restore, save, value
 
 
 @pytest.fixture(params=KINDS)
@@ -54,7 +54,7 @@ async def test_a_restore_returns_to_the_saved_data(server: Server, tmp_path: Pat
         await value(server, "new")
     await put(server, "new", "again")
     assert await value(server, "new") == "again"
-    assert not await left(tmp_path)
+    assert not await leftover_files(tmp_path)
 
 
 async def test_after_a_restore_the_namespace_of_a_request_is_never_ignored(server: Server) -> None:
@@ -76,7 +76,7 @@ async def test_restored_data_survives_a_seal(server: Server) -> None:
     assert await value(server, "app") == "before"
 
 
-async def test_the_file_is_checked_by_other_programs(server: Server) -> None:
+async def test_the_archive_can_be_verified_with_standard_tools(server: Server) -> None:
     await put(server, "app", "hunter2")
     content = await save(server)
     files = await members(content)
@@ -97,14 +97,14 @@ async def test_the_entries_are_readable_as_in_a_snapshot_of_vault(server: Server
     await put(server, "app", "x" * 1_000_000)
     await put(server, "other", "y" * 20_000)
     state = (await members(await save(server)))["state.bin"]
-    entries = {key.decode(): value for key, value in decoded([state])}
+    entries = {key.decode(): value for key, value in decode_entries([state])}
     stored = server.core.seal.physical
     assert max(map(len, entries.values())) > 1_000_000
     for key, entry in entries.items():
         assert await stored.get(key) == entry
 
 
-async def test_damage_is_seen_before_anything_is_touched(server: Server, tmp_path: Path) -> None:
+async def test_corruption_is_detected_before_anything_changes(server: Server, tmp_path: Path) -> None:
     await put(server, "app", "before")
     content = await save(server)
     await put(server, "app", "after")
@@ -114,10 +114,10 @@ async def test_damage_is_seen_before_anything_is_touched(server: Server, tmp_pat
         with pytest.raises(InvalidRequest):
             await restore(server, broken, force=True)
         assert await value(server, "app") == "after"
-    assert not await left(tmp_path)
+    assert not await leftover_files(tmp_path)
 
 
-async def test_sums_that_someone_else_made_are_refused(server: Server) -> None:
+async def test_forged_checksums_are_rejected(server: Server) -> None:
     await put(server, "app", "before")
     files = await members(await save(server))
     files["state.bin"] = b"\x06\x0a\x01k\x12\x01v"  # One storage entry.
@@ -140,7 +140,7 @@ async def test_sums_that_someone_else_made_are_refused(server: Server) -> None:
 
 
 @pytest.mark.parametrize("to", KINDS)
-async def test_another_cluster_takes_it_only_by_force_and_has_its_keys_then(
+async def test_restoring_to_another_cluster_needs_force_and_replaces_its_keys(
     server: Server, tmp_path: Path, to: str
 ) -> None:
     await put(server, "app", "theirs")
@@ -261,7 +261,7 @@ async def test_a_node_that_waits_for_the_key_shares_of_a_cluster_accepts_no_snap
 ) -> None:
     content = await save(server)
     async with on_disk("sqlite", tmp_path / "other", start=False) as other:
-        other.core.seal.invitation = Invitation(ShareConfig(1, 1), pytest.fail)
+        other.core.seal.pending_join = PendingJoin(ShareConfig(1, 1), pytest.fail)
         with pytest.raises(Sealed):
             await restore(other, content, force=True, token="")
         assert not await other.core.seal.barrier.initialized()
@@ -297,7 +297,7 @@ async def test_a_restore_does_not_replace_a_server_that_was_initialized_in_the_m
         assert await value(other, "app") == "ours"
 
 
-async def test_a_restore_that_fails_leaves_the_server_open(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_restore_that_fails_leaves_the_server_unsealed(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     await put(server, "app", "before")
     content = await save(server)
 
@@ -325,17 +325,17 @@ async def test_writes_during_a_snapshot_are_not_lost(server: Server) -> None:
     assert await value(server, "app") == "before"
 
 
-async def test_a_snapshot_that_does_not_fit_on_the_disk_is_refused(
+async def test_a_snapshot_that_does_not_fit_on_the_disk_is_rejected(
     server: Server, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     content = await save(server)
-    monkeypatch.setattr("caveau.storage.snapshots.scratch.MARGIN", 1 << 60)
+    monkeypatch.setattr("caveau.storage.snapshots.scratch.RESERVED_BYTES", 1 << 60)
     with pytest.raises(RequestTooLarge, match="does not fit on the disk"):
         await restore(server, content)
-    assert not await left(tmp_path)
+    assert not await leftover_files(tmp_path)
 
 
-async def test_a_store_in_memory_has_none() -> None:
+async def test_inmem_storage_does_not_support_snapshots() -> None:
     server = await Server().start()
     with pytest.raises(UnsupportedPath, match='storage "inmem" does not support snapshots'):
         await save(server)
@@ -347,25 +347,25 @@ async def test_over_http(server: Server) -> None:
     """A restore accepts a snapshot in one body that exceeds the listener's size limit for JSON."""
     await put(server, "app", "before")
     async with serving(server, max_request_size=1000) as client:
-        denied = await client.ask("GET", "/v1/sys/storage/raft/snapshot", token="wrong")
+        denied = await client.request("GET", "/v1/sys/storage/raft/snapshot", token="wrong")
         assert denied.status == 403
         content = await save(server)
         await put(server, "app", "after")
-        denied = await client.ask("POST", "/v1/sys/storage/raft/snapshot", content, token="wrong")
+        denied = await client.request("POST", "/v1/sys/storage/raft/snapshot", content, token="wrong")
         assert denied.status == 403
         assert await value(server, "app") == "after"
-        garbage = await client.ask("POST", "/v1/sys/storage/raft/snapshot", b"garbage")
+        garbage = await client.request("POST", "/v1/sys/storage/raft/snapshot", b"garbage")
         assert (garbage.status, "no snapshot" in garbage.errors[0]) == (400, True)
-        done = await client.ask("POST", "/v1/sys/storage/raft/snapshot", content)
+        done = await client.request("POST", "/v1/sys/storage/raft/snapshot", content)
         assert done.status == 204
         assert await value(server, "app") == "before"
 
 
-async def test_parts_that_arrive_are_put_together(server: Server) -> None:
+async def test_uploaded_chunks_are_reassembled(server: Server) -> None:
     await put(server, "app", "before")
     content = await save(server)
     await put(server, "app", "after")
-    await server.call("update", "sys/storage/raft/snapshot", content=sent(content, 1 << 20))
+    await server.call("update", "sys/storage/raft/snapshot", content=in_chunks(content, 1 << 20))
     assert await value(server, "app") == "before"
 
 
@@ -394,7 +394,7 @@ async def test_a_restore_is_audited(server: Server, tmp_path: Path) -> None:
     assert (await server.call("read", "sys/audit")).data == {}
 
 
-async def test_several_snapshots_can_be_taken_at_once(server: Server) -> None:
+async def test_several_snapshots_can_be_taken_concurrently(server: Server) -> None:
     await put(server, "app", "x")
     contents = await asyncio.gather(*(save(server) for _ in range(5)))
     assert all([list(await members(content)) == list(await members(contents[0])) for content in contents])

@@ -12,7 +12,7 @@ path "sys/mounts" { capabilities = ["sudo", "read"] }
 """
 
 
-async def test_own_another_s_and_by_accessor(server):
+async def test_capabilities_by_self_token_and_accessor(server):
     await server.policy("p", RULES)
     token = await server.token(["p"])
     accessor = (await server.lookup(token))["accessor"]
@@ -29,7 +29,7 @@ async def test_own_another_s_and_by_accessor(server):
         assert (await server.call("update", path, paths | subject, by)).data == expected
 
 
-async def test_the_answer_for_a_single_path_has_both_formats(server):
+async def test_the_response_for_a_single_path_has_both_formats(server):
     for body in ({"path": "kv-v1/a"}, {"paths": "kv-v1/a"}):
         response = await server.call("update", "sys/capabilities-self", body)
         assert response.data == {"capabilities": ["root"], "kv-v1/a": ["root"]}
@@ -45,6 +45,6 @@ async def test_the_answer_for_a_single_path_has_both_formats(server):
         ("sys/capabilities-accessor", {"paths": ["a"], "accessor": "none"}),
     ],
 )
-async def test_refused(server, path, body):
+async def test_invalid_requests_are_rejected(server, path, body):
     with pytest.raises(InvalidRequest):
         await server.call("update", path, body)

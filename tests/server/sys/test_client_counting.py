@@ -37,7 +37,7 @@ async def use(server, *tokens, **request_fields):
         await server.call("read", "auth/token/lookup-self", token=token, **request_fields)
 
 
-async def counted(server, path=f"{ACTIVITY}/monthly", **period):
+async def client_counts(server, path=f"{ACTIVITY}/monthly", **period):
     """Return the numbers of entity clients and non-entity clients in a report."""
     data = (await server.call("read", path, period)).data
     total = data.get("total", data)
@@ -54,10 +54,10 @@ async def test_each_entity_and_each_combination_of_policies_is_a_client(counting
     await log_in(counting, "bob")  # Bob never uses his token.
     same = [await counting.token(["default"]) for _ in range(2)]
     await use(counting, ann, again, *same, await counting.token(["default", "more"]))
-    assert await counted(counting) == (1, 2)
+    assert await client_counts(counting) == (1, 2)
     with pytest.raises(PermissionDenied):
         await counting.call("read", "sys/mounts", token=await counting.token(["none"]))
-    assert await counted(counting) == (1, 2)
+    assert await client_counts(counting) == (1, 2)
     (root,) = (await counting.call("read", f"{ACTIVITY}/monthly")).data["by_namespace"]
     assert [(mount["mount_path"], mount["mount_type"], mount["counts"]["clients"]) for mount in root["mounts"]] == [
         ("auth/token/", "token/", 2), ("auth/people/", "userpass/", 1),
@@ -72,7 +72,7 @@ async def test_clients_of_several_months_count_once(counting):
     await use(counting, ann, bob)
     counting.clock.advance(1)
     await use(counting, ann)
-    assert await counted(counting) == (1, 0)
+    assert await client_counts(counting) == (1, 0)
     report = await counting.call("read", ACTIVITY)
     assert report.data["total"]["clients"] == 2
     assert report.data["end_time"] == "2026-11-30T23:59:59Z"
@@ -82,10 +82,10 @@ async def test_clients_of_several_months_count_once(counting):
     ]
     assert months == [("2026-10-01T00:00:00Z", 1, 1), ("2026-11-01T00:00:00Z", 2, 1)]
     november = {"start_time": "2026-11-01T00:00:00Z", "end_time": "2026-11-30T00:00:00Z"}
-    assert await counted(counting, ACTIVITY, **november) == (2, 0)
+    assert await client_counts(counting, ACTIVITY, **november) == (2, 0)
 
 
-async def test_who_gets_certificates_over_acme_is_a_client(counting):
+async def test_acme_clients_are_counted(counting):
     await counting.call("update", "sys/mounts/pki", {"type": "pki"})
     mount = counting.tenant.router.get("pki/")
 
@@ -104,9 +104,9 @@ async def test_counts_survive_a_restart(counting):
     await use(counting, ann)
     await counting.seal()
     await counting.unseal()
-    assert await counted(counting) == (1, 0)
+    assert await client_counts(counting) == (1, 0)
     await use(counting, ann, await log_in(counting, "bob"))
-    assert await counted(counting) == (2, 0)
+    assert await client_counts(counting) == (2, 0)
 
 
 async def test_nothing_is_counted_by_default(server):
@@ -121,21 +121,21 @@ async def test_a_namespace_sees_only_its_own_clients(counting):
     token = (await counting.call("update", "auth/token/create", {"policies": ["default"]}, namespace="team/")).auth
     await use(counting, token["client_token"], namespace="team/")
     await use(counting, await counting.token(["default"]))
-    assert await counted(counting) == (0, 2)
+    assert await client_counts(counting) == (0, 2)
     team = (await counting.call("read", f"{ACTIVITY}/monthly", namespace="team/")).data
     assert [entry["namespace_path"] for entry in team["by_namespace"]] == ["team/"]
     assert team["clients"] == 1
 
 
-async def test_old_months_are_forgotten(counting):
+async def test_months_past_retention_are_deleted(counting):
     await use(counting, await log_in(counting, "ann"))
     counting.clock.now = parse_rfc3339("2026-12-05T12:00:00Z")
     await use(counting, await log_in(counting, "bob"))
-    assert await counted(counting, ACTIVITY) == (1, 0)
+    assert await client_counts(counting, ACTIVITY) == (1, 0)
     await counting.call("update", CONFIG, {"retention_months": 1})
     await counting.core.pipeline.clients.forget()
-    assert await counted(counting, ACTIVITY) == (0, 0)
-    assert await counted(counting) == (1, 0)
+    assert await client_counts(counting, ACTIVITY) == (0, 0)
+    assert await client_counts(counting) == (1, 0)
     assert len(await counting.keys_stored("core/clients/seen/")) == 1
     with pytest.raises(InvalidRequest, match="cannot be 0"):
         await counting.call("update", CONFIG, {"retention_months": 0})

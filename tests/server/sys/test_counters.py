@@ -14,7 +14,7 @@ async def total(server, kind: str) -> int:
 
 
 async def test_tokens_and_entities_are_counted(server, monkeypatch):
-    monkeypatch.setattr(counters, "_PAGE", 2)
+    monkeypatch.setattr(counters, "_PAGE_SIZE", 2)
     before = await total(server, "tokens")
     tokens = [await server.token(["default"]) for _ in range(4)]
     await server.token(["default"], type="batch")
@@ -45,7 +45,7 @@ async def test_the_router_is_shown_where_that_is_enabled(server):
     await enabled.core.stop()
 
 
-async def test_counters_are_each_namespaces_own(server):
+async def test_counters_are_per_namespace(server):
     await server.call("update", "sys/namespaces/a", {})
     counted = (await server.call("read", "sys/internal/counters/tokens", namespace="a/")).data
     assert counted == {"counters": {"service_tokens": {"total": 0}}}

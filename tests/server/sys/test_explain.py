@@ -52,7 +52,7 @@ async def test_the_rule_that_decides(server, token):
         ({"path": "sys/health"}, True, "", "does not require a token"),
     ],
 )
-async def test_answers(server, token, asked, allowed, rule, reason):
+async def test_explanations(server, token, asked, allowed, rule, reason):
     explanation = await explain(server, token=token, **asked)
     assert (explanation["allowed"], explanation["rule"]) == (allowed, rule)
     assert reason in explanation["reason"]
@@ -65,7 +65,7 @@ async def test_by_accessor_and_for_root(server, token):
     assert (explanation["allowed"], explanation["policies"]) == (True, {"root": ["root"]})
 
 
-async def test_only_with_sudo_and_for_what_there_is(server, token):
+async def test_explain_requires_sudo_and_valid_parameters(server, token):
     await server.policy("asker", 'path "sys/internal/acl/explain" { capabilities = ["update"] }')
     with pytest.raises(PermissionDenied):
         await server.call("update", "sys/internal/acl/explain", {"token": token, "path": "a"},
@@ -95,7 +95,7 @@ async def test_a_path_may_begin_with_its_namespace(server):
 @pytest.mark.parametrize(
     ("path", "warned"), [("kv-v2/a", True), ("nowhere/a", True), ("kv-v2/data/a", False), ("kv-v1/a", False)]
 )
-async def test_a_path_that_no_request_has_is_pointed_out(server, token, path, warned):
+async def test_a_path_without_a_route_causes_a_warning(server, token, path, warned):
     """An example is the command-line path of a KV version 2 secret, which lacks ``data/``."""
     response = await server.call("update", "sys/internal/acl/explain", {"token": token, "path": path})
     assert bool(response.warnings) == warned

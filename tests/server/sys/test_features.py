@@ -26,6 +26,6 @@ async def test_two_entities_never_have_the_same_name(server):
     assert (await server.call("list", "identity/entity/id")).data["keys"] == [first]
 
 
-async def test_the_web_page_of_vault_finds_no_messages(server):
+async def test_the_vault_ui_gets_no_messages_or_feature_flags(server):
     assert (await server.call("read", "sys/internal/ui/unauthenticated-messages", token="")).data == {}
     assert (await server.call("read", "sys/internal/ui/feature-flags", token="")).data == {"feature_flags": None}

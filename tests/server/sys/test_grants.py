@@ -6,7 +6,7 @@ import json
 
 import pytest
 from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied
-from caveau.tests.server.grants import Sharing
+from caveau.tests.server.grants import GrantsServer
 
 ANN = "sys/grants/entity/name/ann"
 
@@ -20,7 +20,7 @@ def rules(**capabilities_by_path):
 
 @pytest.fixture
 async def server():
-    server = await Sharing().start()
+    server = await GrantsServer().start()
     await server.put("family/wifi", "family/kids/school", "taxes/2026")
     yield server
     await server.core.stop()

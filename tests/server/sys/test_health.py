@@ -37,7 +37,7 @@ async def test_uninitialised_sealed_active(server):
     assert (await health(server, **CODES))[0] == 212
 
 
-async def test_the_answer_has_all_fields_of_vault_and_a_version_that_clients_can_parse(server):
+async def test_the_response_has_all_fields_of_vault_and_a_version_that_clients_can_parse(server):
     _, body = await health(server)
     for name in ("echo_duration_ms", "clock_skew_ms", "replication_primary_canary_age_ms"):
         assert body[name] == 0
@@ -48,14 +48,14 @@ async def test_the_answer_has_all_fields_of_vault_and_a_version_that_clients_can
         assert data["caveau_version"] == __version__
 
 
-async def test_a_server_without_others_tells_that_nobody_leads(server):
+async def test_a_standalone_server_reports_no_leader(server):
     assert (await server.call("read", "sys/leader", token="")).data == {
         "ha_enabled": False, "is_self": False, "active_time": "0001-01-01T00:00:00Z", "leader_address": "",
         "leader_cluster_address": "", "performance_standby": False, "performance_standby_last_remote_wal": 0,
     }  # fmt: skip
 
 
-async def test_a_server_that_is_opening_says_that_it_is_sealed(server, monkeypatch):
+async def test_a_server_reports_sealed_until_unsealing_completes(server, monkeypatch):
     """Clients proceed as soon as the server reports that it is unsealed."""
     serve, sealed_states = server.core.serve, []
 
@@ -71,18 +71,18 @@ async def test_a_server_that_is_opening_says_that_it_is_sealed(server, monkeypat
 
 
 @pytest.mark.parametrize("code", ["0", "99", "199", "600", "-1", "x", "²", "200.5"])
-async def test_codes_that_http_does_not_have(server, code):
+async def test_invalid_status_codes_are_rejected(server, code):
     with pytest.raises(InvalidRequest):
         await health(server, activecode=code)
 
 
-async def test_flags_are_flags(server):
+async def test_flags_must_be_booleans(server):
     assert (await health(server, standbyok="true", perfstandbyok="1"))[0] == 200
     with pytest.raises(InvalidRequest):
         await health(server, standbyok="maybe")
 
 
-async def test_a_sealed_server_answers_what_opens_it_and_nothing_else(server):
+async def test_a_sealed_server_serves_only_status_and_unseal_endpoints(server):
     await server.seal()
     for path in ("sys/health", "sys/seal-status", "sys/init", "sys/leader", "sys/rekey/init"):
         try:

@@ -31,7 +31,7 @@ async def test_the_running_version_is_in_the_history(server):
     assert (await server.call("list", "sys/version-history")).data == data
 
 
-async def test_an_upgrade_follows_what_ran_before(server):
+async def test_an_upgrade_is_appended_to_the_version_history(server):
     older = orjson.dumps(
         [
             {"version": f"{version}+caveau.0.0.{number}", "installed": 1_700_000_000.0 + number, "build_date": "b"}

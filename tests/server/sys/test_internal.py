@@ -8,15 +8,15 @@ import orjson
 import pytest
 from caveau.framework.errors import PermissionDenied
 from caveau.framework.jsontext import dumps
-from caveau.server.edge.answers import render
+from caveau.server.edge.rendering import render
 from caveau.tests.server.harness import Server
-from caveau.tests.server.sys.described import schema_of, wrong
+from caveau.tests.server.sys.openapi_schemas import schema_of, schema_violations
 from caveau.tests.steps import watched_steps
 
 UI = "sys/internal/ui/mounts"
 
 
-async def seen(server, token: str | None) -> set[str]:
+async def visible_mounts(server, token: str | None) -> set[str]:
     data = (await server.call("read", UI, token=token)).data
     return {*data["secret"], *(f"auth/{path}" for path in data["auth"])}
 
@@ -24,14 +24,14 @@ async def seen(server, token: str | None) -> set[str]:
 async def test_clients_see_only_the_mounts_that_their_policies_cover(server):
     await server.policy("p", 'path "kv-v1/deep/*" { capabilities = ["read"] }')
     token = await server.token(["p"], no_default_policy=True)
-    assert await seen(server, "") == set()
-    assert await seen(server, None) == {"auth/token/", "cubbyhole/", "identity/", "kv-v1/", "kv-v2/", "sys/"}
-    assert await seen(server, token) == {"kv-v1/"}
+    assert await visible_mounts(server, "") == set()
+    assert await visible_mounts(server, None) == {"auth/token/", "cubbyhole/", "identity/", "kv-v1/", "kv-v2/", "sys/"}
+    assert await visible_mounts(server, token) == {"kv-v1/"}
     await server.call("update", "sys/mounts/kv-v2/tune", {"listing_visibility": "unauth"})
-    assert await seen(server, "") == {"kv-v2/"}
-    assert await seen(server, token) == {"kv-v1/", "kv-v2/"}
+    assert await visible_mounts(server, "") == {"kv-v2/"}
+    assert await visible_mounts(server, token) == {"kv-v1/", "kv-v2/"}
     with pytest.raises(PermissionDenied):
-        await seen(server, "none")
+        await visible_mounts(server, "none")
 
 
 async def test_callers_without_a_token_see_few_fields_of_a_visible_mount(server):
@@ -51,7 +51,7 @@ async def test_which_mount_serves_a_path(server):
             await server.call("read", f"{UI}/{path}", token=token)
 
 
-async def test_how_long_what_is_deleted_can_be_restored():
+async def test_a_mount_reports_its_retention_of_deleted_secrets():
     server = await Server(keep_deleted_for=86400).start(("kv-v2",))
     assert (await server.call("read", f"{UI}/kv-v2/app")).data["keep_deleted_for"] == 86400
     await server.core.stop()
@@ -90,7 +90,7 @@ async def test_a_token_learns_which_of_its_own_rules_decides(server):
 
 
 @pytest.mark.parametrize("generic", [False, True])
-async def test_the_openapi_document_is_whole(server, generic):
+async def test_the_openapi_document_is_consistent(server, generic):
     """Code generators fail on duplicate operation IDs and on undeclared path parameters (OpenAPI 3.0.2)."""
     response = await server.call("read", "sys/internal/specs/openapi", {"generic_mount_paths": generic})
     document = orjson.loads(orjson.dumps(response.data))
@@ -109,7 +109,7 @@ async def test_the_openapi_document_is_whole(server, generic):
     assert len(ids) == len(set(ids))
 
 
-async def test_what_can_be_listed_and_scanned_is_named_after_the_list(server):
+async def test_a_path_with_list_and_scan_uses_the_list_operation_id(server):
     """Generated clients have a method of this name."""
     response = await server.call("read", "sys/internal/specs/openapi")
     paths = orjson.loads(orjson.dumps(response.data))["paths"]
@@ -129,7 +129,7 @@ async def test_the_openapi_document_shows_what_the_caller_reaches(server):
 
 
 @pytest.mark.slow
-async def test_others_hardly_wait_for_the_openapi_document_of_many_mounts(server):
+async def test_the_openapi_document_of_many_mounts_does_not_block_the_event_loop(server):
     for number in range(300):
         await server.call("update", f"sys/mounts/m{number}", {"type": "kv-v2"})
     async with watched_steps() as steps:
@@ -138,7 +138,7 @@ async def test_others_hardly_wait_for_the_openapi_document_of_many_mounts(server
     steps.check()
 
 
-async def test_answers_are_as_the_openapi_document_describes_them(server):
+async def test_responses_match_the_openapi_document(server):
     """Covers operations whose response differs from their request body. See test_standby_routes.py for the others."""
     await server.call("update", "sys/mounts/pki", {"type": "pki"})
     await server.call("update", "sys/auth/approle", {"type": "approle"})
@@ -172,5 +172,5 @@ async def test_answers_are_as_the_openapi_document_describes_them(server):
     for (op, template), body in requests.items():
         data = orjson.loads(dumps((await server.call(op, template.format(**body), body)).data))
         schema = schema_of(document, op, template, template)
-        problems[template] = [*wrong(schema, data), *([] if schema else ["not described"])]
+        problems[template] = [*schema_violations(schema, data), *([] if schema else ["not described"])]
     assert {path: violations for path, violations in problems.items() if violations} == {}

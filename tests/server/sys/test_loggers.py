@@ -18,12 +18,12 @@ LOG = logging.getLogger("caveau.server.core")
 
 
 @pytest.fixture(autouse=True)
-def _levels():
-    before = log_levels.of_server()
-    log_levels.set_server(logging.INFO)
+def _reset_log_levels():
+    before = log_levels.server_level()
+    log_levels.set_server_level(logging.INFO)
     yield
-    log_levels.set_all(None)
-    log_levels.set_server(before)
+    log_levels.set_all_levels(None)
+    log_levels.set_server_level(before)
     logging.getLogger("caveau").setLevel(logging.NOTSET)
 
 
@@ -50,9 +50,9 @@ async def test_logger_names_of_earlier_releases_still_work(server):
         module = importlib.import_module(f"caveau.{log_levels._ALIASES[name]}")
         await server.call("update", f"sys/loggers/{name}", {"level": "trace"})
         assert await levels(server, f"sys/loggers/{name}") == {name: "trace"}
-        assert log_levels.level_of(module.__name__) == log_levels.TRACE
+        assert log_levels.effective_level(module.__name__) == log_levels.TRACE
         await server.call("delete", f"sys/loggers/{name}")
-        assert log_levels.level_of(module.__name__) == logging.INFO
+        assert log_levels.effective_level(module.__name__) == logging.INFO
 
 
 @pytest.mark.parametrize(
@@ -66,16 +66,16 @@ async def test_logger_names_of_earlier_releases_still_work(server):
         ("read", "sys/monitor", {"log_format": "bad"}, "unknown log format"),
     ],
 )
-async def test_invalid_levels_and_loggers_are_refused(server, op, path, data, message):
+async def test_invalid_levels_and_loggers_are_rejected(server, op, path, data, message):
     with pytest.raises(InvalidRequest, match=message):
         await server.call(op, path, data)
 
 
-async def test_a_logger_that_is_not_there_has_no_level(server):
+async def test_an_unknown_logger_has_no_level(server):
     assert await levels(server, "sys/loggers/nope") == {}
 
 
-async def watching(client, server, query):
+async def open_monitor(client, server, query):
     """Connect to ``sys/monitor`` and return the response headers, the reader and the writer."""
     host, port = client.listener.address.rsplit(":", 1)
     reader, writer = await asyncio.open_connection(host, int(port))
@@ -84,19 +84,19 @@ async def watching(client, server, query):
     return head, reader, writer
 
 
-async def chunk(reader):
+async def read_chunk(reader):
     """Read one chunk of a chunked HTTP response."""
     size = int(await reader.readline(), 16)
     return (await reader.readexactly(size + 2))[:-2]
 
 
 @pytest.mark.parametrize("ending", ["seal", "stop"])
-async def test_lines_come_as_they_are_made_until_the_server_seals_or_stops(server, ending):
+async def test_lines_are_streamed_until_the_server_seals_or_stops(server, ending):
     async with serving(server) as client:
-        head, reader, writer = await watching(client, server, "?log_level=debug&log_format=json")
+        head, reader, writer = await open_monitor(client, server, "?log_level=debug&log_format=json")
         assert b"\r\nTransfer-Encoding: chunked\r\n" in head
         LOG.debug("seen %s", "hvs.CAESIJabcdefghijklmnop")
-        assert json.loads(await chunk(reader))["@message"] == "seen hvs.(masked)"
+        assert json.loads(await read_chunk(reader))["@message"] == "seen hvs.(masked)"
         if ending == "seal":
             await server.seal()
         else:
@@ -108,11 +108,11 @@ async def test_lines_come_as_they_are_made_until_the_server_seals_or_stops(serve
     assert not LOG.isEnabledFor(logging.DEBUG)
 
 
-async def test_a_watcher_that_goes_is_forgotten(server):
+async def test_a_disconnected_monitor_is_removed(server):
     async with serving(server) as client:
-        _, reader, writer = await watching(client, server, "?log_level=trace")
+        _, reader, writer = await open_monitor(client, server, "?log_level=trace")
         LOG.debug("one")
-        assert (await chunk(reader)).endswith(b"[DEBUG] core: one\n")
+        assert (await read_chunk(reader)).endswith(b"[DEBUG] core: one\n")
         writer.close()
         await writer.wait_closed()
         while LOG.isEnabledFor(logging.DEBUG):
@@ -120,7 +120,7 @@ async def test_a_watcher_that_goes_is_forgotten(server):
             await asyncio.sleep(0.01)
 
 
-async def test_a_watcher_that_is_too_slow_is_sent_away():
+async def test_a_slow_monitor_is_disconnected():
     watcher = monitor.Monitor(logging.INFO, StandardFormat())
     lines = watcher.lines(lambda: False)
     LOG.info("before anybody watches")

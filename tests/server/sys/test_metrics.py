@@ -9,7 +9,7 @@ import pytest
 from caveau.framework.errors import CaveauError, PermissionDenied
 from caveau.framework.metrics import value
 from caveau.server.config.model import TelemetryConfig
-from caveau.server.requests.request import UnderWay
+from caveau.server.requests.request import InFlightRequest
 from caveau.server.sys import usage
 from caveau.tests.server.harness import Server
 from caveau.tests.server.overhttp import serving
@@ -68,7 +68,7 @@ async def test_the_size_of_the_mount_tables(server):
     assert after["vault.runtime.alloc_bytes",] > 1 << 20
 
 
-async def test_prometheus_is_chosen_by_the_format_or_by_what_is_accepted(server):
+async def test_prometheus_is_selected_by_the_format_or_the_accept_header(server):
     by_format = await server.call("read", "sys/metrics", {"format": "prometheus"})
     assert by_format.content_type == "text/plain; version=0.0.4; charset=utf-8"
     assert b"\nvault_core_unsealed{cluster=" in by_format.body
@@ -76,7 +76,7 @@ async def test_prometheus_is_chosen_by_the_format_or_by_what_is_accepted(server)
     assert accepted.content_type == by_format.content_type
 
 
-async def test_a_format_that_is_none(server):
+async def test_an_unknown_format_returns_400(server):
     response = await server.call("read", "sys/metrics", {"format": "xml"})
     assert (response.status, response.content_type) == (400, "text/plain")
     assert response.body == b'metric response format "xml" unknown'
@@ -94,23 +94,25 @@ async def test_metrics_need_a_token(server):
         await server.call("read", "sys/metrics", token="")
 
 
-async def test_a_listener_can_give_metrics_to_anyone_and_sealed_too(server):
+async def test_a_listener_can_serve_unauthenticated_metrics_even_when_sealed(server):
     async with serving(server, unauthenticated_metrics_access=True) as client:
-        assert (await client.ask("GET", "/v1/sys/metrics", token="")).status == 200
-        assert (await client.ask("POST", "/v1/sys/metrics", token="")).status in (403, 405)
-        assert (await client.ask("GET", "/v1/sys/in-flight-req", token="")).status == 403
+        assert (await client.request("GET", "/v1/sys/metrics", token="")).status == 200
+        assert (await client.request("POST", "/v1/sys/metrics", token="")).status in (403, 405)
+        assert (await client.request("GET", "/v1/sys/in-flight-req", token="")).status == 403
         await server.seal()
         for query, accept in (("?format=prometheus", None), ("", "application/openmetrics-text;version=1.0.0")):
-            response = await client.ask("GET", f"/v1/sys/metrics{query}", token="", accept=accept)
+            response = await client.request("GET", f"/v1/sys/metrics{query}", token="", accept=accept)
             assert response.status == 200
             assert b'vault_core_unsealed{cluster="' in response.body
-        assert (await client.ask("GET", "/v1/sys/mounts")).status == 503
+        assert (await client.request("GET", "/v1/sys/mounts")).status == 503
     async with serving(server) as client:
-        assert (await client.ask("GET", "/v1/sys/metrics", token="")).status == 503
+        assert (await client.request("GET", "/v1/sys/metrics", token="")).status == 503
 
 
 async def test_requests_in_flight(server):
-    server.core.under_way = lambda: [UnderWay("id-1", 1_750_000_000.0, "127.0.0.1:5", "/v1/secret/a", "GET")]
+    server.core.in_flight_requests = lambda: [
+        InFlightRequest("id-1", 1_750_000_000.0, "127.0.0.1:5", "/v1/secret/a", "GET")
+    ]
     assert (await server.call("read", "sys/in-flight-req")).data == {
         "id-1": {
             "start_time": "2025-06-15T15:06:40Z",
@@ -122,7 +124,7 @@ async def test_requests_in_flight(server):
     }
 
 
-async def test_tokens_are_counted_when_they_are_made(server):
+async def test_token_creation_is_counted(server):
     await server.token(["default"], ttl="30m")
     metrics = orjson.loads((await server.call("read", "sys/metrics")).body)["Counters"]
     (counter,) = [metric for metric in metrics if metric["Name"] == "vault.token.creation"]
@@ -135,7 +137,7 @@ async def test_tokens_are_counted_when_they_are_made(server):
     )  # fmt: skip
 
 
-async def test_entities_are_counted_when_a_login_makes_them(server):
+async def test_entity_creation_by_a_login_is_counted(server):
     await server.call("update", "sys/auth/userpass", {"type": "userpass"})
     await server.call("update", "auth/userpass/users/u", {"password": "p"})
     for _ in range(2):
@@ -151,7 +153,7 @@ async def test_entities_are_counted_when_a_login_makes_them(server):
     )  # fmt: skip
 
 
-async def test_logins_are_timed_apart(server):
+async def test_logins_are_timed_separately(server):
     await server.call("update", "sys/auth/userpass", {"type": "userpass"})
     await server.call("update", "auth/userpass/users/u", {"password": "p"})
     before = await samples(server)
@@ -222,7 +224,7 @@ async def test_gauges_cover_the_namespaces_in_use(server):
     assert await gauge("vault.core.locked_users") == 1
 
 
-async def test_tokens_and_entities_are_counted_now_and_then(server):
+async def test_usage_gauges_count_tokens_and_entities(server):
     before = {metric.key: metric.value for metric in await usage.measure(server.core.namespaces)}
     await server.token(["default"])
     await server.call("update", "identity/entity", {"name": "e"})
@@ -262,5 +264,5 @@ async def test_leases_are_counted_by_the_time_when_they_expire(labelled):
 
 
 @pytest.mark.parametrize(("text", "seconds"), [("10m", 600), ("none", 0), ("", 0), ("0", 0)])
-def test_how_often_they_are_counted(text, seconds):
-    assert usage.period(text) == seconds
+def test_the_usage_gauge_period_is_parsed(text, seconds):
+    assert usage.parse_period(text) == seconds

@@ -30,9 +30,9 @@ def fields(response: Response) -> Any:
     return orjson.loads(orjson.dumps(response.data))
 
 
-async def settled(server: Server) -> None:
+async def wait_for_background_tasks(server: Server) -> None:
     """Wait for the server's background tasks to finish."""
-    await asyncio.gather(*server.tenant.running())
+    await asyncio.gather(*server.tenant.running_tasks())
 
 
 async def test_mount_show_unmount(server):
@@ -95,7 +95,7 @@ async def test_mounting_reads_no_other_mount(server, monkeypatch):
         {"type": "kv", "config": {"user_lockout_config": {"lockout_threshold": "x"}}},
     ],
 )
-async def test_a_refused_mount_leaves_nothing_in_the_store(server, body):
+async def test_a_rejected_mount_leaves_nothing_in_the_store(server, body):
     before = await server.keys_stored()
     with pytest.raises(InvalidRequest):
         await server.call("update", "sys/mounts/x", body)
@@ -115,7 +115,7 @@ async def test_only_one_of_many_simultaneous_mounts_at_a_path_succeeds():
     await server.core.stop()
 
 
-async def test_a_secret_written_during_an_upgrade_is_there_or_refused(monkeypatch):
+async def test_a_write_during_a_kv_upgrade_is_rejected_as_retryable(monkeypatch):
     server = await Server(SlowStore()).start(("kv-v1",))
     commit, begun, durable = server.store.commit, asyncio.Event(), asyncio.Event()
 
@@ -159,7 +159,7 @@ async def test_unmounting_deletes_everything(server):
         await server.call("read", "kv-v1/0")
 
 
-async def test_an_unmount_that_was_cut_off_ends_after_the_next_unseal(server, monkeypatch):
+async def test_an_interrupted_unmount_completes_after_the_next_unseal(server, monkeypatch):
     prefix = await fill(server, "kv-v1", 20)
     commit, allowed_commits = server.store.commit, iter(range(1))
 
@@ -177,7 +177,7 @@ async def test_an_unmount_that_was_cut_off_ends_after_the_next_unseal(server, mo
         await server.call("update", "sys/mounts/kv-v1", {"type": "kv"})
     await server.seal()
     await server.unseal()
-    await settled(server)
+    await wait_for_background_tasks(server)
     assert await server.keys_stored(prefix) == []
     await server.call("update", "sys/mounts/kv-v1", {"type": "kv"})
 
@@ -189,7 +189,7 @@ async def test_an_unmount_that_failed_can_be_tried_again(server, monkeypatch):
         raise StoreError("the disk is full")
 
     with monkeypatch.context() as full:
-        full.setattr(server.tenant.intents, "forget_mount", fail)
+        full.setattr(server.tenant.intents, "discard_for_mount", fail)
         with pytest.raises(StoreError):
             await server.call("delete", "sys/mounts/kv-v1")
     await server.call("delete", "sys/mounts/kv-v1")
@@ -197,19 +197,19 @@ async def test_an_unmount_that_failed_can_be_tried_again(server, monkeypatch):
     await server.call("update", "sys/mounts/kv-v1", {"type": "kv"})
 
 
-async def test_unmounting_twice_at_once():
+async def test_concurrent_unmounts():
     server = await Server(SlowStore()).start(("kv-v1",))
     prefix = await fill(server, "kv-v1", 5)
     done = await asyncio.gather(*(server.call("delete", "sys/mounts/kv-v1") for _ in range(3)), return_exceptions=True)
     assert not all(isinstance(result, Exception) for result in done)
     assert all(isinstance(result, InvalidRequest) for result in done if isinstance(result, Exception))
-    await settled(server)
+    await wait_for_background_tasks(server)
     assert await server.keys_stored(prefix) == []
     await server.call("update", "sys/mounts/kv-v1", {"type": "kv"})
     await server.core.stop()
 
 
-async def test_unmounting_what_is_not_there_or_must_stay(server):
+async def test_unmounting_missing_and_protected_mounts(server):
     await server.call("delete", "sys/mounts/none")
     for path in ("sys/mounts/sys", "sys/mounts/cubbyhole", "sys/mounts/auth/token", "sys/auth/token"):
         with pytest.raises(InvalidRequest):
@@ -231,11 +231,11 @@ async def test_engines_are_cleaned_up_when_they_are_disabled_or_reloaded(server,
         monkeypatch.setattr(engine, "cleanup", cleanup)
     await server.call("delete", "sys/mounts/kv-v1")
     await server.call("update", "sys/plugins/reload/backend", {"mounts": ["kv-v2"]})
-    await settled(server)
+    await wait_for_background_tasks(server)
     assert cleaned_up == ["kv-v1", "kv-v2"]
 
 
-async def test_tuning_changes_what_is_given(server):
+async def test_tuning_changes_only_the_supplied_settings(server):
     tune = "sys/mounts/kv-v1/tune"
     await server.call("update", tune, {"default_lease_ttl": "1h", "max_lease_ttl": 7200, "description": "new"})
     await server.call("update", tune, {"listing_visibility": "unauth"})
@@ -275,7 +275,7 @@ async def test_an_empty_token_type_is_the_default(server):
 
 
 @pytest.mark.parametrize(("type_", "version"), [("kv-v1", "1"), ("kv-v2", "2")])
-async def test_a_type_with_a_version_says_more_than_the_option(server, type_, version):
+async def test_a_versioned_type_overrides_the_version_option(server, type_, version):
     await server.call("update", "sys/mounts/new", {"type": type_, "options": {"version": "12".strip(version)}})
     assert (await server.call("read", "sys/mounts/new")).data["options"] == {"version": version}
 
@@ -288,7 +288,7 @@ async def test_a_mount_keeps_the_old_name_of_its_type(server):
     for path in ("sys/mounts/old", "sys/internal/ui/mounts/old"):
         assert (await server.call("read", path)).data["type"] == "generic"
     assert (await mounts(server))["old/"]["type"] == "generic"
-    await settled(server)
+    await wait_for_background_tasks(server)
     assert fields(await server.call("read", "old/data/a"))["data"] == {"b": "c"}
 
 
@@ -320,7 +320,7 @@ async def test_a_mount_only_reports_a_version_that_its_engine_has(server):
         ("sys/auth/kv-v1", {"description": "x"}, "no mount entry found"),
     ],
 )
-async def test_tuning_that_is_refused(server, path, body, error):
+async def test_invalid_tuning_is_rejected(server, path, body, error):
     with pytest.raises(InvalidRequest, match=error):
         await server.call("update", f"{path}/tune", body)
 
@@ -354,7 +354,7 @@ async def test_auth_mounts_are_shown_and_tuned_through_sys_mounts_too(server):
             await server.call(op, "sys/mounts/auth/token", {"type": "kv"})
 
 
-async def test_tunings_at_once_all_count():
+async def test_concurrent_tunings_are_all_applied():
     server = await Server(SlowStore()).start(("kv-v1",))
     changes = [{"description": "d"}, {"default_lease_ttl": "1h"}, {"max_lease_ttl": "2h"}, {"force_no_cache": True}]
     await asyncio.gather(*(server.call("update", "sys/mounts/kv-v1/tune", change) for change in changes))
@@ -364,7 +364,7 @@ async def test_tunings_at_once_all_count():
     await server.core.stop()
 
 
-async def test_moving_keeps_what_is_stored(server):
+async def test_a_remount_keeps_the_data(server):
     await server.call("update", "kv-v1/a", {"x": "1"})
     uuid = (await mounts(server))["kv-v1/"]["uuid"]
     moved = await server.call("update", "sys/remount", {"from": "kv-v1", "to": "new/place"})
@@ -395,7 +395,7 @@ async def test_moving_keeps_what_is_stored(server):
         ("auth/token", "auth/x", 'cannot remount "auth/token/"'),
     ],
 )
-async def test_moves_that_are_refused(server, source, target, error):
+async def test_invalid_remounts_are_rejected(server, source, target, error):
     with pytest.raises(InvalidRequest, match=error):
         await server.call("update", "sys/remount", {"from": source, "to": target})
 
@@ -413,7 +413,7 @@ async def test_an_engine_that_fails_at_the_start_does_not_prevent_the_unseal(ser
     assert "mount kv-v1/ of type kv is out of service" in caplog.text
 
 
-async def test_no_mount_is_left_out_because_the_store_was_away(server, monkeypatch):
+async def test_a_storage_outage_fails_the_unseal_instead_of_skipping_a_mount(server, monkeypatch):
     load = plugins.load
 
     def unreachable(context):  # As when the engine reads its configuration.
@@ -448,7 +448,7 @@ async def test_a_mount_whose_engine_is_gone_is_out_of_service_and_kept(server, m
     assert "kv-v2/" not in await mounts(server)
 
 
-async def test_slashes_at_the_end_of_paths_can_be_ignored(server):
+async def test_trailing_slashes_can_be_trimmed(server):
     settings = {"trim_request_trailing_slashes": True, "allowed_managed_keys": ["a"], "identity_token_key": "default"}
     await server.call("update", "sys/mounts/app", {"type": "kv", "config": settings})
     config = (await server.call("read", "sys/mounts/app")).data["config"]

@@ -124,7 +124,7 @@ path "kv-v2/+/own/*" { capabilities = ["create", "read", "update"] }
 """
 
 
-async def test_who_cannot_read_a_secret_cannot_move_or_copy_it(server, owner):
+async def test_moving_or_copying_requires_read_permission(server, owner):
     await write(server, "team/app", "one")
     for source in ("kv-v2/team/app", "kv-v2/team/"):
         for action in ("move", "copy"):
@@ -165,7 +165,7 @@ async def test_nothing_is_lost_by_moving(server):
     assert await value(server, "own/db", version=1) == "withdrawn"
 
 
-async def test_notes_are_only_written_by_those_who_may(server):
+async def test_custom_metadata_is_copied_only_with_permission_to_write_it(server):
     await server.policy(
         "writer",
         """
@@ -198,7 +198,7 @@ async def test_conditions_of_rules_apply_to_what_is_copied(server):
         await server.call("update", "sys/copy", {"from": "kv-v1/b", "to": "kv-v1/forms/"}, forms)
 
 
-async def test_a_folder_moves_as_far_as_its_list_shows_it(server):
+async def test_a_folder_move_covers_every_page_of_a_filtered_list(server):
     """A policy can hide names from a list and limit its page size."""
     await server.policy(
         "clerk",
@@ -220,7 +220,7 @@ async def test_a_folder_moves_as_far_as_its_list_shows_it(server):
     assert response.data == {"secrets": 5}
 
 
-async def test_a_folder_of_version_1_moves_as_far_as_its_list_shows_it(server):
+async def test_a_kv_v1_folder_copy_skips_names_hidden_by_the_list_filter(server):
     await server.policy(
         "clerk",
         """
@@ -240,7 +240,7 @@ async def test_a_folder_of_version_1_moves_as_far_as_its_list_shows_it(server):
     assert response.data == {"secrets": 1}
 
 
-async def test_what_needs_approval_is_not_done_on_the_way(server):
+async def test_a_move_does_not_bypass_a_control_group(server):
     await server.policy(
         "clerk",
         """
@@ -286,7 +286,7 @@ async def test_secrets_of_others_stay_where_they_are(server, owner):
         await server.call("update", "sys/move", {"from": "kv-v2/team/app", "to": "kv-v2/team/x"}, "")
 
 
-async def test_who_has_no_rights_in_a_mount_does_not_learn_whether_it_is_there(server):
+async def test_a_denial_does_not_reveal_whether_a_mount_exists(server):
     await server.call("update", "sys/mounts/payroll", {"type": "transit"})
     unprivileged = await server.token(["default"])
     messages = set()
@@ -319,17 +319,17 @@ async def test_the_audit_log_names_what_was_copied(server, tmp_path):
     assert [entry["identity"] for entry in readers.data["readers"]] == ["root"]
 
 
-async def test_large_secrets_take_memory_as_if_they_were_sent():
+async def test_copying_a_large_secret_uses_the_request_body_memory_budget():
     server = await Server(max_total_request_size=4 << 20).start(("kv-v2",))
     await write(server, "app", "x" * 100_000)
-    bodies = server.core.bodies.of(32 << 20, authenticated=True)
-    others = await bodies.share("somebody else", 3 << 20, pytest.fail)
+    bodies = server.core.bodies.for_body(32 << 20, authenticated=True)
+    others = await bodies.acquire("somebody else", 3 << 20, pytest.fail)
     copying = asyncio.create_task(server.call("update", "sys/copy", {"from": "kv-v2/app", "to": "kv-v2/web"}))
     async with asyncio.timeout(30):
         while not bodies._waiting:  # noqa: ASYNC110
             await asyncio.sleep(0)
     assert not copying.done()
-    others.end()
+    others.release()
     assert (await copying).data == {"secrets": 1}
-    assert not bodies._all.used
+    assert not bodies._global_pool.used
     await server.core.stop()

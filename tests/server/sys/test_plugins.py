@@ -23,7 +23,7 @@ async def test_the_catalogue(server):
         await server.call("read", "sys/plugins/catalog/secret/none")
 
 
-async def test_plugins_are_known_by_type(server):
+async def test_catalog_paths_require_a_plugin_type(server):
     for op in ("read", "delete"):
         response = await server.call(op, "sys/plugins/catalog/kv")
         assert response.warnings[0].endswith('catalog for "kv"')
@@ -55,7 +55,7 @@ async def test_reload_puts_fresh_engines_in_place_and_keeps_the_data(server, pat
 
 
 @pytest.mark.parametrize("body", [{}, {"plugin": "kv", "mounts": ["kv-v1"]}, {"mounts": ["none"]}])
-async def test_reload_that_is_refused(server, body):
+async def test_invalid_reloads_are_rejected(server, body):
     with pytest.raises(InvalidRequest):
         await server.call("update", "sys/plugins/reload/backend", body)
 

@@ -13,7 +13,7 @@ from caveau.tests.steps import watched_steps
 READ = 'path "kv-v1/a" { capabilities = ["read"] }'
 
 
-async def test_a_policy_s_life(server):
+async def test_the_lifecycle_of_a_policy(server):
     text = f"# as written\n{READ}"
     assert (await server.call("update", "sys/policies/acl/Mixed", {"policy": text})).data is None
     assert (await server.call("read", "sys/policies/acl/mixed")).data == {
@@ -60,7 +60,7 @@ async def test_a_changed_policy_applies_to_existing_tokens(server):
         await server.call("read", "kv-v1/a", token=token)
 
 
-async def test_a_policy_can_be_a_file_with_nothing_but_a_line_end(server):
+async def test_a_policy_can_consist_of_only_a_newline(server):
     await server.call("update", "sys/policies/acl/p", {"policy": "\n"})
     assert (await server.call("read", "sys/policies/acl/p")).data["policy"] == "\n"
     await server.call("update", "sys/policies/acl/p", {"policy": READ})
@@ -77,7 +77,7 @@ async def test_text_may_be_base64_and_rules_is_an_old_name(server):
 
 
 @pytest.mark.parametrize("name", ["root", "response-wrapping"])
-async def test_built_in_policies_stay(server, name):
+async def test_built_in_policies_are_protected(server, name):
     with pytest.raises(InvalidRequest, match="cannot update"):
         await server.call("update", f"sys/policies/acl/{name}", {"policy": READ})
     with pytest.raises(InvalidRequest, match="cannot delete"):
@@ -89,7 +89,7 @@ async def test_built_in_policies_stay(server, name):
 @pytest.mark.parametrize(
     "text", ["", "nonsense", 'path "a" {', 'path "a" { capabilities = ["fly"] }', 'path "a/+*" {}', '{"path": ']
 )
-async def test_policies_that_are_refused(server, text):
+async def test_invalid_policies_are_rejected(server, text):
     with pytest.raises(InvalidRequest):
         await server.call("update", "sys/policies/acl/p", {"policy": text})
     with pytest.raises(NotFound):
@@ -141,11 +141,11 @@ def _put(server, name, **fields):
     return server.call("update", f"sys/policies/acl/{name}", {"policy": READ, **fields})
 
 
-async def _shown(server, name):
+async def _read_policy(server, name):
     return (await server.call("read", f"sys/policies/acl/{name}")).data
 
 
-async def test_a_write_may_name_the_version_that_it_replaces(server):
+async def test_writes_support_check_and_set(server):
     await _put(server, "p", cas=-1)
     with pytest.raises(InvalidRequest, match="set to -1 on existing entry"):
         await _put(server, "p", cas=-1)
@@ -159,11 +159,11 @@ async def test_a_write_may_name_the_version_that_it_replaces(server):
         await server.call("update", "sys/policy/p", {"policy": READ})
     await _put(server, "p", cas=2)
     await _put(server, "p")
-    stored = await _shown(server, "p")
+    stored = await _read_policy(server, "p")
     assert (stored["version"], stored["cas_required"]) == (4, False)
 
 
-async def test_a_patch_keeps_what_it_does_not_name(server):
+async def test_a_patch_keeps_omitted_fields(server):
     with pytest.raises(InvalidRequest, match="policy not found"):
         await _patch(server, "p", policy=READ)
     with pytest.raises(InvalidRequest, match="not supplied or empty"):
@@ -171,26 +171,26 @@ async def test_a_patch_keeps_what_it_does_not_name(server):
     await _put(server, "p", ttl="1h", cas=0, cas_required=True, allow_slashes_in_identity_templates=True)
     server.clock.advance(60)
     assert (await _patch(server, "p", policy=f"{READ} # new", cas=1)).status == 200
-    stored = await _shown(server, "p")
+    stored = await _read_policy(server, "p")
     assert stored == {
         "name": "p", "policy": f"{READ} # new", "version": 2, "cas_required": True,
         "modified": "2025-06-15T15:07:40Z", "expiration": "2025-06-15T16:06:40Z",
         "allow_slashes_in_identity_templates": True, "allow_wildcards_in_identity_templates": False,
     }  # fmt: skip
     await _patch(server, "p", cas=2, cas_required=False, ttl="2h", allow_slashes_in_identity_templates=False)
-    later = await _shown(server, "p")
+    later = await _read_policy(server, "p")
     assert later == stored | {
         "version": 3, "cas_required": False, "expiration": "2025-06-15T17:07:40Z",
         "allow_slashes_in_identity_templates": False,
     }  # fmt: skip
     await _put(server, "p")
-    assert "expiration" not in await _shown(server, "p")
+    assert "expiration" not in await _read_policy(server, "p")
 
 
 @pytest.mark.parametrize(
     "life", [{"ttl": "1h"}, {"expiration": "2025-06-15T18:06:40+02:00"}, {"expiration": 1_750_003_600}]
 )
-async def test_a_policy_ends_when_it_says_and_is_deleted(server, life):
+async def test_a_policy_expires_and_is_deleted(server, life):
     await server.call("update", "kv-v1/a", {"x": "1"})
     await _put(server, "team/p", **life)
     token = await server.token(["team/p"])
@@ -201,7 +201,7 @@ async def test_a_policy_ends_when_it_says_and_is_deleted(server, life):
     with pytest.raises(PermissionDenied):
         await server.call("read", "kv-v1/a", token=token)
     with pytest.raises(NotFound):
-        await _shown(server, "team/p")
+        await _read_policy(server, "team/p")
     assert "team/p" not in (await server.call("list", "sys/policies/detailed/acl")).data["keys"]
     await server.reap()
     assert "team/p" not in (await server.call("list", "sys/policies/acl")).data["keys"]
@@ -224,17 +224,17 @@ async def test_writing_a_policy_again_replaces_its_expiry(server):
         assert len([key for key in await server.keys_stored() if ".policy." in key]) == len(expiry)
         server.clock.advance(3600)
         await server.reap()
-        assert (await _shown(server, "p"))["policy"] == READ
+        assert (await _read_policy(server, "p"))["policy"] == READ
     await server.call("delete", "sys/policies/acl/p")
     assert not [key for key in await server.keys_stored() if ".policy." in key]
 
 
-async def test_after_its_end_a_policy_of_the_same_name_is_a_new_one(server):
+async def test_rewriting_an_expired_policy_creates_a_new_one(server):
     await _put(server, "p", ttl="1h", cas=-1, cas_required=True)
     server.clock.advance(3600)
     await _put(server, "p", cas=-1)
     await server.reap()
-    assert (await _shown(server, "p"))["version"] == 1
+    assert (await _read_policy(server, "p"))["version"] == 1
 
 
 @pytest.mark.parametrize(
@@ -243,7 +243,7 @@ async def test_after_its_end_a_policy_of_the_same_name_is_a_new_one(server):
      {"expiration": "9999-12-31T23:59:59-23:59"}, {"expiration": 10**17}, {"expiration": ""},
      {"ttl": "1h", "expiration": "2030-01-01T00:00:00Z"}],
 )  # fmt: skip
-async def test_ends_that_are_refused(server, life):
+async def test_invalid_expirations_are_rejected(server, life):
     with pytest.raises(InvalidRequest):
         await _put(server, "p", **life)
     await _put(server, "p")
@@ -256,7 +256,7 @@ async def test_the_detailed_list_shows_what_reading_shows(server):
         await _put(server, name)
     listed = (await server.call("list", "sys/policies/detailed/acl")).data
     assert listed["keys"] == (await server.call("list", "sys/policies/acl")).data["keys"]
-    assert listed["key_info"] == {name: await _shown(server, name) for name in listed["keys"]}
+    assert listed["key_info"] == {name: await _read_policy(server, name) for name in listed["keys"]}
     assert (await server.call("list", "sys/policies/detailed/acl/team")).data["keys"] == ["team/a", "team/b"]
     with pytest.raises(NotFound):
         await server.call("list", "sys/policies/detailed/acl/none")
@@ -295,7 +295,7 @@ async def test_templates_put_slashes_but_no_wildcards_into_paths(server, tmp_pat
 
 
 @pytest.mark.slow
-async def test_others_hardly_wait_for_a_policy_of_10000_rules(server):
+async def test_a_policy_of_10000_rules_does_not_block_the_event_loop(server):
     """Parsing and compiling this policy once took 0.8 seconds."""
     rules = "".join(f'path "kv-v1/{n}/*" {{ capabilities = ["read", "create"] }}\n' for n in range(10_000))
     async with watched_steps() as steps:
@@ -312,7 +312,7 @@ async def test_others_hardly_wait_for_a_policy_of_10000_rules(server):
     steps.check()
 
 
-async def test_the_older_list_hides_the_same_names(server):
+async def test_the_legacy_list_endpoint_applies_the_list_filter(server):
     rules = """
     path "sys/policy/" {
       capabilities = ["list"]

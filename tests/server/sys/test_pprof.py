@@ -39,7 +39,7 @@ async def test_objects_by_type(server):
     assert server.root not in profile
 
 
-async def test_where_time_goes(server):
+async def test_cpu_profile(server):
     profile = await text(server, "profile", seconds="0.1")
     assert all(line.rpartition(" ")[2].isdigit() for line in profile.splitlines())
     assert ";" in profile
@@ -47,7 +47,7 @@ async def test_where_time_goes(server):
 
 async def test_only_one_profile_can_run_at_a_time(server, monkeypatch):
     finish = threading.Event()
-    monkeypatch.setattr(profiles, "processor", lambda _: str(finish.wait(60)))
+    monkeypatch.setattr(profiles, "cpu_profile", lambda _: str(finish.wait(60)))
     first = asyncio.create_task(text(server, "profile"))
     await asyncio.sleep(0)
     with pytest.raises(RateLimited):
@@ -64,18 +64,18 @@ async def test_only_one_profile_can_run_at_a_time(server, monkeypatch):
         ("mutex", {}, "mutex is only available in Go's runtime; available here: goroutine, heap, profile"),
     ],
 )
-async def test_unknown_profiles_are_refused(server, name, data, message):
+async def test_invalid_profile_requests_are_rejected(server, name, data, message):
     with pytest.raises(InvalidRequest, match=message):
         await text(server, name, **data)
 
 
-async def test_profiles_need_a_token_unless_the_listener_opens_them(server):
+async def test_profiles_need_a_token_unless_the_listener_allows_unauthenticated_access(server):
     with pytest.raises(PermissionDenied):
         await server.call("read", "sys/pprof/heap", token="")
     async with serving(server) as client:
-        assert (await client.ask("GET", "/v1/sys/pprof/heap", token="")).status == 403
+        assert (await client.request("GET", "/v1/sys/pprof/heap", token="")).status == 403
     async with serving(server, unauthenticated_pprof_access=True) as client:
-        assert (await client.ask("GET", "/v1/sys/pprof/heap", token="")).status == 200
-        assert (await client.ask("GET", "/v1/sys/pprof/", token="")).status == 200
-        assert (await client.ask("GET", "/v1/sys/pprof", token="")).status == 200
-        assert (await client.ask("GET", "/v1/sys/metrics", token="")).status == 403
+        assert (await client.request("GET", "/v1/sys/pprof/heap", token="")).status == 200
+        assert (await client.request("GET", "/v1/sys/pprof/", token="")).status == 200
+        assert (await client.request("GET", "/v1/sys/pprof", token="")).status == 200
+        assert (await client.request("GET", "/v1/sys/metrics", token="")).status == 403

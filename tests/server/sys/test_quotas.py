@@ -62,7 +62,7 @@ async def test_how_requests_are_grouped_is_always_shown(server, sent, shown):
         ({"rate": 1, "path": "kv-v2/"}, 'exists under the name "other"'),
     ],
 )
-async def test_invalid_quotas_are_refused(server, data, complaint):
+async def test_invalid_quotas_are_rejected(server, data, complaint):
     await server.call("update", f"{RATE}/other", {"rate": 1, "path": "kv-v2"})
     with pytest.raises(InvalidRequest, match=complaint):
         await server.call("update", f"{RATE}/q", data)
@@ -84,21 +84,21 @@ async def test_the_configuration(server):
         "enable_rate_limit_audit_logging": True,
         "enable_rate_limit_response_headers": False,
     }
-    assert server.core.quotas.exempts("team/", "sys/mounts")
+    assert server.core.quotas.is_exempt("team/", "sys/mounts")
     await server.call("update", "sys/quotas/config", {})
-    assert not server.core.quotas.exempts("team/", "sys/mounts")
+    assert not server.core.quotas.is_exempt("team/", "sys/mounts")
     assert (await server.call("read", "sys/quotas/config")).data["rate_limit_exempt_paths"] == ()
 
 
-async def test_a_quota_for_a_mount_that_has_just_moved_is_refused(server, monkeypatch):
-    stored = quotas_module.stored
+async def test_a_quota_for_a_mount_that_has_just_moved_is_rejected(server, monkeypatch):
+    stored = quotas_module.stored_quotas
 
     async def late(view, kind):
-        monkeypatch.setattr(quotas_module, "stored", stored)
+        monkeypatch.setattr(quotas_module, "stored_quotas", stored)
         await server.call("update", "sys/remount", {"from": "kv-v1", "to": "moved"})
         return await stored(view, kind)
 
-    monkeypatch.setattr(quotas_module, "stored", late)
+    monkeypatch.setattr(quotas_module, "stored_quotas", late)
     with pytest.raises(InvalidRequest, match="kv-v1/"):
         await server.call("update", f"{RATE}/q", {"rate": 7, "path": "kv-v1"})
     with pytest.raises(NotFound):
@@ -106,15 +106,15 @@ async def test_a_quota_for_a_mount_that_has_just_moved_is_refused(server, monkey
 
 
 async def test_a_limit_that_is_changed_while_its_mount_moves(server, monkeypatch):
-    follow = Quotas.follow
+    follow = Quotas.move_mount
 
     async def slowly(*arguments):
-        monkeypatch.setattr(Quotas, "follow", follow)
+        monkeypatch.setattr(Quotas, "move_mount", follow)
         await follow(*arguments)
         await server.call("update", f"{RATE}/q", {"rate": 7, "path": "kv-v1"})
 
     await server.call("update", f"{RATE}/q", {"rate": 5, "path": "kv-v1"})
-    monkeypatch.setattr(Quotas, "follow", slowly)
+    monkeypatch.setattr(Quotas, "move_mount", slowly)
     await server.call("update", "sys/remount", {"from": "kv-v1", "to": "moved"})
     quota = (await server.call("read", f"{RATE}/q")).data
     assert (quota["path"], quota["rate"]) == ("moved/", 7)

@@ -68,7 +68,7 @@ async def test_the_last_commits_are_shown_with_the_durations_of_their_parts(raft
     assert len((await raft.call("read", "sys/storage/raft/commits")).data["commits"]) > 1
 
 
-async def test_autopilot_is_configured_in_part(raft):
+async def test_a_partial_autopilot_configuration_keeps_the_defaults(raft):
     path = "sys/storage/raft/autopilot/configuration"
     await raft.call("update", path, {"server_stabilization_time": "1m", "max_trailing_logs": 5})
     assert (await raft.call("read", path)).data == {

@@ -58,7 +58,7 @@ async def test_compressed_values(server):
 
 
 @pytest.mark.parametrize("value", [b"G\x1f\x8bnonsense", b"G" + gzip.compress(bytes(33 << 20))])
-async def test_values_that_cannot_be_decompressed_are_refused(server, value):
+async def test_values_that_cannot_be_decompressed_are_rejected(server, value):
     await server.call("update", "sys/raw/x", {"value": base64.b64encode(value).decode(), "encoding": "base64"})
     with pytest.raises(InvalidRequest, match="compressed=false"):
         await server.call("read", "sys/raw/x")
@@ -67,7 +67,7 @@ async def test_values_that_cannot_be_decompressed_are_refused(server, value):
 @pytest.mark.parametrize(
     "key", ["core/keyring", "core/root", "core/seal-config", "core/stored-root", "core/shamir-key"]
 )
-async def test_keys_of_the_seal_are_out_of_reach(server, key):
+async def test_seal_keys_are_inaccessible(server, key):
     for op in ("read", "update", "delete"):
         with pytest.raises(InvalidRequest, match=f'cannot access "{key}"'):
             await server.call(op, f"sys/raw/{key}", {"value": "x"} if op == "update" else None)
@@ -85,11 +85,11 @@ async def test_keys_of_the_seal_are_out_of_reach(server, key):
         ("/x", {"value": "x", "compression_type": "lz4"}),
     ],
 )
-async def test_invalid_writes_are_refused(server, path, data):
+async def test_invalid_writes_are_rejected(server, path, data):
     with pytest.raises(InvalidRequest):
         await server.call("update", f"sys/raw{path}", data)
 
 
-def test_vaults_mark_before_compressed_values():
+def test_a_value_with_vaults_compression_prefix_is_decompressed():
     written_by_bao = base64.b64decode("Rx+LCAAAAAAAAv/KSM3JyQcMAIamEDYFAAAA")
-    assert raw._decompressed(written_by_bao) == b"hello"
+    assert raw._decompress(written_by_bao) == b"hello"

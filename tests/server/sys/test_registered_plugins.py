@@ -31,7 +31,7 @@ async def detailed(server, name="kerberos"):
     return [plugin for plugin in plugins if plugin["name"] == name]
 
 
-async def test_a_program_is_listed_with_its_versions(server):
+async def test_a_plugin_is_listed_with_its_versions(server):
     await register(server, args=["-a"], env=["TOKEN=secret"])
     await register(server, version="1.10")
     await register(server, version="v1.2.0")
@@ -64,13 +64,13 @@ async def test_arguments_can_follow_the_command(server):
         ({"oci_image": "x"}, "containers"),
     ],
 )  # fmt: skip
-async def test_what_cannot_be_registered(server, given, message):
+async def test_invalid_registrations_are_rejected(server, given, message):
     with pytest.raises(InvalidRequest, match=message):
         await register(server, **given)
     assert await detailed(server) == []
 
 
-async def test_a_program_can_have_the_name_of_an_engine(server):
+async def test_a_plugin_can_have_the_name_of_a_builtin_engine(server):
     await register(server, "sys/plugins/catalog/secret/kv", version="v1.0.0")
     assert [plugin["builtin"] for plugin in await detailed(server, "kv")] == [True, False]
     assert (await server.call("read", "sys/plugins/catalog/secret/kv")).data["builtin"]
@@ -114,7 +114,7 @@ async def test_a_pinned_version(server):
         await server.call("read", "sys/plugins/pins/none/kerberos")
 
 
-async def test_only_the_root_namespace_registers_programs(server):
+async def test_only_the_root_namespace_registers_plugins(server):
     await server.call("update", "sys/namespaces/team")
     for path in (PATH, PIN):
         for op in ("update", "delete"):

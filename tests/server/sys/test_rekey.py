@@ -7,32 +7,32 @@ from caveau.framework.clock import FakeClock
 from caveau.framework.errors import InvalidRequest, PermissionDenied
 from caveau.server.config import ServerConfig
 from caveau.server.core import Core
-from caveau.server.requests.request import Incoming
+from caveau.server.requests.request import LogicalRequest
 from caveau.server.seal.init import initialize
 from caveau.storage.inmem import InmemStore
 from caveau.storage.seals.group import SealGroup
-from caveau.tests.server.seal.conftest import SelfOpeningSeal
+from caveau.tests.server.seal.conftest import FakeAutoSeal
 
 
-class AutoServer:
+class AutoUnsealServer:
     """A server with auto-unseal. ``root`` is its root token, and ``shares`` are its three recovery shares (threshold
     2).
     """
 
-    async def start(self) -> AutoServer:
-        self.core = Core(ServerConfig(), InmemStore(), SealGroup({"static": SelfOpeningSeal()}), clock=FakeClock())
+    async def start(self) -> AutoUnsealServer:
+        self.core = Core(ServerConfig(), InmemStore(), SealGroup({"static": FakeAutoSeal()}), clock=FakeClock())
         init_result = await initialize(self.core.seal, recovery_shares=3, recovery_threshold=2)
         self.root, self.shares = init_result["root_token"], init_result["recovery_keys"]
         await self.core.start()
         return self
 
     async def call(self, op, path, data=None, token=""):
-        return (await self.core.handle(Incoming("id", op, f"sys/{path}", token=token, data=data or {}))).data
+        return (await self.core.handle(LogicalRequest("id", op, f"sys/{path}", token=token, data=data or {}))).data
 
 
 @pytest.fixture
 async def auto():
-    server = await AutoServer().start()
+    server = await AutoUnsealServer().start()
     yield server
     await server.core.stop()
 
@@ -59,7 +59,7 @@ async def test_recovery_shares_are_replaced(auto, base, by_token):
 
 
 @pytest.mark.parametrize(("base", "by_token"), [("rekey-recovery-key", False), ("rotate/recovery", True)])
-async def test_new_recovery_shares_count_once_they_are_verified(auto, base, by_token):
+async def test_new_recovery_shares_take_effect_after_verification(auto, base, by_token):
     token = auto.root if by_token else ""
     attempt = await auto.call("update", f"{base}/init", TWO_OF_TWO | {"require_verification": True}, token)
     for share in auto.shares[:2]:
@@ -88,7 +88,7 @@ async def test_rotations_need_a_token_and_the_two_kinds_do_not_mix(auto):
     assert (await auto.call("read", "rotate/recovery/init", token=auto.root))["started"]
 
 
-async def test_where_shares_unseal_there_are_no_recovery_shares(server):
+async def test_a_shamir_seal_has_no_recovery_shares(server):
     for op, step in (("read", "init"), ("update", "init"), ("delete", "init"), ("read", "verify")):
         with pytest.raises(InvalidRequest, match="recovery rekeying not supported"):
             await server.call(op, f"sys/rekey-recovery-key/{step}", token="")

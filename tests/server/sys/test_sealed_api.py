@@ -68,7 +68,7 @@ async def test_the_policies_of_a_token_decide(closed):
     assert (await closed.call("update", "sys/generate-root/update", share, token=operator)).data["complete"]
 
 
-async def test_everybody_learns_who_may_do_it(closed):
+async def test_who_can_and_explain_reflect_the_token_requirement(closed):
     await closed.policy("operator", OPERATOR)
     await closed.token(["operator"], no_default_policy=True)
     params = {"path": "sys/generate-root/attempt", "operation": "update"}
@@ -92,24 +92,25 @@ async def test_without_a_token_the_nonce_cancels_a_rekey_operation():
     async with serving(server) as http:
 
         async def begin() -> str:
-            return (await http.ask("PUT", "/v1/sys/rekey/init", NEW_SHARE, token="")).json["nonce"]
+            return (await http.request("PUT", "/v1/sys/rekey/init", NEW_SHARE, token="")).json["nonce"]
 
         nonce = await begin()
         for body in (None, {}, {"nonce": ""}, {"nonce": "x"}):
-            response = await http.ask("DELETE", "/v1/sys/rekey/init", body, token="")
+            response = await http.request("DELETE", "/v1/sys/rekey/init", body, token="")
             assert (response.status, "nonce" in response.errors[0]) == (400, True)
-        assert (await http.ask("DELETE", "/v1/sys/rekey/init", {"nonce": nonce}, token="")).status == 204
+        assert (await http.request("DELETE", "/v1/sys/rekey/init", {"nonce": nonce}, token="")).status == 204
         nonce = await begin()  # The previous operation was cancelled.
-        assert (await http.ask("DELETE", f"/v1/sys/rekey/init?nonce={nonce}", token="")).status == 204
+        assert (await http.request("DELETE", f"/v1/sys/rekey/init?nonce={nonce}", token="")).status == 204
 
         await begin()
-        assert (await http.ask("DELETE", "/v1/sys/rekey/init")).status == 204  # with a token
+        assert (await http.request("DELETE", "/v1/sys/rekey/init")).status == 204  # with a token
         await begin()
         server.clock.advance(599)
-        assert (await http.ask("DELETE", "/v1/sys/rekey/init", token="")).status == 400
+        assert (await http.request("DELETE", "/v1/sys/rekey/init", token="")).status == 400
         server.clock.advance(1)  # The operation now counts as abandoned.
-        assert (await http.ask("DELETE", "/v1/sys/rekey/init", token="")).status == 204
-        assert (await http.ask("DELETE", "/v1/sys/rekey/init", token="")).status == 204  # No operation is in progress.
+        assert (await http.request("DELETE", "/v1/sys/rekey/init", token="")).status == 204
+        # No operation is in progress.
+        assert (await http.request("DELETE", "/v1/sys/rekey/init", token="")).status == 204
     await server.core.stop()
 
 

@@ -47,13 +47,13 @@ async def test_nobody_sees_more_than_policies_show(server, secrets):
     assert await search(server, await server.token(["notes"]), query="ann") == ["kv-v2/shop/mail"]
 
 
-async def test_notes_are_found_by_those_who_may_change_nothing_else(server, secrets):
+async def test_custom_metadata_is_searchable_despite_allowed_parameters(server, secrets):
     rule = 'capabilities = ["list", "read", "update"]\n allowed_parameters = { "custom_metadata" = [] }'
     await server.policy("notes", f'path "kv-v2/metadata/*" {{ {rule} }}')
     assert await search(server, await server.token(["notes"]), query="owner=ann") == ["kv-v2/shop/mail"]
 
 
-async def test_too_many_results_are_cut_with_a_warning(server, secrets):
+async def test_too_many_results_are_truncated_with_a_warning(server, secrets):
     response = await server.call("read", "sys/search", {"limit": 1})
     assert len(response.data["keys"]) == 1
     assert "more than 1" in response.warnings[0]
@@ -96,7 +96,7 @@ async def test_user_names_and_hosts_are_found_on_request(server, logins):
         assert await search(server, query=other, data=True) == []
 
 
-async def test_a_search_finds_the_present_user_name(server, logins):
+async def test_a_search_finds_the_current_user_name(server, logins):
     async def matches(name):
         return await search(server, query=name, data=True)
 

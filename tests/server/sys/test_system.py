@@ -41,7 +41,7 @@ def resource(path: str) -> str:
     return re.match(r"(internal/)?[^/]+", path)[0]
 
 
-async def test_a_namespace_has_only_the_routes_that_are_named_for_it(server, team):
+async def test_a_namespace_has_only_the_allowed_routes(server, team):
     unavailable, available = set(), set()
     for op, path in requests():
         for token in (server.root, team, ""):
@@ -58,7 +58,7 @@ async def test_a_namespace_has_only_the_routes_that_are_named_for_it(server, tea
     assert len(unavailable | available) == len(requests())
 
 
-async def test_who_administers_a_namespace_takes_no_part_in_generating_a_root_token(server, team):
+async def test_a_namespace_administrator_cannot_take_part_in_root_token_generation(server, team):
     created = await server.call("update", "sys/generate-root-token/attempt")
     for op, path in (("read", "attempt"), ("delete", "attempt"), ("update", "attempt"), ("update", "update")):
         with pytest.raises(InvalidRequest, match="unavailable in namespaces"):

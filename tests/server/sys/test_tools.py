@@ -7,7 +7,7 @@ import hashlib
 
 import pytest
 from caveau.framework.errors import InvalidRequest
-from caveau.framework.tools import HASHES, MAX_RANDOM
+from caveau.framework.tools import HASHES, MAX_RANDOM_BYTES
 
 
 @pytest.mark.parametrize("algorithm", sorted(HASHES))
@@ -31,7 +31,7 @@ async def test_published_vector(server):
 @pytest.mark.parametrize(
     "body", [{"input": "not base64!"}, {"input": "YQ==", "algorithm": "md5"}, {"input": "YQ==", "format": "x"}]
 )
-async def test_hashes_that_are_refused(server, body):
+async def test_invalid_hash_requests_are_rejected(server, body):
     with pytest.raises(InvalidRequest):
         await server.call("update", "sys/tools/hash", body)
 
@@ -41,7 +41,7 @@ async def test_hashes_that_are_refused(server, body):
     [
         ("", {}, 32),
         ("", {"bytes": 1}, 1),
-        ("", {"bytes": MAX_RANDOM}, MAX_RANDOM),
+        ("", {"bytes": MAX_RANDOM_BYTES}, MAX_RANDOM_BYTES),
         ("/8", {"bytes": 9}, 8),
         ("/platform", {}, 32),
         ("/all/8", {}, 8),
@@ -54,7 +54,7 @@ async def test_random_bytes(server, path, body, size):
     assert size < 8 or samples[0] != samples[1]
 
 
-async def test_a_seal_without_entropy_leaves_it_to_the_platform_and_says_so(server):
+async def test_a_seal_without_entropy_falls_back_to_the_platform_with_a_warning(server):
     response = await server.call("update", "sys/tools/random/seal/8", {"format": "hex"})
     assert len(bytes.fromhex(response.data["random_bytes"])) == 8
     assert response.warnings
@@ -63,10 +63,10 @@ async def test_a_seal_without_entropy_leaves_it_to_the_platform_and_says_so(serv
 @pytest.mark.parametrize(
     ("path", "body"),
     [
-        ("", {"bytes": 0}), ("", {"bytes": -1}), ("", {"bytes": MAX_RANDOM + 1}), ("", {"source": "none"}),
+        ("", {"bytes": 0}), ("", {"bytes": -1}), ("", {"bytes": MAX_RANDOM_BYTES + 1}), ("", {"source": "none"}),
         ("", {"format": "x"}), ("/0", {}), ("/99999999999999999999", {}), ("/none", {}), ("/platform/x", {}),
     ],
 )  # fmt: skip
-async def test_random_that_is_refused(server, path, body):
+async def test_invalid_random_requests_are_rejected(server, path, body):
     with pytest.raises(InvalidRequest):
         await server.call("update", f"sys/tools/random{path}", body)

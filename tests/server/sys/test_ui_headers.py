@@ -31,7 +31,7 @@ async def test_headers_are_set_shown_and_removed(server):
 @pytest.mark.parametrize(
     ("name", "values"), [("X-Foo", []), ("X-Vault-Foo", ["a"]), ("X-Foo", ["a\r\nSet-Cookie: b"]), ("X", ["a" * 9000])]
 )
-async def test_invalid_headers_are_refused(server, name, values):
+async def test_invalid_headers_are_rejected(server, name, values):
     with pytest.raises(InvalidRequest):
         await server.call("update", f"{HEADERS}/{name}", {"values": values})
 

@@ -21,7 +21,7 @@ async def people(server):
     await server.call("update", "identity/group", {"name": "ops", "policies": ["reads"], "member_entity_ids": [id_]})
 
 
-async def who(server, path: str, operation: str = "read") -> set[tuple[str, str]]:
+async def who_can(server, path: str, operation: str = "read") -> set[tuple[str, str]]:
     response = await server.call("read", "sys/internal/acl/who-can", {"path": path, "operation": operation})
     return {(holder["kind"], holder["name"]) for holder in response.data["holders"] if holder["policies"] != ["root"]}
 
@@ -33,12 +33,12 @@ async def test_roles_users_teams_entities_and_tokens(server, people):
         ("auth/userpass/users", "ann"), ("auth/approle/role", "web"), ("auth/github/map/teams", "dev"),
         ("entity", "eve"), ("token", token),
     }  # fmt: skip
-    assert await who(server, "kv-v2/data/app") == expected
-    assert await who(server, "kv-v2/app") == expected  # as in "kv get"
-    assert await who(server, "kv-v2/app", "update") == {
+    assert await who_can(server, "kv-v2/data/app") == expected
+    assert await who_can(server, "kv-v2/app") == expected  # as in "kv get"
+    assert await who_can(server, "kv-v2/app", "update") == {
         ("auth/userpass/users", "bob")
     }  # the rule in reads is more specific
-    assert await who(server, "kv-v2/app", "list") == set()
+    assert await who_can(server, "kv-v2/app", "list") == set()
 
 
 async def test_who_has_a_policy(server, people):
@@ -55,7 +55,7 @@ async def test_who_has_a_policy(server, people):
     assert response.warnings == ["6 more have this policy, but you may not list them."]
 
 
-async def test_templates_take_their_values_from_who_has_logged_in(server, people):
+async def test_templates_use_the_values_of_users_who_have_logged_in(server, people):
     accessor = (await server.call("read", "sys/auth/userpass")).data["accessor"]
     team = f"{{{{identity.entity.aliases.{accessor}.custom_metadata.team}}}}"
     await server.policy("teams", f'path "kv-v2/data/{team}/*" {{ capabilities = ["read"] }}')
@@ -63,7 +63,7 @@ async def test_templates_take_their_values_from_who_has_logged_in(server, people
         user = {"password": "x", "token_policies": "teams", "alias_metadata": {"team": metadata}}
         await server.call("update", f"auth/userpass/users/{name}", user)
         await server.call("update", f"auth/userpass/login/{name}", {"password": "x"}, token="")
-    assert await who(server, "kv-v2/data/shop/web/a") == {("auth/userpass/users", "kim")}
+    assert await who_can(server, "kv-v2/data/shop/web/a") == {("auth/userpass/users", "kim")}
     response = await server.call("read", "sys/internal/acl/who-can", {"path": "kv-v2/data/shop/web/a"})
     [warning] = response.warnings
     assert warning.startswith('Not auth/userpass/users lou: the rule "kv-v2/data/')
@@ -74,15 +74,15 @@ async def test_tokens_of_parents_reach_a_namespace(server, people):
     await server.policy("above", 'path "team/kv/*" { capabilities = ["read"] }')
     await server.call("update", "auth/userpass/users/kim", {"password": "x", "token_policies": "above"})
     await server.call("update", "sys/mounts/kv", {"type": "kv"}, namespace="team/")
-    assert await who(server, "team/kv/app") == {("auth/userpass/users", "kim")}
+    assert await who_can(server, "team/kv/app") == {("auth/userpass/users", "kim")}
 
 
-async def test_a_wrong_question_is_refused(server):
+async def test_an_invalid_operation_is_rejected(server):
     with pytest.raises(InvalidRequest, match="operation must be one of"):
-        await who(server, "kv-v2/app", "see")
+        await who_can(server, "kv-v2/app", "see")
 
 
-async def test_nobody_is_named_whom_the_caller_may_not_list(server, people):
+async def test_holders_that_the_caller_cannot_list_are_hidden(server, people):
     await server.policy(
         "helpdesk",
         """

@@ -23,7 +23,7 @@ async def unwrap(server: Server, token: str) -> dict[str, Any]:
     return (await server.call("update", "sys/wrapping/unwrap", token=token)).data
 
 
-async def test_an_answer_is_picked_up_once(server):
+async def test_a_response_is_unwrapped_once(server):
     info = await wrapped(server)
     assert info.token.startswith("hvs.")
     assert (info.ttl, info.creation_path) == (60, "sys/wrapping/wrap")
@@ -36,7 +36,7 @@ async def test_an_answer_is_picked_up_once(server):
         await server.call("update", "sys/wrapping/unwrap", {"token": info.token})
 
 
-async def test_another_token_can_pick_up(server):
+async def test_another_token_can_unwrap(server):
     info = await wrapped(server)
     holder = await server.token(["default"])
     response = await server.call("update", "sys/wrapping/unwrap", {"token": info.token}, holder)
@@ -53,7 +53,7 @@ async def test_only_one_of_many_simultaneous_unwraps_succeeds():
     await server.core.stop()
 
 
-async def test_nothing_of_it_is_left(server):
+async def test_unwrapping_leaves_nothing_in_storage(server):
     before = set(await server.keys_stored("namespaces/"))
     info = await wrapped(server)
     assert info.token.encode() not in b"".join((await server.plain()).values())
@@ -61,7 +61,7 @@ async def test_nothing_of_it_is_left(server):
     assert set(await server.keys_stored("namespaces/")) == before
 
 
-async def test_any_answer_can_be_wrapped_and_says_how_it_came_to_be(server):
+async def test_any_response_can_be_wrapped_and_reports_its_creation_path(server):
     await server.call("update", "kv-v2/data/a", {"data": SECRET})
     info = (await server.call("read", "kv-v2/data/a", wrap_ttl=60.0)).wrap_info
     assert info.creation_path == "kv-v2/data/a"
@@ -78,7 +78,7 @@ async def test_responses_without_content_or_envelope_are_not_wrapped(server):
     assert (await server.call("read", "sys/health", wrap_ttl=60.0)).wrap_info is None
 
 
-async def test_looking_does_not_use_it_up(server):
+async def test_a_lookup_does_not_consume_the_token(server):
     info = await wrapped(server, 90)
     for token in ("", server.root):
         for _ in range(2):
@@ -91,7 +91,7 @@ async def test_looking_does_not_use_it_up(server):
         await server.call("update", "sys/wrapping/lookup", {"token": info.token})
 
 
-async def test_its_time_ends(server):
+async def test_a_wrapping_token_expires(server):
     info = await wrapped(server, 60)
     server.clock.advance(61)
     for data, token in (({}, info.token), ({"token": info.token}, None)):
@@ -102,7 +102,7 @@ async def test_its_time_ends(server):
     assert len(await server.keys_stored("namespaces/")) < before
 
 
-async def test_rewrapping_gives_a_new_token_and_the_time_again(server):
+async def test_rewrapping_returns_a_new_token_with_a_fresh_ttl(server):
     info = await wrapped(server, 60)
     server.clock.advance(50)
     fresh = (await server.call("update", "sys/wrapping/rewrap", {"token": info.token})).wrap_info
@@ -132,7 +132,7 @@ async def test_a_wrapping_token_does_nothing_else_and_is_spent_by_trying(server,
         await unwrap(server, info.token)
 
 
-async def test_tokens_that_wrap_nothing(server):
+async def test_ordinary_tokens_are_not_valid_wrapping_tokens(server):
     plain = await server.token(["default"])
     for path in ("sys/wrapping/unwrap", "sys/wrapping/rewrap", "sys/wrapping/lookup"):
         for token in (plain, "none", server.root):

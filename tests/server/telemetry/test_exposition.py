@@ -8,7 +8,7 @@ from caveau.server.config.model import TelemetryConfig
 from caveau.server.telemetry.exposition import Naming, as_json, as_prometheus, collect
 from prometheus_client.parser import text_string_to_metric_families
 
-QUIET = TelemetryConfig(disable_hostname=True)
+NO_HOSTNAME = TelemetryConfig(disable_hostname=True)
 
 
 @pytest.fixture
@@ -20,18 +20,18 @@ def metrics():
     return registry
 
 
-def shown(metrics, config=QUIET, now=1_700_000_007.0):
+def render_json(metrics, config=NO_HOSTNAME, now=1_700_000_007.0):
     return as_json(collect(metrics, Naming(config, "box-1"), now, [value("runtime.sys_bytes", 5)]))
 
 
-def families(metrics, config=QUIET):
+def families(metrics, config=NO_HOSTNAME):
     """Return the metrics in Prometheus text format, and the parsed metric families by name."""
     text = as_prometheus(collect(metrics, Naming(config, "box-1"), 0.0)).decode()
     return text, {family.name: family for family in text_string_to_metric_families(text)}
 
 
 def test_json_has_gauges_counters_and_samples(metrics):
-    output = shown(metrics)
+    output = render_json(metrics)
     assert output["Timestamp"] == "2023-11-14 22:13:20 +0000 UTC"
     assert output["Gauges"] == [
         {"Name": "vault.core.unsealed", "Value": 1.0, "Labels": {"cluster": "c"}},
@@ -47,13 +47,13 @@ def test_json_has_gauges_counters_and_samples(metrics):
     assert (sample["Name"], sample["Count"], sample["Max"]) == ("vault.route.read.kv-v2-", 1, 4.0)  # milliseconds
 
 
-def test_json_is_about_the_last_whole_interval(metrics):
-    metrics.turn(1_700_000_010.0)
-    output = shown(metrics, now=1_700_000_013.0)
+def test_json_covers_the_last_complete_interval(metrics):
+    metrics.end_interval(1_700_000_010.0)
+    output = render_json(metrics, now=1_700_000_013.0)
     assert output["Timestamp"] == "2023-11-14 22:13:20 +0000 UTC"
     assert len(output["Counters"]) == len(output["Samples"]) == 1
-    metrics.turn(1_700_000_020.0)
-    output = shown(metrics, now=1_700_000_023.0)
+    metrics.end_interval(1_700_000_020.0)
+    output = render_json(metrics, now=1_700_000_023.0)
     assert (output["Counters"], output["Samples"]) == ([], [])
     assert len(output["Gauges"]) == 2
 
@@ -86,20 +86,20 @@ def test_labels_cannot_break_out_of_their_line(metrics):
     assert output["vault_x"].samples[0].labels == {"path": 'a"} 1\nevil 1'}
 
 
-def test_gauges_carry_the_host_name_unless_told_otherwise(metrics):
-    names = [gauge["Name"] for gauge in shown(metrics, TelemetryConfig())["Gauges"]]
+def test_gauges_carry_the_host_name_by_default(metrics):
+    names = [gauge["Name"] for gauge in render_json(metrics, TelemetryConfig())["Gauges"]]
     assert names == ["vault.box-1.core.unsealed", "vault.box-1.runtime.sys_bytes"]
     assert "vault_box_1_core_unsealed" in families(metrics, TelemetryConfig())[1]
 
 
 def test_the_host_name_as_a_label(metrics):
     config = TelemetryConfig(disable_hostname=True, enable_hostname_label=True)
-    assert shown(metrics, config)["Counters"][0]["Labels"] == {"auth_method": "userpass", "host": "box-1"}
+    assert render_json(metrics, config)["Counters"][0]["Labels"] == {"auth_method": "userpass", "host": "box-1"}
 
 
 def test_another_prefix(metrics):
     config = TelemetryConfig(disable_hostname=True, metrics_prefix="caveau")
-    assert shown(metrics, config)["Counters"][0]["Name"] == "caveau.token.creation"
+    assert render_json(metrics, config)["Counters"][0]["Name"] == "caveau.token.creation"
 
 
 @pytest.mark.parametrize(
@@ -113,11 +113,11 @@ def test_another_prefix(metrics):
 )
 def test_the_longest_prefix_decides_what_is_left_out(metrics, default, rules, names):
     config = TelemetryConfig(disable_hostname=True, filter_default=default, prefix_filter=rules)
-    output = shown(metrics, config)
+    output = render_json(metrics, config)
     assert [metric["Name"] for metric in (*output["Counters"], *output["Samples"])] == names
 
 
-def test_what_alerts_for_vault_compare(metrics):
+def test_metrics_that_vault_alerts_rely_on(metrics):
     """Alerts written for Vault rely on a count that exists before the first leadership loss, and on equal counts of
     created and stored tokens.
     """

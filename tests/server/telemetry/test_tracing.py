@@ -64,7 +64,7 @@ async def test_a_read_has_no_commit(traced):
     assert [span.name for span in exporter.get_finished_spans()] == ["engine kv", "read kv-v2/data/{path:path}"]
 
 
-async def test_refusals_are_no_errors_of_the_server(traced):
+async def test_denials_are_not_server_errors(traced):
     server, exporter = traced
     with pytest.raises(PermissionDenied):
         await server.call("read", "kv-v2/data/a", token="none")
@@ -73,7 +73,7 @@ async def test_refusals_are_no_errors_of_the_server(traced):
     assert span.status.status_code is StatusCode.UNSET
 
 
-async def test_nothing_secret_leaves(traced):
+async def test_spans_contain_no_secrets(traced):
     server, exporter = traced
     token = await server.token(["default"])
     await server.call("update", "kv-v2/data/hidden-name", {"data": {"password": "hidden-value"}})
@@ -91,13 +91,13 @@ async def test_without_tracing_nothing_is_made():
     assert tracing(ServerConfig()) is None
 
 
-def test_packages_that_are_missing_are_named(monkeypatch):
+def test_missing_packages_are_reported(monkeypatch):
     monkeypatch.setitem(sys.modules, "opentelemetry.exporter.otlp.proto.http.trace_exporter", None)
     with pytest.raises(MissingExtra, match=r"pip install 'caveau\[otel\]'"):
         tracing(configured("http://127.0.0.1:4318"))
 
 
-def test_a_collector_gets_them():
+def test_spans_are_exported_to_a_collector():
     received = []
 
     class Collector(BaseHTTPRequestHandler):

@@ -13,21 +13,21 @@ def accessors():
 def test_a_key_can_be_found_by_its_accessor_and_vice_versa(accessors):
     keys = [secrets.token_hex(16) for _ in range(500)] + ["0" * 32, "f" * 32, secrets.token_hex(16) + ".a1B2c3"]
     for key in keys:
-        accessor = accessors.of(key)
+        accessor = accessors.from_key(key)
         assert len(accessor.partition(".")[0]) == 32
         assert accessor != key
-        assert accessors.key(accessor) == key
+        assert accessors.to_key(accessor) == key
 
 
 def test_other_servers_have_other_accessors(accessors):
     key = secrets.token_hex(16)
     other = Accessors(secrets.token_bytes(32))
-    assert other.of(key) != accessors.of(key)
-    assert other.key(accessors.of(key)) != key
+    assert other.from_key(key) != accessors.from_key(key)
+    assert other.to_key(accessors.from_key(key)) != key
 
 
-def test_neighbours_have_nothing_in_common(accessors):
-    generated = [accessors.of(f"{number:032x}") for number in range(2000)]
+def test_accessors_of_consecutive_keys_look_random(accessors):
+    generated = [accessors.from_key(f"{number:032x}") for number in range(2000)]
     assert len(set(generated)) == 2000
     for position in range(32):
         assert max(Counter(text[position] for text in generated).values()) < 200
@@ -51,4 +51,4 @@ def test_neighbours_have_nothing_in_common(accessors):
     ],
 )
 def test_an_invalid_accessor_belongs_to_no_token(accessors, text):
-    assert accessors.key(text) == ""
+    assert accessors.to_key(text) == ""

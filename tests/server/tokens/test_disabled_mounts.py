@@ -11,8 +11,8 @@ USERS = 10
 
 
 @pytest.fixture(autouse=True)
-def _few(monkeypatch):
-    monkeypatch.setattr(revocations, "_AT_ONCE", 3)
+def _low_sync_revocation_limit(monkeypatch):
+    monkeypatch.setattr(revocations, "_MAX_SYNC_REVOCATIONS", 3)
 
 
 async def enable(server) -> None:
@@ -36,7 +36,7 @@ async def tokens(server) -> list[str]:
     return [*issued, await server.token(["admin"], by=issued[0])]
 
 
-async def test_they_are_refused_at_once_and_deleted_later(server, tokens):
+async def test_tokens_are_denied_immediately_and_deleted_later(server, tokens):
     before = len(await server.keys_stored("namespaces/root/sys/token/id/"))
     assert (await server.call("delete", "sys/auth/people")).warnings
     assert not any([await server.alive(token) for token in tokens])
@@ -53,7 +53,7 @@ async def test_they_are_refused_at_once_and_deleted_later(server, tokens):
     assert not await server.keys_stored("namespaces/root/sys/token/disabled/")
 
 
-async def test_a_new_mount_at_the_same_path_issues_tokens_that_stay(server, tokens):
+async def test_tokens_of_a_new_mount_at_the_same_path_stay_valid(server, tokens):
     """This holds even if the clock stands still or is set back."""
     new = []
     for _ in range(3):
@@ -68,12 +68,12 @@ async def test_a_new_mount_at_the_same_path_issues_tokens_that_stay(server, toke
     assert not server.tenant.tokens.is_revoking
 
 
-async def test_a_moved_mount_leaves_none_either(server, tokens):
+async def test_a_remount_revokes_the_tokens_too(server, tokens):
     await server.call("update", "sys/remount", {"from": "auth/people", "to": "auth/staff"})
     assert not any([await server.alive(token) for token in tokens])
 
 
-async def test_a_standby_refuses_them_too():
+async def test_a_standby_denies_the_tokens_too():
     async with cluster() as two:
         active, standby = two.nodes
         active.tenant.namespaces.reaper.task.cancel()

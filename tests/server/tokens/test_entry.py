@@ -8,10 +8,10 @@ import json
 
 import pytest
 from caveau.framework.errors import PermissionDenied, StoredByNewer
-from caveau.server.tokens.tokens import TokenEntry, key_of_lease
+from caveau.server.tokens.tokens import TokenEntry, token_key_of_lease
 
 
-async def made(server, later, type_="service"):
+async def create_token(server, later, type_="service"):
     """Create a token with ``later`` fields, as a later version would store it, and return the token string."""
     now, uses = server.clock.time(), 5 if type_ == "service" else 0
     entry = TokenEntry(
@@ -26,26 +26,26 @@ async def made(server, later, type_="service"):
 
 @pytest.mark.parametrize("type_", ["service", "batch"])
 async def test_a_later_field_that_can_be_ignored_changes_nothing(server, type_):
-    token = await made(server, {"colour?": "red"}, type_)
+    token = await create_token(server, {"colour?": "red"}, type_)
     assert (await server.call("read", "auth/token/lookup-self", token=token)).data["policies"] == ("default",)
 
 
 async def test_later_fields_survive_changes_of_the_token(server):
-    token = await made(server, {"colour?": "red"})
+    token = await create_token(server, {"colour?": "red"})
     await server.call("update", "auth/token/renew-self", {"increment": "2h"}, token)
     entry = await server.tenant.tokens.lookup(server.tenant.store, token)
     assert entry.later == {"colour?": "red"}
 
 
 @pytest.mark.parametrize("type_", ["service", "batch"])
-async def test_a_token_with_an_unknown_restriction_is_refused(server, type_):
-    token = await made(server, {"only_on": "mondays", "colour?": "red"}, type_)
+async def test_a_token_with_an_unknown_restriction_is_rejected(server, type_):
+    token = await create_token(server, {"only_on": "mondays", "colour?": "red"}, type_)
     with pytest.raises(StoredByNewer, match=r"\(only_on\): upgrade this server"):
         await server.call("read", "auth/token/lookup-self", token=token)
 
 
 async def test_a_token_with_an_unknown_restriction_can_be_revoked(server):
-    token = await made(server, {"only_on": "mondays"})
+    token = await create_token(server, {"only_on": "mondays"})
     (accessor,) = [
         candidate
         for candidate in (await server.call("list", "auth/token/accessors")).data["keys"]
@@ -56,7 +56,7 @@ async def test_a_token_with_an_unknown_restriction_can_be_revoked(server):
         await server.call("read", "auth/token/lookup-self", token=token)
 
 
-def test_the_first_versions_can_read_every_list():
+def test_the_first_versions_can_read_every_entry():
     """The first versions have 22 fields, ignore a 23rd, and treat a token with -1 uses as used up."""
     entry = TokenEntry("a", ("default",), "auth/token/create", 5.0, num_uses=3, key="k")
     old, free, bound = (json.loads(entry._replace(later=fields).dump()) for fields in ({}, {"a?": 1}, {"a": 1}))
@@ -77,9 +77,9 @@ def test_later_fields_have_defaults():
 
 def test_the_lifetime_of_an_entry():
     entry = TokenEntry(creation_time=100.0, expire_time=160.0)
-    assert (entry.granted, entry._replace(last_renewal=150.0).granted) == (60, 10)
+    assert (entry.granted_ttl, entry._replace(last_renewal=150.0).granted_ttl) == (60, 10)
     assert [entry.ttl(now) for now in (100.5, 160.0, 200.0)] == [59, 0, 0]
-    assert (TokenEntry(creation_time=100.0).granted, TokenEntry().ttl(100.0)) == (0, 0)
+    assert (TokenEntry(creation_time=100.0).granted_ttl, TokenEntry().ttl(100.0)) == (0, 0)
 
 
 def test_only_the_root_policy_makes_a_root_token():
@@ -101,4 +101,4 @@ def test_a_token_without_an_entity_is_a_client_by_its_policies_and_namespace(nam
 
 
 def test_the_lease_of_a_secret_belongs_to_no_token():
-    assert key_of_lease("db/creds/web/" + "a" * 24, b"{}") == ""
+    assert token_key_of_lease("db/creds/web/" + "a" * 24, b"{}") == ""

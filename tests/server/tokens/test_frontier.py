@@ -9,7 +9,7 @@ import pytest
 from caveau.framework.errors import Sealed
 from caveau.server.mounts.layout import ROOT
 from caveau.server.tokens import token_trees
-from caveau.server.tokens.token_trees import DISABLED, ENDING
+from caveau.server.tokens.token_trees import DISABLED_MOUNTS_PREFIX, FRONTIER_PREFIX
 
 from .bare import TEAM, BareTokens
 
@@ -27,7 +27,7 @@ async def family(bare, children=3, **fields):
 
 
 @asynccontextmanager
-async def working(bare):
+async def running_worker(bare):
     """Run the background revocation worker for the duration of the block."""
     task = asyncio.create_task(bare.tokens.trees.work(bare.store))
     try:
@@ -46,22 +46,22 @@ async def test_descendants_are_invalid_immediately_and_deleted_in_the_background
     assert await bare.write(trees.revoke, key, most=limit) is True
     assert len(bare.stored(ROOT.prefix + "sys/token/id/")) == 1 + 6 - limit
     assert bare.tokens.is_revoking is (limit < 6)
-    assert set(bare.stored(ENDING).values()) <= {b""}
+    assert set(bare.stored(FRONTIER_PREFIX).values()) <= {b""}
     assert not any([await bare.lookup(text) for text in texts])
     assert not any([await bare.tokens.by_accessor(bare.store, accessor) for accessor in accessors])
     assert await bare.lookup(other_text) == await bare.tokens.by_accessor(bare.store, other.accessor) == other
-    async with working(bare):
-        await trees.ended(key)
+    async with running_worker(bare):
+        await trees.wait_until_revoked(key)
     assert (bare.stored(), bare.tokens.is_revoking) == (before, False)
     assert await bare.write(trees.revoke, key) is False
 
 
 async def test_the_worker_waits_for_the_next_revocation(bare):
-    async with working(bare):
+    async with running_worker(bare):
         for _ in range(2):
             key, _ = await family(bare)
             await bare.write(bare.tokens.trees.revoke, key, most=1)
-            await bare.tokens.trees.ended(key)
+            await bare.tokens.trees.wait_until_revoked(key)
             assert bare.stored() == {}
 
 
@@ -76,17 +76,17 @@ async def test_an_expired_token_deletes_only_a_few_descendants_in_the_shared_tra
 async def test_a_standby_and_a_restarted_server_know_the_unfinished_work(bare, spare):
     key, texts = await family(bare)
     await bare.write(bare.tokens.trees.revoke, key, spare_children=spare, most=0)
-    assert bare.stored(ENDING) == {key: b"spare" if spare else b""}
+    assert bare.stored(FRONTIER_PREFIX) == {key: b"spare" if spare else b""}
     standby, restarted = BareTokens(bare.physical), BareTokens(bare.physical)
-    await standby.tokens.trees.follow(standby.store)
+    await standby.tokens.trees.sync_from_store(standby.store)
     await restarted.tokens.trees.open(restarted.store)
     for server in (bare, standby, restarted):
         assert [bool(await server.lookup(text)) for text in texts] == [spare] * 6
-    async with working(restarted):
-        await restarted.tokens.trees.ended(key)
+    async with running_worker(restarted):
+        await restarted.tokens.trees.wait_until_revoked(key)
     if spare:
         assert [(await restarted.lookup(text)).parent == "" for text in texts] == [True, False] * 3
-        assert not bare.stored(ENDING) | bare.stored(bare.tokens.children(key))
+        assert not bare.stored(FRONTIER_PREFIX) | bare.stored(bare.tokens.children(key))
     else:
         assert bare.stored() == {}
 
@@ -97,11 +97,11 @@ async def test_a_large_family_stays_in_the_stored_frontier_until_it_is_deleted(b
     frontiers = []
 
     async def record(view, entries):
-        frontiers.append(key in bare.stored(ENDING) or not bare.stored(bare.tokens.children(key)))
+        frontiers.append(key in bare.stored(FRONTIER_PREFIX) or not bare.stored(bare.tokens.children(key)))
 
     bare.tokens.on_revoke.append(record)
-    async with working(bare):
-        await bare.tokens.trees.ended(key)
+    async with running_worker(bare):
+        await bare.tokens.trees.wait_until_revoked(key)
     assert len(frontiers) > 2
     assert all(frontiers)
     assert bare.stored() == {}
@@ -133,11 +133,11 @@ async def test_sealing_stops_the_worker_and_fails_those_who_wait(bare):
     await bare.tokens.trees.work(bare.store)
     bare.tokens.trees.close()
     with pytest.raises(Sealed):
-        await bare.tokens.trees.ended(key)
+        await bare.tokens.trees.wait_until_revoked(key)
 
 
 async def test_a_failing_revocation_is_retried_after_the_others(bare, monkeypatch):
-    monkeypatch.setattr(token_trees, "_AGAIN_SECONDS", 0)
+    monkeypatch.setattr(token_trees, "_RETRY_SECONDS", 0)
     keys = [(await family(bare, 1))[0] for _ in range(2)]
     for key in keys:
         await bare.write(bare.tokens.trees.revoke, key, most=0)
@@ -149,8 +149,8 @@ async def test_a_failing_revocation_is_retried_after_the_others(bare, monkeypatc
             raise OSError
 
     bare.tokens.on_revoke.append(fail_once)
-    async with working(bare):
-        await bare.tokens.trees.ended(keys[1])
+    async with running_worker(bare):
+        await bare.tokens.trees.wait_until_revoked(keys[1])
     assert attempts == [keys[1], keys[0], keys[1]]
 
 
@@ -163,19 +163,19 @@ async def test_a_disabled_mount_covers_its_service_tokens_and_their_descendants(
     valid = [(await bare.create(**login | fields))[1] for fields in others]
     disabled, now = bare.tokens.disabled, bare.clock.time()
     until = await bare.write(disabled.add, namespace, "auth/a.b/", now)
-    assert bare.stored(DISABLED) == {f"{namespace.id}.auth%2Fa.b%2F": b"%d" % (now * 1000)}
+    assert bare.stored(DISABLED_MOUNTS_PREFIX) == {f"{namespace.id}.auth%2Fa.b%2F": b"%d" % (now * 1000)}
     assert until == pytest.approx(now + 0.0005, abs=1e-6)
     entry, text = await bare.create(**login)  # by a new mount, in the same millisecond
     assert entry.creation_time == pytest.approx(now + 0.0015, abs=1e-6)
     assert (await bare.create(**login, creation_time=now + 0.0012))[0].creation_time == now + 0.0012
     standby, restarted = BareTokens(bare.physical), BareTokens(bare.physical)
-    await standby.tokens.trees.follow(standby.store)
+    await standby.tokens.trees.sync_from_store(standby.store)
     await restarted.tokens.trees.open(restarted.store)
     assert all([await bare.lookup(token) for token in valid])
     for server in (bare, standby, restarted):
         assert [bool(await server.lookup(token)) for token in [*invalid, text]] == [False, False, True]
     await bare.write(disabled.remove, namespace, "auth/a.b/", until)
-    assert (bare.stored(DISABLED), bare.tokens.is_revoking) == ({}, False)
+    assert (bare.stored(DISABLED_MOUNTS_PREFIX), bare.tokens.is_revoking) == ({}, False)
 
 
 async def test_a_mount_that_is_disabled_again_stays_so_until_its_last_tokens_are_deleted(bare):
@@ -190,12 +190,12 @@ async def test_a_mount_that_is_disabled_again_stays_so_until_its_last_tokens_are
     assert await bare.lookup(text) is None
 
 
-async def test_the_disabled_mounts_of_a_deleted_namespace_are_forgotten(bare):
+async def test_the_disabled_mounts_of_a_deleted_namespace_are_removed(bare):
     disabled = bare.tokens.disabled
     await bare.write(disabled.add, TEAM, "auth/a/", bare.clock.time())
-    await bare.write(disabled.forget, ROOT)
+    await bare.write(disabled.drop_namespace, ROOT)
     assert bare.tokens.is_revoking
-    await bare.write(disabled.forget, TEAM)
+    await bare.write(disabled.drop_namespace, TEAM)
     assert (bare.stored(), bare.tokens.is_revoking) == ({}, False)
 
 
@@ -205,7 +205,7 @@ async def test_a_namespace_can_be_deleted_while_its_disabled_mount_is_being_fini
 
     async def both(txn):
         await disabled.remove(txn, TEAM, "auth/a/", until)
-        disabled.forget(txn, TEAM)
+        disabled.drop_namespace(txn, TEAM)
 
     await bare.store.run(both)
     assert (caplog.messages, bare.tokens.is_revoking) == ([], False)

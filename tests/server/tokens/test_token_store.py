@@ -6,11 +6,11 @@ import hashlib
 from time import perf_counter
 
 import pytest
-from caveau.framework.base64text import for_url
+from caveau.framework.base64text import encode_urlsafe
 from caveau.framework.errors import InvalidRequest, StoredByNewer
 from caveau.server.mounts.layout import ROOT
 from caveau.server.tokens import adopted
-from caveau.server.tokens.entry import ROOT_PATH, key_of_lease, lease_id
+from caveau.server.tokens.entry import ROOT_PATH, lease_id, token_key_of_lease
 from caveau.tests.adopting import BATCH_KEY, protobuf
 from caveau.tests.server.adoption import old_tokens
 from Crypto.Cipher import AES
@@ -42,15 +42,15 @@ async def test_the_stored_form_of_a_token(bare, namespace):
         f"{namespace.prefix}sys/expire/{int((now + 60) * 1000):012x}.token.{key}": b"",
         f"{namespace.prefix}sys/lease/id/auth/token/create/h{int(now * 1000):012x}{key}": b"",
     }
-    assert bare.stored()[bare.tokens.record(key)] == entry.dump()
-    assert key_of_lease(lease_id(entry), b"") == key
+    assert bare.stored()[bare.tokens.storage_key(key)] == entry.dump()
+    assert token_key_of_lease(lease_id(entry), b"") == key
     assert await bare.lookup(text) == await bare.tokens.by_accessor(bare.store, entry.accessor) == entry
     await bare.write(bare.tokens.remove, entry)
     assert bare.stored() == before
 
 
 @each_namespace
-async def test_an_adopted_token_keeps_its_accessor_and_its_lease_id(bare, namespace):
+async def test_a_migrated_token_keeps_its_accessor_and_its_lease_id(bare, namespace):
     native, _ = await bare.create(namespace=namespace.token_id)
     before, accessor = bare.stored(), VAULT_ACCESSOR + suffix(namespace)
     key = bare.tokens.hash("s.old" + suffix(namespace))
@@ -59,25 +59,26 @@ async def test_an_adopted_token_keeps_its_accessor_and_its_lease_id(bare, namesp
     assert await bare.tokens.by_accessor(bare.store, accessor) == entry
     assert set(await bare.tokens.accessors(bare.store, namespace)) == {accessor, native.accessor}
     assert bare.stored(namespace.prefix)[f"sys/token/accessor/{accessor}"] == key.encode()
-    assert key_of_lease("auth/old/h1", bare.stored(namespace.prefix)["sys/lease/id/auth/old/h1"]) == key
+    assert token_key_of_lease("auth/old/h1", bare.stored(namespace.prefix)["sys/lease/id/auth/old/h1"]) == key
     await bare.write(bare.tokens.remove, entry)
     assert bare.stored() == before
     assert await bare.tokens.by_accessor(bare.store, accessor) is None
 
 
-async def test_an_adopted_token_without_an_accessor_gets_one(bare):
+async def test_a_migrated_token_without_an_accessor_gets_one(bare):
     await bare.write(bare.tokens.adopt, bare.entry(key=bare.tokens.hash("s.old")))
     entry = await bare.lookup("s.old")
     assert await bare.tokens.by_accessor(bare.store, entry.accessor) == entry
     assert bare.stored(ROOT.prefix + "sys/lease/id/") == {lease_id(entry): b""}
 
 
-async def test_the_signed_text_of_a_vault_token_means_its_id(bare):
+async def test_a_signed_vault_token_resolves_to_its_id(bare):
     entry, text = await bare.create()
     assert await bare.lookup(old_tokens.signed(text)) == entry
-    short = "hvs." + for_url(protobuf({3: {1: "a" * 19}}))  # Not longer than a token ID, so it is treated as one.
-    assert len(short) == adopted.LONGEST_ID
-    assert bare.tokens.hash(short) != bare.tokens.hash(adopted.id_in(short))
+    # Not longer than a token ID, so it is treated as one.
+    short = "hvs." + encode_urlsafe(protobuf({3: {1: "a" * 19}}))
+    assert len(short) == adopted.MAX_TOKEN_ID_LENGTH
+    assert bare.tokens.hash(short) != bare.tokens.hash(adopted.extract_token_id(short))
 
 
 @pytest.mark.parametrize(
@@ -93,7 +94,7 @@ async def test_any_text_can_be_looked_up(bare):
     assert await bare.tokens.by_accessor(bare.store, "nonsense") is None
 
 
-async def test_a_chosen_text_can_be_used_once(bare):
+async def test_a_custom_token_id_must_be_unique(bare):
     entry, text = await bare.create("chosen")
     assert (text, await bare.lookup("chosen")) == ("chosen", entry)
     with pytest.raises(InvalidRequest, match="duplicate ID"):
@@ -115,7 +116,7 @@ async def test_a_batch_token_is_its_encrypted_entry_without_the_fields_for_renew
     fields = {"explicit_max_ttl": 5, "period": 5, "renewable": True, "internal": {"a": "b"}}
     entry, text = await bare.create(type="batch", **fields)
     assert entry == bare.entry(type="batch") == await bare.lookup(text)
-    assert bare.barrier.decrypt("sys/token/batch", adopted.decoded(text.removeprefix("hvb."))) == entry.dump()
+    assert bare.barrier.decrypt("sys/token/batch", adopted.decode_base64url(text.removeprefix("hvb."))) == entry.dump()
     assert (lease_id(entry), bare.stored()) == ("", {})
     assert await bare.lookup(text + suffix(TEAM)) is None
     assert await bare.lookup("hvb.!") is None
@@ -163,7 +164,7 @@ async def test_renewal_moves_the_expiry(bare):
 async def test_a_token_without_limits_neither_expires_nor_is_used_up(bare):
     entry, text = await bare.create()
     assert await bare.write(bare.tokens.use, entry.key) == entry
-    await bare.write(bare.tokens.end_spent, entry.key)
+    await bare.write(bare.tokens.revoke_if_used_up, entry.key)
     await bare.write(bare.tokens.expire, entry.key)
     assert await bare.lookup(text) == entry
 
@@ -171,12 +172,12 @@ async def test_a_token_without_limits_neither_expires_nor_is_used_up(bare):
 async def test_a_token_is_deleted_after_its_last_use(bare):
     entry, text = await bare.create(num_uses=2)
     assert (await bare.write(bare.tokens.use, entry.key)).num_uses == 1
-    await bare.write(bare.tokens.end_spent, entry.key)
+    await bare.write(bare.tokens.revoke_if_used_up, entry.key)
     assert (await bare.write(bare.tokens.use, entry.key)).num_uses == -1
     assert await bare.write(bare.tokens.use, entry.key) is None
     assert await bare.lookup(text) is None
     for _ in range(2):
-        await bare.write(bare.tokens.end_spent, entry.key)
+        await bare.write(bare.tokens.revoke_if_used_up, entry.key)
         assert bare.stored() == {}
 
 
@@ -184,9 +185,9 @@ async def test_the_lease_of_a_login_counts_for_the_quota_of_its_role(bare):
     index = bare.leases[ROOT.prefix]
     await index.watch("quota", "auth/token/", "", "web")
     entry, _ = await bare.create(login_role="web")
-    assert index.watched("quota") == 1
+    assert index.watched_count("quota") == 1
     await bare.write(bare.tokens.remove, entry)
-    assert index.watched("quota") == 0
+    assert index.watched_count("quota") == 0
 
 
 async def test_metrics_count_creations_and_revocations(bare):
@@ -232,7 +233,7 @@ async def test_tidy_keeps_the_reference_to_a_token_that_is_created_meanwhile(bar
 async def test_an_accessor_cannot_point_into_the_data_of_a_secrets_engine(bare):
     key = "0" * 32 + f".root/logical/uuid/secret.{TEAM.id}"
     await bare.write(bare.tokens.put, bare.entry(key=key))
-    assert await bare.tokens.by_accessor(bare.store, bare.tokens._accessors.of(key)) is None
+    assert await bare.tokens.by_accessor(bare.store, bare.tokens._accessors.from_key(key)) is None
 
 
 async def test_a_token_is_in_the_index_of_its_entity_until_it_is_revoked(bare):

@@ -62,7 +62,7 @@ async def test_revoking_a_token_leaves_nothing_of_it(server):
     assert set(await server.plain()) == before
 
 
-async def test_revoke_orphan_spares_the_children_and_their_own(server):
+async def test_revoke_orphan_spares_the_descendants(server):
     await server.policy("maker", MAKER)
     parent = await server.token(["maker"])
     child = await server.token(["maker"], by=parent)
@@ -84,7 +84,7 @@ async def test_an_orphan_outlives_its_creator(server):
 
 
 @pytest.mark.parametrize("uses", [1, 2, 5])
-async def test_exactly_so_many_uses_whatever_is_asked(server, uses):
+async def test_every_request_consumes_exactly_one_use(server, uses):
     """Successful requests, denied requests and requests for missing paths each count as one use."""
     requests = [("read", "auth/token/lookup-self"), ("read", "sys/mounts"), ("read", "no/such/path"),
              ("read", "auth/token/no-such-path"), ("read", "cubbyhole/x"), ("read", "sys/policies/acl/x")]  # fmt: skip
@@ -102,7 +102,7 @@ async def test_exactly_so_many_uses_whatever_is_asked(server, uses):
         assert not await server.alive(token)
 
 
-async def test_uses_are_counted_once_each_when_everybody_comes_at_once():
+async def test_concurrent_requests_each_consume_one_use():
     server = await Server(SlowStore()).start(("kv-v2",))
     token = await server.token(["root"], num_uses=20, ttl="1h")
 
@@ -160,7 +160,7 @@ async def test_children_are_bound_to_the_addresses_of_their_parent(server, polic
     assert (await server.lookup(response.auth["client_token"])).get("bound_cidrs") == bound
 
 
-async def test_a_root_token_without_an_end_is_bound_to_addresses_too(server):
+async def test_a_non_expiring_root_token_is_bound_to_addresses_too(server):
     await server.call("update", "auth/token/roles/near", {"token_bound_cidrs": "10.0.0.0/8"})
     token = await server.token(["root"], at="auth/token/create/near")
     await server.call("read", "auth/token/lookup-self", token=token, remote_address="10.1.2.3")
@@ -196,7 +196,7 @@ async def test_a_batch_token_works_without_being_stored(server):
         await server.call("read", "auth/token/lookup-self", token=token)
 
 
-async def test_a_batch_token_ends_with_its_parent_and_an_orphan_does_not(server):
+async def test_a_batch_token_is_revoked_with_its_parent_unless_it_is_an_orphan(server):
     await server.policy("maker", MAKER + ' path "auth/token/create-orphan" { capabilities = ["update"] }')
     parent = await server.token(["maker"])
     child = await server.token(by=parent, type="batch")
@@ -205,7 +205,7 @@ async def test_a_batch_token_ends_with_its_parent_and_an_orphan_does_not(server)
     assert (await server.alive(child), await server.alive(orphan)) == (False, True)
 
 
-async def test_a_batch_token_ends_when_its_parent_expires(server):
+async def test_a_batch_token_is_invalid_after_its_parent_expires(server):
     await server.policy("maker", MAKER)
     parent = await server.token(["maker"], ttl="1h")
     child = await server.token(by=parent, type="batch", ttl="10h")
@@ -225,7 +225,7 @@ async def test_tokens_of_both_kinds_outlive_rotation_and_sealing(server):
     assert (await server.call("read", "cubbyhole/x", token=service)).data
 
 
-async def test_a_batch_token_that_was_tampered_with_is_none(server):
+async def test_a_tampered_batch_token_is_invalid(server):
     token = await server.token(["default"], type="batch")
     body = token[4:]
     forged = ["hvb.", "hvb.x", "hvb." + body[:-4], "hvb." + body[:20], "hvb." + body[::-1], "hvb.ä" + body,
@@ -235,14 +235,14 @@ async def test_a_batch_token_that_was_tampered_with_is_none(server):
             await server.call("read", "auth/token/lookup-self", token=text)
 
 
-async def test_batch_tokens_of_another_server_are_none(server):
+async def test_batch_tokens_of_another_server_are_invalid(server):
     other = await Server().start()
     with pytest.raises(PermissionDenied):
         await server.call("read", "auth/token/lookup-self", token=await other.token(["default"], type="batch"))
     await other.core.stop()
 
 
-async def test_accessors_name_tokens_without_telling_them(server):
+async def test_accessors_identify_tokens_without_revealing_them(server):
     token = await server.token(["default"])
     accessor = (await server.lookup(token))["accessor"]
     assert accessor in (await server.call("list", "auth/token/accessors")).data["keys"]
@@ -255,14 +255,14 @@ async def test_accessors_name_tokens_without_telling_them(server):
     assert accessor not in (await server.call("list", "auth/token/accessors")).data["keys"]
 
 
-async def test_an_accessor_is_no_token(server):
+async def test_an_accessor_is_not_a_token(server):
     accessor = (await server.lookup(await server.token(["default"])))["accessor"]
     for text in (accessor, server.tenant.tokens.hash(accessor)):
         with pytest.raises(PermissionDenied):
             await server.call("read", "auth/token/lookup-self", token=text)
 
 
-async def test_tidy_removes_what_points_to_nothing(server):
+async def test_tidy_removes_dangling_references(server):
     token = await server.token(["default"])
     token_entry = await server.tenant.tokens.lookup(server.tenant.store, token)
     assert token_entry is not None
@@ -273,13 +273,13 @@ async def test_tidy_removes_what_points_to_nothing(server):
 
     await server.tenant.store.run(lose)
     assert (await server.call("update", "auth/token/tidy")).status == 202
-    await asyncio.gather(*server.tenant.running())
+    await asyncio.gather(*server.tenant.running_tasks())
     removed = {key for key in before - set(await server.plain()) if "/sys/expire/" not in key}
     assert {key.split("/")[4] for key in removed} == {"id", "parent"}
     assert await server.alive(server.root)
 
 
-async def test_the_same_text_cannot_be_two_tokens(server):
+async def test_a_duplicate_token_id_is_rejected(server):
     await server.token(["default"], id="mine")
     with pytest.raises(InvalidRequest, match="duplicate ID"):
         await server.token(["default"], id="mine")

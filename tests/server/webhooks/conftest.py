@@ -63,8 +63,8 @@ async def write(server: Server, *names: str, **options: Any) -> None:
     """Write secrets, and wait until their events have been queued for the matching webhooks."""
     for name in names:
         await server.call("update", f"kv-v2/data/{name}", {"data": {}}, **options)
-    await server.tenant.namespaces.events.distributed()
-    if (accepting := server.core.webhooks._accepting) is not None:
+    await server.tenant.namespaces.events.wait_until_distributed()
+    if (accepting := server.core.webhooks._persist_task) is not None:
         await asyncio.wait([accepting])
 
 
@@ -74,7 +74,7 @@ async def until(condition: Callable[[], Awaitable[object]]) -> None:
             await asyncio.sleep(0.01)
 
 
-async def pending(server: Server, count: int) -> None:
+async def wait_for_pending(server: Server, count: int) -> None:
     """Wait until exactly ``count`` events are pending for the webhook ``HOOK``."""
 
     async def has_count() -> bool:
@@ -83,7 +83,7 @@ async def pending(server: Server, count: int) -> None:
     await until(has_count)
 
 
-async def fail(server: Server, receiver: Receiver, *names: str) -> None:
+async def write_and_fail_delivery(server: Server, receiver: Receiver, *names: str) -> None:
     """Take the receiver down, write secrets, and wait until the delivery of each event has failed once."""
     receiver.down, receiver.refused = True, 0
     await write(server, *names)
@@ -110,7 +110,7 @@ async def _serve(receiver: Receiver) -> AsyncIterator[None]:
 
 @pytest.fixture
 async def receiver(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Receiver]:
-    monkeypatch.setattr(delivery, "_LOOK_SECONDS", 0.02)  # Poll often, because tests advance the fake clock.
+    monkeypatch.setattr(delivery, "_POLL_INTERVAL_SECONDS", 0.02)  # Poll often, because tests advance the fake clock.
     receiver = Receiver()
     async with _serve(receiver):
         yield receiver

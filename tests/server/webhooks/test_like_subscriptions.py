@@ -10,7 +10,7 @@ import pytest
 from caveau.framework.errors import PermissionDenied
 from caveau.server.events import subscription
 from caveau.server.events.events import Event
-from caveau.tests.server.webhooks.conftest import HOOK, pending, write
+from caveau.tests.server.webhooks.conftest import HOOK, wait_for_pending, write
 
 ROUNDS = 20  # Per seed.
 LAST = 'path "kv-v2/data/last" { capabilities = ["list", "subscribe"] subscribe_event_types = ["*"] }'
@@ -19,7 +19,7 @@ TYPES = ("*", "kv-v2/data-*", "kv-v2/data-delete")
 FILTER = 'list_scan_response_keys_filter_path = "{{ .path }}{{ .key }}"'
 
 
-def rule(rng, path):
+def random_rule(rng, path):
     """Generate a random policy rule that often allows events about ``path``."""
     capabilities = [word for word in ("read", "list", "subscribe") if rng.random() < 0.85] or ["deny"]
     extras = [f"subscribe_event_types = {json.dumps([rng.choice(TYPES)])}"]
@@ -39,7 +39,7 @@ def subscribe(rng):
     return f'path "{path}" {{ capabilities = ["read"] {rng.choice(("", "", "", *limits))} }}'
 
 
-async def live(server, token, types, filter):
+async def collect_live_events(server, token, types, filter):
     """Subscribe, and return a task that collects the type and path of each event before the one for ``last``."""
     data = {"json": "true"} | ({"filter": filter} if filter else {})
     stream = (await server.call("read", f"sys/events/subscribe/{types}", data, token)).stream
@@ -59,18 +59,18 @@ async def live(server, token, types, filter):
 
 @pytest.mark.parametrize("seed", range(3))
 async def test_a_webhook_gets_what_its_owner_would(server, receiver, monkeypatch, seed):
-    monkeypatch.setattr(subscription, "_CHECK_SECONDS", 0.01)
+    monkeypatch.setattr(subscription, "_TOKEN_CHECK_INTERVAL_SECONDS", 0.01)
     rng, compared = random.Random(seed), 0
     manage = 'path "sys/events/webhooks/*" { capabilities = ["create", "read", "update"] }'
     for number in range(ROUNDS):
-        paths = [rule(rng, f"kv-v2/data/{name}") for name in ("a", "b", "c*", "c/d", "+/e")]
+        paths = [random_rule(rng, f"kv-v2/data/{name}") for name in ("a", "b", "c*", "c/d", "+/e")]
         policy = " ".join((manage, subscribe(rng), LAST, *paths))
         await server.policy(f"p{number}", policy)
         token = await server.token([f"p{number}"])
         types, filter = rng.choice(("*", "kv*", "kv-v2/data-write")), rng.choice(("", 'data_path != "x"'))
         hook = {"url": receiver.url, "event_types": types, "filter": filter, "take_over": True, "secret": ""}
         try:
-            expected = await live(server, token, types, filter)
+            expected = await collect_live_events(server, token, types, filter)
         except PermissionDenied:
             with pytest.raises(PermissionDenied):
                 await server.call("update", HOOK, hook, token)
@@ -86,7 +86,7 @@ async def test_a_webhook_gets_what_its_owner_would(server, receiver, monkeypatch
             posted.append((event.type, event.path))
         assert posted[:-1] == await expected, policy
         compared += len(posted)
-        await pending(server, 0)
+        await wait_for_pending(server, 0)
         await server.call("delete", HOOK)
         while not receiver.posted.empty():
             receiver.posted.get_nowait()
@@ -105,7 +105,7 @@ async def test_a_rule_for_any_spelling_of_a_name_applies(server, receiver):
     await server.policy("p", rules + LAST)
     token = await server.token(["p"])
     await server.call("update", HOOK, {"url": receiver.url, "event_types": "*"}, token)
-    received = await live(server, token, "*", "")
+    received = await collect_live_events(server, token, "*", "")
     await asyncio.sleep(0)  # the subscription begins
     role = {"creation_ldif": "dn: cn=x\nobjectClass: top\n", "deletion_ldif": "dn: cn=x\nchangetype: delete\n"}
     for name in ("Admin", "Team-1"):

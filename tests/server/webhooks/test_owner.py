@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 from caveau.framework.errors import PermissionDenied
-from caveau.tests.server.apply.applying import Home
-from caveau.tests.server.webhooks.conftest import HOOK, pending, write
+from caveau.tests.server.apply.applying import ApplyHarness
+from caveau.tests.server.webhooks.conftest import HOOK, wait_for_pending, write
 
 SUBSCRIBE = 'path "sys/events/subscribe/*" { capabilities = ["read"] }'
 HOOKS = 'path "sys/events/webhooks/*" { capabilities = ["create", "read", "update"] }'
 
 
-def sees(folder):
+def subscribe_rule(folder):
     """Return a policy rule that allows subscribing to events in ``folder``."""
     return f'path "kv-v2/data/{folder}/*" {{ capabilities = ["list", "subscribe"] subscribe_event_types = ["*"] }}'
 
@@ -20,13 +20,13 @@ def sees(folder):
 async def users(server):
     """Return the server with policies for users who may write webhooks. ``ann`` sees events in ``ann/``, and so on."""
     for name in ("ann", "bob"):
-        await server.policy(name, f"{SUBSCRIBE} {HOOKS} {sees(name)}")
+        await server.policy(name, f"{SUBSCRIBE} {HOOKS} {subscribe_rule(name)}")
     managing = HOOKS.replace('"read"', '"read", "sudo"')
-    await server.policy("admin", f"{SUBSCRIBE} {managing} {sees('admin')}")
+    await server.policy("admin", f"{SUBSCRIBE} {managing} {subscribe_rule('admin')}")
     return server
 
 
-async def make(server, receiver, *policies, **entity):
+async def create_webhook(server, receiver, *policies, **entity):
     """Create the webhook with a token that has these policies, and return this token."""
     token = await server.token(list(policies))
     response = await server.call("update", HOOK, {"url": receiver.url, "event_types": "kv-v2/data-*"}, token)
@@ -34,7 +34,7 @@ async def make(server, receiver, *policies, **entity):
     return token
 
 
-async def person(server, name, *policies):
+async def create_user(server, name, *policies):
     """Create a userpass user and log in. Return the entity ID, and a function that logs in again."""
     if server.tenant.router.get("auth/userpass/") is None:
         await server.call("update", "sys/auth/userpass", {"type": "userpass"})
@@ -64,8 +64,8 @@ async def owner(server, token=None, **options):
         {"url": "other"},
     ],
 )
-async def test_no_change_lends_the_rights_of_who_makes_it(users, receiver, change):
-    await make(users, receiver, "ann")
+async def test_a_change_does_not_grant_the_permissions_of_the_caller(users, receiver, change):
+    await create_webhook(users, receiver, "ann")
     if "url" in change:
         change = {"url": receiver.url.replace("events", "other")}
     for token in (None, await users.token(["admin"])):
@@ -76,8 +76,8 @@ async def test_no_change_lends_the_rights_of_who_makes_it(users, receiver, chang
     assert receiver.posted.empty()
 
 
-async def test_who_takes_a_webhook_over_is_its_owner(users, receiver):
-    await make(users, receiver, "ann")
+async def test_take_over_makes_the_caller_the_owner(users, receiver):
+    await create_webhook(users, receiver, "ann")
     bob = await users.token(["bob"])
     response = await users.call("update", HOOK, {"take_over": True}, bob)
     assert response.data["owner"]["policies"] == ("bob", "default")
@@ -92,7 +92,7 @@ async def test_who_takes_a_webhook_over_is_its_owner(users, receiver):
 
 
 async def test_others_cannot_have_the_events_of_the_owner_sent_to_themselves(users, receiver):
-    ann = await make(users, receiver, "ann")
+    ann = await create_webhook(users, receiver, "ann")
     bob = await users.token(["bob"])
     for change in ({"url": "http://127.0.0.1:1/"}, {"event_types": "*"}, {"filter": ""}, {"secret": ""}):
         if change == {"filter": ""}:
@@ -108,8 +108,8 @@ async def test_others_cannot_have_the_events_of_the_owner_sent_to_themselves(use
     assert await receiver.paths(1) == ["kv-v2/data/ann/a"]
 
 
-async def test_a_token_with_fewer_policies_does_not_speak_for_its_owner(users, receiver):
-    _, login = await person(users, "ann", "ann", "bob")
+async def test_a_token_with_fewer_policies_cannot_act_as_the_owner(users, receiver):
+    _, login = await create_user(users, "ann", "ann", "bob")
     token, _ = await login()
     await users.call("update", HOOK, {"url": receiver.url, "event_types": "kv*"}, token)
     await users.policy("child", 'path "auth/token/create" { capabilities = ["update"] }')
@@ -120,33 +120,33 @@ async def test_a_token_with_fewer_policies_does_not_speak_for_its_owner(users, r
     await users.call("update", HOOK, {"filter": 'operation != "x"'}, token)
 
 
-async def test_the_webhook_of_a_disabled_or_deleted_person_gets_nothing(users, receiver):
-    id_, login = await person(users, "ann", "ann")
+async def test_the_webhook_of_a_disabled_or_deleted_entity_gets_nothing(users, receiver):
+    id_, login = await create_user(users, "ann", "ann")
     await users.call("update", HOOK, {"url": receiver.url, "event_types": "kv*"}, (await login())[0])
     owner_info = await owner(users)
     assert (owner_info["entity_id"], owner_info["namespace"]) == (id_, "")
     assert owner_info["entity_name"].startswith("entity_")
     await users.call("update", f"identity/entity/id/{id_}", {"disabled": True})
     await write(users, "ann/a")
-    await pending(users, 0)
+    await wait_for_pending(users, 0)
     await users.call("update", f"identity/entity/id/{id_}", {"disabled": False})
     await write(users, "ann/b")
     assert await receiver.paths(1) == ["kv-v2/data/ann/b"]
     await users.call("delete", f"identity/entity/id/{id_}")
     await write(users, "ann/c")
-    await pending(users, 0)
+    await wait_for_pending(users, 0)
     hook = await users.call("read", HOOK)
     assert "owner is disabled or no longer exists" in hook.warnings[0]
     assert hook.data["owner"]["entity_id"] == id_
     response = await users.call("update", HOOK, {"enabled": True})
     assert "take_over=true" in response.warnings[-1]
     await write(users, "ann/d")
-    await pending(users, 0)
+    await wait_for_pending(users, 0)
     assert receiver.posted.empty()
 
 
 async def test_groups_count_as_long_as_the_owner_is_a_member(users, receiver):
-    id_, login = await person(users, "ann", "ann")
+    id_, login = await create_user(users, "ann", "ann")
     await users.call("update", "identity/group/name/team", {"policies": "bob", "member_entity_ids": id_})
     await users.call("update", HOOK, {"url": receiver.url, "event_types": "kv*"}, (await login())[0])
     await write(users, "bob/a")
@@ -156,8 +156,8 @@ async def test_groups_count_as_long_as_the_owner_is_a_member(users, receiver):
     assert await receiver.paths(1) == ["kv-v2/data/ann/a"]
 
 
-async def test_a_merged_person_is_the_one_who_remains(users, receiver):
-    ann, login = await person(users, "ann", "ann")
+async def test_ownership_follows_an_entity_merge(users, receiver):
+    ann, login = await create_user(users, "ann", "ann")
     await users.call("update", HOOK, {"url": receiver.url, "event_types": "kv*"}, (await login())[0])
     kim = (await users.call("update", "identity/entity", {"name": "kim"})).data["id"]
     await users.call("update", "identity/entity/merge", {"from_entity_ids": ann, "to_entity_id": kim})
@@ -181,7 +181,7 @@ async def test_administrators_of_a_namespace_see_only_where_an_owner_above_comes
     await server.call("update", "sys/mounts/kv-v2", {"type": "kv-v2"}, namespace="a/")
     await server.call("update", HOOK, {"url": receiver.url, "event_types": "kv*"}, namespace="a/")
     assert await owner(server, namespace="a/") == {"namespace": ""}
-    rules = f"{SUBSCRIBE} {HOOKS} {sees('ann')}"
+    rules = f"{SUBSCRIBE} {HOOKS} {subscribe_rule('ann')}"
     await server.call("update", "sys/policies/acl/ann", {"policy": rules}, namespace="a/")
     created = await server.call("update", "auth/token/create", {"policies": ["ann"]}, namespace="a/")
     await server.call("update", HOOK, {"take_over": True}, created.auth["client_token"], namespace="a/")
@@ -192,10 +192,10 @@ async def test_administrators_of_a_namespace_see_only_where_an_owner_above_comes
 
 
 async def test_files_do_not_change_the_owner_unless_they_say_so(users, receiver, tmp_path):
-    token = await make(users, receiver, "ann")
+    token = await create_webhook(users, receiver, "ann")
     secret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
     file = f"{HOOK}: {{url: {receiver.url}, event_types: [kv*], secret: {secret}}}"
-    home = Home(users, tmp_path)  # It applies the files with the root token.
+    home = ApplyHarness(users, tmp_path)  # It applies the files with the root token.
     await home.file("home.yaml", file).apply()
     assert (await owner(users))["policies"] == ("ann", "default")
     await users.call("update", HOOK, {"event_types": "kv-v2/data-*"}, token)

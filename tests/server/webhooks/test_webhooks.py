@@ -6,7 +6,7 @@ import pytest
 from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied
 from caveau.server.webhooks import delivery
 from caveau.server.webhooks.webhook import Webhook
-from caveau.tests.peers import NOWHERE
+from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.server.cluster.fake import cluster
 from caveau.tests.server.webhooks.conftest import HOOK, until, write
 
@@ -55,7 +55,7 @@ async def test_a_negative_limit_lists_all_as_in_other_lists(server, receiver):
     assert (await server.call("list", "sys/events/webhooks", {"limit": -1})).data == {"keys": ["chat"]}
 
 
-async def test_what_fails_is_posted_again_and_blocks_nothing_else(server, receiver):
+async def test_a_failed_delivery_is_retried_and_blocks_nothing_else(server, receiver):
     receiver.answers = [500]
     await server.call("update", HOOK, {"url": receiver.url, "event_types": "kv*", "secret": SECRET})
     await write(server, "a", "b")
@@ -96,7 +96,7 @@ async def test_no_event_is_lost_when_the_server_is_sealed(server, receiver):
     assert sorted(await receiver.paths(3)) == ["kv-v2/data/a", "kv-v2/data/b", "kv-v2/data/c"]
 
 
-async def test_only_what_the_maker_may_see_is_posted(server, receiver):
+async def test_only_what_the_owner_may_see_is_posted(server, receiver):
     await server.policy("mine", POLICY)
     token = await server.token(["mine"])
     with pytest.raises(PermissionDenied):
@@ -134,7 +134,7 @@ async def test_namespaces_have_webhooks_of_their_own(server, receiver):
     assert receiver.posted.empty()
 
 
-async def test_a_receiver_can_end_it(server, receiver, caplog):
+async def test_a_410_response_disables_the_webhook(server, receiver, caplog):
     receiver.answers = [410]
     await server.call("update", HOOK, {"url": receiver.url, "event_types": "kv*"})
     await write(server, "a")
@@ -158,8 +158,8 @@ async def test_a_receiver_can_end_it(server, receiver, caplog):
 
 
 async def test_the_queue_is_bounded(server, monkeypatch, caplog):
-    monkeypatch.setattr("caveau.server.webhooks.webhooks.MOST", 3)
-    await server.call("update", HOOK, {"url": f"http://{NOWHERE}/", "event_types": "kv*"})
+    monkeypatch.setattr("caveau.server.webhooks.webhooks.MAX_PENDING_EVENTS", 3)
+    await server.call("update", HOOK, {"url": f"http://{REFUSING_ADDRESS}/", "event_types": "kv*"})
     await write(server, *"abcde")
 
     async def full():
@@ -182,7 +182,7 @@ async def test_the_queue_is_bounded(server, monkeypatch, caplog):
         ({"namespaces": ["a"] * 101}, "more than 100"),
     ],
 )
-async def test_invalid_settings_are_refused(server, wrong, problem):
+async def test_invalid_settings_are_rejected(server, wrong, problem):
     with pytest.raises(InvalidRequest, match=problem):
         await server.call("update", HOOK, {"url": "https://example.com", "event_types": "x", "enabled": False} | wrong)
 
@@ -196,5 +196,9 @@ async def test_only_the_active_node_posts(receiver):
         assert standby.core.webhooks is None
 
 
-def test_pauses_end_after_a_day():
-    assert sum(delivery._PAUSES) < 86_400 <= sum(delivery._PAUSES) + 2 * delivery._PAUSES[-1]
+def test_retries_stop_after_a_day():
+    assert (
+        sum(delivery._RETRY_DELAYS_SECONDS)
+        < 86_400
+        <= sum(delivery._RETRY_DELAYS_SECONDS) + 2 * delivery._RETRY_DELAYS_SECONDS[-1]
+    )

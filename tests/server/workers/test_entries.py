@@ -7,14 +7,14 @@ import socket
 
 import pytest
 from caveau.framework.errors import StoreError
-from caveau.server.workers.entries import Entries
+from caveau.server.workers.entries import RemoteStorage
 
 
-async def test_only_the_end_of_the_server_is_an_error():
+async def test_pending_reads_fail_only_if_the_server_exits():
     """Otherwise, a worker that shuts down normally would log an error."""
     for server_exits in (True, False):
         ours, theirs = socket.socketpair()
-        entries = Entries(*await asyncio.open_unix_connection(sock=ours))
+        entries = RemoteStorage(*await asyncio.open_unix_connection(sock=ours))
         pending = asyncio.ensure_future(entries.get("a"))
         await asyncio.sleep(0)
         if server_exits:
@@ -22,7 +22,7 @@ async def test_only_the_end_of_the_server_is_an_error():
             with pytest.raises(StoreError):
                 await pending
         await entries.close()
-        await asyncio.wait([entries._hearing])
+        await asyncio.wait([entries._reader_task])
         assert pending.done() is server_exits
         pending.cancel()
         theirs.close()

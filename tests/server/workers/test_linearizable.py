@@ -14,14 +14,14 @@ import time
 from collections import defaultdict
 
 import pytest
-from caveau.tests.server.cluster.linearizable import Kind, Operation, linearizable
-from caveau.tests.server.running import Run
+from caveau.tests.server.cluster.linearizable import Kind, Operation, is_linearizable
+from caveau.tests.server.running import ServerProcess
 
 CLIENTS, REQUESTS, KEYS = 8, 250, 12
 VALUES = itertools.count()
 
 
-def converse(port: int, history: dict[str, list[Operation]], seed: int) -> None:
+def run_client(port: int, history: dict[str, list[Operation]], seed: int) -> None:
     """Run one client that reads and writes at random. It reconnects occasionally, so that it reaches different
     processes.
     """
@@ -56,11 +56,11 @@ def converse(port: int, history: dict[str, list[Operation]], seed: int) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("store", ["raft", "sqlite", "inmem"])
-def test_answers_are_linearizable(tmp_path, store):
+def test_responses_are_linearizable(tmp_path, store):
     path = "" if store == "inmem" else f'path = "{tmp_path / "data"}"'
     config = tmp_path / "caveau.hcl"
     config.write_text(f'worker_processes = 3\nstorage "{store}" {{\n {path}\n}}\n')
-    run = Run(tmp_path, "-dev", "-dev-root-token-id=root", "-dev-listen-address=127.0.0.1:0",
+    run = ServerProcess(tmp_path, "-dev", "-dev-root-token-id=root", "-dev-listen-address=127.0.0.1:0",
               f"-config={config}")  # fmt: skip
 
     def workers() -> list[int]:
@@ -78,7 +78,7 @@ def test_answers_are_linearizable(tmp_path, store):
             assert client.getresponse().read()
             history[f"k{key}"].append(Operation(Kind.WRITE, began, time.monotonic(), value, 1))
         client.close()
-        threads = [threading.Thread(target=converse, args=(port, history, seed)) for seed in range(CLIENTS)]
+        threads = [threading.Thread(target=run_client, args=(port, history, seed)) for seed in range(CLIENTS)]
         for thread in threads:
             thread.start()
         for turn in range(6):
@@ -91,7 +91,7 @@ def test_answers_are_linearizable(tmp_path, store):
         for thread in threads:
             thread.join()
         assert sum(map(len, history.values())) > CLIENTS * REQUESTS * 0.9
-        assert all(map(linearizable, history.values()))
+        assert all(map(is_linearizable, history.values()))
         run.wait_for(lambda: len(workers()) == 4)
     finally:
         assert run.end() == 0, run.log

@@ -12,10 +12,10 @@ from types import SimpleNamespace
 import pytest
 from caveau.framework import Response
 from caveau.server.audit import AuditFailed
-from caveau.server.cluster.following import Following
+from caveau.server.cluster.standby_reloader import StandbyReloader
 from caveau.server.config import ListenerConfig
-from caveau.server.requests.request import Incoming
-from caveau.server.workers.relay import Recorder, Relay
+from caveau.server.requests.request import LogicalRequest
+from caveau.server.workers.relay import Relay, RelayReceiver
 from caveau.server.workers.worker_role import WorkerRole
 from caveau.tests.server.harness import Server
 
@@ -31,12 +31,12 @@ async def enable(server, log):
     await server.call("update", "sys/audit/file", {"type": "file", "options": {"file_path": str(log)}})
 
 
-async def test_entries_for_a_device_that_was_disabled_are_refused(server, tmp_path):
+async def test_entries_for_a_disabled_device_are_rejected(server, tmp_path):
     first, second = tmp_path / "first", tmp_path / "second"
     await enable(server, first)
-    record = partial(server.core.audit.relayed, "file/", server.core.audit.devices["file/"].entry.salt)
+    record = partial(server.core.audit.write_relayed, "file/", server.core.audit.devices["file/"].entry.salt)
     loop, (ours, theirs) = asyncio.get_running_loop(), socket.socketpair()
-    recorder, _ = await loop.create_unix_connection(partial(Recorder, record), sock=theirs)
+    recorder, _ = await loop.create_unix_connection(partial(RelayReceiver, record), sock=theirs)
     _, relay = await loop.create_unix_connection(Relay, sock=ours)
 
     async def error(entry):
@@ -56,7 +56,7 @@ async def test_entries_for_a_device_that_was_disabled_are_refused(server, tmp_pa
     recorder.close()
 
 
-async def test_the_server_answers_requests_that_a_worker_cannot_record(server, tmp_path):
+async def test_the_server_handles_requests_that_a_worker_cannot_audit(server, tmp_path):
     log = tmp_path / "log"
     await server.call("update", "kv-v1/a", {"x": 1})
     await enable(server, log)
@@ -70,7 +70,7 @@ async def test_the_server_answers_requests_that_a_worker_cannot_record(server, t
         return by_the_server
 
     upstream = SimpleNamespace(changes=SimpleNamespace(alone=True), heard=True)
-    following = Following(server.core, server.core.seal, server.core.audit)
+    following = StandbyReloader(server.core, server.core.seal, server.core.audit)
     role = WorkerRole(server.core, following, upstream, [(listener, SimpleNamespace(send=send))])
     request = SimpleNamespace(protocol=SimpleNamespace(listener=listener, forwarded=0))
-    assert await role.handle(request, Incoming("id", "read", "kv-v1/a", token=server.root)) is by_the_server
+    assert await role.handle(request, LogicalRequest("id", "read", "kv-v1/a", token=server.root)) is by_the_server

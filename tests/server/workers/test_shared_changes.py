@@ -18,7 +18,7 @@ def test_every_key_arrives_once(rounds):
     position = changes.end
     for notes in rounds:
         for keys in notes:
-            changes.note(keys)
+            changes.record(keys)
         position, changed = changes.read(position)
         assert changed == {key for keys in notes for key in keys}
         assert position == changes.end
@@ -26,58 +26,58 @@ def test_every_key_arrives_once(rounds):
 
 def test_any_may_have_changed():
     changes = SharedChanges()
-    changes.note(["a"])
-    changes.note(None)
-    changes.note(["b"])
+    changes.record(["a"])
+    changes.record(None)
+    changes.record(["b"])
     assert changes.read(0) == (changes.end, None)
 
 
 def test_more_keys_than_fit_count_as_a_change_of_all_keys():
     changes = SharedChanges()
-    changes.note(map(str, range(100_000)))
+    changes.record(map(str, range(100_000)))
     assert changes.read(0) == (changes.end, None)
 
 
-def test_notes_go_round():
+def test_the_ring_buffer_wraps_around():
     changes, position = SharedChanges(), 0
     for number in range(100_000):
-        changes.note([f"key {number}"])
+        changes.record([f"key {number}"])
         if number % 7 == 0:
             position, changed = changes.read(position)
             assert changed == {f"key {previous}" for previous in range(max(0, number - 6), number + 1)}
-    assert changes.end > 1.5 * module._ROOM
+    assert changes.end > 1.5 * module._RING_BYTES
 
 
 def test_a_reader_that_comes_too_late_learns_that_it_missed_changes():
     changes = SharedChanges()
     for number in range(60_000):
-        changes.note([f"key {number}"])
-    assert changes.end > module._ROOM
+        changes.record([f"key {number}"])
+    assert changes.end > module._RING_BYTES
     assert changes.read(0) == (changes.end, None)
     position = changes.end
-    changes.note(["a"])
+    changes.record(["a"])
     assert changes.read(position) == (changes.end, {"a"})
 
 
 def test_a_note_that_is_not_visible_yet_is_read_the_next_time():
     """A CPU may make the new end position visible before the record itself."""
     changes = SharedChanges()
-    changes.note(["a"])
+    changes.record(["a"])
     middle = changes.end
-    changes.note(["b"])
-    hidden = bytes(changes._notes[middle : middle + 8])
-    changes._notes[middle : middle + 8] = bytes(8)
+    changes.record(["b"])
+    hidden = bytes(changes._ring[middle : middle + 8])
+    changes._ring[middle : middle + 8] = bytes(8)
     assert changes.read(0) == (middle, {"a"})
-    changes._notes[middle : middle + 8] = hidden
+    changes._ring[middle : middle + 8] = hidden
     assert changes.read(middle) == (changes.end, {"b"})
 
 
-def test_reading_beside_writing():
+def test_reading_concurrently_with_writing():
     changes, last, seen = SharedChanges(), 60_000, set()
 
     def write():
         for number in range(last):
-            changes.note([str(number)])
+            changes.record([str(number)])
 
     writer = threading.Thread(target=write)
     writer.start()
@@ -90,11 +90,16 @@ def test_reading_beside_writing():
     assert not complete or seen == {str(number) for number in range(last)}
 
 
-def test_numbers():
+def test_shared_counters_and_flags():
     changes = SharedChanges()
     changes.term, changes.alone = 7, True
-    changes.end_one(0)
-    changes.end_one(module.MOST_WORKERS - 1)
-    changes.end_one(0)
-    assert (changes.term, changes.alone, changes.ended(0), changes.ended(1)) == (7, True, 2, 0)
-    assert changes.ended(module.MOST_WORKERS - 1) == 1
+    changes.count_closed_connection(0)
+    changes.count_closed_connection(module.MAX_WORKERS - 1)
+    changes.count_closed_connection(0)
+    assert (changes.term, changes.alone, changes.closed_connections(0), changes.closed_connections(1)) == (
+        7,
+        True,
+        2,
+        0,
+    )
+    assert changes.closed_connections(module.MAX_WORKERS - 1) == 1

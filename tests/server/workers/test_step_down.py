@@ -7,7 +7,7 @@ import http.client
 import json
 
 import pytest
-from caveau.tests.three import Three
+from caveau.tests.three import ThreeNodeCluster
 from caveau.tests.waiting import until
 
 CLIENTS = 9  # Enough for every process to get some.
@@ -15,7 +15,7 @@ CLIENTS = 9  # Enough for every process to get some.
 
 @pytest.mark.slow
 def test_connections_stay_usable_when_another_node_leads(tmp_path):
-    three = Three(tmp_path)
+    three = ThreeNodeCluster(tmp_path)
     with contextlib.ExitStack() as stack:
         for node in three.nodes.values():
             stack.callback(node.close)

@@ -17,17 +17,17 @@ from pathlib import Path
 
 import pytest
 from caveau.tests.server.audit.test_devices import Collector
-from caveau.tests.server.running import Run
+from caveau.tests.server.running import ServerProcess
 
 WORKERS = 2
 CLIENTS = 9  # Enough for every process to get some.
 TEXT = base64.b64encode(b"x" * 64).decode()
 
 
-class Team:
+class WorkerServer:
     """A dev server with worker processes, and client connections to it."""
 
-    def __init__(self, run: Run, context: ssl.SSLContext | None = None) -> None:
+    def __init__(self, run: ServerProcess, context: ssl.SSLContext | None = None) -> None:
         self.run, self._context = run, context
         # The last listener, because the one of -dev comes first.
         self.port = int(re.findall(r'addr: "127\.0\.0\.1:(\d+)"', run.out)[-1])
@@ -75,15 +75,15 @@ class Team:
 
 @pytest.fixture
 def start(tmp_path):
-    teams: list[Team] = []
+    teams: list[WorkerServer] = []
 
-    def start(settings: str = "", listener: str = "tls_disable = true", context=None) -> Team:
+    def start(settings: str = "", listener: str = "tls_disable = true", context=None) -> WorkerServer:
         (tmp_path / "caveau.hcl").write_text(
             f'worker_processes = {WORKERS}\n{settings}\nlistener "tcp" {{\n address = "127.0.0.1:0"\n {listener}\n}}\n'
         )
         options = "-dev", "-dev-root-token-id=root", "-dev-listen-address=127.0.0.1:0"
-        run = Run(tmp_path, *options, f"-config={tmp_path / 'caveau.hcl'}")
-        teams.append(Team(run.started(), context))
+        run = ServerProcess(tmp_path, *options, f"-config={tmp_path / 'caveau.hcl'}")
+        teams.append(WorkerServer(run.started(), context))
         return teams[-1]
 
     yield start
@@ -93,10 +93,10 @@ def start(tmp_path):
             assert team.run.end() == 0, team.run.log
         assert "Traceback" not in team.run.log, team.run.log
         for pid in team.pids:
-            assert not alive(pid), "a worker outlived its server"
+            assert not stays_alive(pid), "a worker outlived its server"
 
 
-def alive(pid: int) -> bool:
+def stays_alive(pid: int) -> bool:
     """Return whether a process is still running after waiting up to a minute for it to exit."""
     deadline = time.monotonic() + 60
     while time.monotonic() < deadline:
@@ -110,7 +110,7 @@ def alive(pid: int) -> bool:
 
 
 @pytest.fixture
-def team(start) -> Iterator[Team]:
+def team(start) -> Iterator[WorkerServer]:
     return start()
 
 
@@ -122,7 +122,7 @@ def test_a_write_is_visible_to_all_clients(team):
         ] * CLIENTS
 
 
-def test_workers_do_answer(start):
+def test_workers_serve_requests(start):
     team = start('log_requests_level = "info"')
     for _ in range(3):
         assert team.statuses("GET", "secret/config") == {200}
@@ -220,12 +220,12 @@ def test_large_bodies_are_accepted_from_those_who_may_write(team):
         assert team.statuses("POST", "secret/data/other", large, token) == {403}
 
 
-def test_a_limit_holds_for_all_together(team):
+def test_a_rate_limit_applies_across_all_workers(team):
     team.ask(0, "POST", "sys/quotas/rate-limit/all", {"rate": 4, "interval": "1h"})
     assert sorted(status for status, _ in team.all("GET", "secret/config")) == [200] * 4 + [429] * (CLIENTS - 4)
 
 
-def test_a_sealed_server_answers_nobody(team):
+def test_a_sealed_server_returns_503_from_all_processes(team):
     team.ask(0, "POST", "secret/data/a", {"data": {}})
     for _ in range(5):
         assert team.statuses("GET", "secret/data/a") == {200}
@@ -237,16 +237,16 @@ def test_a_sealed_server_answers_nobody(team):
     assert team.ask(0, "POST", "sys/unseal", {"key": key[1]})[1]["sealed"] is False
     team.ready(2 * WORKERS)
     assert team.statuses("GET", "secret/data/a") == {200}
-    assert not any(alive(pid) for pid in team.pids[:WORKERS])
+    assert not any(stays_alive(pid) for pid in team.pids[:WORKERS])
 
 
-def test_another_takes_the_place_of_one_that_dies(team):
+def test_a_worker_that_dies_is_replaced(team):
     os.kill(team.pids[0], signal.SIGKILL)
     team.ready(WORKERS + 1)
     assert team.statuses("GET", "secret/config") == {200}
 
 
-def test_audit_devices_have_every_request_of_all(start, tmp_path):
+def test_audit_devices_log_the_requests_of_all_workers(start, tmp_path):
     team = start()
     log = tmp_path / "audit.log"
     assert team.ask(0, "POST", "sys/audit/file", {"type": "file", "options": {"file_path": str(log)}})[0] == 204
@@ -267,7 +267,7 @@ def test_audit_devices_have_every_request_of_all(start, tmp_path):
     assert team.statuses("GET", "secret/data/a") == {200}
 
 
-def test_an_audit_device_from_a_reload_has_every_request_of_all(start, tmp_path):
+def test_an_audit_device_from_a_reload_logs_the_requests_of_all_workers(start, tmp_path):
     team = start()
     with (tmp_path / "caveau.hcl").open("a") as file:
         file.write(f'audit "file" "main" {{\n options {{\n file_path = "{tmp_path}/audit.log"\n }}\n}}\n')
@@ -277,7 +277,7 @@ def test_an_audit_device_from_a_reload_has_every_request_of_all(start, tmp_path)
     assert ids <= {json.loads(line)["request"]["id"] for line in (tmp_path / "audit.log").read_text().splitlines()}
 
 
-def test_metrics_are_those_of_all(start):
+def test_metrics_include_all_workers(start):
     team = start("", "tls_disable = true\n telemetry {\n unauthenticated_metrics_access = true\n }")
 
     def counted(name):
@@ -295,7 +295,7 @@ def test_metrics_are_those_of_all(start):
         assert {gauge["Value"] for gauge in metrics["Gauges"] if gauge["Name"] == "vault.core.active"} == {1}
 
 
-def test_a_reload_reaches_all(start, tmp_path):
+def test_a_reload_reaches_all_workers(start, tmp_path):
     team = start("", 'tls_disable = true\n custom_response_headers { default = { "X-Own" = ["old"] } }')
     file = tmp_path / "caveau.hcl"
     file.write_text(file.read_text().replace('"old"', '"new"'))
@@ -309,7 +309,7 @@ def test_a_reload_reaches_all(start, tmp_path):
 
 
 @pytest.mark.parametrize("times", [1, 2])
-def test_a_reload_leaves_no_client_without_an_answer(team, times):
+def test_a_reload_keeps_client_connections_working(team, times):
     for reloads in range(1, times + 1):
         team.run.process.send_signal(signal.SIGHUP)
         team.run.wait_for(lambda reloads=reloads: team.run.log.count(" reloaded") == reloads)
@@ -327,7 +327,7 @@ def test_with_tls(start, authority):
         assert {response["data"]["data"]["value"] for _, response in team.all("GET", "secret/data/a")} == {value}
 
 
-def test_certificates_from_other_files_reach_all(start, tmp_path, authority):
+def test_certificates_from_other_files_reach_all_workers(start, tmp_path, authority):
     old, new = authority.issue("old"), authority.issue("new")
     team = start("", f'tls_cert_file = "{old.cert}"\n tls_key_file = "{old.key}"',
                  ssl.create_default_context(cafile=authority.pem))  # fmt: skip

@@ -13,7 +13,7 @@ from typing import Any
 
 from caveau.framework.totp import Totp
 
-Ask = Callable[[str, str, object, dict[str, str]], Awaitable[tuple[int, Any]]]
+SendRequest = Callable[[str, str, object, dict[str, str]], Awaitable[tuple[int, Any]]]
 """A function that takes the verb, path, body and headers, and returns the status and the JSON body."""
 
 
@@ -21,25 +21,25 @@ Ask = Callable[[str, str, object, dict[str, str]], Awaitable[tuple[int, Any]]]
 class Client:
     """An API client. In its methods, ``by`` is the token (root by default) and ``within`` is the namespace."""
 
-    ask: Ask
+    send: SendRequest
     root: str
     time: Callable[[], float]
     """Returns the server's current time."""
-    made: dict[str, str] = field(default_factory=dict)
+    generated: dict[str, str] = field(default_factory=dict)
 
     async def read(self, path: str, *, by: str = "", within: str = "") -> Any:
-        return (await self._ask("GET", path, None, by, within))["data"]
+        return (await self._request("GET", path, None, by, within))["data"]
 
     async def write(self, path: str, /, *, by: str = "", within: str = "", **body: object) -> Any:
-        response = await self._ask("POST", path, body, by, within) or {}
+        response = await self._request("POST", path, body, by, within) or {}
         return response.get("auth") or response.get("data") or response
 
-    async def wrapped(self, path: str, *, by: str = "", ttl: str = "") -> Any:
-        return (await self._ask("GET", path, None, by, "", ttl))["wrap_info"]
+    async def read_wrapped(self, path: str, *, by: str = "", ttl: str = "") -> Any:
+        return (await self._request("GET", path, None, by, "", ttl))["wrap_info"]
 
-    async def _ask(self, verb: str, path: str, body: object, by: str, within: str, ttl: str = "") -> Any:
+    async def _request(self, verb: str, path: str, body: object, by: str, within: str, ttl: str = "") -> Any:
         headers = {"x-vault-token": by or self.root, "x-vault-namespace": within, "x-vault-wrap-ttl": ttl}
-        status, response = await self.ask(
+        status, response = await self.send(
             verb, f"/v1/{path}", body, {name: text for name, text in headers.items() if text}
         )
         assert status < 400, f"{verb} {path}: {status} {response}"
@@ -107,21 +107,21 @@ class Secrets:
         assert await read("cubbyhole/own") == {"note": "mine"}
 
 
-class Large:
+class LargeValues:
     """Large values, which format 2 stores separately. Stores of format 1 have none."""
 
     @staticmethod
     async def put(client: Client) -> None:
-        client.made["large"] = "5000"
+        client.generated["large"] = "5000"
         await client.write("kv/large", text="x" * 5000)
 
     @staticmethod
     async def verify(client: Client) -> None:
-        if length := int(client.made.get("large", 0)):
+        if length := int(client.generated.get("large", 0)):
             assert await client.read("kv/large") == {"text": "x" * length}
 
 
-class Keys:
+class TransitKeys:
     text = base64.b64encode(b"the plaintext").decode()
 
     @classmethod
@@ -129,20 +129,20 @@ class Keys:
         write = client.write
         await write("sys/mounts/transit", type="transit")
         await write("transit/keys/cipher")
-        client.made["ciphertext"] = (await write("transit/encrypt/cipher", plaintext=cls.text))["ciphertext"]
+        client.generated["ciphertext"] = (await write("transit/encrypt/cipher", plaintext=cls.text))["ciphertext"]
         await write("transit/keys/cipher/rotate")
         await write("transit/keys/signer", type="ed25519")
-        client.made["signature"] = (await write("transit/sign/signer", input=cls.text))["signature"]
+        client.generated["signature"] = (await write("transit/sign/signer", input=cls.text))["signature"]
 
     @classmethod
     async def verify(cls, client: Client) -> None:
-        write, generated = client.write, client.made
+        write, generated = client.write, client.generated
         assert (await client.read("transit/keys/cipher"))["latest_version"] == 2
         assert (await write("transit/decrypt/cipher", ciphertext=generated["ciphertext"]))["plaintext"] == cls.text
         assert (await write("transit/verify/signer", input=cls.text, signature=generated["signature"]))["valid"]
 
 
-class Logins:
+class AuthMethods:
     ann = {"password": "correct-horse"}
     deployment = {"role_id": "role-of-the-deployment", "secret_id": "secret-of-the-deployment"}
 
@@ -152,7 +152,7 @@ class Logins:
         await write("sys/auth/userpass", type="userpass")
         await write("auth/userpass/users/ann", **cls.ann, token_policies="app")
         login = await write("auth/userpass/login/ann", **cls.ann)
-        client.made |= {"ann": login["client_token"], "entity": login["entity_id"]}
+        client.generated |= {"ann": login["client_token"], "entity": login["entity_id"]}
         await write("sys/auth/approle", type="approle")
         await write(role, token_policies="app", secret_id_num_uses=5)
         await write(f"{role}/role-id", role_id=cls.deployment["role_id"])
@@ -161,37 +161,37 @@ class Logins:
     @classmethod
     async def verify(cls, client: Client) -> None:
         login = await client.write("auth/userpass/login/ann", **cls.ann)
-        assert (login["entity_id"], login["token_policies"]) == (client.made["entity"], ["app", "default"])
+        assert (login["entity_id"], login["token_policies"]) == (client.generated["entity"], ["app", "default"])
         assert (await client.write("auth/approle/login", **cls.deployment))["token_policies"] == ["app", "default"]
 
 
-class Factors:
+class Mfa:
     bob = {"password": "battery-staple"}
 
     @classmethod
     async def put(cls, client: Client) -> None:
         write = client.write
         await write("auth/userpass/users/bob", **cls.bob, token_policies="app")
-        entity = client.made["bob"] = (await write("auth/userpass/login/bob", **cls.bob))["entity_id"]
+        entity = client.generated["bob"] = (await write("auth/userpass/login/bob", **cls.bob))["entity_id"]
         method = (await write("identity/mfa/method/totp", method_name="phone", issuer="Caveau"))["method_id"]
         factor = await write("identity/mfa/method/totp/admin-generate", method_id=method, entity_id=entity)
-        client.made["factor"] = factor["url"].partition("secret=")[2]
+        client.generated["factor"] = factor["url"].partition("secret=")[2]
         await write("identity/mfa/login-enforcement/bob", mfa_method_ids=[method], identity_entity_ids=[entity])
 
     @classmethod
     async def verify(cls, client: Client) -> None:
         requirement = (await client.write("auth/userpass/login/bob", **cls.bob))["mfa_requirement"]
-        app = Totp(client.made["factor"])
+        app = Totp(client.generated["factor"])
         payload = {"phone": [app.code(app.counter(client.time()))]}
         auth = await client.write("sys/mfa/validate", mfa_request_id=requirement["mfa_request_id"], mfa_payload=payload)
-        assert auth["entity_id"] == client.made["bob"]
-        client.made["keeper"] = auth["client_token"]
+        assert auth["entity_id"] == client.generated["bob"]
+        client.generated["keeper"] = auth["client_token"]
 
 
 class Identity:
     @staticmethod
     async def put(client: Client) -> None:
-        write, generated = client.write, client.made
+        write, generated = client.write, client.generated
         await write(f"identity/entity/id/{generated['entity']}", name="ann", metadata={"team": "red"})
         await write(
             "identity/group",
@@ -209,7 +209,7 @@ class Identity:
 
     @staticmethod
     async def verify(client: Client) -> None:
-        read, generated = client.read, client.made
+        read, generated = client.read, client.generated
         entity = await read(f"identity/entity/id/{generated['entity']}")
         assert (entity["name"], entity["metadata"], entity["aliases"][0]["name"]) == ("ann", {"team": "red"}, "ann")
         keepers = await read("identity/group/name/keepers")
@@ -225,12 +225,12 @@ class Approvals:
     @staticmethod
     async def put(client: Client) -> None:
         await client.write("kv/safe", code="1234")
-        wrap_info = await client.wrapped("kv/safe", by=client.made["ann"])
-        client.made |= {"waiting": wrap_info["token"], "accessor": wrap_info["accessor"]}
+        wrap_info = await client.read_wrapped("kv/safe", by=client.generated["ann"])
+        client.generated |= {"waiting": wrap_info["token"], "accessor": wrap_info["accessor"]}
 
     @staticmethod
     async def verify(client: Client) -> None:
-        generated = client.made
+        generated = client.generated
         assert (await client.write("sys/control-group/request", accessor=generated["accessor"]))["approved"] is False
         await client.write("sys/control-group/authorize", accessor=generated["accessor"], by=generated["keeper"])
         assert await client.write("sys/wrapping/unwrap", token=generated["waiting"]) == {"code": "1234"}
@@ -239,7 +239,7 @@ class Approvals:
 class Tokens:
     @staticmethod
     async def put(client: Client) -> None:
-        write, generated = client.write, client.made
+        write, generated = client.write, client.generated
         await write("auth/token/roles/job", allowed_policies="app", orphan=True)
         generated["periodic"] = (await write("auth/token/create/job", policies=["app"], period="24h"))["client_token"]
         generated["batch"] = (await write("auth/token/create", type="batch", policies=["app"], ttl="1h"))[
@@ -247,11 +247,11 @@ class Tokens:
         ]
         child = await write("auth/token/create", by=generated["ann"], ttl="30m", num_uses=3, meta={"for": "a child"})
         generated["child"] = child["client_token"]
-        generated["wrapped"] = (await client.wrapped("kv/folder/app", ttl="1h"))["token"]
+        generated["wrapped"] = (await client.read_wrapped("kv/folder/app", ttl="1h"))["token"]
 
     @staticmethod
     async def verify(client: Client) -> None:
-        read, write, generated = client.read, client.write, client.made
+        read, write, generated = client.read, client.write, client.generated
         for name in ("ann", "periodic", "batch", "child"):
             assert await read("kv/folder/app", by=generated[name]) == {"password": "hunter2"}
         assert await write("sys/wrapping/unwrap", token=generated["wrapped"]) == {"password": "hunter2"}
@@ -272,16 +272,16 @@ class Namespaces:
         await write("kv/app", within="team/sub", password="of the team")
         await write("sys/policies/acl/app", within="team/sub", policy='path "kv/*" { capabilities = ["read"] }')
         token = await write("auth/token/create", within="team/sub", policies=["app"], ttl="1h")
-        client.made["of_sub"] = token["client_token"]
+        client.generated["of_sub"] = token["client_token"]
         await write("sys/namespaces/locked")
-        client.made["unlock"] = (await write("sys/namespaces/api-lock/lock/locked"))["unlock_key"]
+        client.generated["unlock"] = (await write("sys/namespaces/api-lock/lock/locked"))["unlock_key"]
 
     @staticmethod
     async def verify(client: Client) -> None:
         assert (await client.read("sys/namespaces/team"))["custom_metadata"] == {"colour": "red"}
-        secret = await client.read("kv/app", within="team/sub", by=client.made["of_sub"])
+        secret = await client.read("kv/app", within="team/sub", by=client.generated["of_sub"])
         assert secret == {"password": "of the team"}
-        await client.write("sys/namespaces/api-lock/unlock/locked", unlock_key=client.made["unlock"])
+        await client.write("sys/namespaces/api-lock/unlock/locked", unlock_key=client.generated["unlock"])
 
 
 class Settings:
@@ -308,4 +308,16 @@ class Settings:
         assert await read("kv/later") == {"term": "second"}
 
 
-KINDS = (Policies, Secrets, Large, Keys, Logins, Factors, Identity, Approvals, Tokens, Namespaces, Settings)
+KINDS = (
+    Policies,
+    Secrets,
+    LargeValues,
+    TransitKeys,
+    AuthMethods,
+    Mfa,
+    Identity,
+    Approvals,
+    Tokens,
+    Namespaces,
+    Settings,
+)

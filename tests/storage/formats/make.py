@@ -22,9 +22,9 @@ from typing import Any
 
 import aiohttp
 import hvac
-from caveau.tests.peers import CAVEAU, Server, _running, free_port
+from caveau.tests.peers import CAVEAU, Server, _run_server, free_port
 from caveau.tests.postgresql import cluster
-from caveau.tests.three import three
+from caveau.tests.three import three_node_cluster
 from caveau.tests.waiting import until
 
 from .content import KINDS, Client
@@ -49,7 +49,7 @@ def server(home: Path, type_: str, options: str) -> Iterator[tuple[Server, dict[
     port = free_port()
     (home / "server.hcl").write_text(_CONFIG.format(type=type_, options=options, port=port, next=port + 1))
     argv = [*CAVEAU, "server", f"-config={home}/server.hcl"]
-    with _running(argv, f"http://127.0.0.1:{port}", "", home) as running:
+    with _run_server(argv, f"http://127.0.0.1:{port}", "", home) as running:
         client = hvac.Client(url=running.address)
         init_result = client.sys.initialize(secret_shares=1, secret_threshold=1)
         client.sys.submit_unseal_key(init_result["keys"][0])
@@ -69,7 +69,7 @@ async def fill(address: str, key: str, root: str) -> dict[str, str]:
         client = Client(send, root, time.time)
         for kind in KINDS:
             await kind.put(client)
-    return {"key": key, "root": root, "time": str(time.time()), **client.made}
+    return {"key": key, "root": root, "time": str(time.time()), **client.generated}
 
 
 def main(target: Path) -> None:
@@ -88,17 +88,17 @@ def main(target: Path) -> None:
             pass
         shutil.make_archive(str(target / "raft"), "xztar", home / "raft" / "data")
 
-        database_name = database.database()
+        database_name = database.create_database()
         options = f'connection_url = "{database.url(database_name)}"'
         with server(home / "postgresql", "postgresql", options) as (_, generated["postgresql"]):
             pass
         (target / "postgresql.sql.gz").write_bytes(gzip.compress(database.dump(database_name).encode()))
 
-        with three(home / "three") as nodes:
+        with three_node_cluster(home / "three") as nodes:
             a, b = nodes.nodes["a"], nodes.nodes["b"]
             generated["member"] = asyncio.run(fill(a.address, nodes.key, nodes.token))
-            written = a.ask("sys/leader")[1]["raft_committed_index"]
-            until(lambda: b.ask("sys/leader")[1]["raft_applied_index"] >= written)
+            written = a.get("sys/leader")[1]["raft_committed_index"]
+            until(lambda: b.get("sys/leader")[1]["raft_applied_index"] >= written)
         shutil.make_archive(str(target / "member"), "xztar", home / "three" / "b" / "data")
     (target / "made.json").write_text(json.dumps(generated, indent=1) + "\n")
 

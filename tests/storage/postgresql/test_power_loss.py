@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack
 
 import pytest
-from caveau.tests.containers import missing
+from caveau.tests.containers import unsupported_reason
 from caveau.tests.postgresql import Cluster
 
 NEAR, FAR = "192.0.2.1", "192.0.2.2"  # RFC 5737
@@ -38,7 +38,7 @@ asyncio.run(main())
 @pytest.fixture
 def computers() -> Iterator[tuple[str, str]]:
     """Two network namespaces, connected by a veth pair named ``eth0`` on both sides."""
-    if reason := missing():
+    if reason := unsupported_reason():
         pytest.skip(reason)
     near, far = (f"caveau-{name}-{os.getpid()}" for name in ("near", "far"))
     commands = (
@@ -62,8 +62,8 @@ def computers() -> Iterator[tuple[str, str]]:
 
 
 @pytest.mark.slow
-def test_another_leads_soon_and_the_first_one_ends(postgresql: Cluster, computers: tuple[str, str]) -> None:
-    database = postgresql.database()
+def test_another_server_takes_the_lock_and_the_first_one_stops(postgresql: Cluster, computers: tuple[str, str]) -> None:
+    database = postgresql.create_database()
     short_timeouts = "?keepalives_idle=1&keepalives_interval=1&keepalives_count=1&tcp_user_timeout=1000"
     url = postgresql.url(database).replace("127.0.0.1", NEAR) + short_timeouts
 

@@ -103,7 +103,7 @@ class Node:
             self.world.counts["crashes of a leader that lacks committed entries on its disk"] += 1
         if power:
             self.disk.cut_power(self.world.rng)
-        self.state_machine.end(power)
+        self.state_machine.crash(power)
         self.raft = None
 
     def lacks(self, index: int, term: int | None) -> bool:

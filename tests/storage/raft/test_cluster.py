@@ -11,7 +11,7 @@ from threading import Event
 import pytest
 from caveau.storage.raft.interface import MembershipRefused, NotLeader, Server
 from caveau.storage.raft.store import RaftStore
-from caveau.tests.peers import NOWHERE
+from caveau.tests.peers import REFUSING_ADDRESS
 
 from .cluster import cluster, until
 
@@ -48,7 +48,7 @@ async def test_a_new_member_is_not_in_the_committed_configuration_without_a_quor
     async with cluster(tmp_path, "a", "b", long_timeouts=True) as two:
         leader = two.nodes["a"]
         await two.crash("b")
-        adding = asyncio.create_task(leader.add(Server("c", NOWHERE)))
+        adding = asyncio.create_task(leader.add(Server("c", REFUSING_ADDRESS)))
         await until(lambda: leader.status.configuration.find("c") is not None)
         assert [server.id for server in leader.status.committed_configuration.servers] == ["a", "b"]
         adding.cancel()

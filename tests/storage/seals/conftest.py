@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 from caveau.tests.auth.loopback import only_loopback
 
-NOWHERE = {
+NO_CLOUD_ENVIRONMENT = {
     "AWS_EC2_METADATA_DISABLED": "true",
     "AWS_CONFIG_FILE": os.devnull,
     "AWS_SHARED_CREDENTIALS_FILE": os.devnull,
@@ -26,7 +26,7 @@ def _no_cloud(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
             monkeypatch.delenv(name)
     # These are not left to only_loopback. It exits first, and monkeypatch would then restore stale values for any of
     # them that a test changed.
-    for name, value in NOWHERE.items():
+    for name, value in NO_CLOUD_ENVIRONMENT.items():
         monkeypatch.setenv(name, value)
     with only_loopback():
         yield

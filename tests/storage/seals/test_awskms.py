@@ -9,17 +9,17 @@ import pytest
 from botocore.session import Session
 from caveau.framework.errors import InvalidRequest, StoreError
 from caveau.storage.seals.awskms import AwsKmsSeal
-from caveau.tests.peers import NOWHERE
+from caveau.tests.peers import REFUSING_ADDRESS
 
-from .conformance import ROOT, Conformance
-from .keepers import Keeper, answering, http_answer
+from .conformance import ROOT_KEY, Conformance
+from .fake_kms import KmsFixture, http_response, serve_fixed_response
 
 SECRET, TOKEN = "wJalrXUtnFEMI/K7MDENG", "FwoGZXIvYXdzEXAMPLE"
 EXPIRED = {"__type": "ExpiredTokenException", "message": f"The security token is expired\nThe request had: {TOKEN}"}
 
 
 @pytest.fixture(scope="session")
-def kms() -> Iterator[Keeper]:
+def kms() -> Iterator[KmsFixture]:
     from moto.server import ThreadedMotoServer
 
     server = ThreadedMotoServer("127.0.0.1", 0, verbose=False)
@@ -34,10 +34,10 @@ def kms() -> Iterator[Keeper]:
 
     client.create_alias(AliasName="alias/unseal", TargetKeyId=new_key())
     with (
-        answering(http_answer("400 Bad Request", json.dumps(EXPIRED))) as rejecting,
-        answering(http_answer("200 OK", '{"Plaintext": "cnJy', missing=40)) as truncating,
+        serve_fixed_response(http_response("400 Bad Request", json.dumps(EXPIRED))) as rejecting,
+        serve_fixed_response(http_response("200 OK", '{"Plaintext": "cnJy', missing=40)) as truncating,
     ):
-        yield Keeper(
+        yield KmsFixture(
             seal="awskms",
             config={
                 "region": "eu-west-1",
@@ -52,10 +52,10 @@ def kms() -> Iterator[Keeper]:
                 "AWS KMS answered ExpiredTokenException: The security token is expired$": {
                     "endpoint": f"http://{rejecting}"
                 },
-                "AWS KMS cannot be reached: Connection refused": {"endpoint": f"http://{NOWHERE}"},
+                "AWS KMS cannot be reached: Connection refused": {"endpoint": f"http://{REFUSING_ADDRESS}"},
                 "AWS KMS cannot be reached: .*40 more expected": {"endpoint": f"http://{truncating}"},
             },
-            renew=lambda: client.update_alias(AliasName="alias/unseal", TargetKeyId=new_key()),
+            rotate_key=lambda: client.update_alias(AliasName="alias/unseal", TargetKeyId=new_key()),
             secrets=(SECRET, TOKEN),
         )
     server.stop()
@@ -65,11 +65,11 @@ class TestAwsKms(Conformance):
     def test_credentials_may_come_from_the_environment(self, kms, monkeypatch):
         no_credentials = {"access_key": "", "secret_key": "", "session_token": ""}
         with pytest.raises(StoreError, match="there are no credentials for AWS"):
-            AwsKmsSeal.from_config({**kms.config, **no_credentials}).encrypt(ROOT)
+            AwsKmsSeal.from_config({**kms.config, **no_credentials}).encrypt(ROOT_KEY)
         monkeypatch.setenv("AWS_ACCESS_KEY_ID", "AKIAEXAMPLE")
         monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", SECRET)
         seal = AwsKmsSeal.from_config({**kms.config, **no_credentials})
-        assert seal.decrypt(*seal.encrypt(ROOT)) == ROOT
+        assert seal.decrypt(*seal.encrypt(ROOT_KEY)) == ROOT_KEY
 
 
 @pytest.mark.parametrize("source", ["credentials file", "role of the pod"])
@@ -84,9 +84,9 @@ def test_credentials_that_only_the_configuration_names(kms, source, monkeypatch,
         monkeypatch.setenv("AWS_ENDPOINT_URL_STS", kms.config["endpoint"])
         config |= {"web_identity_token_file": str(file), "role_arn": "arn:aws:iam::123456789012:role/unseal"}
     seal = AwsKmsSeal.from_config(config)
-    assert seal.decrypt(*seal.encrypt(ROOT)) == ROOT
+    assert seal.decrypt(*seal.encrypt(ROOT_KEY)) == ROOT_KEY
 
 
-def test_one_half_of_the_credentials_is_a_mistake() -> None:
+def test_incomplete_credentials_are_rejected() -> None:
     with pytest.raises(InvalidRequest, match="access_key and secret_key go together"):
         AwsKmsSeal.from_config({"kms_key_id": "a", "access_key": "AKIAEXAMPLE"})

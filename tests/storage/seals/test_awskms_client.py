@@ -3,20 +3,25 @@
 from __future__ import annotations
 
 import pytest
-from caveau.clouds.own_credentials import ANYWHERE
+from caveau.clouds.server_credentials import ANYWHERE
 from caveau.framework.errors import StoreError
 from caveau.storage.seals.awskms_client import AwsKms
 from caveau.storage.seals.rest import Transport
-from caveau.tests.clouds.conftest import Asked
+from caveau.tests.clouds.conftest import FakeHttpClient
 
-LENT = {"AccessKeyId": "ASIA1", "SecretAccessKey": "s3cret", "Token": "session", "Expiration": "2030-01-01T00:00:00Z"}
-METADATA = {"/latest/api/token": "t", "-credentials/": "unseal", "-credentials/unseal": LENT}
+ROLE_CREDENTIALS = {
+    "AccessKeyId": "ASIA1",
+    "SecretAccessKey": "s3cret",
+    "Token": "session",
+    "Expiration": "2030-01-01T00:00:00Z",
+}
+METADATA = {"/latest/api/token": "t", "-credentials/": "unseal", "-credentials/unseal": ROLE_CREDENTIALS}
 
 
-def asked(**settings: str) -> list[tuple[str, str, dict[str, str]]]:
+def recorded_requests(**settings: str) -> list[tuple[str, str, dict[str, str]]]:
     """Return the HTTP requests that one Encrypt call makes."""
-    client = Asked({"": {"KeyId": "k"}} | METADATA)
-    AwsKms(Transport(lambda _: client), server_credentials=ANYWHERE, **settings).ask("Encrypt", KeyId="k")
+    client = FakeHttpClient({"": {"KeyId": "k"}} | METADATA)
+    AwsKms(Transport(lambda _: client), server_credentials=ANYWHERE, **settings).call("Encrypt", KeyId="k")
     return client.seen
 
 
@@ -27,18 +32,18 @@ def asked(**settings: str) -> list[tuple[str, str, dict[str, str]]]:
     ({"AWS_REGION": "eu-west-1", "AWS_USE_DUALSTACK_ENDPOINT": "true"}, "https://kms.eu-west-1.api.aws/"),
     ({"AWS_ENDPOINT_URL_KMS": "https://kms.example.com"}, "https://kms.example.com/"),
 ])  # fmt: skip
-def test_the_environment_says_where_the_service_is(environment, url, monkeypatch):
+def test_the_environment_selects_the_endpoint(environment, url, monkeypatch):
     for name, value in environment.items():
         monkeypatch.setenv(name, value)
-    [(_, actual_url, headers)] = asked(access_key="AKIA1", secret_key="s3cret")
+    [(_, actual_url, headers)] = recorded_requests(access_key="AKIA1", secret_key="s3cret")
     assert actual_url == url
     assert headers["x-amz-target"] == "TrentService.Encrypt"
 
 
-def test_the_role_of_the_machine_is_used_unless_that_is_disabled(monkeypatch):
+def test_the_instance_role_is_used_unless_disabled(monkeypatch):
     with pytest.raises(StoreError, match="there are no credentials for AWS"):
-        asked()
+        recorded_requests()
     monkeypatch.delenv("AWS_EC2_METADATA_DISABLED")
-    *metadata_requests, (_, _, headers) = asked()
+    *metadata_requests, (_, _, headers) = recorded_requests()
     assert {url.partition("/latest/")[0] for _, url, _ in metadata_requests} == {"http://169.254.169.254"}
     assert headers["x-amz-security-token"] == "session"

@@ -13,30 +13,30 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 from caveau.framework.errors import InvalidRequest, StoreError
 from caveau.storage.seals.azurekeyvault import AzureKeyVaultSeal
-from caveau.tests.peers import NOWHERE
-from caveau.tests.server.conftest import Authority
+from caveau.tests.peers import REFUSING_ADDRESS
+from caveau.tests.server.conftest import CertificateAuthority
 
-from .conformance import ROOT, Conformance
-from .keepers import Keeper, Refusal, Versions, answering, http_answer, serving
+from .conformance import ROOT_KEY, Conformance
+from .fake_kms import ErrorResponse, KmsFixture, VersionedKey, http_response, serve_fixed_response, serve_json
 
 SECRET, TOKEN = "DUJDS3~example", "eyJ0.example"
 CLIENT = "03dc33fc-16d9-4b77-8152-3ec568f8af6e"
 INVALID = "AADSTS7000215: Invalid client secret provided.\r\nTrace ID: 1"
 
 
-class Azure:
+class FakeAzure:
     def __init__(self) -> None:
-        self.keys: dict[str, Versions] = defaultdict(Versions)
+        self.keys: dict[str, VersionedKey] = defaultdict(VersionedKey)
 
-    def answer(self, request, body: bytes) -> object:
+    def handle(self, request, body: bytes) -> object:
         url, host = urlsplit(request.path), f"https://{request.headers['Host']}"
         if not url.path.startswith("/keys/"):
             if url.path == "/machine":
-                return self._machine(request.headers, parse_qs(url.query))
-            return self._identity(url.path, f"{host}/house", parse_qs(body.decode()))
+                return self._handle_managed_identity(request.headers, parse_qs(url.query))
+            return self._handle_identity(url.path, f"{host}/house", parse_qs(body.decode()))
         assert parse_qs(url.query) == {"api-version": ["7.4"]}
         if request.headers["Authorization"] != f"Bearer {TOKEN}":
-            raise Refusal(401, {"error": {"code": "Unauthorized", "message": "AKV10000"}})
+            raise ErrorResponse(401, {"error": {"code": "Unauthorized", "message": "AKV10000"}})
         _, _, name, *rest = url.path.split("/")
         key = self.keys[name]
         if rest == [""]:
@@ -46,41 +46,41 @@ class Azure:
         value = urlsafe_b64decode(fields["value"] + "==")
         value = key.encrypt(value) if rest[1] == "wrapkey" else key.decrypt(value)
         if value is None:
-            raise Refusal(400, {"error": {"code": "BadParameter", "message": "The parameter is incorrect."}})
+            raise ErrorResponse(400, {"error": {"code": "BadParameter", "message": "The parameter is incorrect."}})
         return {"kid": f"{host}/keys/{name}/{rest[0]}", "value": urlsafe_b64encode(value).decode().rstrip("=")}
 
     @staticmethod
-    def _identity(path: str, tenant: str, form: dict[str, list[str]]) -> object:
+    def _handle_identity(path: str, tenant: str, form: dict[str, list[str]]) -> object:
         if path == "/house/v2.0/.well-known/openid-configuration":
             endpoints = {"authorization_endpoint": "authorize", "token_endpoint": "token"}
             return {name: f"{tenant}/oauth2/v2.0/{endpoint}" for name, endpoint in endpoints.items()}
         assert path == "/house/oauth2/v2.0/token"
         assert form["scope"][0].startswith("https://0.0.1:")
         if form["client_id"] != [CLIENT] or form.get("client_secret", form.get("client_assertion")) != [SECRET]:
-            raise Refusal(401, {"error": "invalid_client", "error_description": INVALID})
+            raise ErrorResponse(401, {"error": "invalid_client", "error_description": INVALID})
         return {"access_token": TOKEN, "expires_in": 3599, "token_type": "Bearer"}
 
     @staticmethod
-    def _machine(headers, query: dict[str, list[str]]) -> object:
+    def _handle_managed_identity(headers, query: dict[str, list[str]]) -> object:
         """Handle a token request to the managed identity endpoint of an App Service."""
         assert headers["X-IDENTITY-HEADER"] == SECRET
         assert query["resource"][0].startswith("https://0.0.1:")
         if query.get("client_id", [CLIENT]) != [CLIENT]:
-            raise Refusal(400, {"statusCode": 400, "message": "No such managed identity"})
+            raise ErrorResponse(400, {"statusCode": 400, "message": "No such managed identity"})
         return {"access_token": TOKEN, "expires_on": str(int(time.time()) + 3600), "token_type": "Bearer"}
 
 
 @pytest.fixture(scope="session")
-def kms(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Keeper]:
-    azure, authority = Azure(), Authority(tmp_path_factory.mktemp("azure"))
+def kms(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KmsFixture]:
+    azure, authority = FakeAzure(), CertificateAuthority(tmp_path_factory.mktemp("azure"))
     pair, context = authority.issue("azure"), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(pair.cert, pair.key)
     with (
-        serving(azure.answer, context) as address,
-        answering(http_answer("200 OK", '{"key": {', missing=40), context) as truncating,
+        serve_json(azure.handle, context) as address,
+        serve_fixed_response(http_response("200 OK", '{"key": {', missing=40), context) as truncating,
     ):
         port = address.rpartition(":")[2]
-        yield Keeper(
+        yield KmsFixture(
             seal="azurekeyvault",
             config={
                 "tenant_id": "house",
@@ -96,34 +96,34 @@ def kms(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Keeper]:
                 "Azure's credentials cannot be used: .*AADSTS7000215: Invalid client secret provided.$": {
                     "client_secret": "wrong~example"
                 },
-                f"{NOWHERE} cannot be reached": {"resource": NOWHERE.removeprefix("127.")},
+                f"{REFUSING_ADDRESS} cannot be reached": {"resource": REFUSING_ADDRESS.removeprefix("127.")},
                 "cannot be reached: .*40 more expected": {"resource": f"0.0.1:{truncating.rpartition(':')[2]}"},
             },
-            renew=azure.keys["unseal"].rotate,
+            rotate_key=azure.keys["unseal"].rotate,
             secrets=(SECRET, TOKEN, "wrong~example"),
         )
 
 
 class TestAzureKeyVault(Conformance):
-    def test_the_identity_of_a_workload_in_kubernetes(self, kms, tmp_path, monkeypatch):
+    def test_workload_identity(self, kms, tmp_path, monkeypatch):
         (tmp_path / "token").write_text(SECRET)
         monkeypatch.setenv("AZURE_TENANT_ID", "house")
         monkeypatch.setenv("AZURE_CLIENT_ID", CLIENT)
         monkeypatch.setenv("AZURE_FEDERATED_TOKEN_FILE", str(tmp_path / "token"))
-        self._works(kms, tenant_id="", client_id="", client_secret="")
+        self._assert_round_trip(kms, tenant_id="", client_id="", client_secret="")
 
-    def test_the_identity_of_a_machine(self, kms, monkeypatch):
+    def test_managed_identity(self, kms, monkeypatch):
         monkeypatch.setenv("IDENTITY_ENDPOINT", f"{kms.environment['AZURE_AUTHORITY_HOST']}/machine")
         monkeypatch.setenv("IDENTITY_HEADER", SECRET)
-        self._works(kms, tenant_id="", client_id="", client_secret="")
-        self._works(kms, tenant_id="", client_secret="")
+        self._assert_round_trip(kms, tenant_id="", client_id="", client_secret="")
+        self._assert_round_trip(kms, tenant_id="", client_secret="")
         with pytest.raises(StoreError, match=r"Azure's credentials cannot be used: .* No such managed identity"):
-            self._works(kms, tenant_id="", client_id="another", client_secret="")
+            self._assert_round_trip(kms, tenant_id="", client_id="another", client_secret="")
 
     @staticmethod
-    def _works(kms: Keeper, **changed: str) -> None:
+    def _assert_round_trip(kms: KmsFixture, **changed: str) -> None:
         seal = AzureKeyVaultSeal.from_config({**kms.config, **changed})
-        assert seal.decrypt(*seal.encrypt(ROOT)) == ROOT
+        assert seal.decrypt(*seal.encrypt(ROOT_KEY)) == ROOT_KEY
 
 
 @pytest.mark.parametrize(("changed", "problem"), [
@@ -131,6 +131,6 @@ class TestAzureKeyVault(Conformance):
     ({"client_secret": SECRET}, "client_secret needs client_id and tenant_id"),
     ({"key_name": ""}, "needs key_name"),
 ])  # fmt: skip
-def test_mistakes_are_named(changed, problem):
+def test_invalid_settings_are_reported(changed, problem):
     with pytest.raises(InvalidRequest, match=problem):
         AzureKeyVaultSeal.from_config({"vault_name": "house", "key_name": "unseal"} | changed)

@@ -12,24 +12,24 @@ from urllib.parse import parse_qs
 import jwt
 import pytest
 from caveau.storage.seals.gcpckms import GcpCkmsSeal
-from caveau.tests.peers import NOWHERE
+from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.rsa_keys import OTHER_RSA, RSA
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 
-from .conformance import ROOT, Conformance
-from .keepers import Keeper, Refusal, Versions, answering, http_answer, serving
+from .conformance import ROOT_KEY, Conformance
+from .fake_kms import ErrorResponse, KmsFixture, VersionedKey, http_response, serve_fixed_response, serve_json
 
 TOKEN = "ya29.example"
 KEYS = "/v1/projects/house/locations/europe-west3/keyRings/caveau/cryptoKeys/"
 
 
-class Google:
+class FakeGoogle:
     def __init__(self) -> None:
         self.private = RSA
-        self.keys: dict[str, Versions] = defaultdict(Versions)
+        self.keys: dict[str, VersionedKey] = defaultdict(VersionedKey)
 
-    def answer(self, request, body: bytes) -> object:
+    def handle(self, request, body: bytes) -> object:
         if request.path == "/token":
             try:
                 jwt.decode(
@@ -37,10 +37,12 @@ class Google:
                     audience="https://oauth2.googleapis.com/token",
                 )  # fmt: skip
             except jwt.InvalidSignatureError:
-                raise Refusal(400, {"error": "invalid_grant", "error_description": "Invalid JWT Signature."}) from None
+                raise ErrorResponse(
+                    400, {"error": "invalid_grant", "error_description": "Invalid JWT Signature."}
+                ) from None
             return {"access_token": TOKEN, "expires_in": 3599, "token_type": "Bearer"}
         if request.headers["Authorization"] != f"Bearer {TOKEN}":
-            raise Refusal(401, {"error": {"code": 401, "message": "invalid authentication credentials"}})
+            raise ErrorResponse(401, {"error": {"code": 401, "message": "invalid authentication credentials"}})
         name, _, operation = request.path.rpartition(":")
         assert name.startswith(KEYS)
         key, fields = self.keys[name], json.loads(body)
@@ -49,11 +51,11 @@ class Google:
             return {"name": version, "ciphertext": b64encode(key.encrypt(b64decode(fields["plaintext"]))).decode()}
         plaintext = key.decrypt(b64decode(fields["ciphertext"]))
         if plaintext is None:
-            raise Refusal(400, {"error": {"code": 400, "message": "Decryption failed: verify the CryptoKey."}})
+            raise ErrorResponse(400, {"error": {"code": 400, "message": "Decryption failed: verify the CryptoKey."}})
         return {"plaintext": b64encode(plaintext).decode()}
 
 
-def account(file: Path, private: rsa.RSAPrivateKey, address: str) -> str:
+def write_service_account(file: Path, private: rsa.RSAPrivateKey, address: str) -> str:
     """Write a service account key file in Google's format, and return its path."""
     pem = private.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
@@ -71,28 +73,31 @@ def account(file: Path, private: rsa.RSAPrivateKey, address: str) -> str:
 
 
 @pytest.fixture(scope="session")
-def kms(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Keeper]:
-    google, folder = Google(), tmp_path_factory.mktemp("google")
-    with serving(google.answer) as address, answering(http_answer("200 OK", '{"name": "pro', missing=40)) as truncating:
-        other = account(folder / "other.json", OTHER_RSA, address)
-        yield Keeper(
+def kms(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KmsFixture]:
+    google, folder = FakeGoogle(), tmp_path_factory.mktemp("google")
+    with (
+        serve_json(google.handle) as address,
+        serve_fixed_response(http_response("200 OK", '{"name": "pro', missing=40)) as truncating,
+    ):
+        other = write_service_account(folder / "other.json", OTHER_RSA, address)
+        yield KmsFixture(
             seal="gcpckms",
             config={
                 "project": "house",
                 "region": "europe-west3",
                 "key_ring": "caveau",
                 "crypto_key": "unseal",
-                "credentials": account(folder / "account.json", google.private, address),
+                "credentials": write_service_account(folder / "account.json", google.private, address),
                 "endpoint": f"http://{address}/",
             },
             other_key={"crypto_key": "other"},
             failures={
                 "credentials cannot be used: .*invalid_grant: Invalid JWT Signature": {"credentials": other},
                 "credentials cannot be used: .*No such file": {"credentials": "/none.json"},
-                f"{NOWHERE} cannot be reached": {"endpoint": f"http://{NOWHERE}"},
+                f"{REFUSING_ADDRESS} cannot be reached": {"endpoint": f"http://{REFUSING_ADDRESS}"},
                 "cannot be reached: .*40 more expected": {"endpoint": f"http://{truncating}"},
             },
-            renew=google.keys[f"{KEYS}unseal"].rotate,
+            rotate_key=google.keys[f"{KEYS}unseal"].rotate,
             secrets=(TOKEN, "PRIVATE KEY"),
         )
 
@@ -101,4 +106,4 @@ class TestGcpCkms(Conformance):
     def test_credentials_may_come_from_the_environment(self, kms, monkeypatch):
         monkeypatch.setenv("GOOGLE_APPLICATION_CREDENTIALS", kms.config["credentials"])
         seal = GcpCkmsSeal.from_config({**kms.config, "credentials": ""})
-        assert seal.decrypt(*seal.encrypt(ROOT)) == ROOT
+        assert seal.decrypt(*seal.encrypt(ROOT_KEY)) == ROOT_KEY

@@ -8,7 +8,7 @@ import json
 import pytest
 from caveau.framework.errors import StoreError
 from caveau.storage.seals import WrongSealKey
-from caveau.storage.seals.group import Examination, SealGroup
+from caveau.storage.seals.group import SealGroup, SealHealth
 from caveau.storage.seals.shamir import ShamirSeal
 from caveau.storage.seals.static import StaticSeal
 
@@ -40,9 +40,9 @@ async def test_a_single_seal_keeps_its_own_type_and_format():
     wrapped = await single.wrap(ROOT)
     assert (single.type, single.names) == ("static", ("a",))
     assert await static("a").unwrap(wrapped) == await group("ba").unwrap(wrapped) == ROOT
-    assert await single.examine(wrapped) == Examination(True, {})
-    assert group("ab").may_open("static", wrapped)
-    assert not group("ab").may_open("transit", wrapped)
+    assert await single.check_health(wrapped) == SealHealth(True, {})
+    assert group("ab").may_unwrap("static", wrapped)
+    assert not group("ab").may_unwrap("transit", wrapped)
 
 
 async def test_each_of_several_seals_can_unwrap():
@@ -51,9 +51,9 @@ async def test_each_of_several_seals_can_unwrap():
     parts = json.loads(wrapped.removeprefix(b"caveau seals 1\n"))
     assert await static("b").unwrap(base64.b64decode(parts["b"])) == ROOT
     for remaining in (group("a"), group("cb"), SealGroup({"a": FailingSeal(), "b": static("b")})):
-        assert remaining.may_open("multiseal", wrapped)
+        assert remaining.may_unwrap("multiseal", wrapped)
         assert await remaining.unwrap(wrapped) == ROOT
-    assert not group("c").may_open("multiseal", wrapped)
+    assert not group("c").may_unwrap("multiseal", wrapped)
     with pytest.raises(WrongSealKey, match="wrapped by 'a' and 'b', and the configuration has 'c'"):
         await group("c").unwrap(wrapped)
 
@@ -62,25 +62,25 @@ async def test_an_unreachable_seal_is_left_out_and_reported(caplog):
     degraded = group("a", b=FailingSeal())
     wrapped = await degraded.wrap(ROOT)
     assert "the seal b cannot open this server for now: unreachable" in caplog.messages
-    assert await degraded.examine(wrapped) == Examination(True, {"b": "unreachable"})
-    assert await group("ab").examine(wrapped) == Examination(False, {})
+    assert await degraded.check_health(wrapped) == SealHealth(True, {"b": "unreachable"})
+    assert await group("ab").check_health(wrapped) == SealHealth(False, {})
 
 
 @pytest.mark.parametrize(
     ("before", "after", "complete"), [("ab", "ab", True), ("ab", "a", False), ("a", "ab", False), ("ab", "abc", False)]
 )
 async def test_the_root_key_must_be_wrapped_again_when_the_seals_change(before, after, complete):
-    assert await group(after).examine(await group(before).wrap(ROOT)) == Examination(complete, {})
+    assert await group(after).check_health(await group(before).wrap(ROOT)) == SealHealth(complete, {})
 
 
 async def test_a_new_version_of_a_key_is_noticed_if_the_seal_has_versions():
     unversioned = ShamirSeal(b"s" * 32)
     wrapped = await group("a", b=unversioned).wrap(ROOT)
-    assert await group("a", b=unversioned).examine(wrapped) == Examination(True, {})
-    assert await group("", a=static("z"), b=unversioned).examine(wrapped) == Examination(False, {})
+    assert await group("a", b=unversioned).check_health(wrapped) == SealHealth(True, {})
+    assert await group("", a=static("z"), b=unversioned).check_health(wrapped) == SealHealth(False, {})
 
 
-async def test_the_key_is_wrong_only_if_no_seal_is_worth_another_attempt():
+async def test_wrong_key_is_raised_only_if_no_failure_is_transient():
     wrapped = await group("ab").wrap(ROOT)
     with pytest.raises(WrongSealKey, match=r"a: .* has 'y'; b: .* has 'z'"):
         await group("", a=static("y"), b=static("z")).unwrap(wrapped)

@@ -11,7 +11,7 @@ from caveau.storage.seals import WrongSealKey, keeper
 ROOT = b"the root key"
 
 
-class ReversingSeal(keeper.KeeperSeal):
+class ReversingSeal(keeper.KmsSeal):
     type = "reversing"
     key = "v1"
 
@@ -62,7 +62,7 @@ async def test_a_value_is_current_if_the_newest_key_wrapped_it_and_can_unwrap_it
 
 
 async def test_a_key_service_that_does_not_respond_times_out(monkeypatch):
-    monkeypatch.setattr(keeper, "_SECONDS", 0)
+    monkeypatch.setattr(keeper, "_OPERATION_TIMEOUT_SECONDS", 0)
     seal, finished = ReversingSeal(), threading.Event()
     seal.encrypt = lambda plaintext: finished.wait()
     try:

@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 from caveau.framework.errors import InvalidRequest
 from caveau.storage.seals.kmip import KmipSeal
-from caveau.tests.peers import NOWHERE
-from caveau.tests.server.conftest import Authority
+from caveau.tests.peers import REFUSING_ADDRESS
+from caveau.tests.server.conftest import CertificateAuthority
 from kmip.core.enums import CryptographicAlgorithm, CryptographicUsageMask, State
 from kmip.core.policy import policies
 from kmip.pie.objects import SymmetricKey
@@ -23,13 +23,13 @@ from kmip.services.server.engine import KmipEngine
 from kmip.services.server.session import KmipSession
 
 from .conformance import Conformance
-from .keepers import Keeper, answering
+from .fake_kms import KmsFixture, serve_fixed_response
 
 pytestmark = pytest.mark.filterwarnings("ignore::sqlalchemy.exc.SAWarning")  # caused by the PyKMIP server
 
 
 @contextlib.contextmanager
-def served(engine: KmipEngine, context: ssl.SSLContext) -> Iterator[str]:
+def serve_kmip(engine: KmipEngine, context: ssl.SSLContext) -> Iterator[str]:
     """Serve ``engine`` over TLS, and yield its HOST:PORT."""
 
     def accept() -> None:
@@ -58,17 +58,20 @@ def new_key(engine: KmipEngine, owner: str) -> str:
 
 
 @pytest.fixture(scope="session")
-def kms(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Keeper]:
+def kms(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KmsFixture]:
     folder: Path = tmp_path_factory.mktemp("kmip")
-    authority = Authority(folder)
+    authority = CertificateAuthority(folder)
     with warnings.catch_warnings(action="ignore"):  # The server also loads deprecated ciphers.
         engine = KmipEngine(policies, str(folder / "keys.db"))
     server, client, stranger = (authority.issue(name) for name in ("kmip", "caveau", "stranger"))
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=str(authority.pem))
     context.verify_mode = ssl.CERT_REQUIRED
     context.load_cert_chain(server.cert, server.key)
-    with served(engine, context) as address, answering(b"\x42\x00\x7b\x01\x00\x00\x00\x80half", context) as truncating:
-        yield Keeper(
+    with (
+        serve_kmip(engine, context) as address,
+        serve_fixed_response(b"\x42\x00\x7b\x01\x00\x00\x00\x80half", context) as truncating,
+    ):
+        yield KmsFixture(
             seal="kmip",
             config={
                 "endpoint": address,
@@ -80,7 +83,7 @@ def kms(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Keeper]:
             other_key={"kms_key_id": new_key(engine, "caveau")},
             failures={
                 "answered PERMISSION_DENIED": {"client_cert": str(stranger.cert), "client_key": str(stranger.key)},
-                f"{NOWHERE} cannot be reached: .*refused": {"endpoint": NOWHERE},
+                f"{REFUSING_ADDRESS} cannot be reached: .*refused": {"endpoint": REFUSING_ADDRESS},
                 "cannot be reached: .*expected 128, received 4": {"endpoint": truncating},
                 "certificate is not valid for 'elsewhere'": {"server_name": "elsewhere"},
             },
@@ -96,7 +99,7 @@ class TestKmip(Conformance):
     ({"client_key": ""}, "needs client_key"),
     ({"ca_cert": "/none.pem"}, "No such file"),
 ])  # fmt: skip
-def test_mistakes_are_named(changed, problem):
-    valid = {"endpoint": NOWHERE, "kms_key_id": "1", "client_cert": "/none.pem", "client_key": "/none.pem"}
+def test_invalid_settings_are_reported(changed, problem):
+    valid = {"endpoint": REFUSING_ADDRESS, "kms_key_id": "1", "client_cert": "/none.pem", "client_key": "/none.pem"}
     with pytest.raises(InvalidRequest, match=problem):
         KmipSeal.from_config(valid | changed)

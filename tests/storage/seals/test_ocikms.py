@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 from caveau.framework.errors import InvalidRequest, StoreError
-from caveau.storage.seals.oci_signature import Signature
+from caveau.storage.seals.oci_signature import OciRequestSigner
 from caveau.storage.seals.ocikms import OciKmsSeal
-from caveau.tests.peers import NOWHERE
+from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.rsa_keys import OTHER_RSA, RSA
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric import rsa
@@ -26,19 +26,19 @@ from cryptography.hazmat.primitives.serialization import (
     load_pem_private_key,
 )
 
-from .conformance import ROOT, Conformance
-from .keepers import Keeper, Refusal, Versions, answering, http_answer, serving
+from .conformance import ROOT_KEY, Conformance
+from .fake_kms import ErrorResponse, KmsFixture, VersionedKey, http_response, serve_fixed_response, serve_json
 
 ID = "ocid1.tenancy.oc1..t/ocid1.user.oc1..u/20:3b"
 AUTHORIZATION = re.compile(r'Signature version="1",keyId="(.+)",algorithm="rsa-sha256",headers="(.+)",signature="(.+)"')
 
 
-class Oracle:
+class FakeOracle:
     def __init__(self) -> None:
         self.private = RSA
-        self.keys: dict[str, Versions] = defaultdict(Versions)
+        self.keys: dict[str, VersionedKey] = defaultdict(VersionedKey)
 
-    def answer(self, request, body: bytes) -> object:
+    def handle(self, request, body: bytes) -> object:
         key_id, names, signature = AUTHORIZATION.fullmatch(request.headers["Authorization"]).groups()
         assert names == "date (request-target) host content-length content-type x-content-sha256"
         headers = {**{k.lower(): v for k, v in request.headers.items()}, "(request-target)": f"post {request.path}"}
@@ -46,7 +46,7 @@ class Oracle:
         try:
             self.private.public_key().verify(b64decode(signature), text, PKCS1v15(), SHA256())
         except InvalidSignature:
-            raise Refusal(
+            raise ErrorResponse(
                 401, {"code": "NotAuthenticated", "message": "Failed to verify the HTTP(S) Signature"}
             ) from None
         assert key_id == ID
@@ -61,11 +61,11 @@ class Oracle:
         except ValueError:
             plaintext = None
         if plaintext is None:
-            raise Refusal(400, {"code": "InvalidParameter", "message": "Ciphertext is invalid"})
+            raise ErrorResponse(400, {"code": "InvalidParameter", "message": "Ciphertext is invalid"})
         return {"plaintext": b64encode(plaintext).decode()}
 
 
-def profile(folder: Path, private: rsa.RSAPrivateKey) -> str:
+def write_profile(folder: Path, private: rsa.RSAPrivateKey) -> str:
     """Write an OCI profile and API key as Oracle's console instructs, with a label after the key. Return its path."""
     pem = private.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
     (folder / "api.pem").write_bytes(pem + b"OCI_API_KEY\n")
@@ -77,32 +77,35 @@ def profile(folder: Path, private: rsa.RSAPrivateKey) -> str:
 
 
 @pytest.fixture(scope="session")
-def kms(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Keeper]:
-    oracle = Oracle()
-    with serving(oracle.answer) as address, answering(http_answer("200 OK", '{"cipher', missing=40)) as truncating:
-        yield Keeper(
+def kms(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KmsFixture]:
+    oracle = FakeOracle()
+    with (
+        serve_json(oracle.handle) as address,
+        serve_fixed_response(http_response("200 OK", '{"cipher', missing=40)) as truncating,
+    ):
+        yield KmsFixture(
             seal="ocikms",
             config={
                 "key_id": "ocid1.key.oc1.iad.first",
                 "crypto_endpoint": f"http://{address}",
-                "management_endpoint": f"http://{NOWHERE}",
+                "management_endpoint": f"http://{REFUSING_ADDRESS}",
                 "auth_type_api_key": "true",
             },
-            environment={"OCI_CONFIG_FILE": profile(tmp_path_factory.mktemp("oracle"), oracle.private)},
+            environment={"OCI_CONFIG_FILE": write_profile(tmp_path_factory.mktemp("oracle"), oracle.private)},
             other_key={"key_id": "ocid1.key.oc1.iad.second"},
             failures={
-                f"{NOWHERE} cannot be reached": {"crypto_endpoint": f"http://{NOWHERE}"},
+                f"{REFUSING_ADDRESS} cannot be reached": {"crypto_endpoint": f"http://{REFUSING_ADDRESS}"},
                 "cannot be reached: .*40 more expected": {"crypto_endpoint": f"http://{truncating}"},
             },
-            renew=oracle.keys["ocid1.key.oc1.iad.first"].rotate,
+            rotate_key=oracle.keys["ocid1.key.oc1.iad.first"].rotate,
         )
 
 
 class TestOciKms(Conformance):
     def test_a_key_that_oracle_does_not_know(self, kms, tmp_path, monkeypatch):
-        monkeypatch.setenv("OCI_CONFIG_FILE", profile(tmp_path, OTHER_RSA))
+        monkeypatch.setenv("OCI_CONFIG_FILE", write_profile(tmp_path, OTHER_RSA))
         with pytest.raises(StoreError, match="answered 401: Failed to verify the HTTP"):
-            OciKmsSeal.from_config(kms.config).encrypt(ROOT)
+            OciKmsSeal.from_config(kms.config).encrypt(ROOT_KEY)
 
     @pytest.mark.parametrize(("content", "problem"), [
         ("[DEFAULT]\nuser=a", "DEFAULT of .* has no tenancy"),
@@ -112,7 +115,7 @@ class TestOciKms(Conformance):
         (tmp_path / "config").write_text(content)
         monkeypatch.setenv("OCI_CONFIG_FILE", str(tmp_path / "config"))
         with pytest.raises(StoreError, match=problem):
-            OciKmsSeal.from_config(kms.config).encrypt(ROOT)
+            OciKmsSeal.from_config(kms.config).encrypt(ROOT_KEY)
 
 
 SAMPLE_KEY = b"""-----BEGIN RSA PRIVATE KEY-----
@@ -140,7 +143,7 @@ SAMPLE_BODY = b"""{
 def test_the_example_of_oracles_documentation():
     """The POST example from "Request Signatures", which uses the key of draft-cavage-http-signatures-08."""
     url = "https://iaas.us-phoenix-1.oraclecloud.com/20160918/volumeAttachments"
-    signature = Signature("t/u/f", load_pem_private_key(SAMPLE_KEY, None))
+    signature = OciRequestSigner("t/u/f", load_pem_private_key(SAMPLE_KEY, None))
     headers = signature.headers("POST", url, SAMPLE_BODY, "Thu, 05 Jan 2014 21:31:40 GMT")
     assert headers["x-content-sha256"] == "V9Z20UJTvkvpJ50flBzKE32+6m2zJjweHpDMX/U4Uy0="
     assert AUTHORIZATION.fullmatch(headers["authorization"])[3] == (
@@ -154,7 +157,7 @@ def test_the_example_of_oracles_documentation():
     ({"auth_type_api_key": "perhaps"}, "auth_type_api_key: cannot parse"),
     ({"crypto_endpoint": "house-crypto.kms"}, "crypto_endpoint is a URL"),
 ])  # fmt: skip
-def test_mistakes_are_named(changed, problem):
+def test_invalid_settings_are_reported(changed, problem):
     valid = {"key_id": "ocid1.key", "crypto_endpoint": "https://house-crypto.kms", "auth_type_api_key": "true"}
     with pytest.raises(InvalidRequest, match=problem):
         OciKmsSeal.from_config(valid | changed)

@@ -14,15 +14,15 @@ from caveau.storage.seals.pkcs11 import Pkcs11Seal
 from caveau.tests.tools import require
 
 from . import cloudhsm as cloudhsm_module
-from .conformance import ROOT, Conformance, seal
-from .keepers import Keeper
+from .conformance import ROOT_KEY, Conformance, create_seal
+from .fake_kms import KmsFixture
 
 MODULE = "/usr/lib/softhsm/libsofthsm2.so"
 PIN = "73519"
 
 
 @pytest.fixture(scope="session")
-def kms(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Keeper]:
+def kms(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KmsFixture]:
     require("softhsm2-util")
     home: Path = tmp_path_factory.mktemp("softhsm")
     (home / "softhsm2.conf").write_text(f"directories.tokendir = {home}\n")
@@ -40,7 +40,7 @@ def kms(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Keeper]:
         module.finalize()
         (token,) = home.glob("*/token.object")
         content = token.read_bytes()
-        yield Keeper(
+        yield KmsFixture(
             seal="pkcs11",
             config={"lib": MODULE, "token_label": "caveau", "pin": PIN, "key_label": "first"},
             other_key={"key_label": "second"},
@@ -64,8 +64,8 @@ def cloudhsm(tmp_path_factory):
 
 
 async def test_a_module_that_chooses_the_nonce_itself(kms, cloudhsm):
-    wrapped = await (await seal(kms, lib=cloudhsm)).wrap(ROOT)
-    assert await (await seal(kms)).unwrap(wrapped) == ROOT
+    wrapped = await (await create_seal(kms, lib=cloudhsm)).wrap(ROOT_KEY)
+    assert await (await create_seal(kms)).unwrap(wrapped) == ROOT_KEY
 
 
 @pytest.mark.parametrize("how", [
@@ -74,9 +74,9 @@ async def test_a_module_that_chooses_the_nonce_itself(kms, cloudhsm):
     {"key_label": "", "key_id": "0x1234", "rsa_oaep_hash": "sha1"},
 ], ids=["AES-CBC and HMAC", "RSA-OAEP", "by the key's id"])  # fmt: skip
 async def test_other_mechanisms(kms, how):
-    wrapped = await (await seal(kms, **how)).wrap(ROOT)
-    first = await seal(kms)
-    assert await first.unwrap(wrapped) == ROOT  # The stored value names its key.
+    wrapped = await (await create_seal(kms, **how)).wrap(ROOT_KEY)
+    first = await create_seal(kms)
+    assert await first.unwrap(wrapped) == ROOT_KEY  # The stored value names its key.
     assert not await first.is_current(wrapped)
     with pytest.raises(WrongSealKey):
         await first.unwrap(wrapped[:-1] + bytes([wrapped[-1] ^ 1]))
@@ -85,20 +85,20 @@ async def test_other_mechanisms(kms, how):
 async def test_nothing_is_wrapped_that_the_token_would_not_decrypt(kms):
     """SoftHSM has OAEP with SHA-1 only."""
     with pytest.raises(StoreError, match="does not decrypt"):
-        await (await seal(kms, key_label="pair", rsa_oaep_hash="sha256")).wrap(ROOT)
+        await (await create_seal(kms, key_label="pair", rsa_oaep_hash="sha256")).wrap(ROOT_KEY)
 
 
-async def test_a_key_that_may_not_decrypt_is_refused(kms):
+async def test_a_key_that_may_not_decrypt_is_rejected(kms):
     with pytest.raises(StoreError, match="the key does not allow the operation 'decrypt'"):
-        await (await seal(kms, key_label="encrypts")).wrap(ROOT)
+        await (await create_seal(kms, key_label="encrypts")).wrap(ROOT_KEY)
 
 
-async def test_a_wrong_pin_is_given_once(kms):
+async def test_a_wrong_pin_is_tried_only_once(kms):
     """HSM tokens lock after a few wrong PINs."""
-    hsm_seal = await seal(kms, pin="00000")
+    hsm_seal = await create_seal(kms, pin="00000")
     for _ in range(2):
         with pytest.raises(StoreError, match="refuses the PIN, which is not tried again before a restart"):
-            await hsm_seal.wrap(ROOT)
+            await hsm_seal.wrap(ROOT_KEY)
 
 
 @pytest.mark.parametrize(("changed", "problem"), [
@@ -109,7 +109,7 @@ async def test_a_wrong_pin_is_given_once(kms):
     ({"rsa_oaep_hash": "md5"}, "rsa_oaep_hash is one of sha1"),
     ({"key_id": "key 1"}, "non-hexadecimal"),
 ])  # fmt: skip
-def test_mistakes_are_named(changed, problem):
+def test_invalid_settings_are_reported(changed, problem):
     valid = {"lib": MODULE, "token_label": "caveau", "pin": PIN, "key_label": "first"}
     with pytest.raises(InvalidRequest, match=problem):
         Pkcs11Seal.from_config(valid | changed)

@@ -19,7 +19,7 @@ def seal(key: bytes = KEY, name: str = "2026", **overrides: str) -> StaticSeal:
     return StaticSeal.from_config({"current_key_id": name, "current_key": key.hex()} | overrides)
 
 
-async def test_what_it_wraps_it_unwraps_and_nobody_else():
+async def test_only_the_same_key_unwraps():
     wrapped = await seal().wrap(ROOT)
     assert ROOT not in wrapped
     assert await seal().unwrap(wrapped) == ROOT
@@ -30,7 +30,7 @@ async def test_what_it_wraps_it_unwraps_and_nobody_else():
 
 
 @pytest.mark.parametrize("at", [0, 1, 2, 10, -1])
-async def test_what_was_changed_or_cut_short_is_refused(at):
+async def test_modified_or_truncated_values_are_rejected(at):
     wrapped = bytearray(await seal().wrap(ROOT))
     wrapped[at] ^= 1
     for text in (bytes(wrapped), bytes(wrapped[:at]), b""):
@@ -49,7 +49,7 @@ async def test_a_new_key_reads_what_the_previous_one_wrapped():
 @pytest.mark.parametrize("content", [
     KEY, KEY.hex().encode(), KEY.hex().upper().encode() + b"\r\n", base64.b64encode(KEY) + b"\n",
 ], ids=["bytes", "hex", "hex as Windows saves it", "base64"])  # fmt: skip
-def test_a_key_may_be_written_in_any_usual_way(content, tmp_path, monkeypatch):
+def test_all_common_key_encodings_are_accepted(content, tmp_path, monkeypatch):
     (tmp_path / "unseal.key").write_bytes(content)
     monkeypatch.setenv("CREDENTIALS_DIRECTORY", str(tmp_path))
     sources = [f"file://{tmp_path}/unseal.key", "credential://unseal.key"]
@@ -62,7 +62,7 @@ def test_a_key_may_be_written_in_any_usual_way(content, tmp_path, monkeypatch):
         assert asyncio.run(configured.unwrap(wrapped)) == ROOT
 
 
-async def test_the_environment_comes_before_the_configuration(monkeypatch):
+async def test_the_environment_overrides_the_configuration(monkeypatch):
     monkeypatch.setenv("BAO_STATIC_SEAL_CURRENT_KEY", KEY.hex())
     monkeypatch.setenv("VAULT_STATIC_SEAL_CURRENT_KEY_ID", "2026")
     assert await seal(OTHER, "other").unwrap(await seal().wrap(ROOT)) == ROOT
@@ -85,7 +85,7 @@ def test_a_key_file_made_in_powershell(encoding, tmp_path):
     ({"current_key_id": "a", "current_key": KEY.hex(), "previous_key_id": "b"}, "go together"),
     ({"current_key_id": "a", "current_key": KEY.hex(), "previous_key_id": "a", "previous_key": KEY.hex()}, "different"),
 ])  # fmt: skip
-def test_mistakes_are_named_and_no_key_is_shown(config, problem):
+def test_invalid_settings_are_reported_without_the_key(config, problem):
     with pytest.raises(InvalidRequest, match=problem) as caught:
         StaticSeal.from_config(config)
     assert KEY.hex() not in str(caught.value)

@@ -10,22 +10,25 @@ import hvac
 import pytest
 from caveau.framework.errors import StoreError
 from caveau.storage.seals import transit, vault_client
-from caveau.tests.peers import NOWHERE, caveau_server
+from caveau.tests.peers import REFUSING_ADDRESS, caveau_server
 
-from .conformance import ROOT, Conformance, seal
-from .keepers import Keeper, answering, http_answer
+from .conformance import ROOT_KEY, Conformance, create_seal
+from .fake_kms import KmsFixture, http_response, serve_fixed_response
 
 
 @pytest.fixture(scope="module")
-def kms() -> Iterator[Keeper]:
-    with caveau_server() as server, answering(http_answer("200 OK", '{"data": {"pla', missing=40)) as truncating:
+def kms() -> Iterator[KmsFixture]:
+    with (
+        caveau_server() as server,
+        serve_fixed_response(http_response("200 OK", '{"data": {"pla', missing=40)) as truncating,
+    ):
         client = hvac.Client(server.address, token=server.token)
         client.sys.enable_secrets_engine("transit")
         for name in ("unseal", "other"):
             client.secrets.transit.create_key(name)
         revoked = client.auth.token.create(policies=["default"])["auth"]["client_token"]
         client.auth.token.revoke(revoked)
-        yield Keeper(
+        yield KmsFixture(
             seal="transit",
             config={
                 "address": server.address,
@@ -38,17 +41,17 @@ def kms() -> Iterator[Keeper]:
             failures={
                 "answered 403: (?s:.*)permission denied": {"token": revoked},
                 "the answer was cut short": {"address": f"http://{truncating}"},
-                "cannot be reached: .*refused": {"address": f"http://{NOWHERE}"},
+                "cannot be reached: .*refused": {"address": f"http://{REFUSING_ADDRESS}"},
             },
-            renew=lambda: client.secrets.transit.rotate_key("unseal"),
+            rotate_key=lambda: client.secrets.transit.rotate_key("unseal"),
             secrets=(server.token, revoked),
         )
         client.adapter.close()
 
 
-async def test_a_server_that_never_finishes_its_answer_does_not_hold_up_the_start(monkeypatch) -> None:
+async def test_an_endless_response_does_not_block_startup(monkeypatch) -> None:
     """Each byte arrives within the read timeout, but the response never ends."""
-    monkeypatch.setattr(vault_client, "_SECONDS", 0.3)
+    monkeypatch.setattr(vault_client, "_TIMEOUT_SECONDS", 0.3)
 
     disconnected = asyncio.Event()
 
@@ -70,7 +73,7 @@ async def test_a_server_that_never_finishes_its_answer_does_not_hold_up_the_star
 
 
 class TestTransit(Conformance):
-    async def test_a_token_that_may_only_encrypt_is_refused_at_once(self, kms: Keeper) -> None:
+    async def test_an_encrypt_only_token_is_rejected_immediately(self, kms: KmsFixture) -> None:
         """Otherwise operators would notice only when the server fails to unseal after a restart."""
 
         def create_token() -> str:
@@ -82,6 +85,6 @@ class TestTransit(Conformance):
             client.adapter.close()
             return token
 
-        transit_seal = await seal(kms, token=await asyncio.to_thread(create_token))
+        transit_seal = await create_seal(kms, token=await asyncio.to_thread(create_token))
         with pytest.raises(StoreError, match="transit/decrypt/unseal answered 403"):
-            await transit_seal.wrap(ROOT)
+            await transit_seal.wrap(ROOT_KEY)

@@ -77,7 +77,7 @@ class HeldStore(InmemStore):
             super().commit(batch)
         return done
 
-    def land_oldest(self) -> None:
+    def complete_oldest(self) -> None:
         """Make the oldest commit durable."""
         batch, done = self.held.popleft()
         if not self.early:
@@ -90,10 +90,10 @@ class HeldStore(InmemStore):
         while self.held:
             self.held.popleft()[1].set_exception(StoreError("the disk is full"))
 
-    async def land(self, count: int = 1) -> None:
+    async def complete(self, count: int = 1) -> None:
         """Make the oldest ``count`` commits durable, and let the waiting tasks run."""
         for _ in range(count):
-            self.land_oldest()
+            self.complete_oldest()
         await settle()
 
     async def fail(self) -> None:
@@ -125,7 +125,7 @@ async def write(store: Store, *, blindly: bool = False, **values: bytes | None) 
     await store.commit(txn)
 
 
-async def started(awaitable: Awaitable[T]) -> asyncio.Future[T]:
+async def start_task(awaitable: Awaitable[T]) -> asyncio.Future[T]:
     """Start ``awaitable`` as a task, and let it run until it waits for a commit."""
     task = asyncio.ensure_future(awaitable)
     await settle()

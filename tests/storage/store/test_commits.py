@@ -9,27 +9,27 @@ from caveau.framework.errors import Conflict, InvalidRequest, StoreError, Unavai
 from caveau.framework.storage import Batch
 from caveau.storage.inmem import InmemStore
 from caveau.storage.store import Store, Transaction
-from caveau.tests.storage.store.held import HeldStore, ReversingCipher, settle, started, write
+from caveau.tests.storage.store.held import HeldStore, ReversingCipher, settle, start_task, write
 
 # In flight
 
 
 async def test_only_durable_data_is_visible(flying: Store, held: HeldStore) -> None:
-    first = await started(write(flying, a=b"1", gone=b"1", f__x=b""))
-    await held.land()
+    first = await start_task(write(flying, a=b"1", gone=b"1", f__x=b""))
+    await held.complete()
     await first
-    second = await started(write(flying, a=b"2", b=b"2", gone=None, f__x=None, g__y=b""))
-    third = await started(write(flying, a=b"3"))
+    second = await start_task(write(flying, a=b"2", b=b"2", gone=None, f__x=None, g__y=b""))
+    third = await start_task(write(flying, a=b"3"))
     assert [await flying.get(k) for k in ("a", "b", "gone", "f/x", "g/y")] == [b"1", None, b"1", b"", None]
     assert await flying.list() == ["a", "f/", "gone"]
     assert await flying.list("f/") == ["x"]
     assert await flying.list("g/") == []
-    await held.land()
+    await held.complete()
     assert second.done()
     assert not third.done()
     assert [await flying.get(k) for k in ("a", "b", "gone", "f/x", "g/y")] == [b"2", b"2", None, None, b""]
     assert await flying.list() == ["a", "b", "g/"]
-    await held.land()
+    await held.complete()
     await third
     assert await flying.get("a") == b"3"
 
@@ -39,11 +39,11 @@ async def test_transactions_build_on_what_is_in_flight(flying: Store, held: Held
         txn.put("n", b"%d" % (int(await txn.get("n") or b"0") + 1))
         txn.put(f"seen/{(await txn.get('n') or b'').decode()}", b"")
 
-    commit_tasks = [await started(flying.run(increment)) for _ in range(3)]
+    commit_tasks = [await start_task(flying.run(increment)) for _ in range(3)]
     assert len(held.held) == 3
     listed = flying.begin()
     assert await listed.list("seen/") == ["1", "2", "3"]
-    await held.land(3)
+    await held.complete(3)
     await asyncio.gather(*commit_tasks)
     assert await flying.get("n") == b"3"
     assert await flying.list("seen/") == ["1", "2", "3"]
@@ -52,24 +52,24 @@ async def test_transactions_build_on_what_is_in_flight(flying: Store, held: Held
 async def test_conflict_with_a_commit_in_flight(flying: Store, held: HeldStore) -> None:
     txn = flying.begin()
     await txn.get("a")
-    commit_task = await started(write(flying, a=b"1"))
+    commit_task = await start_task(write(flying, a=b"1"))
     txn.put("b", b"")
     with pytest.raises(Conflict):
         await flying.commit(txn)
-    await held.land()
+    await held.complete()
     await commit_task
 
 
 async def test_reading_transaction_waits_for_what_it_read(flying: Store, held: HeldStore) -> None:
-    commit_task = await started(write(flying, a=b"1"))
+    commit_task = await start_task(write(flying, a=b"1"))
     reader, lister, other = flying.begin(), flying.begin(), flying.begin()
     assert await reader.get("a") == b"1"
     assert await lister.list() == ["a"]
     assert await other.get("b") is None
-    reader_tasks = [await started(flying.commit(reader)), await started(flying.commit(lister))]
+    reader_tasks = [await start_task(flying.commit(reader)), await start_task(flying.commit(lister))]
     await flying.commit(other)
     assert not any(reader_task.done() for reader_task in reader_tasks)
-    await held.land()
+    await held.complete()
     await asyncio.gather(commit_task, *reader_tasks)
 
 
@@ -81,10 +81,10 @@ async def test_error_of_a_handler_waits_for_what_it_read(flying: Store, held: He
             raise InvalidRequest("exists")
         txn.put("a", b"1")
 
-    first = await started(flying.run(create))
-    second = await started(flying.run(create))
+    first = await start_task(flying.run(create))
+    second = await start_task(flying.run(create))
     assert not second.done()
-    await held.land()
+    await held.complete()
     await first
     with pytest.raises(InvalidRequest, match="exists"):
         await second
@@ -95,11 +95,11 @@ async def test_abandoned_commit_is_still_stored(flying: Store, held: HeldStore) 
     txn = flying.begin()
     txn.put("a", b"1")
     txn.on_commit(lambda: seen.append(b"called"))
-    task = await started(flying.commit(txn))
+    task = await start_task(flying.commit(txn))
     task.cancel()
     await settle()
     assert task.cancelled()
-    await held.land()
+    await held.complete()
     assert await flying.get("a") == b"1"
     assert seen == [b"called"]
 
@@ -108,11 +108,11 @@ async def test_abandoned_commit_is_still_stored(flying: Store, held: HeldStore) 
 
 
 @pytest.mark.parametrize("slow", [False, True])
-async def test_failed_commit_takes_down_what_was_built_on_it(slow: bool) -> None:
+async def test_failed_commit_fails_dependent_transactions(slow: bool) -> None:
     held = HeldStore(slow=slow)
     store = Store(held, ReversingCipher())
-    commit_task = await started(write(store, a=b"0", gone=b"0"))
-    await held.land()
+    commit_task = await start_task(write(store, a=b"0", gone=b"0"))
+    await held.complete()
     await commit_task
     called: list[str] = []
 
@@ -121,11 +121,11 @@ async def test_failed_commit_takes_down_what_was_built_on_it(slow: bool) -> None
         txn.delete("gone")
         txn.on_commit(lambda: called.append("no"))
 
-    commit_tasks = [await started(store.run(append)) for _ in range(2)]
+    commit_tasks = [await start_task(store.run(append)) for _ in range(2)]
     open_txn, reader = store.begin(), store.begin()
     assert await open_txn.get("a") == b"0++"
     assert await reader.get("a") == b"0++"
-    reader_task = await started(store.commit(reader))
+    reader_task = await start_task(store.commit(reader))
     await held.fail()
     for failed in commit_tasks:
         with pytest.raises(StoreError, match="disk is full"):
@@ -139,21 +139,21 @@ async def test_failed_commit_takes_down_what_was_built_on_it(slow: bool) -> None
     assert await store.get("a") == b"0"
     assert await store.list() == ["a", "gone"]
     assert not store._pending
-    retry = await started(store.run(append))
-    await held.land()
+    retry = await start_task(store.run(append))
+    await held.complete()
     await retry
     assert await store.get("a") == b"0+"
     assert await store.list() == ["a"]
 
 
-async def test_commit_between_a_failure_and_its_notice() -> None:
+async def test_commit_between_a_failure_and_its_callback() -> None:
     """The physical store has failed a batch, but its callback has not run yet.
 
     A transaction that read from that batch must not commit.
     """
     held = HeldStore()
     store = Store(held, ReversingCipher())
-    doomed = await started(write(store, a=b"1"))
+    doomed = await start_task(write(store, a=b"1"))
     txn = store.begin()
     assert await txn.get("a") == b"1"
     txn.put("b", b"built on a")
@@ -168,8 +168,8 @@ async def test_commit_between_a_failure_and_its_notice() -> None:
 async def test_reader_of_failed_data_runs_again() -> None:
     held = HeldStore()
     store = Store(held, ReversingCipher())
-    doomed = await started(write(store, a=b"1"))
-    reader_task = await started(store.run(lambda txn: txn.get("a")))  # type: ignore[arg-type]
+    doomed = await start_task(write(store, a=b"1"))
+    reader_task = await start_task(store.run(lambda txn: txn.get("a")))  # type: ignore[arg-type]
     await held.fail()
     assert await reader_task is None
     with pytest.raises(StoreError):
@@ -178,9 +178,9 @@ async def test_reader_of_failed_data_runs_again() -> None:
 
 async def test_a_large_value_is_stored_together_with_the_others(flying: Store, held: HeldStore) -> None:
     large = bytes(range(256)) * 5000
-    commit_task = await started(write(flying, a=b"1", b=large, c=None))
+    commit_task = await start_task(write(flying, a=b"1", b=large, c=None))
     assert await flying.get("a") is None
-    await held.land()
+    await held.complete()
     await commit_task
     assert [await flying.get(key) for key in "abc"] == [b"1", large, None]
 
@@ -232,11 +232,11 @@ async def test_callbacks_run_with_visibility_and_in_order(flying: Store, held: H
 
     commit_tasks = []
     for name, store_it in (("a", True), ("nothing", False), ("b", True)):
-        commit_tasks.append(await started(flying.run(lambda t, n=name, s=store_it: change(t, n, s))))  # type: ignore[misc]
+        commit_tasks.append(await start_task(flying.run(lambda t, n=name, s=store_it: change(t, n, s))))  # type: ignore[misc]
     assert seen == []
-    await held.land()
+    await held.complete()
     assert seen == ["a False", "nothing False"]
-    await held.land()
+    await held.complete()
     await asyncio.gather(*commit_tasks)
     assert seen == ["a False", "nothing False", "b False"]
 

@@ -80,7 +80,7 @@ async def test_reader_does_not_conflict(store: Store) -> None:
     await store.commit(txn)
 
 
-async def test_conflicts_are_forgotten_with_the_transactions_that_could_have_them(store: Store) -> None:
+async def test_history_is_pruned_when_transactions_end(store: Store) -> None:
     old = store.begin()
     for i in range(100):
         await write(store, **{f"k{i}": b""})
@@ -95,7 +95,7 @@ async def test_conflicts_are_forgotten_with_the_transactions_that_could_have_the
     assert not store._active
 
 
-async def test_transaction_that_moved_on_is_not_the_oldest_any_more(store: Store) -> None:
+async def test_history_is_kept_when_another_transaction_advances(store: Store) -> None:
     moving, staying, other = store.begin(), store.begin(), store.begin()
     await staying.get("b")
     await write(store, b=b"", c=b"")
@@ -109,7 +109,7 @@ async def test_transaction_that_moved_on_is_not_the_oldest_any_more(store: Store
 async def test_history_is_bounded_even_for_a_transaction_that_never_ends(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("caveau.storage.history.LIMIT", 10)
+    monkeypatch.setattr("caveau.storage.history.MAX_COMMITS", 10)
     stuck = store.begin()
     await stuck.get("other")
     for i in range(50):
@@ -123,7 +123,7 @@ async def test_history_is_bounded_even_for_a_transaction_that_never_ends(
 # Retries
 
 
-async def test_run_repeats_until_it_fits(store: Store) -> None:
+async def test_run_retries_until_there_is_no_conflict(store: Store) -> None:
     async def increment(txn: Transaction) -> int:
         value = int(await txn.get("n") or b"0") + 1
         await asyncio.sleep(0)
@@ -150,7 +150,7 @@ async def test_run_gives_up(store: Store) -> None:
     assert not store._active
 
 
-async def extend(txn: Transaction, name: int) -> None:
+async def create_unique(txn: Transaction, name: int) -> None:
     """Create an entry after checking that its name is unused, as a create request does."""
     assert f"{name}" not in await txn.list("names/")
     await asyncio.sleep(0)  # Yield, as a read from a shared store would.
@@ -159,23 +159,23 @@ async def extend(txn: Transaction, name: int) -> None:
 
 async def test_many_simultaneous_changes_of_one_list_all_succeed() -> None:
     store = Store(InmemStore(), ReversingCipher())
-    await asyncio.gather(*(store.run(extend, 50, name) for name in range(200)))
+    await asyncio.gather(*(store.run(create_unique, 50, name) for name in range(200)))
     assert len(await store.list("names/")) == 200
 
 
-async def test_a_transaction_within_another_does_not_wait_for_its_turn() -> None:
+async def test_a_nested_transaction_bypasses_the_conflict_queue() -> None:
     store = Store(InmemStore(), ReversingCipher())
 
     async def both(txn: Transaction, name: int) -> None:
-        await extend(txn, name)
-        await store.run(extend, 50, name + 100)
+        await create_unique(txn, name)
+        await store.run(create_unique, 50, name + 100)
 
     results = await asyncio.gather(*(store.run(both, 50, name) for name in range(8)), return_exceptions=True)
     assert not [result for result in results if isinstance(result, Unavailable)]
 
 
-async def test_waiting_for_a_turn_has_a_time_limit(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("caveau.storage.conflict_queue._LONGEST", 0.01)
+async def test_waiting_in_the_conflict_queue_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("caveau.storage.conflict_queue._MAX_WAIT_SECONDS", 0.01)
     store = Store(InmemStore(), ReversingCipher())
     done = asyncio.Event()
     calls = [0, 0]

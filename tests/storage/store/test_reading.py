@@ -10,7 +10,7 @@ import pytest
 from caveau.framework.errors import Conflict, StoreError
 from caveau.storage.inmem import InmemStore
 from caveau.storage.store import Store
-from caveau.tests.storage.store.held import HeldStore, ReversingCipher, settle, started, write
+from caveau.tests.storage.store.held import HeldStore, ReversingCipher, settle, start_task, write
 
 
 async def test_warm_read_does_not_suspend(store: Store) -> None:
@@ -100,10 +100,10 @@ async def test_on_change_is_called_before_anyone_sees_the_change(flying: Store, 
 
     commit = asyncio.ensure_future(record_when_done("commit", write(flying, blindly=True, a=b"1", b=b"2")))
     await settle()
-    entry = asyncio.ensure_future(flying.stored("a"))
+    entry = asyncio.ensure_future(flying.get_encrypted("a"))
     await settle()
     assert (notified, seen, entry.done()) == ([], [], False)
-    await held.land()
+    await held.complete()
     await commit
     assert await entry == b"a\0001"
     assert seen == [("commit", [["a", "b"]])]
@@ -145,22 +145,22 @@ async def test_read_that_a_commit_overtakes_is_not_cached() -> None:
     txn.put("a", b"1")
     commit = asyncio.ensure_future(store.commit(txn))
     await settle()
-    await held.land()
+    await held.complete()
     await asyncio.gather(commit, *reads)
     assert await store.get("a") == b"1"
     assert await store.list() == ["a"]
 
 
-async def test_read_that_arrives_after_a_commit_is_not_believed() -> None:
+async def test_stale_read_that_arrives_after_a_commit_is_discarded() -> None:
     held = HeldStore()
     store = Store(held, ReversingCipher(), cache_bytes=0)
     txn = store.begin()
     await txn.get("a")
     held.gates["a"] = asyncio.Event()
-    read = await started(store.get("a"))
+    read = await start_task(store.get("a"))
     txn.put("a", b"1")
-    commit = await started(store.commit(txn))
-    await held.land()
+    commit = await start_task(store.commit(txn))
+    await held.complete()
     await commit
     held.gates["a"].set()
     assert await read == b"1"
@@ -168,19 +168,19 @@ async def test_read_that_arrives_after_a_commit_is_not_believed() -> None:
 
 async def test_readers_wait_for_a_commit_that_overwrites_an_unread_key(flying: Store, held: HeldStore) -> None:
     await InmemStore.commit(held, {"a": b"a\0001", "f/gone": b"f/gone\0"})
-    first = await started(write(flying, blindly=True, a=b"2", f__gone=None, f__new=b""))
-    read, names = await started(flying.get("a")), await started(flying.list("f/"))
+    first = await start_task(write(flying, blindly=True, a=b"2", f__gone=None, f__new=b""))
+    read, names = await start_task(flying.get("a")), await start_task(flying.list("f/"))
     in_txn = flying.begin()
     assert await in_txn.get("a") == b"2"
     assert await in_txn.list("f/") == ["new"]
-    second = await started(write(flying, blindly=True, a=b"3"))
+    second = await start_task(write(flying, blindly=True, a=b"3"))
     assert not read.done()
     assert not names.done()
-    await held.land()
+    await held.complete()
     assert await read == b"2"
     assert await names == ["new"]
     assert await flying.get("a") == b"2"
-    await held.land()
+    await held.complete()
     await asyncio.gather(first, second)
     assert await flying.get("a") == b"3"
 
@@ -189,10 +189,10 @@ async def test_waiting_readers_see_the_old_value_if_the_commit_fails() -> None:
     held = HeldStore(slow=True)
     store = Store(held, ReversingCipher())
     await InmemStore.commit(held, {"a": b"a\0001", "f/x": b"f/x\0"})
-    lost = await started(write(store, blindly=True, a=b"2", f__x=None, f__new=b""))
-    reads = [await started(store.get("a")), await started(store.list("f/"))]
+    lost = await start_task(write(store, blindly=True, a=b"2", f__x=None, f__new=b""))
+    reads = [await start_task(store.get("a")), await start_task(store.list("f/"))]
     held.gates["f/"] = asyncio.Event()
-    in_txn = await started(store.begin().list("f/"))
+    in_txn = await start_task(store.begin().list("f/"))
     await held.fail()
     held.gates["f/"].set()
     assert await asyncio.gather(*reads, in_txn) == [b"1", ["x"], ["x"]]
@@ -205,34 +205,34 @@ async def test_a_listing_in_progress_waits_for_a_commit_that_deletes_an_unread_k
     store = Store(held, ReversingCipher())
     await InmemStore.commit(held, {"f/x": b"f/x\0"})
     held.gates["f/"] = asyncio.Event()
-    names = await started(store.list("f/"))
-    gone = await started(write(store, blindly=True, f__x=None))
+    names = await start_task(store.list("f/"))
+    gone = await start_task(write(store, blindly=True, f__x=None))
     held.gates["f/"].set()
     await settle()
     assert not names.done()
-    await held.land()
+    await held.complete()
     await gone
     assert await names == []
 
 
-class Ahead(InmemStore):
+class ReadAheadStore(InmemStore):
     """A store whose ``read_ahead`` waits until ``gate`` is set, and records the keys in ``requested``."""
 
     def __init__(self) -> None:
         super().__init__()
-        self.asked: list[str] = []
+        self.requested: list[str] = []
         self.gate = asyncio.Event()
         self.gate.set()
 
     async def read_ahead(self, keys: Sequence[str]) -> dict[str, bytes]:
-        self.asked += keys
+        self.requested += keys
         values = {key: value for key in keys if (value := await self.get(key)) is not None}
         await self.gate.wait()
         return values
 
 
 async def test_keys_that_were_read_ahead_are_in_the_cache() -> None:
-    physical = Ahead()
+    physical = ReadAheadStore()
     await write(Store(physical, ReversingCipher()), a=b"1", b=b"2")
     store = Store(physical, ReversingCipher())
     await store.read_ahead(["a", "none"])
@@ -240,15 +240,15 @@ async def test_keys_that_were_read_ahead_are_in_the_cache() -> None:
     assert "none" not in store.cache
     assert await store.get("a") == b"1"
     await store.read_ahead(["a", "b"])
-    assert physical.asked == ["a", "none", "b"]
+    assert physical.requested == ["a", "none", "b"]
 
 
 async def test_a_key_that_changes_during_read_ahead_is_not_cached_with_its_old_value() -> None:
-    physical = Ahead()
+    physical = ReadAheadStore()
     await write(Store(physical, ReversingCipher()), a=b"1", b=b"2")
     store = Store(physical, ReversingCipher())
     physical.gate.clear()
-    reading = await started(store.read_ahead(["a", "b"]))
+    reading = await start_task(store.read_ahead(["a", "b"]))
     await write(store, blindly=True, a=b"3", b=None)
     physical.gate.set()
     await reading

@@ -52,7 +52,7 @@ class Programs:
 
         await self._store.run(handler)
 
-    async def one_after_another(self) -> InmemStore:
+    async def replay_serially(self) -> InmemStore:
         """Replay the committed programs serially on a plain store, and assert that they read the same values."""
         model = InmemStore()
         for number, seen in self.committed:
@@ -80,10 +80,10 @@ def test_serializable(programs: list[Program], physical: str, cache: int, disk: 
 
     ``disk`` specifies what happens to pending commits in each iteration of the event loop.
     """
-    asyncio.run(_serializable(programs, HeldStore("early" in physical, "slow" in physical), cache, disk))
+    asyncio.run(_check_serializable(programs, HeldStore("early" in physical, "slow" in physical), cache, disk))
 
 
-async def _serializable(programs: list[Program], held: HeldStore, cache: int, disk: list[str]) -> None:
+async def _check_serializable(programs: list[Program], held: HeldStore, cache: int, disk: list[str]) -> None:
     store = Store(held, ReversingCipher(), cache)
     running = Programs(store, programs)
     tasks = [asyncio.ensure_future(running.run(number)) for number in range(len(programs))]
@@ -93,18 +93,18 @@ async def _serializable(programs: list[Program], held: HeldStore, cache: int, di
             break
         event = next(events, "land")
         if event == "land" and held.held:
-            held.land_oldest()
+            held.complete_oldest()
         elif event == "fail" and not held.early:
             held.fail_all()
         await asyncio.sleep(0)
         if not held.slow:
-            await _check_readers(store, await running.one_after_another())
+            await _check_readers(store, await running.replay_serially())
     outcomes = await asyncio.gather(*tasks, return_exceptions=True)
     committed = {number for number, _ in running.committed}
     for number, outcome in enumerate(outcomes):
         assert outcome is None or isinstance(outcome, StoreError), outcome
         assert (outcome is None) == (number in committed)
-    final = await running.one_after_another()
+    final = await running.replay_serially()
     for key in KEYS:
         assert await store.get(key) == await final.get(key)
     assert await store.list() == await final.list("")
@@ -114,14 +114,14 @@ async def _serializable(programs: list[Program], held: HeldStore, cache: int, di
 async def _check_readers(store: Store, durable: InmemStore) -> None:
     """Assert that each read returns what is in ``durable``, unless it waits for a commit with a blind write."""
     for key in KEYS:
-        if (value := _at_once(store.get(key))) is not MISSING:
+        if (value := _result_without_waiting(store.get(key))) is not MISSING:
             assert value == await durable.get(key)
     for prefix in ("", "d/"):
-        if (names := _at_once(store.list(prefix))) is not MISSING:
+        if (names := _result_without_waiting(store.list(prefix))) is not MISSING:
             assert names == await durable.list(prefix)
 
 
-def _at_once(read: Coroutine[Any, Any, object]) -> object:
+def _result_without_waiting(read: Coroutine[Any, Any, object]) -> object:
     """Return the result of a read, or MISSING if it would suspend."""
     try:
         read.send(None)

@@ -88,7 +88,7 @@ async def test_listing_and_read_are_never_of_two_states(store: Store) -> None:
         await txn.list("p/")
 
 
-async def test_late_read_moves_on_where_nothing_read_has_changed(store: Store) -> None:
+async def test_a_later_read_advances_the_snapshot_if_earlier_reads_are_unchanged(store: Store) -> None:
     await write(store, a=b"1", b=b"1")
     txn = store.begin()
     await txn.get("a")

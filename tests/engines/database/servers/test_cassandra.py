@@ -13,9 +13,9 @@ from caveau.engines.database.servers.cassandra import Cassandra
 from caveau.framework.errors import InvalidRequest
 from caveau.tests.engines.database import cassandra
 from caveau.tests.engines.database.conformance import ConformanceWithStatements
-from caveau.tests.peers import NOWHERE
+from caveau.tests.peers import REFUSING_ADDRESS
 
-HOST, _, PORT = NOWHERE.partition(":")
+HOST, _, PORT = REFUSING_ADDRESS.partition(":")
 SETTINGS = {"hosts": HOST, "port": PORT, "username": "root", "password": "hunter2", "tls": False}
 
 
@@ -63,7 +63,7 @@ class TestCassandra(ConformanceWithStatements):
 
 async def test_a_root_user_who_may_not_read_roles(ring, server, create):
     """Vault's documentation creates such a root user. The fake returns the same errors as a real Cassandra 5.0."""
-    ring.few_rights = True
+    ring.limited_permissions = True
     await server.verify()
     assert not await server.exists("someone")
     await server.create(create, "someone", Credential("password"), 0)
@@ -73,7 +73,7 @@ async def test_a_root_user_who_may_not_read_roles(ring, server, create):
     assert not await server.exists("someone")
 
 
-async def test_a_user_is_removed_although_a_replica_does_not_know_it_yet(ring, server, create):
+async def test_user_is_removed_despite_a_lagging_replica(ring, server, create):
     await server.create(create, "someone", Credential("password"), 0)
     late = ring.replicas[0].pop("someone")
     with pytest.raises(DatabaseFailed, match="doesn't exist"):  # so Caveau retries later
@@ -85,7 +85,7 @@ async def test_a_user_is_removed_although_a_replica_does_not_know_it_yet(ring, s
 
 async def test_each_statement_is_sent_alone(monkeypatch):
     session = Session()
-    monkeypatch.setattr(Cassandra, "_open", lambda *_: session)
+    monkeypatch.setattr(Cassandra, "_open_session", lambda *_: session)
     server = Cassandra(SETTINGS)
     grant = "CREATE USER {{username}} WITH PASSWORD '{{password}}'; -- a;b\nGRANT SELECT ON ';' TO '{{username}}';"
     await server.create([grant], "a;--", Credential("it's; $$"), 0)
@@ -99,7 +99,7 @@ async def test_each_statement_is_sent_alone(monkeypatch):
         await server.exists("a'b")
 
 
-async def test_a_session_ends_after_its_last_statement(monkeypatch):
+async def test_session_closes_only_after_its_last_statement(monkeypatch):
     """Otherwise, creating a user would fail if the root password was changed at the same time."""
     started, proceed = threading.Event(), threading.Event()
 
@@ -117,7 +117,7 @@ async def test_a_session_ends_after_its_last_statement(monkeypatch):
             return super().execute(statement)
 
     session = Slow()
-    monkeypatch.setattr(Cassandra, "_open", lambda *_: session)
+    monkeypatch.setattr(Cassandra, "_open_session", lambda *_: session)
     server = Cassandra(SETTINGS)
     creation = asyncio.create_task(server.create(["CREATE USER {{username}}"], "someone", Credential("pass"), 0))
     await asyncio.to_thread(started.wait, 10)
@@ -128,13 +128,13 @@ async def test_a_session_ends_after_its_last_statement(monkeypatch):
 
 
 async def test_a_wrong_statement_is_explained_without_the_password(monkeypatch):
-    monkeypatch.setattr(Cassandra, "_open", lambda *_: Session())
+    monkeypatch.setattr(Cassandra, "_open_session", lambda *_: Session())
     with pytest.raises(DatabaseFailed, match="mismatched input NONSENSE") as failed:
         await Cassandra(SETTINGS).create(["NONSENSE {{password}}"], "someone", Credential("hun'ter2"), 0)
     assert "ter2" not in str(failed.value)
 
 
-async def test_a_cluster_that_is_gone_is_named():
+async def test_error_names_the_unreachable_cluster():
     server = Cassandra(SETTINGS)
     with pytest.raises(DatabaseFailed, match=f"Cassandra at {HOST}") as failed:
         await server.verify()
@@ -150,6 +150,6 @@ async def test_a_cluster_that_is_gone_is_named():
         ({"port": -1}, "port must be"),
     ],
 )
-def test_settings_that_are_refused(settings, message):
+def test_invalid_settings_are_rejected(settings, message):
     with pytest.raises(InvalidRequest, match=message):
         Cassandra({**SETTINGS, **settings})

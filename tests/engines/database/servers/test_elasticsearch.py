@@ -11,14 +11,14 @@ from aiohttp import web
 from caveau.engines.database.servers import Credential, DatabaseFailed, Refused
 from caveau.engines.database.servers.elasticsearch import Elasticsearch
 from caveau.framework.errors import InvalidRequest
-from caveau.tests.engines.database.conformance import NASTY, Conformance
-from caveau.tests.peers import NOWHERE
+from caveau.tests.engines.database.conformance import SPECIAL_STRINGS, Conformance
+from caveau.tests.peers import REFUSING_ADDRESS
 
-RIGHTS = {"indices": [{"names": ["*"], "privileges": ["read"]}]}
-CREATE = orjson.dumps({"elasticsearch_role_definition": RIGHTS}).decode()
+PRIVILEGES = {"indices": [{"names": ["*"], "privileges": ["read"]}]}
+CREATE = orjson.dumps({"elasticsearch_role_definition": PRIVILEGES}).decode()
 
 
-class StandIn:
+class FakeSearchServer:
     """A fake Elasticsearch or OpenSearch server that stores ``users`` and ``roles`` by name.
 
     Like the real ones, it rejects invalid names and passwords, other media types and, in OpenSearch, concurrent
@@ -47,17 +47,17 @@ class StandIn:
         body = await request.read()
         if body and request.content_type != "application/json":
             return web.json_response({"error": "Content-Type header is not supported"}, status=406)
-        if not (request.path.endswith(("/_authenticate", "/authinfo")) or self.may(name, request.path)):
+        if not (request.path.endswith(("/_authenticate", "/authinfo")) or self.is_authorized(name, request.path)):
             reason = f"action is unauthorized for user [{name}]"
             return web.json_response({"error": {"type": "security_exception", "reason": reason}}, status=403)
         if request.path == "/":
             return web.json_response({"version": {"distribution": "opensearch"} if self.opensearch else {}})
-        return await (self.of_opensearch if self.opensearch else self.of_elasticsearch)(request, body)
+        return await (self.handle_opensearch if self.opensearch else self.handle_elasticsearch)(request, body)
 
-    def may(self, name: str, path: str) -> bool:
+    def is_authorized(self, name: str, path: str) -> bool:
         return name == "root" and (self.opensearch or path != "/")
 
-    async def of_elasticsearch(self, request: web.BaseRequest, body: bytes) -> web.Response:
+    async def handle_elasticsearch(self, request: web.BaseRequest, body: bytes) -> web.Response:
         path = request.path.removeprefix("/_security/")
         if path == "_authenticate":
             return web.json_response({})
@@ -83,7 +83,7 @@ class StandIn:
             return web.json_response({"found": True})
         return web.json_response({name: collection[name]})
 
-    async def of_opensearch(self, request: web.BaseRequest, body: bytes) -> web.Response:
+    async def handle_opensearch(self, request: web.BaseRequest, body: bytes) -> web.Response:
         path = request.path.removeprefix("/_plugins/_security/")
         if path == "authinfo":
             return web.json_response({})
@@ -119,7 +119,7 @@ class StandIn:
 
 @pytest.fixture(params=["Elasticsearch", "OpenSearch"])
 async def database(request):
-    fake = StandIn(request.param)
+    fake = FakeSearchServer(request.param)
     server = web.Server(fake.answer)
     listener = await asyncio.get_running_loop().create_server(server, "127.0.0.1", 0)
     fake.url = f"http://127.0.0.1:{listener.sockets[0].getsockname()[1]}"
@@ -148,13 +148,13 @@ def create():
 class TestElasticsearch(Conformance):
     plugin, change = "elasticsearch-database-plugin", rb"PATCH /|_password HTTP"
 
-    @pytest.mark.parametrize("text", NASTY)
-    async def test_special_characters_are_only_characters(self, database, server, create, text):
+    @pytest.mark.parametrize("text", SPECIAL_STRINGS)
+    async def test_special_characters_are_escaped(self, database, server, create, text):
         self.impossible = frozenset() if database.opensearch else frozenset({"ä"})
-        await super().test_special_characters_are_only_characters(server, create, text)
+        await super().test_special_characters_are_escaped(server, create, text)
 
 
-async def test_changes_at_the_same_time(database, server):
+async def test_concurrent_changes(database, server):
     """A second Caveau uses the same database, so the two cannot share a lock."""
     other = Elasticsearch({"url": database.url, "username": "root", "password": "First-root"})
     database.meeting = asyncio.Barrier(2)
@@ -184,30 +184,30 @@ async def test_users_do_not_wait_for_each_other(database, server):
     assert sorted(database.users) == ["one", "root", "two"]
 
 
-async def test_a_database_that_gets_too_many_requests(database, server):
+async def test_rate_limited_requests_are_retried(database, server):
     database.busy = 2
     await server.verify()
 
 
-async def test_rights_are_those_of_the_statement(database, server):
+async def test_privileges_come_from_the_statement(database, server):
     assigned = "opendistro_security_roles" if database.opensearch else "roles"
     await server.create([CREATE], "one", Credential("password"), 0)
     await server.create(['{"elasticsearch_roles": ["reader"]}'], "two", Credential("password"), 0)
-    assert database.roles == {"one": RIGHTS}
+    assert database.roles == {"one": PRIVILEGES}
     assert [database.users[name][assigned] for name in ("one", "two")] == [["one"], ["reader"]]
     await server.drop((), "one")
     assert not database.roles
 
 
-async def test_only_an_answer_of_the_database_tells_whether_a_password_is_right(database, server, monkeypatch):
-    assert await server.accepts("root", "First-root")
+async def test_503_is_not_treated_as_a_wrong_password(database, server, monkeypatch):
+    assert await server.can_log_in("root", "First-root")
 
     async def unavailable(_):
         return web.Response(status=503)
 
     monkeypatch.setattr(database, "reply", unavailable)
     with pytest.raises(DatabaseFailed, match="status 503"):
-        await server.accepts("root", "second")
+        await server.can_log_in("root", "second")
     with pytest.raises(DatabaseFailed, match="status 503") as failed:
         await server.set_credential((), "root", Credential("Other-password"))
     assert not isinstance(failed.value, Refused)  # a proxy may have timed out while the database applied the change
@@ -224,8 +224,8 @@ async def test_the_root_user_keeps_working_with_a_new_password(server):
     await server.verify()
 
 
-async def test_a_wrong_root_password_and_a_server_that_is_gone_are_named(database):
-    for url, message in ((database.url, "status 401"), (f"http://{NOWHERE}", NOWHERE)):
+async def test_errors_for_wrong_root_password_and_unreachable_server(database):
+    for url, message in ((database.url, "status 401"), (f"http://{REFUSING_ADDRESS}", REFUSING_ADDRESS)):
         server = Elasticsearch({"url": url, "username": "root", "password": "hunter2"})
         with pytest.raises(DatabaseFailed, match=message) as failed:
             await server.verify()
@@ -244,6 +244,6 @@ async def test_a_wrong_root_password_and_a_server_that_is_gone_are_named(databas
         ({"client_cert": "/dev/null"}, "ca_cert, ca_path, client_cert or client_key"),
     ],
 )
-def test_settings_that_are_refused(settings, message):
+def test_invalid_settings_are_rejected(settings, message):
     with pytest.raises(InvalidRequest, match=message):
         Elasticsearch({"url": "https://db.example:9200", "username": "a", "password": "b", **settings})

@@ -13,8 +13,8 @@ from caveau.engines.database.servers import Credential, DatabaseFailed
 from caveau.engines.database.servers.influxdb import InfluxDb
 from caveau.framework.errors import InvalidRequest
 from caveau.tests.databases import influxdb
-from caveau.tests.engines.database.conformance import NASTY, ConformanceWithStatements
-from caveau.tests.peers import NOWHERE
+from caveau.tests.engines.database.conformance import SPECIAL_STRINGS, ConformanceWithStatements
+from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.server.harness import Server
 
 
@@ -48,12 +48,12 @@ class TestInfluxDb(ConformanceWithStatements):
     plugin, change = "influxdb-database-plugin", rb"SET\+PASSWORD"
     harmless = "SHOW DATABASES"
 
-    @pytest.mark.parametrize("text", ["".join(NASTY)])  # the database is slow to hash each password
-    async def test_special_characters_are_only_characters(self, server, create, text):
-        await super().test_special_characters_are_only_characters(server, create, text)
+    @pytest.mark.parametrize("text", ["".join(SPECIAL_STRINGS)])  # the database is slow to hash each password
+    async def test_special_characters_are_escaped(self, server, create, text):
+        await super().test_special_characters_are_escaped(server, create, text)
 
 
-async def test_a_user_has_the_rights_of_its_role_until_its_lease_ends(database):
+async def test_user_has_the_role_permissions_until_revoked(database):
     server = await Server().start(("database",))
 
     async def call(op, path, **data):
@@ -91,7 +91,7 @@ async def test_the_root_user_keeps_working_with_a_new_password(database, server)
     await second.close()
 
 
-async def test_who_may_not_create_users_is_no_root_user(database, server, create):
+async def test_root_user_needs_admin_privilege(database, server, create):
     await server.create(create, "reader", Credential("pass"), 0)
     reader = InfluxDb({**database.settings, "username": "reader", "password": "pass"})
     with pytest.raises(DatabaseFailed, match="requires admin privilege"):
@@ -107,17 +107,17 @@ async def test_a_server_with_very_many_users(server, create):
         await server.create(["CREATE USER \"{{username}}\" WITH PASSWORD 'x'"], name, Credential("pass"), 0)
     await server.verify()
     await server.create(create, "one", Credential("pass"), 0)
-    assert await server.accepts("one", "pass")
+    assert await server.can_log_in("one", "pass")
     await server.drop((), "one")
     assert not await server.exists("one")
     for name in names:
         await server.drop((), name)
 
 
-async def test_a_server_that_is_gone_is_named():
-    host, _, port = NOWHERE.partition(":")
+async def test_error_names_the_unreachable_server():
+    host, _, port = REFUSING_ADDRESS.partition(":")
     unreachable = InfluxDb({"host": host, "port": port, "username": "a", "password": "hunter2", "tls": False})
-    with pytest.raises(DatabaseFailed, match=f"InfluxDB at {NOWHERE}") as failed:
+    with pytest.raises(DatabaseFailed, match=f"InfluxDB at {REFUSING_ADDRESS}") as failed:
         await unreachable.verify()
     assert "hunter2" not in str(failed.value)
     await unreachable.close()
@@ -135,6 +135,6 @@ async def test_a_server_that_is_gone_is_named():
         ({"pem_bundle": "-----BEGIN PRIVATE KEY-----"}, "the client's certificate and its key"),
     ],
 )
-def test_settings_that_are_refused(settings, message):
+def test_invalid_settings_are_rejected(settings, message):
     with pytest.raises(InvalidRequest, match=message):
         InfluxDb({"host": "127.0.0.1", "username": "a", "password": "b", **settings})

@@ -20,7 +20,7 @@ from caveau.framework.errors import InvalidRequest
 from caveau.framework.server_files import ServerFiles
 from caveau.tests.databases import mongodb as mongodb_server
 from caveau.tests.engines.database.conformance import Conformance
-from caveau.tests.peers import NOWHERE
+from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.server.harness import Server
 from pymongo.errors import InvalidOperation, NotPrimaryError, OperationFailure
 
@@ -32,7 +32,7 @@ SETTINGS = {
 CREATE = '{"db": "shop", "roles": [{"role": "readWrite"}, {"role": "read", "db": "other"}]}'
 
 
-class StandIn:
+class FakeMongoClient:
     """A fake replica set client. ``users`` maps a database and a user name to the password and roles.
 
     ``elections`` is the number of upcoming commands that reach a member that is no longer the primary. If ``lagging``
@@ -100,7 +100,7 @@ class StandIn:
 @pytest.fixture
 def users(monkeypatch):
     users = {("admin", "root"): ["first", []]}
-    monkeypatch.setattr(pymongo, "AsyncMongoClient", type("AsyncMongoClient", (StandIn,), {"users": users}))
+    monkeypatch.setattr(pymongo, "AsyncMongoClient", type("AsyncMongoClient", (FakeMongoClient,), {"users": users}))
     return users
 
 
@@ -145,7 +145,7 @@ async def test_a_root_user_of_one_database(database):
     for statements in ([], ['{"db": "shop"}']):
         await user_admin.create(['{"db": "shop", "roles": ["read"]}'], "till", Credential("old"), 0)
         await user_admin.set_credential((), "till", Credential("new"))
-        assert await user_admin.accepts("till", "new")
+        assert await user_admin.can_log_in("till", "new")
         await user_admin.drop(statements, "till")
         assert not await admin.exists("till")
     with pytest.raises(Refused):
@@ -155,20 +155,20 @@ async def test_a_root_user_of_one_database(database):
         await server.close()
 
 
-async def test_a_command_during_an_election_is_repeated(server, create, users, monkeypatch):
-    monkeypatch.setattr(StandIn, "elections", 2)
+async def test_command_during_an_election_is_retried(server, create, users, monkeypatch):
+    monkeypatch.setattr(FakeMongoClient, "elections", 2)
     await server.create(create, "someone", Credential("password"), 0)
     assert ("shop", "someone") in users
 
 
-async def test_a_user_that_could_come_back_is_not_removed_yet(server, create, monkeypatch):
-    monkeypatch.setattr(StandIn, "lagging", True)
+async def test_drop_fails_until_it_is_replicated(server, create, monkeypatch):
+    monkeypatch.setattr(FakeMongoClient, "lagging", True)
     await server.create(create, "someone", Credential("password"), 0)
     with pytest.raises(DatabaseFailed, match="waiting for replication"):  # so Caveau retries later
         await server.drop((), "someone")
 
 
-async def test_a_user_from_the_settings_and_none(users):
+async def test_root_user_from_settings_or_no_authentication(users):
     await MongoDb({**SETTINGS, "connection_url": "mongodb://db.example/"}).verify()
     users["admin", ""] = ["", []]  # a server without access control
     server = MongoDb({"connection_url": "mongodb://db.example/", "write_concern": '{"wmode": "majority", "a": 1}'})
@@ -176,7 +176,7 @@ async def test_a_user_from_the_settings_and_none(users):
     assert [warning.partition(" ")[0] for warning in server.warnings] == ["connection_url", "write_concern:"]
 
 
-async def test_a_user_has_the_roles_of_its_database_until_its_lease_ends(users):
+async def test_user_has_its_database_roles_until_revoked(users):
     server = await Server().start(("database",))
     settings = {**SETTINGS, "plugin_name": "mongodb-database-plugin", "allowed_roles": "*"}
     await server.call("update", "database/config/shop", settings)
@@ -192,7 +192,7 @@ async def test_a_user_has_the_roles_of_its_database_until_its_lease_ends(users):
     await server.seal()
 
 
-async def test_a_creation_goes_on_while_the_root_password_changes(users, monkeypatch):
+async def test_creation_survives_root_rotation(users, monkeypatch):
     server = await Server().start(("database",))
     settings = {**SETTINGS, "plugin_name": "mongodb-database-plugin", "allowed_roles": "*"}
     await server.call("update", "database/config/shop", settings)
@@ -223,7 +223,7 @@ async def test_only_the_user_of_the_named_database_is_removed(server, users):
 
 
 @pytest.mark.parametrize("statement", ["", "x", "[]", "{}", '{"roles": "read"}', "e30="])
-async def test_statements_that_are_refused(server, users, statement):
+async def test_invalid_statements_are_rejected(server, users, statement):
     with pytest.raises(InvalidRequest, match="such as"):
         await server.create([statement], "someone", Credential("pass"), 0)
     assert list(users) == [("admin", "root")]
@@ -249,15 +249,15 @@ async def test_statements_that_are_refused(server, users, statement):
         ({"write_concern": "x"}, "one JSON object"),
     ],
 )
-def test_settings_that_are_refused(settings, message):
+def test_invalid_settings_are_rejected(settings, message):
     with pytest.raises(InvalidRequest, match=message):
         MongoDb({**SETTINGS, **settings})
 
 
-async def test_a_server_that_is_gone_is_named(monkeypatch):
-    monkeypatch.setitem(mongodb._LIMITS, "serverSelectionTimeoutMS", 100)
-    unreachable = await asyncio.to_thread(MongoDb, {"connection_url": f"mongodb://a:hunter2@{NOWHERE}/admin"})
-    with pytest.raises(DatabaseFailed, match=f"MongoDB at {NOWHERE}") as failed:
+async def test_error_names_the_unreachable_server(monkeypatch):
+    monkeypatch.setitem(mongodb._CLIENT_OPTIONS, "serverSelectionTimeoutMS", 100)
+    unreachable = await asyncio.to_thread(MongoDb, {"connection_url": f"mongodb://a:hunter2@{REFUSING_ADDRESS}/admin"})
+    with pytest.raises(DatabaseFailed, match=f"MongoDB at {REFUSING_ADDRESS}") as failed:
         await unreachable.verify()
     assert "hunter2" not in str(failed.value)
     await unreachable.close()
@@ -265,7 +265,7 @@ async def test_a_server_that_is_gone_is_named(monkeypatch):
 
 @pytest.mark.parametrize("allowed", [True, False])
 async def test_a_replica_set_cannot_send_commands_to_a_forbidden_socket(allowed, monkeypatch):
-    monkeypatch.setitem(mongodb._LIMITS, "serverSelectionTimeoutMS", 20_000 if allowed else 300)
+    monkeypatch.setitem(mongodb._CLIENT_OPTIONS, "serverSelectionTimeoutMS", 20_000 if allowed else 300)
     socket = Path(tempfile.gettempdir(), f"{uuid.uuid4().hex}.sock")  # the driver converts the path to lower case
     commands = []
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import caveau
 import pymysql
 import pytest
-from caveau.engines.accounts.pending import complete
+from caveau.engines.accounts.pending import complete_rotation
 from caveau.engines.database.account import DatabaseAccount
 from caveau.engines.database.servers import Credential, DatabaseFailed, mysql
 from caveau.engines.database.servers.mysql import MySql
@@ -22,7 +22,7 @@ from caveau.tests.engines.database.conformance import HOUR, ConformanceWithState
 from caveau.tests.mariadb import mariadb
 from caveau.tests.server.harness import Server
 
-MANUAL = (Path(caveau.__file__).parent / "docs" / "databases.md").read_text()
+DOCS = (Path(caveau.__file__).parent / "docs" / "databases.md").read_text()
 CREATE = "CREATE USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'; GRANT SELECT ON mysql.* TO '{{name}}'@'%'"
 
 
@@ -54,7 +54,7 @@ class TestMySql(ConformanceWithStatements):
     plugin, change = "mysql-database-plugin", rb"ALTER USER"
 
 
-async def test_a_user_ends_with_its_lease_and_passwords_rotate(database):
+async def test_revocation_and_password_rotation(database):
     server = await Server().start(("database",))
     settings = {"plugin_name": "mysql-database-plugin", "allowed_roles": "*", **database.settings}
     await server.call("update", "database/config/my", settings)
@@ -78,7 +78,7 @@ async def test_a_lease_is_renewed_although_its_statements_are_for_another_databa
     assert "someone is renewed, but its renew_statements have failed: MySQL at 127.0.0.1" in caplog.text
 
 
-async def test_a_root_user_who_may_not_look_at_users(database):
+async def test_root_user_that_cannot_list_users(database):
     """Vault's documentation creates such a root user. MariaDB shows it no users at all, and MySQL only their hosts."""
     await MySql(database.settings)._run([
         "CREATE DATABASE own", "CREATE USER keeper@'%' IDENTIFIED BY 'first'",
@@ -124,11 +124,11 @@ async def test_the_root_user_changes_the_account_with_which_it_logs_in(server, d
                        "GRANT CREATE USER ON *.* TO near@'127.0.0.1'"])  # fmt: skip
     near = MySql({**database.settings, "username": "near", "password": "first"})
     await near.set_credential((), "near", Credential("second"))
-    assert await server.accepts("near", "second")
+    assert await server.can_log_in("near", "second")
     await server.drop((), "near")
 
 
-async def test_a_statement_is_repeated_after_a_deadlock(server, monkeypatch):
+async def test_statement_is_retried_after_a_deadlock(server, monkeypatch):
     execute, victims = pymysql.cursors.Cursor.execute, []
 
     def deadlocked(self, statement, *arguments):
@@ -140,11 +140,11 @@ async def test_a_statement_is_repeated_after_a_deadlock(server, monkeypatch):
     monkeypatch.setattr(pymysql.cursors.Cursor, "execute", deadlocked)
     await server.create(CREATE.split("; "), "victim", Credential("pass"), time.time() + HOUR)
     assert len(victims) == 3
-    assert await server.accepts("victim", "pass")
+    assert await server.can_log_in("victim", "pass")
     await server.drop((), "victim")
 
 
-async def test_the_time_at_which_a_user_ends(server):
+async def test_expiration_format(server):
     keep = "CREATE DATABASE ends; CREATE TABLE ends.times AS SELECT '{{expiration}}' AS moment"
     await server.create([CREATE, keep], "short", Credential("pass"), 1_800_000_000)
     assert await server._run(["SELECT moment FROM ends.times"]) == (("2027-01-15 08:00:00+0000",),)
@@ -174,18 +174,18 @@ async def test_a_root_user_without_a_password_gets_one(database, monkeypatch):
 
 
 async def test_a_statement_that_takes_too_long_has_no_effect_later(database, server, monkeypatch):
-    monkeypatch.setattr(mysql, "_ANSWER_SECONDS", 1)
+    monkeypatch.setattr(mysql, "_RESPONSE_TIMEOUT_SECONDS", 1)
     await server.create([CREATE], "slow", Credential("first"), time.time() + HOUR)
     backup = await asyncio.to_thread(database.connect)
     await asyncio.to_thread(backup.query, "FLUSH TABLES WITH READ LOCK")
     with pytest.raises(DatabaseFailed):
-        await complete(DatabaseAccount(server, "slow"), "second", "first")
+        await complete_rotation(DatabaseAccount(server, "slow"), "second", "first")
     with pytest.raises(DatabaseFailed):
         await server.create([CREATE], "late", Credential("first"), time.time() + HOUR)
     await asyncio.to_thread(backup.query, "UNLOCK TABLES")
     await asyncio.to_thread(backup.query, "FLUSH TABLES WITH READ LOCK")  # waits for all statements
     assert not await server.exists("late")
-    assert await server.accepts("slow", "first")
+    assert await server.can_log_in("slow", "first")
     await asyncio.to_thread(backup.close)
     await server.drop((), "slow")
 
@@ -206,7 +206,7 @@ async def test_users_can_be_created_while_the_root_password_changes(database):
     await server.seal()
 
 
-async def test_a_password_is_not_sent_without_the_tls_that_was_asked_for(database):
+async def test_password_is_not_sent_if_required_tls_is_missing(database):
     async def strip(reader, writer):
         """Relay the server's greeting without the TLS flag, as a man in the middle could."""
         upstream_reader, upstream_writer = await asyncio.open_connection("127.0.0.1", database.port)
@@ -312,29 +312,29 @@ async def test_names_for_old_servers_are_short(database, plugin):
         ("a:b@unix/", "namespace_files_directory"),
     ],
 )
-def test_addresses_that_are_refused(url, message):
+def test_invalid_addresses_are_rejected(url, message):
     with pytest.raises(InvalidRequest, match=message):
         MySql({"connection_url": url})
 
 
-async def test_the_rights_that_the_manual_names_are_enough(database):
-    grants = re.search(r"## MySQL.*?```sql\n(.*?)```", MANUAL, re.DOTALL)[1].replace("caveau@", "documented@")
+async def test_documented_privileges_are_sufficient(database):
+    grants = re.search(r"## MySQL.*?```sql\n(.*?)```", DOCS, re.DOTALL)[1].replace("caveau@", "documented@")
     await MySql(database.settings)._run(["CREATE DATABASE shop", grants])
     server = MySql({**database.settings, "username": "documented", "password": "first"})
     grant = "GRANT SELECT, INSERT ON shop.* TO '{{name}}'@'%'"
     await server.create([CREATE.partition(";")[0], grant], "someone", Credential("pass"), 0)
     await server.set_credential((), "someone", Credential("other"))
-    assert await server.accepts("someone", "other")
+    assert await server.can_log_in("someone", "other")
     await server.drop((), "someone")
     await server.set_credential((), "documented", Credential("second"))
-    assert await server.accepts("documented", "second")
+    assert await server.can_log_in("documented", "second")
 
 
-async def test_a_database_that_hangs_leaves_threads_for_the_server(monkeypatch):
+async def test_hanging_database_does_not_exhaust_the_thread_pool(monkeypatch):
     release = threading.Event()
-    monkeypatch.setattr(MySql, "_work", lambda *_: release.wait(120))
+    monkeypatch.setattr(MySql, "_execute_blocking", lambda *_: release.wait(120))
     server = MySql({"connection_url": "a:b@tcp(127.0.0.1:3306)/"})
-    waiting = [asyncio.create_task(server.accepts("a", "b")) for _ in range(40)]
+    waiting = [asyncio.create_task(server.can_log_in("a", "b")) for _ in range(40)]
     await asyncio.sleep(0)
     try:
         async with asyncio.timeout(60):

@@ -45,7 +45,7 @@ class TestPgBouncer(Conformance):
     plugin, change = "postgresql-database-plugin", rb"ALTER ROLE"
 
 
-async def test_many_users_at_once(server):
+async def test_many_concurrent_users(server):
     names = [f"pooled{number}" for number in range(12)]
     await asyncio.gather(*(server.create([CREATE], name, Credential("pass"), time.time() + HOUR) for name in names))
     assert all(await asyncio.gather(*(server.exists(name) for name in names)))
@@ -53,7 +53,7 @@ async def test_many_users_at_once(server):
 
 
 @pytest.mark.parametrize("moment", ["before", "after"])
-async def test_an_interrupted_change_of_the_root_password_heals(databases, pooler, monkeypatch, moment):
+async def test_interrupted_root_rotation_is_recovered(databases, pooler, monkeypatch, moment):
     """``moment`` is whether the interruption comes before or after the database gets the new password."""
     url = f"postgres://{{{{username}}}}:{{{{password}}}}@127.0.0.1:{pooler}/postgres"
     await databases("update", "config/pg", connection_url=url)
@@ -75,7 +75,7 @@ async def test_an_interrupted_change_of_the_root_password_heals(databases, poole
 
 
 @pytest.fixture
-def unlearning(postgresql):
+def static_auth_pooler(postgresql):
     """The port of a PgBouncer that reads passwords only from a static file."""
     postgresql.psql("CREATE ROLE listed LOGIN CREATEROLE PASSWORD 'first'")
     try:
@@ -85,8 +85,8 @@ def unlearning(postgresql):
         pytest.skip(str(error))
 
 
-async def test_a_password_that_pgbouncer_would_not_learn_is_not_changed(unlearning, databases):
-    url = f"postgres://{{{{username}}}}:{{{{password}}}}@127.0.0.1:{unlearning}/postgres"
+async def test_root_rotation_is_rejected_without_auth_query(static_auth_pooler, databases):
+    url = f"postgres://{{{{username}}}}:{{{{password}}}}@127.0.0.1:{static_auth_pooler}/postgres"
     await databases("update", "config/pg", connection_url=url, username="listed", password="first")
     with pytest.raises(DatabaseFailed, match="needs auth_query"):
         await databases("update", "rotate-root/pg")

@@ -57,7 +57,7 @@ async def test_every_form_of_a_connection_string(databases, postgresql, text, pa
     await server.close()
 
 
-async def test_what_a_user_owns_remains(databases, server):
+async def test_owned_objects_are_reassigned(databases, server):
     await server.create(
         [CREATE, 'GRANT CREATE ON SCHEMA public TO "{{name}}"'], "owner", Credential("pass"), time.time() + HOUR
     )
@@ -80,7 +80,7 @@ async def test_the_name_of_a_schema_is_not_executed_when_a_user_is_revoked(datab
     await databases.sql(f"DROP TABLE bystander; DROP SCHEMA {', '.join(schemas)} CASCADE")
 
 
-async def test_a_root_user_that_does_not_inherit_rights_removes_users(databases, postgresql):
+async def test_noinherit_root_user_removes_users(databases, postgresql):
     await databases.sql(f"ALTER ROLE {databases.root} NOINHERIT")
     url = postgresql.url("postgres", "{{username}}", "{{password}}")
     server = PostgreSql({"connection_url": url, "username": databases.root, "password": "first"})
@@ -93,7 +93,7 @@ async def test_a_root_user_that_does_not_inherit_rights_removes_users(databases,
     await databases.sql("DROP TABLE apart")
 
 
-async def test_users_with_the_rights_of_the_root_user_are_removed(databases, postgresql):
+async def test_members_of_the_root_role_are_removed(databases, postgresql):
     await databases.sql(f'CREATE ROLE "the group" IN ROLE {databases.root}')
     url = postgresql.url("postgres", "{{username}}", "{{password}}")
     server = PostgreSql({"connection_url": url, "username": databases.root, "password": "first"})
@@ -142,11 +142,11 @@ async def test_a_login_waits_until_the_new_root_password_is_known(databases, pos
 async def test_special_characters_in_the_body_of_a_function(server, create):
     name, password = """a"b'; --""", "!@#$%^&*'; DROP ROLE caveau; --"
     await server.create([create], name, Credential(password), time.time() + HOUR)
-    assert await server.accepts(name, password)
+    assert await server.can_log_in(name, password)
     await server.drop((), name)
 
 
-async def test_a_role_that_statements_have_taken_is_given_back(server):
+async def test_set_role_is_reset_after_the_statements(server):
     await server.create([CREATE, 'SET ROLE "{{name}}"'], "taken", Credential("pass"), time.time() + HOUR)
     await server.drop((), "taken")
 
@@ -166,7 +166,7 @@ async def test_a_statement_that_takes_too_long_has_no_effect_later(postgresql, s
     await other.close()
 
 
-async def test_rights_can_change_in_several_transactions_at_once(databases, postgresql, server):
+async def test_concurrent_grants(databases, postgresql, server):
     await databases.sql("CREATE TABLE shared ()")
     grant = [CREATE, "GRANT SELECT ON shared TO {{name}}"]
     other = await asyncpg.connect(postgresql.url("postgres"))
@@ -206,12 +206,12 @@ async def test_the_database_can_get_hashes_only(databases, postgresql, create):
         {"connection_url": postgresql.url("postgres"), "password_authentication": "scram-sha-256", "tls_ca": ""}
     )
     await server.create(create, "hashed", Credential("pass'wörd"), time.time() + HOUR)
-    assert await server.accepts("hashed", "pass'wörd")
+    assert await server.can_log_in("hashed", "pass'wörd")
     await server.drop((), "hashed")
     await server.close()
 
 
-async def test_a_password_is_not_sent_without_the_tls_that_was_asked_for(postgresql, certificate):
+async def test_password_is_not_sent_if_required_tls_is_missing(postgresql, certificate):
     server = PostgreSql({"connection_url": postgresql.url("postgres"), "tls_ca": certificate})
     with pytest.raises(DatabaseFailed, match="SSL"):
         await server.verify()
@@ -248,7 +248,7 @@ def certificate():
         ),
     ],
 )
-def test_settings_that_are_refused(settings, message):
+def test_invalid_settings_are_rejected(settings, message):
     with pytest.raises(InvalidRequest, match=message):
         PostgreSql(settings)
 
@@ -257,5 +257,5 @@ async def test_a_password_is_right_even_if_the_user_may_not_use_the_database(dat
     await databases.sql("REVOKE CONNECT ON DATABASE template1 FROM PUBLIC")
     url = postgresql.url("template1", "{{username}}", "{{password}}")
     server = PostgreSql({"connection_url": url, "username": databases.root, "password": "first"})
-    assert await server.accepts(databases.root, "first")
-    assert not await server.accepts(databases.root, "second")
+    assert await server.can_log_in(databases.root, "first")
+    assert not await server.can_log_in(databases.root, "second")

@@ -9,14 +9,14 @@ import time
 
 import pytest
 import redis
-from caveau.engines.accounts.pending import complete
+from caveau.engines.accounts.pending import complete_rotation
 from caveau.engines.database.account import DatabaseAccount
 from caveau.engines.database.servers import Credential, DatabaseFailed
 from caveau.engines.database.servers.redis import Redis
 from caveau.framework.errors import InvalidRequest
 from caveau.tests.databases import redis_server
 from caveau.tests.engines.database.conformance import Conformance
-from caveau.tests.peers import NOWHERE
+from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.server.harness import Server
 
 RULES = '["~shop:*", "+@read"]'
@@ -52,13 +52,13 @@ class TestRedis(Conformance):
 
 
 @pytest.mark.parametrize("rights", [["+acl"], ["+acl|setuser", "+acl|deluser"]])
-async def test_a_root_user_with_few_rights(database, server, create, rights):
+async def test_root_user_with_minimal_permissions(database, server, create, rights):
     await server.create([json.dumps(rights)], "keeper", Credential("first"), 0)
     limited_root = Redis(database.settings | {"username": "keeper", "password": "first"})
     await limited_root.verify()
     await limited_root.create(create, "till", Credential("old"), 0)
     await limited_root.set_credential((), "till", Credential("new"))
-    assert await limited_root.accepts("till", "new")
+    assert await limited_root.can_log_in("till", "new")
     await limited_root.drop((), "till")
     assert not await server.exists("till")
     await limited_root.set_credential((), "keeper", Credential("second"))
@@ -66,7 +66,7 @@ async def test_a_root_user_with_few_rights(database, server, create, rights):
     await server.drop((), "keeper")
 
 
-async def test_users_and_their_rights_last_as_long_as_the_lease(database):
+async def test_users_and_their_permissions_last_as_long_as_the_lease(database):
     server = await Server().start(("database",))
 
     async def call(op, path, **data):
@@ -110,7 +110,7 @@ async def test_the_root_password_can_be_changed(database):
     settings = {**database.settings, "username": "caveau", "password": "first", "plugin_name": "redis-database-plugin"}
     await server.call("update", "database/config/cache", settings)
     await server.call("update", "database/rotate-root/cache")
-    assert not await root.accepts("caveau", "first")
+    assert not await root.can_log_in("caveau", "first")
     await server.call("update", "database/rotate-root/cache")
     await server.call("update", "database/reset/cache")
     await server.seal()
@@ -118,8 +118,8 @@ async def test_the_root_password_can_be_changed(database):
 
 async def test_rules_cannot_add_another_password(server):
     await server.create(['["nopass", ">other", "+@read"]'], "someone", Credential("pass"), 0)
-    assert await server.accepts("someone", "pass")
-    assert not await server.accepts("someone", "other")
+    assert await server.can_log_in("someone", "pass")
+    assert not await server.can_log_in("someone", "other")
     await server.drop((), "someone")
 
 
@@ -156,7 +156,7 @@ async def test_a_user_is_removed_from_all_nodes(database, replica):
     await server.call("update", "database/roles/any", {"db_name": "cache"})
     user = (await server.call("read", "database/creds/any")).data
     nodes = [Redis({**database.settings, "port": port}) for port in ports]
-    assert [await node.accepts(user["username"], user["password"]) for node in nodes] == [True, True]
+    assert [await node.can_log_in(user["username"], user["password"]) for node in nodes] == [True, True]
     await server.call("update", "sys/leases/revoke-prefix/database", {"sync": True})
     assert [await node.exists(user["username"]) for node in nodes] == [False, False]
     await server.seal()
@@ -186,14 +186,14 @@ async def test_a_cluster(database, members):
     assert not both.warnings
 
 
-async def test_a_node_that_is_away(database, server):
-    partly_down = Redis({**database.settings, "host": f"{NOWHERE},127.0.0.1"})
+async def test_unreachable_node(database, server):
+    partly_down = Redis({**database.settings, "host": f"{REFUSING_ADDRESS},127.0.0.1"})
     await partly_down.create([RULES], "someone", Credential("password"), 0)
     assert await partly_down.exists("someone")
-    with pytest.raises(DatabaseFailed, match=NOWHERE):  # nothing changes
+    with pytest.raises(DatabaseFailed, match=REFUSING_ADDRESS):  # nothing changes
         await partly_down.set_credential((), "someone", Credential("other"))
-    assert await server.accepts("someone", "password")
-    with pytest.raises(DatabaseFailed, match=NOWHERE):  # Caveau retries until the node is back
+    assert await server.can_log_in("someone", "password")
+    with pytest.raises(DatabaseFailed, match=REFUSING_ADDRESS):  # Caveau retries until the node is back
         await partly_down.drop((), "someone")
     assert not await server.exists("someone")
 
@@ -203,20 +203,20 @@ async def test_a_root_password_that_only_some_nodes_have(database, replica, serv
     await Redis(both).create(['["+acl"]'], "half", Credential("first"), 0)
     await server.set_credential((), "half", Credential("second"))
     root = Redis({**both, "username": "half", "password": "first"})
-    assert await complete(DatabaseAccount(root, "half"), "second", "first")
+    assert await complete_rotation(DatabaseAccount(root, "half"), "second", "first")
     await root.verify()
-    assert await Redis(both).accepts("half", "second")
+    assert await Redis(both).can_log_in("half", "second")
     await Redis(both).drop((), "half")
 
 
-async def test_a_server_that_is_gone_is_named(database):
-    host, _, port = NOWHERE.partition(":")
-    with pytest.raises(DatabaseFailed, match=f"Redis at {NOWHERE}") as failed:
+async def test_error_names_the_unreachable_server(database):
+    host, _, port = REFUSING_ADDRESS.partition(":")
+    with pytest.raises(DatabaseFailed, match=f"Redis at {REFUSING_ADDRESS}") as failed:
         await Redis({**database.settings, "host": host, "port": port}).verify()
     assert database.settings["password"] not in str(failed.value)
 
 
-async def test_tls_trusts_only_what_the_settings_say(database):
+async def test_tls_trusts_only_the_configured_ca(database):
     settings = {**database.settings, "port": database.settings["port"] + 1}
     ca_cert = await asyncio.to_thread((database.home / "ca.pem").read_text)
     await Redis({**settings, "ca_cert": ca_cert}).verify()
@@ -236,7 +236,7 @@ async def test_tls_trusts_only_what_the_settings_say(database):
         ({"ca_cert": "x"}, "ca_cert must contain certificates"),
     ],
 )
-def test_settings_that_are_refused(settings, message):
+def test_invalid_settings_are_rejected(settings, message):
     with pytest.raises(InvalidRequest, match=message):
         Redis({"host": "127.0.0.1", "port": 1, "username": "a", "password": "b", **settings})
 

@@ -8,7 +8,7 @@ import pytest
 from caveau.engines.database.servers.root_user import RootUser
 
 
-class Refused(Exception):
+class LoginFailed(Exception):
     pass
 
 
@@ -18,33 +18,33 @@ class Database:
 
     async def log_in(self, user, password):
         if password != self.password:
-            raise Refused
+            raise LoginFailed
         return user
 
 
-def refused(error):
-    return isinstance(error, Refused)
+def is_login_failure(error):
+    return isinstance(error, LoginFailed)
 
 
-async def test_a_request_that_meets_a_change_waits_for_the_new_password():
+async def test_request_during_a_rotation_waits_for_the_new_password():
     root, database = RootUser("root", "first"), Database("first")
-    async with root.changing("root", "second"):
+    async with root.track_rotation("root", "second"):
         database.password = "second"
-        request = asyncio.create_task(root.run(database.log_in, refused))
+        request = asyncio.create_task(root.run(database.log_in, is_login_failure))
         await asyncio.sleep(0)
         assert not request.done()
     assert await request == "root"
 
 
-async def test_other_refusals_are_errors():
+async def test_other_login_failures_are_raised():
     root, database = RootUser("root", "first"), Database("other")
-    with pytest.raises(Refused):
-        await root.run(database.log_in, refused)
-    async with root.changing("someone", "other"):
+    with pytest.raises(LoginFailed):
+        await root.run(database.log_in, is_login_failure)
+    async with root.track_rotation("someone", "other"):
         pass
-    with pytest.raises(Refused):
-        await root.run(database.log_in, refused)
+    with pytest.raises(LoginFailed):
+        await root.run(database.log_in, is_login_failure)
     with pytest.raises(ZeroDivisionError):
-        async with root.changing("root", "other"):
+        async with root.track_rotation("root", "other"):
             raise ZeroDivisionError
     assert root.password == "first"

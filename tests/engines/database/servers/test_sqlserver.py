@@ -17,17 +17,17 @@ from caveau.engines.database.servers.sqlserver import SqlServer
 from caveau.framework.errors import InvalidRequest
 from caveau.tests.engines.database import sqlserver
 from caveau.tests.engines.database.conformance import ConformanceWithStatements
-from caveau.tests.peers import NOWHERE
-from caveau.tests.server.conftest import Authority
+from caveau.tests.peers import REFUSING_ADDRESS
+from caveau.tests.server.conftest import CertificateAuthority
 from caveau.tests.server.harness import Server
 from caveau.tests.tools import require
 
-MANUAL = (Path(caveau.__file__).parent / "docs" / "databases.md").read_text()
-CREATE = re.search(r'roles/mssql [^"]*"(.*?)"', MANUAL, re.DOTALL)[1]
+DOCS = (Path(caveau.__file__).parent / "docs" / "databases.md").read_text()
+CREATE = re.search(r'roles/mssql [^"]*"(.*?)"', DOCS, re.DOTALL)[1]
 
 
 @pytest.fixture(scope="module", autouse=True)
-def _libraries_of_the_driver():
+def _require_driver_libraries():
     require("libltdl.so.7", "libgssapi_krb5.so.2")
 
 
@@ -71,7 +71,7 @@ class TestContainedUsers(ConformanceWithStatements):
         return ["CREATE USER {{name}} WITH PASSWORD = {{password}}"]
 
 
-async def test_a_user_ends_with_its_lease_although_it_is_connected(database):
+async def test_connected_user_is_revoked(database):
     server = await Server().start(("database",))
     settings = {"plugin_name": "mssql-database-plugin", "allowed_roles": "*", **database.settings("encrypt=disable")}
     await server.call("update", "database/config/shop", settings)
@@ -117,7 +117,7 @@ async def test_each_statement_is_a_batch(database):
 @pytest.fixture
 def encrypted(tmp_path):
     """A server with TLS, and the certificate of its CA."""
-    ca = Authority(tmp_path)
+    ca = CertificateAuthority(tmp_path)
     issued = ca.issue("server")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(issued.cert, issued.key)
@@ -168,10 +168,10 @@ def test_an_address_from_the_portal_of_azure():
     ]
 
 
-async def test_protection_that_the_driver_does_not_have_is_refused(database):
+async def test_unsupported_security_option_is_rejected(database):
     url = f"sqlserver://127.0.0.1:{database.port}?encrypt=disable&tlsmin=1.3"
-    assert "tlsmin is not supported" in SqlServer({**database.settings(), "connection_url": url}).problem
-    assert not SqlServer({**database.settings(), "connection_url": url.partition("&")[0]}).problem
+    assert "tlsmin is not supported" in SqlServer({**database.settings(), "connection_url": url}).config_error
+    assert not SqlServer({**database.settings(), "connection_url": url.partition("&")[0]}).config_error
 
 
 def test_a_named_instance():
@@ -179,24 +179,24 @@ def test_a_named_instance():
     assert SqlServer({"connection_url": "server=.\\shop;user=a"})._options["server"] == "localhost\\shop"
 
 
-async def test_a_transaction_is_repeated_after_a_deadlock(database, monkeypatch):
+async def test_transaction_is_retried_after_a_deadlock(database, monkeypatch):
     run, victims = sqlserver.Session.run, []
 
     def deadlocked(self, batch):
         if "GRANT" in batch and len(victims) < 2:
             victims.append(batch)
             text = "Transaction was deadlocked and has been chosen as the deadlock victim. Rerun the transaction."
-            raise sqlserver.Refused(1205, text)
+            raise sqlserver.SqlError(1205, text)
         return run(self, batch)
 
     monkeypatch.setattr(sqlserver.Session, "run", deadlocked)
-    monkeypatch.setattr(plugin, "_PAUSES", (0.0, 0.0))
+    monkeypatch.setattr(plugin, "_RETRY_DELAYS_SECONDS", (0.0, 0.0))
     server = SqlServer(database.settings("encrypt=disable"))
     await server.create([CREATE], "someone", Credential("Password-1"), 0)
-    assert await server.accepts("someone", "Password-1")
+    assert await server.can_log_in("someone", "Password-1")
 
 
-async def test_a_password_is_not_sent_without_the_tls_that_was_asked_for(database):
+async def test_password_is_not_sent_if_required_tls_is_missing(database):
     for query in ("", "encrypt=true"):
         with pytest.raises(DatabaseFailed):
             await SqlServer(database.settings(query)).verify()
@@ -204,7 +204,7 @@ async def test_a_password_is_not_sent_without_the_tls_that_was_asked_for(databas
 
 
 async def test_a_creation_that_takes_too_long_is_undone(database, monkeypatch):
-    monkeypatch.setattr(plugin, "_WORK_SECONDS", 0.5)
+    monkeypatch.setattr(plugin, "_OPERATION_TIMEOUT_SECONDS", 0.5)
     run, waiting, ended = sqlserver.Session.run, threading.Event(), threading.Event()
 
     def slow(self, batch):
@@ -221,10 +221,10 @@ async def test_a_creation_that_takes_too_long_is_undone(database, monkeypatch):
     assert "late" not in database.logins
 
 
-async def test_a_server_that_is_gone_is_named(monkeypatch):
-    monkeypatch.setattr(plugin, "_CONNECT_SECONDS", 1)
-    url = f"sqlserver://a:hunter2@{NOWHERE}"
-    with pytest.raises(DatabaseFailed, match=f"SQL Server at {NOWHERE.replace(':', ',')}: .") as failed:
+async def test_error_names_the_unreachable_server(monkeypatch):
+    monkeypatch.setattr(plugin, "_CONNECT_TIMEOUT_SECONDS", 1)
+    url = f"sqlserver://a:hunter2@{REFUSING_ADDRESS}"
+    with pytest.raises(DatabaseFailed, match=f"SQL Server at {REFUSING_ADDRESS.replace(':', ',')}: .") as failed:
         await SqlServer({"connection_url": url}).verify()
     assert "hunter2" not in str(failed.value)
 
@@ -243,6 +243,6 @@ async def test_a_server_that_is_gone_is_named(monkeypatch):
         ("sqlserver://a:b@db.example?fedauth=ActiveDirectoryDefault", "'fedauth' is not supported"),
     ],
 )
-def test_addresses_that_are_refused(url, message):
+def test_invalid_addresses_are_rejected(url, message):
     with pytest.raises(InvalidRequest, match=message):
         SqlServer({"connection_url": url})

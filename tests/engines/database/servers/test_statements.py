@@ -3,7 +3,14 @@
 from __future__ import annotations
 
 import pytest
-from caveau.engines.database.servers.statements import INFLUXQL, MYSQL, TSQL, decoded, fill, hidden
+from caveau.engines.database.servers.statements import (
+    INFLUXQL,
+    MYSQL,
+    TSQL,
+    decode_statements,
+    fill_placeholders,
+    redact_secret,
+)
 from caveau.framework.errors import InvalidRequest
 
 VALUES = {
@@ -24,8 +31,8 @@ NAME, PASSWORD = '"a""; DROP ROLE b; --"', "'p''; DROP ROLE b; --'"
         ("SELECT 'it''s' /* ' */, {{name}}", f"SELECT 'it''s' /* ' */, {NAME}"),
     ],
 )
-def test_values_are_quoted_as_their_place_needs(statement, filled):
-    assert fill(statement, VALUES) == filled
+def test_values_are_quoted_for_their_context(statement, filled):
+    assert fill_placeholders(statement, VALUES) == filled
 
 
 @pytest.mark.parametrize(
@@ -40,7 +47,7 @@ def test_values_are_quoted_as_their_place_needs(statement, filled):
     ],
 )
 def test_statements_may_be_encoded_or_in_lists(given, plain):
-    assert decoded(given) == plain
+    assert decode_statements(given) == plain
 
 
 @pytest.mark.parametrize(
@@ -58,11 +65,11 @@ def test_statements_may_be_encoded_or_in_lists(given, plain):
         "/* {{name}} */",
     ],
 )
-def test_where_no_quoting_is_safe_special_characters_are_refused(statement):
+def test_special_characters_are_rejected_where_no_quoting_is_safe(statement):
     with pytest.raises(InvalidRequest, match="must stand alone"):
-        fill(statement, VALUES)
+        fill_placeholders(statement, VALUES)
     for name in ("v-web-1", "v-root-billing--1"):  # the second is generated for the role billing-rw
-        assert name in fill(statement, {"name": name})
+        assert name in fill_placeholders(statement, {"name": name})
 
 
 @pytest.mark.parametrize(
@@ -74,21 +81,23 @@ def test_where_no_quoting_is_safe_special_characters_are_refused(statement):
         ("DO $$ EXECUTE 'x ''{{password}}''' $$", "DO $$ EXECUTE 'x ''p''''; DROP ROLE b; --''' $$"),
     ],
 )
-def test_statements_in_strings_are_quoted_as_their_place_needs(statement, filled):
-    assert fill(statement, VALUES) == filled
+def test_statements_in_strings_are_quoted_for_their_context(statement, filled):
+    assert fill_placeholders(statement, VALUES) == filled
     for name in ("a$$b", "a$a$b", "a\\b", "a\nb"):  # these could end the string, or be special in another language
         with pytest.raises(InvalidRequest, match="in quotes of its own"):
-            fill(statement, {"name": name, "password": name})
+            fill_placeholders(statement, {"name": name, "password": name})
 
 
 @pytest.mark.parametrize("name", ["a--", "a b", "a$$", "a'", 'a"', "a\\", "a;", "a\n"])
-def test_what_is_special_in_a_function(name):
+def test_special_characters_in_a_function_body_are_rejected(name):
     with pytest.raises(InvalidRequest):
-        fill("DO $$ {{name}} $$", {"name": name})
+        fill_placeholders("DO $$ {{name}} $$", {"name": name})
 
 
 def test_a_value_is_not_filled_in_again():
-    assert fill("{{name}} {{password}}", {"name": "{{password}}", "password": "x"}) == "\"{{password}}\" 'x'"
+    assert (
+        fill_placeholders("{{name}} {{password}}", {"name": "{{password}}", "password": "x"}) == "\"{{password}}\" 'x'"
+    )
 
 
 @pytest.mark.parametrize(
@@ -102,22 +111,22 @@ def test_a_value_is_not_filled_in_again():
     ],
 )
 def test_mysql(statement, filled):
-    assert fill(statement, VALUES, MYSQL) == filled
+    assert fill_placeholders(statement, VALUES, MYSQL) == filled
     for outside in ("# {{name}}", "-- {{name}}", "`x{{name}}`"):
         with pytest.raises(InvalidRequest):
-            fill(outside, VALUES, MYSQL)
+            fill_placeholders(outside, VALUES, MYSQL)
 
 
 def test_influxql():
     name, password = r'''"a\"; DROP ROLE b; --"''', r"'p\'; DROP ROLE b; --'"
     statement = r"""CREATE USER "{{name}}" WITH PASSWORD '{{password}}'; GRANT ALL ON "a\"" TO {{name}}"""
-    assert fill(statement, VALUES, INFLUXQL) == (
+    assert fill_placeholders(statement, VALUES, INFLUXQL) == (
         rf"""CREATE USER {name} WITH PASSWORD {password}; GRANT ALL ON "a\"" TO {name}"""
     )
-    assert fill("{{name}}", {"name": "a\\\n"}, INFLUXQL) == r'''"a\\\n"'''
+    assert fill_placeholders("{{name}}", {"name": "a\\\n"}, INFLUXQL) == r'''"a\\\n"'''
     for outside in ("-- {{name}}", r"'\'{{name}}'", '"x{{name}}"'):
         with pytest.raises(InvalidRequest):
-            fill(outside, VALUES, INFLUXQL)
+            fill_placeholders(outside, VALUES, INFLUXQL)
 
 
 @pytest.mark.parametrize(
@@ -129,14 +138,16 @@ def test_influxql():
     ],
 )
 def test_tsql(statement, filled):
-    assert fill(statement, {"name": "a]; --'", "password": "p'; --]"}, TSQL) == filled.format("a]]; --'", "p''; --]")
+    assert fill_placeholders(statement, {"name": "a]; --'", "password": "p'; --]"}, TSQL) == filled.format(
+        "a]]; --'", "p''; --]"
+    )
     for outside in ("[x{{name}}]", "EXEC ('{{name}} ')", "-- {{name}}"):
         with pytest.raises(InvalidRequest):
-            fill(outside, VALUES, TSQL)
+            fill_placeholders(outside, VALUES, TSQL)
 
 
-def test_a_message_may_end_within_the_password():
+def test_truncated_password_is_redacted():
     for text in ("near 'it''s a secret' at", "near 'it''s a sec' at", "near 'it's a secret' at"):
-        assert hidden(text, "it's a secret") == "near '...' at"
-    assert hidden("it is wrong", "it is") == "... wrong"
-    assert hidden("a message", "") == "a message"
+        assert redact_secret(text, "it's a secret") == "near '...' at"
+    assert redact_secret("it is wrong", "it is") == "... wrong"
+    assert redact_secret("a message", "") == "a message"

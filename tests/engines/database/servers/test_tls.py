@@ -10,13 +10,13 @@ import pytest
 from caveau.engines.database.servers import DatabaseFailed
 from caveau.engines.database.servers.http import HttpApi
 from caveau.engines.database.servers.tls import BundleSettings, bundle_context
-from caveau.tests.server.conftest import Authority
+from caveau.tests.server.conftest import CertificateAuthority
 
 
 @pytest.fixture(scope="module")
 def bundles(tmp_path_factory):
     """The TLS context of a server that requires client certificates, and client settings by name."""
-    authority = Authority(tmp_path_factory.mktemp("tls"))
+    authority = CertificateAuthority(tmp_path_factory.mktemp("tls"))
     server, client = authority.issue("server"), authority.issue("client")
     ca, certificate, key = (file.read_text() for file in (authority.pem, client.cert, client.key))
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -48,8 +48,8 @@ async def test_bundles(bundles, name):
         try:
             if name in ("unknown server", "no certificate"):
                 with pytest.raises(DatabaseFailed, match="Test at 127"):
-                    await api.ask(("a", "b"), "GET", "/")
+                    await api.request(("a", "b"), "GET", "/")
             else:
-                assert await api.ask(("a", "b"), "GET", "/") == (200, {"ok": 1})
+                assert await api.request(("a", "b"), "GET", "/") == (200, {"ok": 1})
         finally:
             await api.close()

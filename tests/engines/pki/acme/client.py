@@ -17,7 +17,7 @@ from jwt.algorithms import get_default_algorithms
 
 
 @dataclass(frozen=True)
-class Answer:
+class AcmeResponse:
     status: int
     headers: Mapping[str, str]
     body: bytes
@@ -34,7 +34,7 @@ class Answer:
         return str(self.json["type"]).removeprefix("urn:ietf:params:acme:error:")
 
 
-Transport = Callable[[str, str, bytes], Awaitable[Answer]]
+Transport = Callable[[str, str, bytes], Awaitable[AcmeResponse]]
 """A function that takes a method, a URL and a body, and returns the response."""
 
 
@@ -79,7 +79,7 @@ class Client:
         signature = algorithm.sign(f"{head}.{b64(text)}".encode(), self.key)
         return {"protected": head, "payload": b64(text), "signature": b64(signature)}
 
-    async def ask(self, method: str, url: str, body: bytes = b"") -> Answer:
+    async def ask(self, method: str, url: str, body: bytes = b"") -> AcmeResponse:
         """Send a request, and keep the nonce of the response."""
         response = await self.transport(method, url, body)
         self.nonce = response.headers.get("Replay-Nonce", "")
@@ -90,7 +90,7 @@ class Client:
         self.directory = (await self.ask("GET", self.directory_url)).json
         return self
 
-    async def post(self, url: str, payload: Any = None, /, **protected: Any) -> Answer:
+    async def post(self, url: str, payload: Any = None, /, **protected: Any) -> AcmeResponse:
         """Sign and send a request, as the account if one is registered.
 
         ``protected`` adds or replaces protected headers, and a value of None removes one.
@@ -100,13 +100,13 @@ class Client:
         message = self.sign({name: value for name, value in head.items() if value is not None}, payload)
         return await self.ask("POST", url, orjson.dumps(message))
 
-    async def register(self, **fields: Any) -> Answer:
+    async def register(self, **fields: Any) -> AcmeResponse:
         self.kid = ""
         response = await self.post(self.directory["newAccount"], {"termsOfServiceAgreed": True, **fields})
         self.kid = response.headers.get("Location", "")
         return response
 
-    async def order(self, *names: str, **fields: Any) -> Answer:
+    async def order(self, *names: str, **fields: Any) -> AcmeResponse:
         kinds = ("ip" if name.replace(".", "").isdigit() or ":" in name else "dns" for name in names)
         identifiers = [{"type": kind, "value": name} for kind, name in zip(kinds, names, strict=True)]
         return await self.post(self.directory["newOrder"], {"identifiers": identifiers, **fields})

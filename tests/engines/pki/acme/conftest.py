@@ -11,8 +11,8 @@ from caveau.engines.pki import Pki
 from caveau.framework.errors import CaveauError
 from caveau.framework.messages import Request, Response
 from caveau.storage.prefix import PrefixView
-from caveau.tests.engines.pki.acme.client import Answer, Client, b64
-from caveau.tests.engines.pki.acme.names import serving_names
+from caveau.tests.engines.pki.acme.client import AcmeResponse, Client, b64
+from caveau.tests.engines.pki.acme.dns_server import serve_dns
 
 BASE = "https://vault.test/v1/pki"
 _OPS = {"GET": "read", "HEAD": "header", "POST": "update"}
@@ -51,7 +51,7 @@ class Acme:
     async def __call__(self, *args, **kwargs):
         return await self.mount(*args, **kwargs)
 
-    async def transport(self, method: str, url: str, body: bytes) -> Answer:
+    async def transport(self, method: str, url: str, body: bytes) -> AcmeResponse:
         """Pass an ACME request to the engine, as the server's HTTP layer would."""
         assert url.startswith(BASE)
         path = urlsplit(url).path.removeprefix(urlsplit(BASE).path + "/")
@@ -69,7 +69,7 @@ class Acme:
             response = await self.mount.store.run(handle)
         except CaveauError as error:
             response = error.response or Response(status=error.status, body=b"")
-        return Answer(
+        return AcmeResponse(
             response.status or 200, {"Content-Type": response.content_type, **response.headers}, response.body or b""
         )
 
@@ -90,13 +90,13 @@ class Acme:
         self.system.scheduled = [(when, id) for when, id in self.system.scheduled if when > now]
         for id in due:
             await self.system.transact(lambda storage, id=id: self.engine.due(storage, id))
-        await asyncio.gather(*self.engine._under_way.values())
+        await asyncio.gather(*self.engine._validation_tasks.values())
 
 
 @pytest.fixture
 def names():
     """The DNS server that the mount queries."""
-    with serving_names() as server:
+    with serve_dns() as server:
         yield server
 
 

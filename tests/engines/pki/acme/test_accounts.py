@@ -60,7 +60,7 @@ async def test_a_new_key(acme):
         head = {"alg": "ES256", "url": url, "jwk": inner.jwk}
         return await client.post(url, inner.sign(head, {"account": client.kid, "oldKey": old, **changes}))
 
-    response = await change(other.key)
+    response = await change(other.to_key)
     assert (response.status, response.headers["Location"]) == (409, other.kid)
     assert (await change(new_key(), account=other.kid)).problem == "malformed"
     assert (await change(new_key(), oldKey=other.jwk)).problem == "malformed"
@@ -73,7 +73,7 @@ async def test_a_new_key(acme):
     assert (await client.register()).headers["Location"] == kid
 
 
-async def _bound(client, eab, **changes):
+async def _register_with_eab(client, eab, **changes):
     """Register with an external account binding."""
     import base64
     import hmac
@@ -96,13 +96,13 @@ async def test_external_account_binding(acme):
     assert client.directory["meta"] == {"externalAccountRequired": True}
     assert (await client.register()).problem == "externalAccountRequired"
     eab = (await acme("update", "acme/new-eab")).data
-    assert (await _bound(client, eab, alg="none"))[0].problem == "badSignatureAlgorithm"
-    assert (await _bound(client, eab, url="https://other.test/"))[0].problem == "malformed"
-    assert (await _bound(client, {**eab, "key": "vault-eab-0-AAAA"}))[0].problem == "unauthorized"
+    assert (await _register_with_eab(client, eab, alg="none"))[0].problem == "badSignatureAlgorithm"
+    assert (await _register_with_eab(client, eab, url="https://other.test/"))[0].problem == "malformed"
+    assert (await _register_with_eab(client, {**eab, "key": "vault-eab-0-AAAA"}))[0].problem == "unauthorized"
     await acme("update", "roles/web", allow_any_name=True)
     other_directory_eab = (await acme("update", "roles/web/acme/new-eab")).data
-    assert (await _bound(client, other_directory_eab))[0].problem == "unauthorized"
-    response, binding = await _bound(client, eab)
+    assert (await _register_with_eab(client, other_directory_eab))[0].problem == "unauthorized"
+    response, binding = await _register_with_eab(client, eab)
     assert (response.status, response.json["externalAccountBinding"]) == (201, binding)
     stored_eab = (
         await acme("read", f"acme/mgmt/account/keyid/{response.headers['Location'].rpartition('/')[2]}")
@@ -112,12 +112,13 @@ async def test_external_account_binding(acme):
         "acme/",
         eab["created_on"],
     )
-    assert (await _bound(await acme.client(), eab))[0].problem == "unauthorized"  # the key is single-use
+    assert (await _register_with_eab(await acme.client(), eab))[0].problem == "unauthorized"  # the key is single-use
     assert (await older.order("a.example")).status == 201
     await acme("update", "config/acme", eab_policy="always-required")
     assert (await older.order("a.example")).problem == "externalAccountRequired"
     assert (await client.order("a.example")).status == 201
     eab = (await acme("update", "acme/new-eab")).data
-    assert (await _bound(older, eab))[0].status == 200
+    assert (await _register_with_eab(older, eab))[0].status == 200
     assert (await older.order("a.example")).status == 201
-    assert (await _bound(older, eab))[0].status == 200  # as clients do that keep the key in their configuration
+    # as clients do that keep the key in their configuration
+    assert (await _register_with_eab(older, eab))[0].status == 200

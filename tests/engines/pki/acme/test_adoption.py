@@ -10,8 +10,8 @@ import pytest
 from caveau.framework.errors import CaveauError
 from caveau.framework.messages import Response
 from caveau.tests.adopting import adopt_mount
-from caveau.tests.engines.pki.acme.client import Answer, Client, b64
-from caveau.tests.engines.pki.old import ISSUER, NEVER, OldAuthority, serial, stored
+from caveau.tests.engines.pki.acme.client import AcmeResponse, Client, b64
+from caveau.tests.engines.pki.vault_storage import ISSUER, NEVER, VaultCa, certificate_entry, serial
 from cryptography.hazmat.primitives.serialization import Encoding
 
 BASE = "https://vault.test/v1/pki"
@@ -35,20 +35,20 @@ def account(client: Client) -> dict:
 
 @pytest.fixture
 def client(server) -> Client:
-    async def transport(method: str, url: str, body: bytes) -> Answer:
+    async def transport(method: str, url: str, body: bytes) -> AcmeResponse:
         op, path = "update" if method == "POST" else "read", url.removeprefix("https://vault.test/v1/")
         try:
             response = await server.call(op, path, token="", body=body)
         except CaveauError as error:
             response = error.response or Response(status=error.status, body=b"")
         headers = {"Content-Type": response.content_type, **response.headers}
-        return Answer(response.status or 200, headers, response.body or b"")
+        return AcmeResponse(response.status or 200, headers, response.body or b"")
 
     return Client(transport, f"{BASE}/acme/directory")
 
 
 async def test_an_account_orders_and_revokes(server, client):
-    old = await OldAuthority(server).start()
+    old = await VaultCa(server).start()
     certificate = await old.issue()
     order = {
         "account-id": "one", "status": "valid", "expires": "2025-06-16T12:49:04Z", "issuer-id": ISSUER,
@@ -59,9 +59,9 @@ async def test_an_account_orders_and_revokes(server, client):
     report = await adopt_mount(
         server,
         "pki",
-        {**old.entries(), **SETTINGS, **stored(certificate), "acme/accounts/one": account(client), **orders},
+        {**old.entries(), **SETTINGS, **certificate_entry(certificate), "acme/accounts/one": account(client), **orders},
     )
-    assert [item.path for item in report.left] == ["pki/acme/new-order"]
+    assert [item.path for item in report.warnings] == ["pki/acme/new-order"]
     await client.start()
     response = await client.post(client.directory["newAccount"], {"onlyReturnExisting": True})
     assert (response.status, response.headers["Location"]) == (200, f"{BASE}/acme/account/one")
@@ -73,8 +73,8 @@ async def test_an_account_orders_and_revokes(server, client):
     assert (await client.post(client.directory["revokeCert"], {"certificate": der})).status == 200
 
 
-async def test_a_key_for_account_binding_is_still_good(server, client):
-    old = await OldAuthority(server).start()
+async def test_migrated_eab_key_is_still_valid(server, client):
+    old = await VaultCa(server).start()
     raw = base64.b64encode(b"\xfb" * 32).decode()
     eab = {
         "key-type": "hs", "private-bytes": f"vault+eab+0+{raw}", "acme-directory": "acme/",
@@ -91,12 +91,12 @@ async def test_a_key_for_account_binding_is_still_good(server, client):
 
 async def test_validation_stays_in_the_networks_of_the_old_server(server):
     ranges = {"challenge_permitted_ip_ranges": ["10.0.0.0/8"], "challenge_excluded_ip_ranges": ["10.1.1.1"]}
-    old = await OldAuthority(server).start()
+    old = await VaultCa(server).start()
     settings = {"config/acme": SETTINGS["config/acme"] | ranges}
     report = await adopt_mount(server, "pki", {**old.entries(), **SETTINGS, **settings})
     config = (await server.call("read", "pki/config/acme")).data
     assert {name: config[name] for name in ranges} == {name: tuple(value) for name, value in ranges.items()}
-    assert [(item.path, "allowed_addresses" in item.why) for item in report.left] == [("pki/config/acme", True)]
+    assert [(item.path, "allowed_addresses" in item.reason) for item in report.warnings] == [("pki/config/acme", True)]
 
 
 def binding(client: Client, kid: str, secret: str, url: str) -> dict[str, str]:

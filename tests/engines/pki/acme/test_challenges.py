@@ -95,7 +95,7 @@ async def test_redirects(network, names, web, address):
             await http_01("a.example", KEY, network)
 
 
-async def test_a_redirect_leads_to_no_other_place(names, web, address):
+async def test_redirect_cannot_reach_a_forbidden_address(names, web, address):
     """A second server, which the settings do not allow, receives no connection."""
     other, reached = "127.{}.{}.{}".format(*os.urandom(2), 251), []
     names.host("a.example", address)
@@ -113,7 +113,7 @@ async def test_a_redirect_leads_to_no_other_place(names, web, address):
     assert reached == []
 
 
-async def test_nobody_there(network, names):
+async def test_connection_and_dns_failures(network, names):
     with pytest.raises(ConnectionFailed):
         await http_01("a.example", KEY, network)
     with pytest.raises(ConnectionFailed):

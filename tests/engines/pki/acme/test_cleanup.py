@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from .test_orders import issued
+from .test_orders import complete_order
 
 DAY = 86400
 
@@ -13,7 +13,7 @@ async def _tidy(acme, **counts):
     assert {name: status[f"acme_account_{name}_count"] for name in counts} == counts
 
 
-async def test_accounts_that_nobody_uses_are_deleted(acme, prove):
+async def test_unused_accounts_are_deleted(acme, prove):
     idle, busy = await acme.account(), await acme.account()
     await _tidy(acme, deleted=0)
     await acme.settle(9.5 * DAY)
@@ -28,7 +28,7 @@ async def test_accounts_that_nobody_uses_are_deleted(acme, prove):
 async def test_an_account_outlives_its_last_certificate(acme, prove):
     """The client's machine may have been off for weeks, and certbot does not create a new account."""
     client = await acme.account()
-    await issued(client, prove, "a.example")
+    await complete_order(client, prove, "a.example")
     for days, status in ((33, 200), (8, 200), (2, 400)):  # the certificate expires after 32 days
         await acme.settle(days * DAY)
         await _tidy(acme)

@@ -11,7 +11,7 @@ DEFAULTS = {
 }  # fmt: skip
 
 
-async def test_settings_that_are_missing_stay(acme):
+async def test_omitted_settings_are_kept(acme):
     await acme("update", "roles/web")
     settings = {**DEFAULTS, "enabled": True, "allowed_addresses": ["10.0.0.0/8"], "dns_resolver": "[::1]:53"}
     assert (await acme("update", "config/acme", settings)).data == settings
@@ -42,7 +42,7 @@ async def test_settings_that_are_missing_stay(acme):
     ],
     ids=str,
 )
-async def test_settings_that_cannot_work(acme, settings, cause):
+async def test_invalid_settings_are_rejected(acme, settings, cause):
     with pytest.raises(InvalidRequest, match=cause):
         await acme("update", "config/acme", settings)
 
@@ -58,11 +58,11 @@ async def test_a_role_without_a_name_allows_nothing(acme):
     await acme.mount.store.run(store)
     client = await acme.client(place="roles/none/")
     assert client.directory["status"] == 400
-    response = await client.ask("GET", client.directory_url.replace("roles/none/", ""))
+    response = await client.request("GET", client.directory_url.replace("roles/none/", ""))
     assert response.problem == "unauthorized"
 
 
-async def test_clients_have_to_reach_the_mount(acme):
+async def test_enabling_requires_the_cluster_path(acme):
     await acme("update", "config/acme", enabled=False)
     await acme("update", "config/cluster", path="")
     with pytest.raises(InvalidRequest, match="path in config/cluster"):

@@ -4,7 +4,7 @@ import pytest
 from caveau.framework.errors import NotFound
 
 
-async def test_keys_that_nobody_has_used(acme):
+async def test_unused_eab_keys(acme):
     eab = (await acme("update", "issuer/default/acme/new-eab")).data
     assert eab.keys() == {"id", "key", "key_type", "acme_directory", "created_on"}
     assert eab["key"].startswith("vault-eab-0-")

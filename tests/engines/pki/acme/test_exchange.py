@@ -6,7 +6,7 @@ from caveau.tests.engines.pki.acme.client import b64, new_key
 from caveau.tests.engines.pki.acme.conftest import BASE
 
 
-async def test_every_answer_has_a_new_nonce(acme):
+async def test_every_response_has_a_new_nonce(acme):
     client = await acme.client()
     seen = {client.nonce}
     for method, url, status in (
@@ -19,7 +19,7 @@ async def test_every_answer_has_a_new_nonce(acme):
         ("HEAD", f"{BASE}/acme/order/x", 405),
         ("POST", f"{BASE}/acme/none/such", 404),
     ):
-        response = await client.ask(method, url)
+        response = await client.request(method, url)
         assert response.status == status
         assert client.nonce not in seen
         seen.add(client.nonce)
@@ -63,21 +63,21 @@ async def test_it_is_served_only_when_enabled(acme):
     ],
     ids=str,
 )
-async def test_what_the_protected_header_has_to_say(acme, change, status, problem):
+async def test_protected_header_is_validated(acme, change, status, problem):
     client = await acme.account()
     response = await client.post(client.directory["newOrder"], {}, **change)
     assert (response.status, response.problem) == (status, problem)
 
 
-async def test_a_public_key_is_no_secret_for_an_hmac(acme):
+async def test_public_key_is_not_accepted_as_hmac_key(acme):
     """If the public key were accepted as an HMAC key, anyone could sign."""
     client = await acme.account()
     head = b64(orjson.dumps({"alg": "HS256", "nonce": client.nonce, "url": client.kid, "kid": client.kid}))
     message = {"protected": head, "payload": "", "signature": b64(b"x" * 32)}
-    assert (await client.ask("POST", client.kid, orjson.dumps(message))).problem == "badSignatureAlgorithm"
+    assert (await client.request("POST", client.kid, orjson.dumps(message))).problem == "badSignatureAlgorithm"
 
 
-async def test_only_the_owner_of_the_key_is_believed(acme):
+async def test_signature_by_another_key_is_rejected(acme):
     client = await acme.account()
     client.key = new_key()
     response = await client.post(client.kid)
@@ -95,20 +95,20 @@ async def test_only_the_owner_of_the_key_is_believed(acme):
     ],
     ids=str,
 )  # fmt: skip
-async def test_what_is_no_signed_message(acme, body):
+async def test_invalid_jws_is_rejected(acme, body):
     client = await acme.client()
-    response = await client.ask("POST", client.directory["newAccount"], body)
+    response = await client.request("POST", client.directory["newAccount"], body)
     assert response.status in (400, 403)
     assert response.problem in ("malformed", "unauthorized")
 
 
 async def test_requests_are_bounded(acme):
     client = await acme.client()
-    response = await client.ask("POST", client.directory["newAccount"], b" " * 300_000)
+    response = await client.request("POST", client.directory["newAccount"], b" " * 300_000)
     assert (response.status, response.problem) == (413, "malformed")
 
 
-async def test_directories_are_apart(acme):
+async def test_directories_are_isolated(acme):
     """Each ACME directory has its own accounts. Roles and issuers are checked, and forbidden ones are not served."""
     await acme("update", "roles/web", allowed_domains="a.example", allow_subdomains=True)
     web = await acme.client(place="roles/web/")
@@ -120,13 +120,13 @@ async def test_directories_are_apart(acme):
     response = await web.post(web.directory["newAccount"], {"onlyReturnExisting": True})
     assert response.problem == "accountDoesNotExist"
     await acme("update", "config/acme", default_directory_policy="forbid")
-    assert (await client.ask("GET", client.directory_url)).problem == "unauthorized"
+    assert (await client.request("GET", client.directory_url)).problem == "unauthorized"
     await acme("update", "roles/other", allow_any_name=True)
     await acme("update", "config/acme", allowed_roles="other")
-    assert (await client.ask("GET", web.directory_url)).problem == "unauthorized"
-    assert (await client.ask("GET", f"{BASE}/issuer/default/roles/other/acme/directory")).status == 200
-    assert (await client.ask("GET", f"{BASE}/issuer/none/roles/other/acme/directory")).problem == "malformed"
+    assert (await client.request("GET", web.directory_url)).problem == "unauthorized"
+    assert (await client.request("GET", f"{BASE}/issuer/default/roles/other/acme/directory")).status == 200
+    assert (await client.request("GET", f"{BASE}/issuer/none/roles/other/acme/directory")).problem == "malformed"
     await acme("update", "root/generate/internal", common_name="Second", key_type="ec", issuer_name="second")
     await acme("update", "config/acme", allowed_issuers="second")
-    assert (await client.ask("GET", f"{BASE}/issuer/default/roles/other/acme/directory")).problem == "unauthorized"
-    assert (await client.ask("GET", f"{BASE}/issuer/second/roles/other/acme/directory")).status == 200
+    assert (await client.request("GET", f"{BASE}/issuer/default/roles/other/acme/directory")).problem == "unauthorized"
+    assert (await client.request("GET", f"{BASE}/issuer/second/roles/other/acme/directory")).status == 200

@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 
-def _damaged(old: str, new: str) -> str:
+def _corrupted_csr(old: str, new: str) -> str:
     """Return a validly signed CSR in which the bytes ``old`` are replaced with ``new``, both given in hex."""
     key = new_key()
     text = csr("a.example", "b.example", key=key, extensions=(x509.InhibitAnyPolicy(1),))
@@ -21,7 +21,7 @@ def _damaged(old: str, new: str) -> str:
     return b64(tlv(0x30, body + bytes.fromhex("300a06082a8648ce3d040302") + tlv(0x03, b"\0" + signature)))
 
 
-async def certificate(client, order):
+async def fetch_chain(client, order):
     response = await client.post(order.json["certificate"])
     assert response.headers["Content-Type"] == "application/pem-certificate-chain"
     return x509.load_pem_x509_certificates(response.body)
@@ -35,7 +35,7 @@ async def test_from_an_order_to_a_certificate(acme, prove):
     response = await client.post(order.json["finalize"], {"csr": csr("A.example", "*.b.example")})
     assert (response.status, response.json["status"]) == (200, "valid")
     assert acme.system.clients == [["a.example", "*.b.example"]]
-    chain = await certificate(client, response)
+    chain = await fetch_chain(client, response)
     names = chain[0].extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     assert names.get_values_for_type(x509.DNSName) == ["a.example", "*.b.example"]
     assert chain[0].not_valid_after_utc.isoformat() == "2025-06-20T00:00:00+00:00"
@@ -46,7 +46,7 @@ async def test_from_an_order_to_a_certificate(acme, prove):
 
 
 @pytest.mark.advisory("CVE-2026-105818")
-async def test_the_request_has_to_fit_the_order(acme, prove):
+async def test_csr_must_match_the_order(acme, prove):
     client = await acme.account()
     order = await client.order("a.example", "b.example")
     await prove(client, order)
@@ -55,9 +55,9 @@ async def test_the_request_has_to_fit_the_order(acme, prove):
         csr("a.example"), csr("a.example", "b.example", "c.example"),
         csr("a.example", "b.example", common_name="c.example"),
         csr("a.example", "b.example", key=client.key), good[:-4] + "AAAA", good[:50], "", "=", 5,
-        _damaged("020100", "020105"),  # version 6
-        _damaged("2a8648ce3d030107", "2a8648ce3d030102"),  # a curve that is not supported
-        _damaged("551d36", "551d11"),  # alternative names twice
+        _corrupted_csr("020100", "020105"),  # version 6
+        _corrupted_csr("2a8648ce3d030107", "2a8648ce3d030102"),  # a curve that is not supported
+        _corrupted_csr("551d36", "551d11"),  # alternative names twice
     ):  # fmt: skip
         response = await client.post(order.json["finalize"], {"csr": bad})
         assert response.status == 400
@@ -90,7 +90,7 @@ async def test_certificates_are_for_servers_unless_roles_decide(acme, prove, all
             "a.example",
             extensions=(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CODE_SIGNING]), x509.BasicConstraints(True, None)),
         )
-        leaf = (await certificate(client, await client.post(order.json["finalize"], {"csr": request})))[0]
+        leaf = (await fetch_chain(client, await client.post(order.json["finalize"], {"csr": request})))[0]
         usages = list(leaf.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value)
         server, both = (
             [ExtendedKeyUsageOID.SERVER_AUTH],
@@ -118,7 +118,7 @@ async def test_how_long_certificates_last(acme, prove):
             continue
         await prove(client, order)
         response = await client.post(order.json["finalize"], {"csr": csr("a.example")})
-        end = (await certificate(client, response))[0].not_valid_after_utc.timestamp()
+        end = (await fetch_chain(client, response))[0].not_valid_after_utc.timestamp()
         assert end == acme.clock.time() + seconds
 
 
@@ -129,11 +129,11 @@ async def test_the_settings_limit_how_long_certificates_last(acme, prove):
         order = await client.order("a.example", **requested)
         await prove(client, order)
         response = await client.post(order.json["finalize"], {"csr": csr("a.example")})
-        end = (await certificate(client, response))[0].not_valid_after_utc.timestamp()
+        end = (await fetch_chain(client, response))[0].not_valid_after_utc.timestamp()
         assert end == acme.clock.time() + seconds
 
 
-async def test_a_role_may_refuse_the_key(acme, prove):
+async def test_role_can_reject_the_key_type(acme, prove):
     await acme("update", "roles/web", allow_any_name=True, key_type="rsa")
     client = await acme.account(place="roles/web/")
     order = await client.order("a.example")

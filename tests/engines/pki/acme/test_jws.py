@@ -19,7 +19,7 @@ def test_algorithms(alg):
         message.verify_mac(b"key")
 
 
-def test_the_thumbprint_of_the_standard():
+def test_rfc_7638_thumbprint():
     """RFC 7638, section 3.1."""
     jwk = {
         "kty": "RSA",
@@ -47,7 +47,7 @@ def test_the_thumbprint_of_the_standard():
     ],
     ids=str,
 )  # fmt: skip
-def test_what_is_no_usable_key(jwk):
+def test_invalid_keys_are_rejected(jwk):
     with pytest.raises(BadPublicKey):
         public_jwk(jwk)
 

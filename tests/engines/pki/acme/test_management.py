@@ -7,7 +7,7 @@ from caveau.tests.engines.pki.acme.client import b64
 ACCOUNTS = "acme/mgmt/account/keyid"
 
 
-async def _id(acme):
+async def _account_path(acme):
     [account_id] = (await acme("list", ACCOUNTS)).data["keys"]
     return f"{ACCOUNTS}/{account_id}"
 
@@ -18,7 +18,7 @@ async def test_accounts_are_shown_with_their_orders(acme, prove):
     client = await acme.client()
     await client.register(contact=["mailto:ann@example.com"])
     order = await client.order("a.example")
-    account = (await acme("read", await _id(acme))).data
+    account = (await acme("read", await _account_path(acme))).data
     [listed] = account.pop("orders")
     assert account == {
         "contacts": ["mailto:ann@example.com"],
@@ -37,7 +37,7 @@ async def test_a_revoked_account_gets_no_certificates_until_it_is_valid_again(ac
     client = await acme.account()
     order = await client.order("a.example")
     await prove(client, order)
-    path = await _id(acme)
+    path = await _account_path(acme)
     acme.clock.advance(5)
     for _ in range(2):
         assert (await acme("update", path, status="revoked")).data["revoked_time"] == "2025-06-15T15:06:45Z"
@@ -52,9 +52,9 @@ async def test_a_revoked_account_gets_no_certificates_until_it_is_valid_again(ac
     assert (await client.order("b.example")).status == 201
 
 
-async def test_what_an_account_cannot_become(acme):
+async def test_invalid_status_changes_are_rejected(acme):
     client = await acme.account()
-    path = await _id(acme)
+    path = await _account_path(acme)
     for status in ("", "deactivated", "x"):
         with pytest.raises(InvalidRequest, match="invalid status"):
             await acme("update", path, status=status)

@@ -5,7 +5,7 @@ from caveau.tests.engines.pki.acme.client import csr
 from cryptography import x509
 
 
-async def issued(client, prove, *names, **fields):
+async def complete_order(client, prove, *names, **fields):
     """Order, validate and finalize a certificate for ``names``, and return the finalized order."""
     order = await client.order(*names, **fields)
     assert order.status == 201
@@ -15,7 +15,7 @@ async def issued(client, prove, *names, **fields):
     return response
 
 
-async def test_what_an_order_says(acme):
+async def test_order_fields(acme):
     client = await acme.account()
     order = await client.order(
         "A.example", "*.a.example", "a.example", "192.0.2.1", "2001:DB8::0", notAfter="2025-07-01T00:00:00Z"
@@ -63,13 +63,13 @@ async def test_what_an_order_says(acme):
     ],
     ids=str,
 )  # fmt: skip
-async def test_what_cannot_be_ordered(acme, identifiers, problem):
+async def test_invalid_identifiers_are_rejected(acme, identifiers, problem):
     client = await acme.account()
     response = await client.post(client.directory["newOrder"], {"identifiers": identifiers})
     assert (response.status, response.problem) == (400, problem)
 
 
-async def test_a_role_says_what_can_be_ordered(acme):
+async def test_role_restricts_identifiers(acme):
     """The order is rejected immediately, not after its names are validated."""
     await acme("update", "roles/web", allowed_domains="a.example", allow_subdomains=True, allow_ip_sans=False)
     client = await acme.account(place="roles/web/")
@@ -80,9 +80,9 @@ async def test_a_role_says_what_can_be_ordered(acme):
         assert "not allowed" in response.json["detail"]
 
 
-async def test_orders_end(acme, prove):
+async def test_orders_expire(acme, prove):
     client = await acme.account()
-    late, done = await client.order("a.example"), await issued(client, prove, "b.example")
+    late, done = await client.order("a.example"), await complete_order(client, prove, "b.example")
     await prove(client, late)
     await acme.settle(86399)
     assert (await client.post(late.headers["Location"])).json["status"] == "ready"
@@ -98,9 +98,9 @@ async def test_orders_end(acme, prove):
     assert remaining == {"accounts", "keys"}
 
 
-async def test_orders_are_their_accounts_own(acme, prove):
+async def test_orders_are_private_to_their_account(acme, prove):
     client, other = await acme.account(), await acme.account()
-    order = await issued(client, prove, "a.example")
+    order = await complete_order(client, prove, "a.example")
     (authorization,) = order.json["authorizations"]
     challenge = (await client.post(authorization)).json["challenges"][0]["url"]
     for url in (order.headers["Location"], order.json["certificate"], order.json["finalize"], authorization, challenge):
@@ -113,7 +113,7 @@ async def test_replacing_a_certificate(acme, prove):
     from caveau.engines.pki.acme.renewal import certificate_id
 
     client, other = await acme.account(), await acme.account()
-    order = await issued(client, prove, "a.example")
+    order = await complete_order(client, prove, "a.example")
     certificate = x509.load_pem_x509_certificate((await client.post(order.json["certificate"])).body)
     replaces = certificate_id(certificate)
     assert (await client.order("a.example", replaces="x")).problem == "malformed"

@@ -14,7 +14,7 @@ from cryptography.x509 import ocsp
 
 
 @pytest.fixture
-async def made(acme, prove):
+async def issued(acme, prove):
     """A client, the key of its certificate, and the certificate."""
     client, key = await acme.account(), new_key()
     order = await client.order("a.example")
@@ -27,8 +27,8 @@ def _der(certificate) -> str:
     return b64(certificate.public_bytes(Encoding.DER))
 
 
-async def test_by_the_account(acme, made):
-    client, _, certificate = made
+async def test_by_the_account(acme, issued):
+    client, _, certificate = issued
     url = client.directory["revokeCert"]
     other = await acme.account()
     assert (await other.post(url, {"certificate": _der(certificate)})).problem == "unauthorized"
@@ -40,8 +40,8 @@ async def test_by_the_account(acme, made):
     assert (await client.post(url, {"certificate": _der(certificate)})).problem == "alreadyRevoked"
 
 
-async def test_the_reason_is_published(acme, made):
-    client, _, certificate = made
+async def test_the_reason_is_published(acme, issued):
+    client, _, certificate = issued
     assert (
         await client.post(client.directory["revokeCert"], {"certificate": _der(certificate), "reason": 1})
     ).status == 200
@@ -59,8 +59,8 @@ async def test_the_reason_is_published(acme, made):
     assert not await acme.mount.view.list("revoked-by/")
 
 
-async def test_with_the_key_of_the_certificate(acme, made):
-    client, key, certificate = made
+async def test_with_the_key_of_the_certificate(acme, issued):
+    client, key, certificate = issued
     holder = await Client(client.transport, client.directory_url, key=key).start()
     url = client.directory["revokeCert"]
     stranger = await acme.client()
@@ -78,23 +78,23 @@ async def test_certificates_of_a_role_that_stores_none(acme, prove):
     assert (await client.post(client.directory["revokeCert"], {"certificate": _der(certificate)})).status == 200
 
 
-async def test_when_to_renew(made):
+async def test_when_to_renew(issued):
     """RFC 9773, section 4."""
-    client, _, certificate = made
+    client, _, certificate = issued
     url = f"{client.directory['renewalInfo']}/{certificate_id(certificate)}"
-    response = await client.ask("GET", url)
+    response = await client.request("GET", url)
     window = {name: datetime.datetime.fromisoformat(text) for name, text in response.json["suggestedWindow"].items()}
     assert certificate.not_valid_before_utc < window["start"] < window["end"] < certificate.not_valid_after_utc
     assert int(response.headers["Retry-After"]) > 0
     await client.post(client.directory["revokeCert"], {"certificate": _der(certificate)})
-    end = datetime.datetime.fromisoformat((await client.ask("GET", url)).json["suggestedWindow"]["end"])
+    end = datetime.datetime.fromisoformat((await client.request("GET", url)).json["suggestedWindow"]["end"])
     assert end.timestamp() <= certificate.not_valid_before_utc.timestamp() + 3600  # now
     for bad, status in (("AAAA.AAAA", 404), (certificate_id(certificate)[4:], 404), ("x", 400), (".", 400)):
-        assert (await client.ask("GET", f"{client.directory['renewalInfo']}/{bad}")).status == status
+        assert (await client.request("GET", f"{client.directory['renewalInfo']}/{bad}")).status == status
 
 
-def test_the_id_of_the_standard():
+def test_rfc_9773_certificate_id():
     """The example of RFC 9773, section 4.1."""
-    from caveau.engines.pki.acme.renewal import serial_of
+    from caveau.engines.pki.acme.renewal import serial_from_certificate_id
 
-    assert serial_of("aYhba4dGQEHhs3uEe6CuLN4ByNQ.AIdlQyE") == "87:65:43:21"
+    assert serial_from_certificate_id("aYhba4dGQEHhs3uEe6CuLN4ByNQ.AIdlQyE") == "87:65:43:21"

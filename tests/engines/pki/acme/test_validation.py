@@ -5,7 +5,7 @@ import hashlib
 from caveau.tests.engines.pki.acme.client import b64
 
 
-async def _begun(acme, name="a.example"):
+async def _start_validation(acme, name="a.example"):
     """Start a dns-01 validation, and return the client, the authorization URL and the challenge URL."""
     client = await acme.account()
     order = await client.order(name)
@@ -19,8 +19,8 @@ async def _begun(acme, name="a.example"):
     return client, url, challenge["url"]
 
 
-async def test_what_is_not_there_yet_is_looked_for_again(acme, prove):
-    client, url, challenge = await _begun(acme)
+async def test_validation_is_retried(acme, prove):
+    client, url, challenge = await _start_validation(acme)
     await acme.settle()
     response = (await client.post(challenge)).json
     assert (response["status"], response["error"]["type"]) == (
@@ -36,8 +36,8 @@ async def test_what_is_not_there_yet_is_looked_for_again(acme, prove):
     assert "_acme-challenge.a.example" in response["error"]["detail"]
 
 
-async def test_it_may_come_late(acme, names):
-    client, url, challenge = await _begun(acme)
+async def test_late_dns_record_is_accepted(acme, names):
+    client, url, challenge = await _start_validation(acme)
     await acme.settle()
     token = (await client.post(challenge)).json["token"]
     digest = hashlib.sha256(f"{token}.{client.thumbprint}".encode()).digest()
@@ -50,18 +50,18 @@ async def test_it_may_come_late(acme, names):
     assert "error" not in validated
 
 
-async def test_a_server_that_stopped_takes_it_up_again(acme, prove):
-    client, url, _ = await _begun(acme)
+async def test_validation_resumes_after_a_restart(acme, prove):
+    client, url, _ = await _start_validation(acme)
     names = [id for _, id in acme.system.scheduled if "validation" in id]
     await acme.system.transact(lambda storage: acme.engine.due(storage, names[0]))
     await acme.engine.cleanup()
     acme.system.scheduled = [job for job in acme.system.scheduled if job[0] > acme.clock.time()]
-    acme.engine._under_way.clear()
+    acme.engine._validation_tasks.clear()
     await acme.settle(60)
     assert (await client.post(url)).json["challenges"][1]["error"]
 
 
-async def test_what_was_proved_can_be_given_up(acme, prove):
+async def test_valid_authorization_can_be_deactivated(acme, prove):
     client = await acme.account()
     order = await client.order("a.example")
     await prove(client, order)
@@ -73,8 +73,8 @@ async def test_what_was_proved_can_be_given_up(acme, prove):
     assert (await client.post(url, {"status": "deactivated"})).problem == "malformed"
 
 
-async def test_what_is_given_up_during_its_validation_stays_given_up(acme, names):
-    client, url, challenge = await _begun(acme)
+async def test_deactivation_during_validation_is_final(acme, names):
+    client, url, challenge = await _start_validation(acme)
     token = (await client.post(challenge)).json["token"]
     names.text("_acme-challenge.a.example", b64(hashlib.sha256(f"{token}.{client.thumbprint}".encode()).digest()))
     assert (await client.post(url, {"status": "deactivated"})).json["status"] == "deactivated"

@@ -14,7 +14,7 @@ from caveau.framework.totp import Totp
 from caveau.tests.server.harness import Server
 
 
-class Guarded(Server):
+class MfaServer(Server):
     """A server with helpers for MFA tests. ``method`` is the ID of a TOTP method, and ``ann`` is the test user's entity
     ID.
     """
@@ -23,7 +23,7 @@ class Guarded(Server):
     ann: str
     accessor: str
 
-    async def prepare(self) -> Guarded:
+    async def prepare(self) -> MfaServer:
         await self.start()
         self.accessor = await self.userpass()
         self.ann = await self.entity("ann")
@@ -94,13 +94,13 @@ class Guarded(Server):
 
 
 @pytest.fixture(autouse=True)
-def _same_keys(monkeypatch: pytest.MonkeyPatch) -> None:
+def _deterministic_keys(monkeypatch: pytest.MonkeyPatch) -> None:
     """Make TOTP keys deterministic. With random keys, a test's invalid code would occasionally be valid."""
     monkeypatch.setattr(totp, "secrets", SimpleNamespace(token_bytes=random.Random(1).randbytes))
 
 
 @pytest.fixture
-async def server() -> AsyncIterator[Guarded]:
-    server = await Guarded().prepare()
+async def server() -> AsyncIterator[MfaServer]:
+    server = await MfaServer().prepare()
     yield server
     await server.seal()

@@ -6,10 +6,10 @@ import pytest
 from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied
 
 PATH = "identity/mfa/login-enforcement/"
-NOBODY = "00000000-0000-0000-0000-000000000000"
+UNKNOWN_ID = "00000000-0000-0000-0000-000000000000"
 
 
-async def test_an_enforcement_is_kept_and_changed_list_by_list(server):
+async def test_an_enforcement_is_stored_and_updated_field_by_field(server):
     await server.enforce("e1", auth_method_accessors=[server.accessor, server.accessor])
     enforcement = (await server.call("read", PATH + "e1")).data
     assert enforcement == {
@@ -30,22 +30,22 @@ async def test_an_enforcement_is_kept_and_changed_list_by_list(server):
 
 @pytest.mark.parametrize(("body", "problem"), [
     ({}, "missing method ids"),
-    ({"mfa_method_ids": NOBODY, "auth_method_types": "userpass"}, "one of the provided method ids doesn't exist"),
+    ({"mfa_method_ids": UNKNOWN_ID, "auth_method_types": "userpass"}, "one of the provided method ids doesn't exist"),
     ({"mfa_method_ids": "$method"}, "must be specified"),
     ({"mfa_method_ids": "$method", "auth_method_accessors": "x"}, "auth method accessors provided is invalid"),
     ({"mfa_method_ids": "$method", "auth_method_types": "approle"}, "auth method types provided is invalid"),
     ({"mfa_method_ids": "$method", "auth_method_types": "kv"}, "auth method types provided is invalid"),
-    ({"mfa_method_ids": "$method", "identity_group_ids": NOBODY}, "one of the provided group ids doesn't exist"),
-    ({"mfa_method_ids": "$method", "identity_entity_ids": NOBODY}, "one of the provided entity ids doesn't exist"),
+    ({"mfa_method_ids": "$method", "identity_group_ids": UNKNOWN_ID}, "one of the provided group ids doesn't exist"),
+    ({"mfa_method_ids": "$method", "identity_entity_ids": UNKNOWN_ID}, "one of the provided entity ids doesn't exist"),
 ])  # fmt: skip
-async def test_an_enforcement_names_what_there_is(server, body, problem):
+async def test_an_enforcement_must_reference_existing_objects(server, body, problem):
     body = {name: value.replace("$method", server.method) for name, value in body.items()}
     with pytest.raises(InvalidRequest, match=problem):
         await server.call("update", PATH + "e1", body)
-    assert not server.tenant.enforced
+    assert not server.tenant.mfa_enforcements
 
 
-async def test_users_can_decide_for_themselves(server):
+async def test_with_key_only_enforces_mfa_only_for_enrolled_users(server):
     await server.enforce(auth_method_types="userpass", with_key_only=True)
     assert (await server.call("read", PATH + "all")).data["with_key_only"] is True
     assert (await server.log_in()).auth["client_token"]

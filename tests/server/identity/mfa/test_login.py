@@ -9,14 +9,14 @@ from caveau.framework import Auth, Engine, NoParams, Request, Response, update
 from caveau.framework.errors import InvalidRequest, PermissionDenied, RateLimited
 from caveau.server.identity.mfa import login
 from caveau.tests.server.harness import SlowStore
-from caveau.tests.server.identity.mfa.conftest import Guarded
+from caveau.tests.server.identity.mfa.conftest import MfaServer
 
 
 async def test_without_an_enforcement_a_password_is_enough(server):
     assert await server.alive((await server.log_in()).auth["client_token"])
 
 
-async def test_a_login_in_two_requests(server):
+async def test_two_phase_login(server):
     app = await server.app()
     await server.enforce()
     response = await server.log_in()
@@ -35,7 +35,7 @@ async def test_a_login_in_two_requests(server):
 
 
 @pytest.mark.parametrize("form", ["{id}:{code}", "phone:{code}", "phone:passcode={code}"])
-async def test_a_login_in_one_request(server, form):
+async def test_single_phase_login(server, form):
     app = await server.app()
     await server.enforce()
     response = await server.log_in(form.format(id=server.method, code=server.code(app)))
@@ -44,7 +44,7 @@ async def test_a_login_in_one_request(server, form):
         await server.log_in(form.format(id=server.method, code="000000"))
 
 
-async def test_a_wrong_password_is_refused_before_the_second_factor(server):
+async def test_a_wrong_password_is_rejected_before_mfa(server):
     await server.enforce()
     with pytest.raises(InvalidRequest, match="invalid username or password"):
         await server.call("update", "auth/userpass/login/ann", {"password": "no"}, "")
@@ -76,7 +76,7 @@ async def test_an_enforcement_stays_when_its_entity_is_merged(server):
     assert (await server.log_in(f"phone:{server.code(app)}")).auth["client_token"]
 
 
-async def test_an_enforcement_leaves_others_alone(server):
+async def test_an_enforcement_does_not_affect_other_users(server):
     await server.call("update", "auth/userpass/users/bob", {"password": "p"})
     await server.enforce(identity_entity_ids=server.ann)
     assert (await server.call("update", "auth/userpass/login/bob", {"password": "p"}, "")).auth["client_token"]
@@ -97,7 +97,7 @@ async def test_every_enforcement_has_to_be_satisfied_by_one_of_its_methods(serve
 
 
 @pytest.mark.advisory("HCSEC-2025-19", "CVE-2025-6015", "CVE-2025-55003")
-async def test_a_code_is_good_for_one_login(server):
+async def test_a_code_is_valid_for_one_login(server):
     app = await server.app()
     await server.enforce()
     code = server.code(app)
@@ -115,7 +115,7 @@ async def test_a_code_is_good_for_one_login(server):
 
 
 async def test_a_code_works_for_only_one_of_many_simultaneous_logins():
-    server = await Guarded(SlowStore()).prepare()
+    server = await MfaServer(SlowStore()).prepare()
     app = await server.app()
     await server.enforce()
     code = server.code(app)
@@ -181,7 +181,7 @@ async def test_wrong_codes_are_counted_across_logins_and_spellings_of_the_userna
         await server.validate(await server.begin(), server.code(app))
 
 
-async def test_a_right_code_forgets_the_wrong_ones(server):
+async def test_a_valid_code_resets_the_failure_count(server):
     app = await server.app()
     await server.enforce()
     for _ in range(3):
@@ -193,7 +193,7 @@ async def test_a_right_code_forgets_the_wrong_ones(server):
         server.clock.advance(app.period - 1)
 
 
-async def test_a_login_waits_for_five_minutes(server):
+async def test_a_pending_login_expires_after_five_minutes(server):
     app = await server.app()
     await server.enforce()
     request = await server.begin()
@@ -205,7 +205,7 @@ async def test_a_login_waits_for_five_minutes(server):
         await server.validate(request, server.code(app))
 
 
-async def test_the_number_of_waiting_logins_of_a_client_is_limited(server):
+async def test_pending_logins_per_client_are_limited(server):
     await server.app()
     await server.enforce()
     first = await server.begin()
@@ -226,7 +226,7 @@ async def test_a_user_without_a_key_cannot_log_in(server):
 @pytest.mark.parametrize(
     "passcode", [(), ("",), ("1", "2"), ("passcode=",), ("x" * 100_000,), ({"a": 1},), ("12345٦",)]
 )
-async def test_invalid_passcodes_are_refused(server, passcode):
+async def test_invalid_passcodes_are_rejected(server, passcode):
     await server.app()
     await server.enforce()
     with pytest.raises(PermissionDenied, match="failed to satisfy enforcement all"):
@@ -239,19 +239,19 @@ async def test_invalid_passcodes_are_refused(server, passcode):
     ({"mfa_request_id": "x", "mfa_payload": "x"}, "mfa_payload"),
     ({"mfa_request_id": "x", "mfa_payload": {"a": "1"}}, "invalid mfa payload"),
 ])  # fmt: skip
-async def test_invalid_validations_are_refused(server, body, problem):
+async def test_invalid_validation_requests_are_rejected(server, body, problem):
     with pytest.raises(InvalidRequest, match=problem):
         await server.call("update", "sys/mfa/validate", body, "")
 
 
 @pytest.mark.parametrize("header", ["phone:", ":123456"])
-async def test_a_header_that_cannot_be_read(server, header):
+async def test_a_malformed_mfa_header_is_rejected(server, header):
     await server.enforce()
     with pytest.raises(InvalidRequest, match="failed to parse X-Vault-MFA header"):
         await server.log_in(header)
 
 
-async def test_the_token_can_be_wrapped_in_both_ways(server):
+async def test_single_phase_and_two_phase_logins_can_be_wrapped(server):
     app = await server.app()
     await server.enforce()
     one = await server.log_in(f"phone:{server.code(app)}", wrap_ttl=60)
@@ -268,14 +268,14 @@ async def test_the_token_can_be_wrapped_in_both_ways(server):
 async def test_no_token_if_the_method_is_gone_before_the_user_confirms_the_login(server, monkeypatch, change):
     app = await server.app()
     await server.enforce()
-    satisfied = login.LoginMfa._satisfied
+    satisfied = login.LoginMfa._verify_enforcements
 
     async def slowly(*arguments):
         spent = await satisfied(*arguments)
         await server.call(*change)
         return spent
 
-    monkeypatch.setattr(login.LoginMfa, "_satisfied", slowly)
+    monkeypatch.setattr(login.LoginMfa, "_verify_enforcements", slowly)
     with pytest.raises((InvalidRequest, PermissionDenied), match=r"has just been disabled|permission denied"):
         await server.validate(await server.begin(), server.code(app))
 
@@ -289,7 +289,7 @@ async def test_a_user_who_was_disabled_in_the_meantime_gets_no_token(server):
         await server.validate(request, server.code(app))
 
 
-async def test_a_mount_that_is_gone_gives_no_token(server):
+async def test_a_pending_login_fails_after_its_mount_is_disabled(server):
     app = await server.app()
     await server.enforce()
     request = await server.begin()
@@ -309,14 +309,14 @@ async def test_an_enforcement_added_during_a_login_applies_to_it(server):
         await server.validate(request, server.code(app))
 
 
-async def test_enforcements_are_there_after_an_unseal(server):
+async def test_enforcements_survive_a_seal(server):
     await server.enforce()
     await server.seal()
     await server.unseal()
     assert await server.begin()
 
 
-async def test_an_enforcement_is_about_the_namespaces_below_too(server):
+async def test_an_enforcement_applies_to_child_namespaces(server):
     await server.call("update", "sys/namespaces/team")
     in_namespace = {"namespace": "team/"}
     await server.userpass(**in_namespace)
@@ -331,7 +331,7 @@ async def test_an_enforcement_is_about_the_namespaces_below_too(server):
     assert (await server.call("list", "identity/mfa/method", **in_namespace)).data["keys"] == [server.method]
 
 
-async def test_an_enforcement_of_a_namespace_is_not_about_those_above_and_ends_with_it(server):
+async def test_an_enforcement_does_not_apply_to_parents_and_is_deleted_with_its_namespace(server):
     await server.call("update", "sys/namespaces/team")
     in_namespace = {"namespace": "team/"}
     await server.userpass(**in_namespace)
@@ -346,11 +346,11 @@ async def test_an_enforcement_of_a_namespace_is_not_about_those_above_and_ends_w
         await server.call("delete", f"identity/mfa/method/totp/{server.method}")
     await server.call("delete", "sys/namespaces/team")
     await asyncio.gather(*server.tenant.namespaces._deletions)
-    assert not server.tenant.enforced
+    assert not server.tenant.mfa_enforcements
 
 
-async def test_the_total_number_of_waiting_logins_is_limited(server, monkeypatch):
-    monkeypatch.setattr(login, "_KEPT", 3)
+async def test_the_total_number_of_pending_logins_is_limited(server, monkeypatch):
+    monkeypatch.setattr(login, "_MAX_PENDING", 3)
     await server.enforce()
     first = await server.begin()
     for user in ("bob", "cid", "dan"):
@@ -360,7 +360,7 @@ async def test_the_total_number_of_waiting_logins_is_limited(server, monkeypatch
         await server.validate(first, "000000")
 
 
-class Door(Engine):
+class AnonymousAuth(Engine):
     """An auth method that accepts every login and returns no alias."""
 
     @update("login", auth=False)
@@ -370,7 +370,7 @@ class Door(Engine):
 
 
 async def test_a_login_without_an_entity_needs_the_second_factor(server):
-    server.core.own_engines["door"] = Door
+    server.core.core_engines["door"] = AnonymousAuth
     await server.call("update", "sys/auth/door", {"type": "door"})
     await server.enforce(auth_method_types="door")
     request = (await server.call("update", "auth/door/login", {}, "")).auth["mfa_requirement"]["mfa_request_id"]
@@ -382,7 +382,7 @@ async def test_a_login_without_an_entity_needs_the_second_factor(server):
     assert done.warnings == ["mind the step"]
 
 
-async def test_a_lease_count_quota_is_held_when_the_token_is_made(server):
+async def test_a_lease_count_quota_is_enforced_when_the_token_is_created(server):
     app = await server.app()
     await server.enforce()
     request = await server.begin()

@@ -11,7 +11,7 @@ DUO = {"secret_key": "hush-duo", "integration_key": "key", "api_hostname": "api-
 OKTA = {"org_name": "acme", "api_token": "hush-okta"}
 FILE = "use_base64_key=aHVzaC1waW5nLXdpdGgtMjU2LWJpdHMtb2YtYS1rZXk=\nuse_signature=true\ntoken=hush-token\n# a comment\n\nidp_url=https://idp.example/pingid\norg_alias=org\n"
 PINGID = {"settings_file_base64": base64.b64encode(FILE.encode()).decode()}
-NOBODY = "00000000-0000-0000-0000-000000000000"
+UNKNOWN_ID = "00000000-0000-0000-0000-000000000000"
 
 
 def path(kind, id_=""):
@@ -33,7 +33,7 @@ async def test_a_totp_method_has_defaults_and_is_replaced_as_a_whole(server):
     }  # fmt: skip
 
 
-async def test_the_name_of_a_method_finds_it_and_is_unique(server):
+async def test_a_method_name_identifies_the_method_and_is_unique(server):
     assert await server.totp("phone", period=60) == server.method
     other = await server.totp("tablet")
     with pytest.raises(InvalidRequest, match="with the method name phone already exists"):
@@ -53,7 +53,7 @@ async def test_the_name_of_a_method_finds_it_and_is_unique(server):
     ("okta", OKTA | {"production": False}, {"production": False}),
     ("pingid", PINGID, {"org_alias": "org", "use_signature": True, "idp_url": "https://idp.example/pingid"}),
 ])  # fmt: skip
-async def test_methods_of_others_show_what_is_no_secret(server, kind, settings, shown):
+async def test_third_party_methods_return_only_non_secret_settings(server, kind, settings, shown):
     id_ = await server.create(kind, "m", **settings)
     responses = [
         (await server.call("read", path(kind, id_))).data,
@@ -70,7 +70,7 @@ async def test_methods_of_others_show_what_is_no_secret(server, kind, settings, 
         await server.call("read", path(kind, id_))
 
 
-async def test_a_replaced_method_keeps_its_name_and_how_users_are_named(server):
+async def test_a_replaced_method_keeps_its_name_and_username_format(server):
     id_ = await server.create("duo", "m", **DUO, username_format="x", push_info="a=b")
     await server.call("update", path("duo", id_), DUO)
     config = (await server.call("read", path("duo", id_))).data
@@ -103,7 +103,7 @@ async def test_a_replaced_method_keeps_its_name_and_how_users_are_named(server):
     ("pingid", {"settings_file_base64": "YT1iCg=="}, 'unknown key "a"'),
     ("pingid", {"settings_file_base64": "dXNlX3NpZ25hdHVyZT1tYXliZQo="}, "error parsing use_signature"),
 ])  # fmt: skip
-async def test_settings_that_make_no_sense(server, kind, settings, problem):
+async def test_invalid_settings_are_rejected(server, kind, settings, problem):
     with pytest.raises(InvalidRequest, match=problem):
         await server.call("update", path(kind), settings)
 
@@ -113,7 +113,7 @@ async def test_zero_attempts_mean_the_default(server):
     assert (await server.call("read", path("totp", id_))).data["max_validation_attempts"] == 5
 
 
-async def test_a_method_is_not_of_another_kind(server):
+async def test_a_method_cannot_be_accessed_under_another_type(server):
     with pytest.raises(InvalidRequest, match="failed to find the method ID under MFA type duo"):
         await server.call("read", path("duo", server.method))
     with pytest.raises(InvalidRequest, match="cannot be changed"):
@@ -122,11 +122,11 @@ async def test_a_method_is_not_of_another_kind(server):
         await server.call("delete", path("okta", server.method))
 
 
-async def test_methods_that_are_not_there(server):
+async def test_requests_for_missing_methods(server):
     for op, data in (("read", {}), ("update", {"issuer": "x"})):
         with pytest.raises(NotFound):
-            await server.call(op, path("totp", NOBODY), data)
-    await server.call("delete", path("totp", NOBODY))
+            await server.call(op, path("totp", UNKNOWN_ID), data)
+    await server.call("delete", path("totp", UNKNOWN_ID))
     for op in ("read", "delete"):
         with pytest.raises(UnsupportedOperation):
             await server.call(op, path("totp"))
@@ -134,7 +134,7 @@ async def test_methods_that_are_not_there(server):
         await server.call("list", path("duo"))
 
 
-async def test_a_method_in_use_stays_and_takes_the_keys_of_its_users_along_when_it_goes(server):
+async def test_only_an_unused_method_can_be_deleted_and_its_keys_are_deleted_too(server):
     app = await server.app()
     await server.enforce()
     with pytest.raises(InvalidRequest, match="still used by an enforcement configuration"):
@@ -147,7 +147,7 @@ async def test_a_method_in_use_stays_and_takes_the_keys_of_its_users_along_when_
     assert await server.tenant.store.list(folder) == []
 
 
-async def test_a_namespace_uses_the_methods_above_it_and_cannot_change_them(server):
+async def test_a_namespace_inherits_parent_methods_read_only(server):
     await server.call("update", "sys/namespaces/team")
     in_namespace = {"namespace": "team/"}
     config = (await server.call("read", path("totp", server.method), **in_namespace)).data

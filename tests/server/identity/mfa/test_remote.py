@@ -23,7 +23,7 @@ from caveau.tests.server.identity.mfa.test_methods import DUO, FILE, OKTA, PINGI
 HOST = "127.0.0.1"
 
 
-class Here(AbstractResolver):
+class LocalResolver(AbstractResolver):
     """Resolves every host name to the local mock server."""
 
     def __init__(self, port: int) -> None:
@@ -36,7 +36,7 @@ class Here(AbstractResolver):
         pass
 
 
-class Provider:
+class MockProvider:
     """A mock MFA provider. It records each request and its body, and calls ``respond`` with both to build the
     response.
     """
@@ -68,26 +68,26 @@ def tls(authority) -> tuple[ssl.SSLContext, ssl.SSLContext]:
 
 
 @pytest.fixture
-async def provider(tls, monkeypatch) -> AsyncIterator[Provider]:
-    provider = Provider()
+async def provider(tls, monkeypatch) -> AsyncIterator[MockProvider]:
+    provider = MockProvider()
     serving = await asyncio.get_running_loop().create_server(web.Server(provider.handle), HOST, 0, ssl=tls[0])
     port = serving.sockets[0].getsockname()[1]
     provider.port = port
     monkeypatch.setattr(
-        remote, "HttpClient", lambda: HttpClient(connector=TCPConnector(resolver=Here(port), ssl=tls[1]))
+        remote, "HttpClient", lambda: HttpClient(connector=TCPConnector(resolver=LocalResolver(port), ssl=tls[1]))
     )
-    monkeypatch.setattr(okta, "POLL_SECONDS", 1e-3)
+    monkeypatch.setattr(okta, "POLL_INTERVAL_SECONDS", 1e-3)
     yield provider
     serving.close()
 
 
-async def guard(server, kind, **settings):
+async def enforce_method(server, kind, **settings):
     """Create an MFA method and require it for userpass logins."""
     server.method = await server.create(kind, "m", **settings)
     await server.enforce()
 
 
-async def refusal(server, *passcode):
+async def denial_message(server, *passcode):
     """Attempt a login that must be denied, check that the error leaks no secret, and return its message."""
     with pytest.raises(PermissionDenied) as excinfo:
         await server.validate(await server.begin(), *passcode)
@@ -98,7 +98,7 @@ async def refusal(server, *passcode):
 # Duo
 
 
-def duo(result="allow", known="auth"):
+def duo_handler(result="allow", known="auth"):
     """Return a mock Duo handler that verifies request signatures. ``known`` is the result of the preauth call."""
 
     def respond(request, body):
@@ -113,8 +113,10 @@ def duo(result="allow", known="auth"):
 
 
 async def test_duo_sends_a_push(server, provider):
-    provider.respond = duo()
-    await guard(server, "duo", **DUO, push_info="from=login portal&a=~b", username_format="{{identity.entity.name}}@x")
+    provider.respond = duo_handler()
+    await enforce_method(
+        server, "duo", **DUO, push_info="from=login portal&a=~b", username_format="{{identity.entity.name}}@x"
+    )
     assert (await server.validate(await server.begin())).auth["client_token"]
     assert [where for where, _ in provider.requests] == [
         f"POST {DUO['api_hostname']}/auth/v2/preauth", f"POST {DUO['api_hostname']}/auth/v2/auth",
@@ -125,16 +127,16 @@ async def test_duo_sends_a_push(server, provider):
 
 
 async def test_duo_verifies_a_passcode(server, provider):
-    provider.respond = duo()
-    await guard(server, "duo", **DUO, use_passcode=True)
+    provider.respond = duo_handler()
+    await enforce_method(server, "duo", **DUO, use_passcode=True)
     assert (await server.log_in("m:passcode=123456")).auth["client_token"]
     assert parse_qs(provider.requests[1][1])["passcode"] == ["123456"]
-    assert "failed to get passcode" in await refusal(server)
+    assert "failed to get passcode" in await denial_message(server)
 
 
 async def test_duo_can_allow_a_user_without_a_push(server, provider):
-    provider.respond = duo(result="deny", known="allow")
-    await guard(server, "duo", **DUO)
+    provider.respond = duo_handler(result="deny", known="allow")
+    await enforce_method(server, "duo", **DUO)
     assert (await server.log_in("m")).auth["client_token"]
 
 
@@ -143,20 +145,20 @@ async def test_duo_can_allow_a_user_without_a_push(server, provider):
     ("allow", "enroll", "not enrolled"),
 ])  # fmt: skip
 async def test_duo_denies(server, provider, result, known, why):
-    provider.respond = duo(result, known)
-    await guard(server, "duo", **DUO)
-    assert why in await refusal(server)
+    provider.respond = duo_handler(result, known)
+    await enforce_method(server, "duo", **DUO)
+    assert why in await denial_message(server)
 
 
 async def test_duo_with_a_wrong_key(server, provider):
-    provider.respond = duo()
-    await guard(server, "duo", **DUO | {"secret_key": "hush-wrong"})
-    assert "Duo answered with an error: status 401" in await refusal(server)
+    provider.respond = duo_handler()
+    await enforce_method(server, "duo", **DUO | {"secret_key": "hush-wrong"})
+    assert "Duo answered with an error: status 401" in await denial_message(server)
 
 
 async def test_a_user_gets_only_one_push_at_a_time(server, provider):
     pushed, confirmed = asyncio.Event(), asyncio.Event()
-    handler = duo()
+    handler = duo_handler()
 
     async def wait(request, body):
         if request.path.endswith("/auth"):
@@ -165,11 +167,11 @@ async def test_a_user_gets_only_one_push_at_a_time(server, provider):
         return handler(request, body)
 
     provider.respond = wait
-    await guard(server, "duo", **DUO)
+    await enforce_method(server, "duo", **DUO)
     request = await server.begin()
     first = asyncio.create_task(server.validate(request))
     await pushed.wait()
-    assert "another login of the same user is waiting" in await refusal(server)
+    assert "another login of the same user is waiting" in await denial_message(server)
     confirmed.set()
     assert (await first).auth["client_token"]
     assert await server.log_in("m")
@@ -178,7 +180,7 @@ async def test_a_user_gets_only_one_push_at_a_time(server, provider):
 # Okta
 
 
-def okta_answers(*results, factors=({"id": "f1", "factorType": "push", "status": "ACTIVE"},), poll="/transactions/t1"):
+def okta_handler(*results, factors=({"id": "f1", "factorType": "push", "status": "ACTIVE"},), poll="/transactions/t1"):
     """Return a mock Okta handler whose verify and poll endpoints return ``results`` in order."""
     remaining = list(results)
     factor = "https://acme.okta.com/api/v1/users/00u1/factors/f1"
@@ -202,25 +204,25 @@ def okta_answers(*results, factors=({"id": "f1", "factorType": "push", "status":
 
 
 async def test_okta_polls_until_the_push_is_confirmed(server, provider):
-    provider.respond = okta_answers("WAITING", "WAITING", "SUCCESS")
-    await guard(server, "okta", **OKTA)
+    provider.respond = okta_handler("WAITING", "WAITING", "SUCCESS")
+    await enforce_method(server, "okta", **OKTA)
     assert (await server.validate(await server.begin())).auth["client_token"]
     assert len(provider.requests) == 5
     assert provider.requests[0][0] == "GET acme.okta.com/api/v1/users/ann-entity"
 
 
-async def test_okta_finds_users_by_their_address(server, provider):
-    provider.respond = okta_answers("SUCCESS")
-    await guard(server, "okta", **OKTA, primary_email=True, username_format="{{identity.entity.name}}@x.org")
+async def test_okta_finds_users_by_email(server, provider):
+    provider.respond = okta_handler("SUCCESS")
+    await enforce_method(server, "okta", **OKTA, primary_email=True, username_format="{{identity.entity.name}}@x.org")
     assert (await server.log_in("m")).auth["client_token"]
     assert unquote(provider.requests[0][0]).endswith('?limit=2&search=profile.email eq "ann-entity@x.org"')
 
 
 @pytest.mark.parametrize("result", ["REJECTED", "TIMEOUT", None])
 async def test_okta_denies(server, provider, result):
-    provider.respond = okta_answers("WAITING", result)
-    await guard(server, "okta", **OKTA)
-    assert "Okta denies access" in await refusal(server)
+    provider.respond = okta_handler("WAITING", result)
+    await enforce_method(server, "okta", **OKTA)
+    assert "Okta denies access" in await denial_message(server)
 
 
 @pytest.mark.parametrize(("answers", "settings", "why"), [
@@ -232,18 +234,18 @@ async def test_okta_denies(server, provider, result):
     ({}, {"username_format": "{{identity.entity.metadata.none}}"}, "has no value for this entity"),
     ({}, {"api_token": "hush-wrong"}, "Okta answered with an error: status 401"),
 ])  # fmt: skip
-async def test_okta_gets_no_push_out(server, provider, answers, settings, why):
-    provider.respond = okta_answers("WAITING", **answers)
-    await guard(server, "okta", **OKTA | settings)
-    assert why in await refusal(server)
+async def test_okta_login_is_denied_when_the_push_cannot_be_sent_or_polled(server, provider, answers, settings, why):
+    provider.respond = okta_handler("WAITING", **answers)
+    await enforce_method(server, "okta", **OKTA | settings)
+    assert why in await denial_message(server)
 
 
-async def test_okta_is_not_waited_for_without_end(server, provider, monkeypatch):
-    monkeypatch.setattr(okta, "POLL_SECONDS", 1e-9)
-    monkeypatch.setattr(okta, "PUSH_SECONDS", 3e-9)
-    provider.respond = okta_answers(*["WAITING"] * 10)
-    await guard(server, "okta", **OKTA)
-    assert "did not confirm in time" in await refusal(server)
+async def test_okta_polling_times_out(server, provider, monkeypatch):
+    monkeypatch.setattr(okta, "POLL_INTERVAL_SECONDS", 1e-9)
+    monkeypatch.setattr(okta, "PUSH_TIMEOUT_SECONDS", 3e-9)
+    provider.respond = okta_handler(*["WAITING"] * 10)
+    await enforce_method(server, "okta", **OKTA)
+    assert "did not confirm in time" in await denial_message(server)
 
 
 # PingID
@@ -251,13 +253,13 @@ async def test_okta_is_not_waited_for_without_end(server, provider, monkeypatch)
 KEY = b"hush-ping-with-256-bits-of-a-key"
 
 
-def pingid(error=200, key=KEY, asked=None):
+def pingid_handler(error=200, key=KEY, captured=None):
     """Return a mock PingID handler that signs with ``key`` and records the decoded request in ``captured``."""
 
     def respond(request, body):
         payload = jwt.decode(body, KEY, ["HS256"])
-        if asked is not None:
-            asked.update(header=jwt.get_unverified_header(body), path=request.path, **payload)
+        if captured is not None:
+            captured.update(header=jwt.get_unverified_header(body), path=request.path, **payload)
         return jwt.encode({"responseBody": {"errorId": error, "errorMsg": "x"}}, key, "HS256")
 
     return respond
@@ -265,8 +267,8 @@ def pingid(error=200, key=KEY, asked=None):
 
 async def test_pingid_confirms(server, provider):
     captured = {}
-    provider.respond = pingid(asked=captured)
-    await guard(server, "pingid", **PINGID)
+    provider.respond = pingid_handler(captured=captured)
+    await enforce_method(server, "pingid", **PINGID)
     assert (await server.validate(await server.begin())).auth["client_token"]
     assert captured["path"] == "/pingid/rest/4/authonline/do"
     assert (captured["header"]["org_alias"], captured["header"]["token"]) == ("org", "hush-token")
@@ -279,18 +281,18 @@ async def test_pingid_confirms(server, provider):
     ({"key": b"the key of somebody else " * 2}, "PingID answered with an error: status 200"),
 ])  # fmt: skip
 async def test_pingid_denies(server, provider, answers, why):
-    provider.respond = pingid(**answers)
-    await guard(server, "pingid", **PINGID)
-    assert why in await refusal(server)
+    provider.respond = pingid_handler(**answers)
+    await enforce_method(server, "pingid", **PINGID)
+    assert why in await denial_message(server)
 
 
 @pytest.mark.parametrize(
     ("old", "new"), [("https://", "http://"), ("use_base64_key=", "use_base64_key=!"), ("use_base64_key=", "token=")]
 )
-async def test_pingid_without_what_makes_it_safe(server, provider, old, new):
+async def test_pingid_requires_https_and_a_valid_key(server, provider, old, new):
     file = base64.b64encode(FILE.replace(old, new).encode()).decode()
-    await guard(server, "pingid", settings_file_base64=file)
-    assert "the PingID settings have no" in await refusal(server)
+    await enforce_method(server, "pingid", settings_file_base64=file)
+    assert "the PingID settings have no" in await denial_message(server)
     assert not provider.requests
 
 
@@ -299,18 +301,18 @@ async def test_pingid_without_what_makes_it_safe(server, provider, old, new):
 
 @pytest.mark.parametrize("answer", ["no JSON", None, [], "{}", {"stat": "OK"}, {"stat": "OK", "response": []}])
 @pytest.mark.parametrize(("kind", "settings"), [("duo", DUO), ("okta", OKTA), ("pingid", PINGID)])
-async def test_answers_that_make_no_sense(server, provider, kind, settings, answer):
+async def test_malformed_provider_responses_deny_the_login(server, provider, kind, settings, answer):
     elsewhere = {"Location": "https://evil.example/"}
     provider.respond = lambda request, body: web.Response(status=302, headers=elsewhere) if answer is None else answer
-    await guard(server, kind, **settings)
-    assert "login MFA validation failed" in await refusal(server)
+    await enforce_method(server, kind, **settings)
+    assert "login MFA validation failed" in await denial_message(server)
     assert len(provider.requests) == 1
 
 
-async def test_a_provider_with_an_untrusted_certificate_is_refused(server, provider, monkeypatch):
-    provider.respond = duo()
-    connector = TCPConnector(resolver=Here(provider.port))
+async def test_a_provider_with_an_untrusted_certificate_is_rejected(server, provider, monkeypatch):
+    provider.respond = duo_handler()
+    connector = TCPConnector(resolver=LocalResolver(provider.port))
     monkeypatch.setattr(remote, "HttpClient", lambda: HttpClient(connector=connector))
-    await guard(server, "duo", **DUO)
-    assert "no answer from the MFA provider" in await refusal(server)
+    await enforce_method(server, "duo", **DUO)
+    assert "no answer from the MFA provider" in await denial_message(server)
     assert not provider.requests

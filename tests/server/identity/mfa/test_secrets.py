@@ -9,7 +9,7 @@ from caveau.framework.totp import Totp, parse_url
 GENERATE = "identity/mfa/method/totp/generate"
 ADMIN = "identity/mfa/method/totp/admin-generate"
 DESTROY = "identity/mfa/method/totp/admin-destroy"
-NOBODY = "00000000-0000-0000-0000-000000000000"
+UNKNOWN_ID = "00000000-0000-0000-0000-000000000000"
 
 
 async def test_a_key_is_shown_once(server):
@@ -26,7 +26,7 @@ async def test_a_key_is_shown_once(server):
     assert (await server.call("update", ADMIN, ids)).data["url"] != generated["url"]
 
 
-async def test_an_app_keeps_the_key_that_it_has(server):
+async def test_an_existing_key_can_be_imported(server):
     ids, key = {"method_id": server.method, "entity_id": server.ann}, "GEZDGNBVGY3TQOJQ"
     for wrong in ("not base32!", "A" * 300):
         with pytest.raises(InvalidRequest, match="the key must be in base32"):
@@ -36,7 +36,7 @@ async def test_an_app_keeps_the_key_that_it_has(server):
     assert (await server.log_in(f"phone:{server.code(Totp(key))}")).auth["client_token"]
 
 
-async def test_users_can_make_their_own_where_a_policy_says_so(server):
+async def test_users_can_generate_their_own_key_if_a_policy_allows_it(server):
     token = (await server.log_in()).auth["client_token"]
     with pytest.raises(PermissionDenied):
         await server.call("update", GENERATE, {"method_id": server.method}, token)
@@ -45,7 +45,7 @@ async def test_users_can_make_their_own_where_a_policy_says_so(server):
     assert f":{server.ann}?" in generated.data["url"]
 
 
-async def own_key(server, token):
+async def generate_unconfirmed_key(server, token):
     """Generate an unconfirmed key. Return the confirmation request body (without a code) and the authenticator."""
     body = {"method_id": server.method, "confirm": True}
     generated = await server.call("update", GENERATE, body, token)
@@ -53,11 +53,11 @@ async def own_key(server, token):
     return body | {"key": app.key}, app
 
 
-async def test_a_key_to_confirm_only_counts_after_its_first_code(server):
+async def test_an_unconfirmed_key_takes_effect_only_after_its_first_code(server):
     await server.enforce(auth_method_types="userpass", with_key_only=True)
     await server.policy("p", f'path "{GENERATE}" {{ capabilities = ["update"] }}')
     token = (await server.log_in()).auth["client_token"]
-    body, app = await own_key(server, token)
+    body, app = await generate_unconfirmed_key(server, token)
     for wrong, problem in (
         ({}, "the code is wrong"),
         ({"code": server.code(app, 5)}, "the code is wrong"),
@@ -80,7 +80,10 @@ async def test_of_two_devices_the_first_to_confirm_its_key_keeps_it(server):
     await server.policy("p", f'path "{GENERATE}" {{ capabilities = ["update"] }}')
     token = (await server.log_in()).auth["client_token"]
     await server.enforce()
-    (one, app), (two, late) = await own_key(server, token), await own_key(server, token)
+    (one, app), (two, late) = (
+        await generate_unconfirmed_key(server, token),
+        await generate_unconfirmed_key(server, token),
+    )
     with pytest.raises(PermissionDenied):  # An unconfirmed key does not satisfy the enforcement.
         await server.log_in(f"phone:{server.code(app)}")
     await server.call("update", GENERATE, one | {"code": server.code(app)}, token)
@@ -90,7 +93,7 @@ async def test_of_two_devices_the_first_to_confirm_its_key_keeps_it(server):
     assert (await server.log_in(f"phone:{server.code(app, 1)}")).auth["client_token"]
 
 
-async def test_a_user_whose_entity_was_merged_can_make_one(server):
+async def test_a_user_whose_entity_was_merged_can_generate_a_key(server):
     await server.policy("p", f'path "{GENERATE}" {{ capabilities = ["update"] }}')
     token = (await server.log_in()).auth["client_token"]
     into = (await server.call("update", "identity/entity", {"name": "other"})).data["id"]
@@ -99,24 +102,31 @@ async def test_a_user_whose_entity_was_merged_can_make_one(server):
     assert f":{into}?" in generated.data["url"]
 
 
-async def test_a_key_keeps_what_its_codes_are_made_by(server):
+async def test_a_key_keeps_its_totp_parameters_when_the_method_changes(server):
     await server.enforce()
     app = await server.app()
     await server.call("update", f"identity/mfa/method/totp/{server.method}", {"issuer": "x", "period": 90, "digits": 8})
     assert await server.log_in(f"phone:{server.code(app)}")
 
 
-@pytest.mark.parametrize(("path", "body", "problem"), [
-    (ADMIN, {}, "missing method ID"),
-    (ADMIN, {"method_id": NOBODY}, "missing entityID"),
-    (ADMIN, {"method_id": "$method", "entity_id": NOBODY}, "invalid entity ID"),
-    (ADMIN, {"method_id": NOBODY, "entity_id": "$ann"}, f'configuration for method ID "{NOBODY}" does not exist'),
-    (DESTROY, {}, "missing method ID"),
-    (DESTROY, {"method_id": "$method"}, "missing entity ID"),
-    (DESTROY, {"method_id": "$method", "entity_id": NOBODY}, "invalid entity ID"),
-    (GENERATE, {}, "missing method ID"),
-    (GENERATE, {"method_id": "$method"}, "missing entityID"),
-])  # fmt: skip
+@pytest.mark.parametrize(
+    ("path", "body", "problem"),
+    [
+        (ADMIN, {}, "missing method ID"),
+        (ADMIN, {"method_id": UNKNOWN_ID}, "missing entityID"),
+        (ADMIN, {"method_id": "$method", "entity_id": UNKNOWN_ID}, "invalid entity ID"),
+        (
+            ADMIN,
+            {"method_id": UNKNOWN_ID, "entity_id": "$ann"},
+            f'configuration for method ID "{UNKNOWN_ID}" does not exist',
+        ),
+        (DESTROY, {}, "missing method ID"),
+        (DESTROY, {"method_id": "$method"}, "missing entity ID"),
+        (DESTROY, {"method_id": "$method", "entity_id": UNKNOWN_ID}, "invalid entity ID"),
+        (GENERATE, {}, "missing method ID"),
+        (GENERATE, {"method_id": "$method"}, "missing entityID"),
+    ],
+)
 async def test_the_user_and_the_method_of_a_key_must_exist(server, path, body, problem):
     placeholders = {"$method": server.method, "$ann": server.ann}
     with pytest.raises(InvalidRequest, match=problem):
@@ -132,7 +142,7 @@ async def test_without_a_barcode(server):
         await server.call("update", ADMIN, ids | {"method_id": long})
 
 
-async def test_a_key_goes_with_its_entity_and_moves_when_that_is_merged(server):
+async def test_a_key_moves_on_merge_and_is_deleted_with_its_entity(server):
     app = await server.app()
     other = await server.entity("bob")
     await server.call("update", "identity/entity/merge", {

@@ -9,7 +9,7 @@ from urllib.parse import unquote
 import pytest
 from caveau.framework.errors import InvalidRequest, PermissionDenied
 from caveau.framework.totp import Totp
-from caveau.server.identity.mfa.factors import Given
+from caveau.server.identity.mfa.factors import CredentialVerifier
 
 SELF = "identity/mfa/self/"
 
@@ -98,7 +98,7 @@ async def test_a_recovery_code_works_once_wherever_a_passcode_does(server):
 
 
 @pytest.mark.parametrize("operation", ["disable", "recovery-codes", "enable"])
-async def test_a_session_alone_changes_nothing_and_cannot_guess(server, operation):
+async def test_changes_require_the_current_code_and_attempts_are_limited(server, operation):
     token = await session(server)
     app, codes = await enable(server, token)
     key = (await server.call("update", SELF + "generate", token=token)).data["key"]
@@ -155,7 +155,7 @@ async def test_the_enforcement_can_be_written_back_as_it_is_read(server):
     assert not await session(server)
 
 
-async def test_who_cannot_enroll(server):
+async def test_ineligible_tokens_cannot_enroll(server):
     with pytest.raises(InvalidRequest, match="no entity"):
         await enable(server, await server.token(["default"]))
     await server.policy("p", 'path "auth/token/create" { capabilities = ["update"] }')
@@ -289,15 +289,15 @@ async def test_the_batch_token_of_a_lost_phone_cannot_enroll(server):
 @pytest.mark.parametrize("way", ["header", "validate", "validate again"])
 async def test_a_password_reset_cancels_a_login_whose_factor_is_being_verified(server, monkeypatch, way):
     await server.enforce()
-    code, verify = server.code(await server.app()), Given.verify
+    code, verify = server.code(await server.app()), CredentialVerifier.verify
 
     async def verify_during_reset(credentials, method):
-        monkeypatch.setattr(Given, "verify", verify)
+        monkeypatch.setattr(CredentialVerifier, "verify", verify)
         await server.call("update", f"identity/entity/id/{server.ann}/reset-password")
         return await verify(credentials, method)
 
     request = await server.begin()
-    monkeypatch.setattr(Given, "verify", verify_during_reset)
+    monkeypatch.setattr(CredentialVerifier, "verify", verify_during_reset)
     first_code = "000000" if way == "validate again" else code
     with pytest.raises(PermissionDenied):
         await (server.log_in(f"phone:{code}") if way == "header" else server.validate(request, first_code))

@@ -11,14 +11,14 @@ from typing import Any
 import jwt
 import pytest
 from caveau.framework import Response
-from caveau.tests.server.identity.conftest import Identities
+from caveau.tests.server.identity.conftest import IdentityServer
 
 CALLBACK = "https://app/cb"
 VERIFIER = "v" * 43
 CHALLENGE = base64.urlsafe_b64encode(hashlib.sha256(VERIFIER.encode()).digest()).rstrip(b"=").decode()
 
 
-def unverified(token: str) -> dict[str, Any]:
+def unverified_claims(token: str) -> dict[str, Any]:
     """Return the claims of a JWT without verifying its signature."""
     return jwt.decode(token, options={"verify_signature": False})
 
@@ -29,7 +29,7 @@ class Provider:
     ID.
     """
 
-    server: Identities
+    server: IdentityServer
     ada: str
     id: str
     group: str
@@ -79,7 +79,7 @@ class Provider:
 
 @pytest.fixture
 async def provider() -> AsyncIterator[Provider]:
-    server = await Identities().prepare()
+    server = await IdentityServer().prepare()
     id_ = await server.entity("ada", metadata={"mail": "ada@example.com"})
     group = await server.group("dev", member_entity_ids=[id_])
     await server.policy("tokens", 'path "identity/oidc/token/*" { capabilities = ["read"] }')

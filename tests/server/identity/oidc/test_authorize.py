@@ -3,23 +3,23 @@
 from __future__ import annotations
 
 import pytest
-from caveau.server.identity.oidc.authorize import is_redirect
+from caveau.server.identity.oidc.authorize import is_allowed_redirect
 from caveau.tests.server.identity.oidc.conftest import CALLBACK, CHALLENGE
 
 
-async def refused(app, **params):
+async def authorize_error(app, **params):
     response = await app.authorize(**params)
     assert response.status == 400
     return response.data["error"]
 
 
-async def test_entities_and_groups_of_the_assignments_get_codes_and_nobody_else(provider):
+async def test_only_assigned_entities_and_groups_get_codes(provider):
     server = provider.server
     await provider.register("other", assignments=[])
-    assert await refused(provider) == "access_denied"
+    assert await authorize_error(provider) == "access_denied"
     await server.write("oidc/assignment/a", entity_ids=["someone"])
     await server.write("oidc/client/other", assignments=["a"])
-    assert await refused(provider) == "access_denied"
+    assert await authorize_error(provider) == "access_denied"
     await server.write("oidc/assignment/a", entity_ids=["someone", provider.id])
     assert await provider.code()
     await server.write("oidc/assignment/a", entity_ids=[], group_ids=[provider.group])
@@ -28,13 +28,13 @@ async def test_entities_and_groups_of_the_assignments_get_codes_and_nobody_else(
     await server.write("oidc/assignment/a", group_ids=[outer])
     assert await provider.code()
     await server.write("group/id/" + outer, member_group_ids=[])
-    assert await refused(provider) == "access_denied"
-    assert await refused(provider, token=server.root) == "access_denied"  # The root token has no entity.
+    assert await authorize_error(provider) == "access_denied"
+    assert await authorize_error(provider, token=server.root) == "access_denied"  # The root token has no entity.
 
 
-async def test_a_provider_serves_the_clients_it_names(provider):
+async def test_a_provider_serves_only_allowed_clients(provider):
     await provider.server.write("oidc/provider/p", allowed_client_ids="someone")
-    assert await refused(provider, provider="p") == "unauthorized_client"
+    assert await authorize_error(provider, provider="p") == "unauthorized_client"
     await provider.server.write("oidc/provider/p", allowed_client_ids=["someone", provider.client["client_id"]])
     assert await provider.code(provider="p")
 
@@ -42,18 +42,18 @@ async def test_a_provider_serves_the_clients_it_names(provider):
 async def test_a_public_client_needs_pkce(provider):
     await provider.register("spa", client_type="public")
     assert "client_secret" not in provider.client
-    assert await refused(provider) == "invalid_request"
+    assert await authorize_error(provider) == "invalid_request"
     assert await provider.code(code_challenge=CHALLENGE, code_challenge_method="S256")
-    assert await refused(provider, code_challenge=CHALLENGE, code_challenge_method="none") == "invalid_request"
+    assert await authorize_error(provider, code_challenge=CHALLENGE, code_challenge_method="none") == "invalid_request"
     for bad in ("a" * 42, "a" * 129, "a" * 42 + "+"):
-        assert await refused(provider, code_challenge=bad) == "invalid_request"
+        assert await authorize_error(provider, code_challenge=bad) == "invalid_request"
 
 
 async def test_max_age_requires_a_new_login(provider):
     provider.server.clock.advance(60)
     assert await provider.code(max_age=60)
-    assert await refused(provider, max_age=59) == "max_age_violation"
-    assert await refused(provider, max_age=0) == "invalid_request"
+    assert await authorize_error(provider, max_age=59) == "max_age_violation"
+    assert await authorize_error(provider, max_age=0) == "invalid_request"
 
 
 @pytest.mark.parametrize(
@@ -65,7 +65,7 @@ async def test_max_age_requires_a_new_login(provider):
 )  # fmt: skip
 def test_redirect_uris_that_are_registered(uri):
     registered = ("https://app/cb", "http://127.0.0.1:8000/cb", "http://[::1]/cb", "http://localhost/cb?x=1")
-    assert is_redirect(uri, registered)
+    assert is_allowed_redirect(uri, registered)
 
 
 @pytest.mark.parametrize(
@@ -77,11 +77,11 @@ def test_redirect_uris_that_are_registered(uri):
         "http://127.0.0.1:9/cb#x", "http://[::1:9/cb", "http://127.0.0.1.evil/cb",
     ],
 )  # fmt: skip
-def test_redirect_uris_that_are_not(uri):
-    assert not is_redirect(uri, ("https://app/cb", "http://127.0.0.1:8000/cb"))
+def test_unregistered_redirect_uris_are_rejected(uri):
+    assert not is_allowed_redirect(uri, ("https://app/cb", "http://127.0.0.1:8000/cb"))
 
 
-async def test_codes_are_nowhere_in_the_store_and_unused_ones_go_away(provider):
+async def test_codes_are_not_stored_in_plaintext_and_unused_ones_expire(provider):
     code = await provider.code()
     stored = await provider.server.plain()
     assert code not in str(stored)
@@ -91,6 +91,6 @@ async def test_codes_are_nowhere_in_the_store_and_unused_ones_go_away(provider):
     assert not [key for key in await provider.server.plain() if "oidc" in key and "code" in key]
 
 
-async def test_the_callback_is_not_followed_anywhere_else(provider):
-    assert await refused(provider, redirect_uri=CALLBACK + "/x") == "invalid_redirect_uri"
-    assert await refused(provider, client_id="nobody") == "invalid_client_id"
+async def test_an_unknown_redirect_uri_or_client_is_rejected(provider):
+    assert await authorize_error(provider, redirect_uri=CALLBACK + "/x") == "invalid_redirect_uri"
+    assert await authorize_error(provider, client_id="nobody") == "invalid_client_id"

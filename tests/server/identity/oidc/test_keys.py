@@ -5,7 +5,7 @@ from __future__ import annotations
 import jwt
 import pytest
 from caveau.framework.errors import InvalidRequest
-from caveau.tests.server.identity.oidc.conftest import unverified
+from caveau.tests.server.identity.oidc.conftest import unverified_claims
 
 DAY = 86400
 
@@ -16,7 +16,7 @@ async def published(server, path=".well-known/keys"):
     return [key["kid"] for key in response.data["keys"]]
 
 
-async def signer(provider, role="r"):
+async def signing_key_id(provider, role="r"):
     """Return the ID of the key that currently signs the role's tokens."""
     fresh = await provider.server.token_of(provider.id, "tokens")
     token = (await provider.server.call("read", f"identity/oidc/token/{role}", token=fresh)).data["token"]
@@ -32,7 +32,7 @@ async def test_a_key_rotates_when_its_period_is_over(provider):
     server = provider.server
     await role(server, rotation_period="1h", verification_ttl="30m")
     first, next_key = await published(server)
-    assert await signer(provider) == first
+    assert await signing_key_id(provider) == first
     server.clock.advance(3599)
     await server.reap()
     assert await published(server) == [first, next_key]
@@ -40,14 +40,14 @@ async def test_a_key_rotates_when_its_period_is_over(provider):
     await server.reap()
     second, third, retired = await published(server)
     assert (second, retired) == (next_key, first)
-    assert await signer(provider) == second
+    assert await signing_key_id(provider) == second
     server.clock.advance(1799)
     assert first in await published(server)
     server.clock.advance(1)
     assert await published(server) == [second, third]
     server.clock.advance(1800)
     await server.reap()
-    assert await signer(provider) == third
+    assert await signing_key_id(provider) == third
 
 
 async def test_a_rotation_may_begin_in_the_last_millisecond_of_its_period(provider):
@@ -73,22 +73,22 @@ async def test_rotation_survives_a_restart(provider):
     assert first in await published(server)
 
 
-async def test_a_key_can_be_rotated_by_hand(provider):
+async def test_a_key_can_be_rotated_manually(provider):
     server = provider.server
     await role(server, rotation_period="1h", verification_ttl="30m")
     first, next_key = await published(server)
     await server.write("oidc/key/k/rotate")
-    assert await signer(provider) == next_key
+    assert await signing_key_id(provider) == next_key
     assert first in await published(server)
     await server.write("oidc/key/k/rotate", verification_ttl=0)
     assert next_key not in await published(server)
     server.clock.advance(3599)
-    current = await signer(provider)
+    current = await signing_key_id(provider)
     await server.reap()
-    assert await signer(provider) == current  # The manual rotation restarted the period.
+    assert await signing_key_id(provider) == current  # The manual rotation restarted the period.
     server.clock.advance(1)
     await server.reap()
-    assert await signer(provider) != current
+    assert await signing_key_id(provider) != current
 
 
 async def test_the_default_key_can_be_rotated_before_anything_has_used_it(provider):
@@ -102,23 +102,23 @@ async def test_the_default_key_can_be_rotated_before_anything_has_used_it(provid
 async def test_a_shorter_period_applies_immediately_and_a_longer_one_after_the_next_rotation(provider):
     server = provider.server
     await role(server, rotation_period="1h", verification_ttl="10m")
-    first = await signer(provider)
+    first = await signing_key_id(provider)
     await server.write("oidc/key/k", rotation_period="5m")
     server.clock.advance(300)
     await server.reap()
-    second = await signer(provider)
+    second = await signing_key_id(provider)
     assert second != first
     await server.write("oidc/key/k", rotation_period="2h")
     server.clock.advance(300)
     await server.reap()
-    third = await signer(provider)
+    third = await signing_key_id(provider)
     assert third != second
     server.clock.advance(7199)
     await server.reap()
-    assert await signer(provider) == third
+    assert await signing_key_id(provider) == third
 
 
-async def test_another_algorithm_means_other_keys_and_the_old_one_can_still_be_verified(provider):
+async def test_changing_the_algorithm_generates_new_keys_and_keeps_the_old_public_key(provider):
     server = provider.server
     await role(server)
     first, next_key = await published(server)
@@ -159,18 +159,18 @@ async def test_only_keys_that_something_signs_with_are_published(provider):
     assert await published(server, "provider/p/.well-known/keys") == client_keys
 
 
-async def test_the_default_key_is_made_when_it_is_needed(provider):
+async def test_the_default_key_is_created_on_demand(provider):
     server = provider.server
     assert not [key for key in await server.plain() if key.endswith("oidc/key/default")]
     await server.write("oidc/role/r", key="default")
     (first, _) = await published(server)
-    assert await signer(provider) == first
+    assert await signing_key_id(provider) == first
     server.clock.advance(DAY)
     await server.reap()
-    assert await signer(provider) != first
+    assert await signing_key_id(provider) != first
 
 
-async def test_a_key_in_use_stays(provider):
+async def test_a_key_in_use_cannot_be_deleted(provider):
     server = provider.server
     await role(server)
     with pytest.raises(InvalidRequest, match=r"referenced by these roles: r$"):
@@ -196,7 +196,7 @@ async def test_no_private_key_is_ever_shown(provider):
     assert "'d'" not in str(responses)
 
 
-async def test_tokens_of_a_retired_key_can_be_introspected_until_its_time_is_over(provider):
+async def test_tokens_of_a_retired_key_can_be_introspected_until_they_expire(provider):
     server = provider.server
     await server.write(
         "oidc/key/k", algorithm="EdDSA", allowed_client_ids="*", rotation_period="1h", verification_ttl="1h"
@@ -213,4 +213,4 @@ async def test_tokens_of_a_retired_key_can_be_introspected_until_its_time_is_ove
     assert not await active(client_id="you")
     server.clock.advance(3600)
     assert not await active()
-    assert unverified(token)["exp"] == int(server.clock.time())
+    assert unverified_claims(token)["exp"] == int(server.clock.time())

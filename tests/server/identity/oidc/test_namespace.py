@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from caveau.framework.errors import NotFound, PermissionDenied
 from caveau.tests.server.harness import Server
-from caveau.tests.server.identity.oidc.conftest import CALLBACK, unverified
+from caveau.tests.server.identity.oidc.conftest import CALLBACK, unverified_claims
 
 CLIENT = {"redirect_uris": CALLBACK, "assignments": "allow_all", "key": "k"}
 PROVIDER = "ns1/identity/oidc/provider/default"
@@ -47,7 +47,7 @@ async def test_a_login_within_a_namespace(server):
         "error"
     ] == "invalid_client"
     tokens = (await server.call("update", f"{PROVIDER}/token", authorize_params | token_params, "")).data
-    claims = unverified(tokens["id_token"])
+    claims = unverified_claims(tokens["id_token"])
     assert claims["iss"] == f"{server.core.config.api_addr}/v1/{PROVIDER}"
     assert claims["namespace"] == server.core.unsealed().namespaces.find("", "ns1/x")[0].id
     access, headers = tokens["access_token"], {"Authorization": f"Bearer {tokens['access_token']}"}
@@ -68,7 +68,7 @@ async def test_a_login_within_a_namespace(server):
     assert not await server.alive(access)
 
 
-async def test_keys_rotate_in_a_namespace_that_nobody_has_asked_since_the_server_began(server):
+async def test_keys_rotate_in_a_namespace_that_was_not_accessed_since_unseal(server):
     first, next_key = await kids(server)
     await server.seal()
     server.clock.advance(86400)

@@ -4,21 +4,21 @@ from __future__ import annotations
 
 import pytest
 from caveau.framework.errors import InvalidRequest, PermissionDenied
-from caveau.tests.server.identity.oidc.conftest import unverified
+from caveau.tests.server.identity.oidc.conftest import unverified_claims
 
 
 async def token(provider, role="r"):
     return (await provider.server.call("read", f"identity/oidc/token/{role}", token=provider.ada)).data
 
 
-async def test_a_token_says_who_the_caller_is(provider):
+async def test_a_token_identifies_the_caller(provider):
     server = provider.server
     template = '{"who": {{identity.entity.name}}, "in": {{identity.entity.groups.names}}}'
     await server.write("oidc/role/r", key="fast", ttl="1h", client_id="me", template=template)
     data = await token(provider)
     now = int(server.clock.time())
     assert (data["client_id"], data["ttl"]) == ("me", 3600)
-    assert unverified(data["token"]) == {
+    assert unverified_claims(data["token"]) == {
         "iss": f"{server.core.config.api_addr}/v1/identity/oidc",
         "namespace": "root",
         "sub": provider.id,
@@ -29,7 +29,7 @@ async def test_a_token_says_who_the_caller_is(provider):
         "in": ["dev"],
     }
     await server.write("oidc/config", issuer="https://id.example:8200")
-    assert unverified((await token(provider))["token"])["iss"] == "https://id.example:8200/v1/identity/oidc"
+    assert unverified_claims((await token(provider))["token"])["iss"] == "https://id.example:8200/v1/identity/oidc"
 
 
 async def test_a_caller_without_an_entity_gets_none(provider):
@@ -41,7 +41,7 @@ async def test_a_caller_without_an_entity_gets_none(provider):
         await server.call("read", "identity/oidc/token/r", token="")
 
 
-async def test_only_roles_that_the_key_names_may_use_it(provider):
+async def test_only_roles_with_an_allowed_client_id_can_use_a_key(provider):
     server = provider.server
     await server.write("oidc/role/r", key="fast", client_id="me")
     await server.write("oidc/key/fast", allowed_client_ids="you")
@@ -65,7 +65,7 @@ async def test_no_token_outlives_the_key_it_is_verified_with(provider):
     await server.write("oidc/key/fast", verification_ttl=3600)
 
 
-async def test_introspection_knows_forged_and_outdated_tokens_and_gone_entities(provider):
+async def test_introspection_detects_forged_and_expired_tokens_and_disabled_entities(provider):
     server = provider.server
 
     async def error(text):

@@ -45,7 +45,7 @@ def test_an_algorithm_cannot_be_chosen_by_the_token():
 
 
 @pytest.mark.parametrize("text", ["", "x", "a.b", "a.b.c", "a.b.c.d", "é", "....", "e30.e30.e30"])
-def test_invalid_tokens_are_refused(text):
+def test_invalid_tokens_are_rejected(text):
     with pytest.raises(ValueError, match=r"error parsing token|unable to validate"):
         signing.verify(text, [signing.generate("EdDSA").jwk])
 

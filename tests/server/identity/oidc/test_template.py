@@ -42,11 +42,11 @@ ADA = SimpleNamespace(
         ("time.now.minus.10s", 990),
     ],
 )
-def test_a_directive_is_a_value(directive, value):
+def test_a_directive_renders_its_value(directive, value):
     assert template.render('{"x": [{{' + directive + "}}]}", ADA, 1000.9) == {"x": [value]}
 
 
-def test_a_value_cannot_break_out_of_its_place():
+def test_a_value_cannot_inject_json():
     evil = SimpleNamespace(**vars(ADA) | {"name": '", "admin": true, "x": "{{time.now}}'})
     assert template.render('{"n": {{identity.entity.name}}}', evil, 0) == {"n": evil.name}
 
@@ -59,13 +59,13 @@ def test_a_value_cannot_break_out_of_its_place():
         '{"x": {{identity.entity.name}}', "[" * 100_000,
     ],
 )  # fmt: skip
-def test_invalid_templates_are_refused(text):
+def test_invalid_templates_are_rejected(text):
     with pytest.raises(InvalidRequest, match=r"^error parsing template"):
         template.check(text)
 
 
-@pytest.mark.parametrize("claim", template.RESERVED)
-def test_claims_of_the_servers_own_cannot_be_set(claim):
+@pytest.mark.parametrize("claim", template.RESERVED_CLAIMS)
+def test_reserved_claims_cannot_be_set(claim):
     with pytest.raises(InvalidRequest, match=f'top level key "{claim}" not allowed'):
         template.check(f'{{"{claim}": 1}}')
     template.check(f'{{"x": {{"{claim}": 1}}}}')

@@ -9,19 +9,19 @@ from caveau.framework.errors import PermissionDenied
 from caveau.server.identity.oidc.signing import half_hash
 from caveau.tests.adopting import adopt
 from caveau.tests.server.adoption.old_tokens import batch
-from caveau.tests.server.identity.oidc.conftest import CALLBACK, CHALLENGE, VERIFIER, unverified
+from caveau.tests.server.identity.oidc.conftest import CALLBACK, CHALLENGE, VERIFIER, unverified_claims
 
 SCOPE = '{"mail": {{identity.entity.metadata.mail}}, "in": {{identity.entity.groups.names}}}'
 
 
-async def refused(awaitable, status=400):
+async def token_error(awaitable, status=400):
     response = await awaitable
     assert response.status == status
     assert response.headers["Cache-Control"] == "no-store"
     return response.data["error"]
 
 
-async def test_a_code_is_worth_an_id_token_and_an_access_token(provider):
+async def test_a_code_is_exchanged_for_an_id_token_and_an_access_token(provider):
     server = provider.server
     await server.write("oidc/scope/profile", template=SCOPE)
     await server.write("oidc/provider/default", scopes_supported="profile")
@@ -33,7 +33,7 @@ async def test_a_code_is_worth_an_id_token_and_an_access_token(provider):
     assert (tokens["token_type"], tokens["expires_in"]) == ("Bearer", 3600)
     assert (response.headers["Cache-Control"], response.headers["Pragma"]) == ("no-store", "no-cache")
     now = int(server.clock.time())
-    assert unverified(tokens["id_token"]) == {
+    assert unverified_claims(tokens["id_token"]) == {
         "iss": f"{server.core.config.api_addr}/v1/identity/oidc/provider/default",
         "namespace": "root",
         "sub": provider.id,
@@ -54,11 +54,11 @@ async def test_a_code_is_worth_an_id_token_and_an_access_token(provider):
 async def test_scopes_that_the_provider_does_not_offer_are_left_out(provider):
     await provider.server.write("oidc/scope/profile", template=SCOPE)
     tokens = (await provider.exchange(await provider.code(scope="openid profile"))).data
-    assert "mail" not in unverified(tokens["id_token"])
+    assert "mail" not in unverified_claims(tokens["id_token"])
     assert (await provider.userinfo(tokens["access_token"])).data == {"sub": provider.id}
 
 
-async def test_userinfo_no_longer_has_the_claims_of_a_scope_that_the_provider_has_lost(provider):
+async def test_userinfo_omits_the_claims_of_a_scope_removed_from_the_provider(provider):
     server = provider.server
     await server.write("oidc/scope/profile", template=SCOPE)
     await server.write("oidc/provider/default", scopes_supported="profile")
@@ -69,20 +69,20 @@ async def test_userinfo_no_longer_has_the_claims_of_a_scope_that_the_provider_ha
 
 
 async def test_without_nonce_and_max_age_the_token_has_no_such_claims(provider):
-    claims = unverified((await provider.exchange(await provider.code())).data["id_token"])
+    claims = unverified_claims((await provider.exchange(await provider.code())).data["id_token"])
     assert not {"nonce", "auth_time", "mail"} & claims.keys()
 
 
 async def test_a_code_works_once_and_for_five_minutes(provider):
     code = await provider.code()
     assert (await provider.exchange(code)).data["id_token"]
-    assert await refused(provider.exchange(code)) == "invalid_grant"
+    assert await token_error(provider.exchange(code)) == "invalid_grant"
     code = await provider.code()
     provider.server.clock.advance(299)
     assert (await provider.exchange(code)).data["id_token"]
     code = await provider.code()
     provider.server.clock.advance(300)
-    assert await refused(provider.exchange(code)) == "invalid_grant"
+    assert await token_error(provider.exchange(code)) == "invalid_grant"
 
 
 @pytest.mark.parametrize(
@@ -92,29 +92,29 @@ async def test_a_code_works_once_and_for_five_minutes(provider):
         {"code_verifier": None}, {"provider": "p"},
     ],
 )  # fmt: skip
-async def test_a_failed_attempt_spends_the_code(provider, wrong):
+async def test_a_failed_attempt_consumes_the_code(provider, wrong):
     await provider.server.write("oidc/provider/p", allowed_client_ids="*")
     code = await provider.code(code_challenge=CHALLENGE, code_challenge_method="S256")
     right = {"code_verifier": VERIFIER}
-    assert await refused(provider.exchange(code, **(right | wrong))) in ("invalid_grant", "invalid_request")
-    assert await refused(provider.exchange(code, **right)) == "invalid_grant"
+    assert await token_error(provider.exchange(code, **(right | wrong))) in ("invalid_grant", "invalid_request")
+    assert await token_error(provider.exchange(code, **right)) == "invalid_grant"
 
 
 async def test_a_code_is_bound_to_its_client(provider):
     code = await provider.code()
     await provider.register("other")
-    assert await refused(provider.exchange(code)) == "invalid_grant"
+    assert await token_error(provider.exchange(code)) == "invalid_grant"
 
 
 @pytest.mark.parametrize(("challenge", "method"), [(CHALLENGE, "S256"), (VERIFIER, "plain"), (VERIFIER, None)])
-async def test_the_verifier_of_pkce(provider, challenge, method):
+async def test_the_pkce_verifier_is_checked(provider, challenge, method):
     code = await provider.code(code_challenge=challenge, code_challenge_method=method)
     assert (await provider.exchange(code, code_verifier=VERIFIER)).data["id_token"]
     code = await provider.code(code_challenge=challenge, code_challenge_method=method)
-    assert await refused(provider.exchange(code, code_verifier=VERIFIER[:-1] + "w")) == "invalid_grant"
+    assert await token_error(provider.exchange(code, code_verifier=VERIFIER[:-1] + "w")) == "invalid_grant"
 
 
-async def test_a_confidential_client_has_to_know_its_secret(provider):
+async def test_a_confidential_client_must_present_its_secret(provider):
     id_, secret = provider.client["client_id"], provider.client["client_secret"]
     code = await provider.code()
     no_credentials = {"client_id": None, "client_secret": None}
@@ -125,7 +125,7 @@ async def test_a_confidential_client_has_to_know_its_secret(provider):
         response = await provider.exchange(code, **attempt)
         assert (response.status, response.data["error"]) == (401, "invalid_client")
         assert response.headers["WWW-Authenticate"] == "Basic"
-    assert await refused(provider.exchange(code, **no_credentials)) == "invalid_request"
+    assert await token_error(provider.exchange(code, **no_credentials)) == "invalid_request"
     assert (await provider.exchange(code, **no_credentials, basic=f"{id_}:{secret}")).data["id_token"]
 
 
@@ -141,21 +141,21 @@ async def test_a_code_is_useless_after_its_user_lost_access(provider):
     await server.write("oidc/client/app", assignments="a")
     code = await provider.code()
     await server.write("oidc/assignment/a", entity_ids=[])
-    assert await refused(provider.exchange(code)) == "invalid_request"
+    assert await token_error(provider.exchange(code)) == "invalid_request"
     await server.write("oidc/assignment/a", entity_ids=[provider.id])
     code = await provider.code()
     await server.write(f"entity/id/{provider.id}", disabled=True)
-    assert await refused(provider.exchange(code)) == "invalid_request"
+    assert await token_error(provider.exchange(code)) == "invalid_request"
 
 
-async def test_an_access_token_opens_userinfo_of_its_provider_and_nothing_else(provider):
+async def test_an_access_token_is_valid_only_for_userinfo_of_its_provider(provider):
     server = provider.server
     await server.policy("much", 'path "*" { capabilities = ["read", "update", "list", "sudo"] }')
     await server.write(f"entity/id/{provider.id}", policies=["much"])
     await server.write("oidc/provider/p", allowed_client_ids="*")
     access = (await provider.exchange(await provider.code())).data["access_token"]
     assert (await provider.userinfo(access)).data == {"sub": provider.id}
-    assert await refused_userinfo(provider.userinfo(access, "p")) == "invalid_token"
+    assert await userinfo_error(provider.userinfo(access, "p")) == "invalid_token"
     for op, path in (("read", "auth/token/lookup-self"), ("read", "sys/mounts"), ("list", "kv-v1/")):
         with pytest.raises(PermissionDenied):
             await server.call(op, path, token=access)
@@ -164,76 +164,76 @@ async def test_an_access_token_opens_userinfo_of_its_provider_and_nothing_else(p
     ] == ["deny"]
 
 
-async def refused_userinfo(awaitable, status=401):
+async def userinfo_error(awaitable, status=401):
     response = await awaitable
     assert response.status == status
     assert ("WWW-Authenticate" in response.headers) is (status == 401)
     return response.data["error"]
 
 
-async def test_userinfo_is_for_live_access_tokens_as_bearer_tokens(provider):
+async def test_userinfo_requires_a_valid_bearer_access_token(provider):
     server = provider.server
     await server.write("oidc/client/app", access_token_ttl="1m")
     access = (await provider.exchange(await provider.code())).data["access_token"]
     for other in ("", "hvb.x", access[:-4], server.root, provider.ada):
-        assert await refused_userinfo(provider.userinfo(other)) == "invalid_token"
-    assert await refused_userinfo(provider.userinfo(access, **{"X-Vault-Token": access})) == "invalid_token"
+        assert await userinfo_error(provider.userinfo(other)) == "invalid_token"
+    assert await userinfo_error(provider.userinfo(access, **{"X-Vault-Token": access})) == "invalid_token"
     batch = await server.token_of(provider.id, "default", type_="batch")
     assert "malformed" in (await provider.userinfo(batch)).data["error_description"]
     provider.server.clock.advance(59)
     assert (await provider.userinfo(access)).data == {"sub": provider.id}
     provider.server.clock.advance(1)
-    assert await refused_userinfo(provider.userinfo(access)) == "invalid_token"
+    assert await userinfo_error(provider.userinfo(access)) == "invalid_token"
 
 
-async def test_no_token_that_clients_can_make_passes_for_an_access_token(provider):
+async def test_a_client_created_token_is_not_accepted_as_an_access_token(provider):
     server = provider.server
     meta = {"oidc_token_type": "access token", "client_id": provider.client["client_id"], "entity_id": provider.id,
             "scopes": ""}  # fmt: skip
     forged = await server.token(["default"], type="batch", meta=meta)
-    assert await refused_userinfo(provider.userinfo(forged)) == "invalid_token"
+    assert await userinfo_error(provider.userinfo(forged)) == "invalid_token"
 
 
-async def test_userinfo_ends_with_the_users_right_to_log_in(provider):
+async def test_userinfo_is_denied_once_the_user_loses_access(provider):
     server = provider.server
     await server.write("oidc/assignment/a", entity_ids=[provider.id])
     await server.write("oidc/client/app", assignments="a")
     access = (await provider.exchange(await provider.code())).data["access_token"]
     assert (await provider.userinfo(access)).data == {"sub": provider.id}
     await server.write("oidc/assignment/a", entity_ids=[])
-    assert await refused_userinfo(provider.userinfo(access), 403) == "access_denied"
+    assert await userinfo_error(provider.userinfo(access), 403) == "access_denied"
     await server.write("oidc/client/app", assignments="allow_all")
     await server.write("oidc/provider/default", allowed_client_ids="someone")
-    assert await refused_userinfo(provider.userinfo(access), 403) == "access_denied"
+    assert await userinfo_error(provider.userinfo(access), 403) == "access_denied"
     await server.write("oidc/provider/default", allowed_client_ids="*")
     await server.write(f"entity/id/{provider.id}", disabled=True)
-    assert await refused_userinfo(provider.userinfo(access)) == "invalid_token"
+    assert await userinfo_error(provider.userinfo(access)) == "invalid_token"
     await server.write(f"entity/id/{provider.id}", disabled=False)
     await server.call("delete", "identity/oidc/client/app")
-    assert await refused_userinfo(provider.userinfo(access), 403) == "access_denied"
+    assert await userinfo_error(provider.userinfo(access), 403) == "access_denied"
 
 
-async def test_scopes_that_set_the_same_claim_cannot_be_asked_for_together(provider):
+async def test_scopes_that_set_the_same_claim_cannot_be_requested_together(provider):
     server = provider.server
     for name in ("one", "two"):
         await server.write(f"oidc/scope/{name}", template='{"x": {{identity.entity.name}}}')
     response = await server.call("update", "identity/oidc/provider/default", {"scopes_supported": "one,two"})
     assert 'conflict "x" in scopes "one", "two"' in response.warnings[0]
     assert (await provider.exchange(await provider.code(scope="openid one one"))).data["id_token"]
-    assert await refused(provider.exchange(await provider.code(scope="openid one two"))) == "invalid_request"
+    assert await token_error(provider.exchange(await provider.code(scope="openid one two"))) == "invalid_request"
 
 
-async def test_an_application_can_get_a_token_of_its_own(provider):
+async def test_client_credentials_grant(provider):
     client = await provider.register("job", client_credentials=True, authorization_code=False, access_token_ttl="5m")
     params = {"grant_type": "client_credentials", "scope": "openid", "redirect_uri": None}
     data = (await provider.exchange("", **params)).data
-    claims = unverified(data["access_token"])
+    claims = unverified_claims(data["access_token"])
     assert (claims["sub"], claims["aud"]) == (client["client_id"],) * 2
     assert claims["exp"] - claims["iat"] == data["expires_in"] == 300
-    assert await refused_userinfo(provider.userinfo(data["access_token"])) == "invalid_token"
+    assert await userinfo_error(provider.userinfo(data["access_token"])) == "invalid_token"
     assert (await provider.authorize()).data["error"] == "invalid_grant"
     await provider.register("app2")
-    assert await refused(provider.exchange("", **params)) == "invalid_grant"
+    assert await token_error(provider.exchange("", **params)) == "invalid_grant"
 
 
 async def test_the_secret_is_in_no_error_and_no_list(provider):
@@ -249,7 +249,7 @@ async def test_a_code_works_only_once_even_for_simultaneous_requests(provider):
     assert sorted(response.status for response in responses) == [0, 400, 400, 400]
 
 
-async def test_an_access_token_of_an_old_server_goes_on_opening_userinfo(provider):
+async def test_a_migrated_access_token_is_still_valid_for_userinfo(provider):
     await adopt(provider.server, {})
     text = batch(
         f4=[], f5="oidc/provider/default/token", f6={1: "oidc_token_type", 2: "access token"}, f14=provider.id,

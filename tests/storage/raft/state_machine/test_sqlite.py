@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 from caveau.framework.errors import StoreError
-from caveau.storage.copying import SLICE
 from caveau.storage.inmem import InmemStore
+from caveau.storage.large_files import TRUNCATE_STEP_BYTES
 from caveau.storage.raft.log import commands
 from caveau.storage.raft.log.wal import Entry
 from caveau.storage.raft.state_machine.base import to_updates
@@ -148,7 +148,7 @@ def test_a_large_sqlite_wal_is_truncated_in_steps(machine: SqliteStateMachine, t
     machine.checkpoint()
     write(machine, {"k": b""})
     machine.flush()
-    assert log_size(tmp_path) == before - SLICE
+    assert log_size(tmp_path) == before - TRUNCATE_STEP_BYTES
 
 
 def test_closing_the_state_machine_closes_open_snapshots(machine: SqliteStateMachine, tmp_path: Path) -> None:

@@ -1,0 +1,30 @@
+"""Providers that send all group names in a single delimited string."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any, ClassVar
+
+from ..claims import Claims, find_claim
+from .base import ProviderHandler, with_groups
+
+if TYPE_CHECKING:
+    from ..roles import Role
+
+
+class IbmIsam(ProviderHandler):
+    """IBM Security Access Manager, which separates group names with spaces."""
+
+    separator: ClassVar[str | None] = None
+
+    async def enrich_claims(self, claims: Claims, role: Role, access_token: str, document: Mapping[str, Any]) -> Claims:
+        groups = find_claim(claims, role.groups_claim) if role.groups_claim else None
+        if not isinstance(groups, str):
+            return claims
+        return with_groups(claims, role, [name for part in groups.split(self.separator) if (name := part.strip())])
+
+
+class SecureAuth(IbmIsam):
+    """SecureAuth, which separates group names with commas."""
+
+    separator = ","

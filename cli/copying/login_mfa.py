@@ -1,0 +1,192 @@
+"""Copies login MFA: methods, login enforcements, and the TOTP keys of users.
+
+Without its enforcement, a login on the new server would need only a password. Enforcements are therefore copied before
+users and roles, and if one cannot be copied, no auth methods are.
+"""
+
+from __future__ import annotations
+
+from base64 import b64encode
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import contextmanager
+from functools import partial
+
+from .servers import Data, NotCopied, ServerPair, differs
+
+_METHODS_PATH = "identity/mfa/method"
+_ENFORCEMENTS_PATH = "identity/mfa/login-enforcement"
+_ADMIN_GENERATE_PATH = f"{_METHODS_PATH}/totp/admin-generate"
+_TOTP_KEYS_PATH = "sys/mfa/totpkeys"  # in Vault's storage, by the ids of the method and of the entity
+_PLACEHOLDER = "unset"
+_WRITE_ONLY_FIELDS = {
+    "duo": ("integration_key", "secret_key"),
+    "okta": ("api_token",),
+    "pingid": ("settings_file_base64",),
+}
+"""Credentials that cannot be read, by method type. While they are placeholders, the provider approves no login."""
+_CAVEAU_ONLY_FIELDS = {
+    "with_key_only": "it also applies to people without a key",
+    "self_enrollment": "users without a key cannot set one up during their login",
+}
+"""The enforcement fields that only Caveau has, with the consequence on a server that lacks them."""
+_NOT_SETTINGS = ("id", "mount_accessor", "name", "namespace_id", "namespace_path", "type")
+
+
+async def copy_login_mfa(servers: ServerPair, auth_types: Collection[str]) -> None:
+    """Copy MFA methods, login enforcements and TOTP keys.
+
+    The new server must already have the auth mounts, entities and groups. ``auth_types`` are the types of its auth
+    methods.
+    """
+    with _block_auth_on_failure(servers, "identity/mfa"):
+        methods = await servers.old.list(_METHODS_PATH)  # also those of the namespaces above
+        existing = {
+            _match_key(method): id
+            for id, method in _methods_in_namespace(servers, await servers.new.list(_METHODS_PATH))
+        }
+        for id, method in _methods_in_namespace(servers, methods):
+            with servers.record_errors(f"{_METHODS_PATH}/{method['type']}/{id}"):
+                await _copy_method(servers, id, method, existing.get(_match_key(method), ""))
+        for name in await servers.list_source(_ENFORCEMENTS_PATH):
+            with _block_auth_on_failure(servers, f"{_ENFORCEMENTS_PATH}/{name}"):
+                await _copy_enforcement(servers, name, auth_types)
+        if any(method["type"] == "totp" for method in methods.values()):
+            with servers.record_errors("keys of authenticator apps"):
+                await _copy_totp_keys(servers)
+
+
+@contextmanager
+def _block_auth_on_failure(servers: ServerPair, path: str) -> Iterator[None]:
+    """Report a failure to copy ``path`` in the block, and record it so that no auth methods are copied."""
+    with servers.record_errors(path):
+        try:
+            yield
+        except Exception:
+            servers.missing_enforcements.append(f"{servers.namespace}{path}")
+            raise
+
+
+def _methods_in_namespace(servers: ServerPair, methods: Mapping[str, Data]) -> list[tuple[str, Data]]:
+    """Return (ID, method) for the MFA methods of this namespace. Servers without namespaces may omit the field."""
+    namespace = servers.namespace
+    return [(id, method) for id, method in methods.items() if method.get("namespace_path", namespace) == namespace]
+
+
+def _match_key(method: Data) -> tuple[str, str]:
+    """Return the key that matches a method across servers: its type, and its name or, without one, its settings."""
+    return method["type"], method["name"] or str(sorted(_method_settings(method).items()))
+
+
+def _method_settings(method: Data) -> Data:
+    return {name: value for name, value in method.items() if name not in _NOT_SETTINGS}
+
+
+async def _copy_method(servers: ServerPair, old_id: str, method: Data, new_id: str) -> None:
+    """Create an MFA method on the new server, or update the one with ``new_id``.
+
+    Write-only credentials are replaced by placeholders, and NotCopied is raised to tell the user to set them.
+    """
+    kind, settings = method["type"], _method_settings(method)
+    write_only = _WRITE_ONLY_FIELDS.get(kind, ())
+    if new_id:
+        servers.ids.add(old_id, new_id)
+        path = f"{_METHODS_PATH}/{kind}/{new_id}"
+        if differs(settings, await servers.read_target(path)):
+            if write_only:
+                raise NotCopied(f"its settings have changed. Write {path} again, with its {' and '.join(write_only)}")
+            await servers.write_verified(path, settings)
+        return
+    settings |= {"method_name": method["name"], "push_info": settings.pop("pushinfo", "")}
+    settings |= dict.fromkeys(write_only, _PLACEHOLDER)
+    if kind == "pingid":
+        settings["settings_file_base64"] = _pingid_settings_file(settings)
+    created_id = (await servers.send(f"{_METHODS_PATH}/{kind}", settings))["method_id"]
+    path = f"{_METHODS_PATH}/{kind}/{created_id}"
+    await servers.verify(
+        path, _method_settings(method), await servers.read_target(path), partial(servers.new.delete, path)
+    )
+    servers.ids.add(old_id, created_id)
+    if write_only:
+        raise NotCopied(
+            f"servers do not show its {' and '.join(write_only)}. Write {_METHODS_PATH}/{kind}/{created_id} again with "
+            "them. Until"
+            " then, logins that need it are refused"
+        )
+
+
+def _pingid_settings_file(settings: Mapping[str, object]) -> str:
+    """Build a base64 PingID settings file with placeholders for its secrets."""
+    names = ("use_signature", "idp_url", "org_alias", "admin_url", "authenticator_url")
+    values = {"use_base64_key": b64encode(bytes(32)).decode(), "token": _PLACEHOLDER} | {
+        name: settings[name] for name in names
+    }
+    return b64encode("".join(f"{name}={value}\n" for name, value in values.items()).encode()).decode()
+
+
+async def _copy_enforcement(servers: ServerPair, name: str, auth_types: Collection[str]) -> None:
+    """Copy a login enforcement, omitting the auth methods that the new server lacks."""
+    path = f"{_ENFORCEMENTS_PATH}/{name}"
+    old = await servers.old.read(path) or {}
+    rule: Data = {
+        "mfa_method_ids": [servers.ids.translate(id) for id in old["mfa_method_ids"] if id in servers.ids],
+        "auth_method_accessors": [
+            servers.ids.translate(id) for id in old["auth_method_accessors"] or () if id in servers.ids
+        ],
+        "auth_method_types": [type for type in old["auth_method_types"] or () if type in auth_types],
+        "identity_group_ids": await _map_member_ids(servers, "group", old["identity_group_ids"] or ()),
+        "identity_entity_ids": await _map_member_ids(servers, "entity", old["identity_entity_ids"] or ()),
+    }
+    if not rule["mfa_method_ids"]:
+        raise NotCopied("the new server has none of its methods")
+    if not any(value for name, value in rule.items() if name != "mfa_method_ids"):
+        return  # the enforcement applies to no login on the new server
+    for field, consequence in _CAVEAU_ONLY_FIELDS.items():
+        if not old.get(field):
+            continue
+        if servers.target_description is None or field in servers.target_description.fields(
+            servers.target_description.template(path)
+        ):
+            rule[field] = True
+        else:
+            servers.problems.append(
+                f"{servers.namespace}{path}: on the new server, {consequence}. Create one for each with "
+                f"{_ADMIN_GENERATE_PATH}, or"
+                " delete the rule"
+            )
+    await servers.write_if_changed(path, rule)
+
+
+async def _map_member_ids(servers: ServerPair, kind: str, old_ids: Collection[str]) -> list[str]:
+    """Translate entity or group IDs to those of the new server, skipping deleted ones. Raises NotCopied if unmapped."""
+    new_ids = []
+    for id in old_ids:
+        # returns another ID if the entity was merged
+        if identity := await servers.old.read(f"identity/{kind}/id/{id}"):
+            if identity["id"] not in servers.ids:
+                raise NotCopied(
+                    f"the new server lacks the {kind} {identity['name']}. Copy everything, not only some mounts"
+                )
+            new_ids.append(servers.ids.translate(identity["id"]))
+    return new_ids
+
+
+async def _copy_totp_keys(servers: ServerPair) -> None:
+    """Copy the users' TOTP keys from raw storage, so that their authenticator apps keep working."""
+    users = [(method, entity) for method in await servers.list_raw(_TOTP_KEYS_PATH)
+             for entity in await servers.list_raw(f"{_TOTP_KEYS_PATH}/{method}") if method in servers.ids]  # fmt: skip
+    if (
+        users
+        and servers.target_description is not None
+        and "key" not in servers.target_description.fields(_ADMIN_GENERATE_PATH)
+    ):
+        raise NotCopied(
+            f"the new server takes no keys from others. Create new ones for {len(users)} people with "
+            f"{_ADMIN_GENERATE_PATH}"
+        )
+    for method, entity in users:
+        if entity in servers.ids:
+            key = (await servers.read_raw(f"{_TOTP_KEYS_PATH}/{method}/{entity}"))["key"]
+            ids = {"method_id": servers.ids.translate(method), "entity_id": servers.ids.translate(entity)}
+            # the response is empty if the entity already has a key
+            if await servers.new.write(_ADMIN_GENERATE_PATH, {**ids, "key": key}):
+                servers.written.append(_ADMIN_GENERATE_PATH)

@@ -1,0 +1,191 @@
+"""Copies a namespace in dependency order, so that objects exist before others refer to them."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection
+from functools import partial
+
+from ...server.apply.api import ApiError
+from ...server.apply.api_schema import ApiSchema
+from ...server.apply.owned import BUILTIN_MOUNT_TYPES
+from ..http_api import HttpApi
+from .grants import copy_grants
+from .identity import copy_identity, map_identity_ids
+from .login_mfa import copy_login_mfa
+from .mounts import copy_mount
+from .oidc import copy_oidc
+from .plugins import copy_plugins
+from .remaining import copy_remaining
+from .servers import Data, Mount, NotCopied, RestrictionLost, ServerPair, differs
+
+_LOCKOUT_PREFIX = "user_lockout_"
+_COMMENT = re.compile(r"^\s*(#|//).*", re.MULTILINE)
+_CONTROL_GROUP = re.compile(r'\bcontrol_group"?\s*[={:]')
+_CONSTRAINT = re.compile(r'"deny"|\b(control_group|(allowed|denied|required)_parameters|m(in|ax)_wrapping_ttl)\b')
+"""Matches the parts of a rule that also limit what other policies of a token allow."""
+
+
+async def copy_namespace(servers: ServerPair, only: Collection[str] = ()) -> None:
+    """Copy a namespace and its children, or ``only`` the given mounts, such as ``secret`` and ``auth/userpass``."""
+    mounts = await _read_mounts(servers.old)
+    if unknown := set(only) - mounts.keys():
+        raise NotCopied(f"the old server has no mount at {', '.join(sorted(unknown))}")
+    target_mounts = await _read_mounts(servers.new)
+    await servers.source_description()
+    if not (only or servers.namespace):
+        with servers.step("plugins"):
+            await copy_plugins(servers)
+    with servers.step("mounts"):
+        for path in only or list(mounts):
+            with servers.record_errors(path):
+                await sync_mount(servers, path, mounts[path], target_mounts.get(path))
+    target_mounts = await _read_mounts(servers.new)
+    for path, mount in mounts.items():
+        if _mount_type(mount) == _mount_type(target_mounts.get(path, {})):
+            servers.ids.add(mount["accessor"], target_mounts[path]["accessor"])
+    servers.target_description = ApiSchema(await servers.new.openapi())
+    if only:
+        await map_identity_ids(servers, "entity")
+        await map_identity_ids(servers, "group")
+    else:
+        await _copy_shared(servers)
+        with servers.step("grants"):
+            enabled = [_to_mount(path, mount) for path, mount in mounts.items() if mount["accessor"] in servers.ids]
+            await copy_grants(servers, enabled)
+    if not only or any(path.startswith("auth/") for path in only):
+        with servers.step("second factors"):  # before any user exists, who could otherwise log in without MFA
+            await copy_login_mfa(
+                servers, {_mount_type(mount) for path, mount in target_mounts.items() if path.startswith("auth/")}
+            )
+    for path in only or [path for path, mount in mounts.items() if _mount_type(mount) not in BUILTIN_MOUNT_TYPES]:
+        if mounts[path]["accessor"] in servers.ids:
+            with servers.step(path):
+                if path.startswith("auth/") and servers.missing_enforcements:
+                    raise NotCopied(f"its logins could lack a second factor without {servers.missing_enforcements[0]}")
+                if path.startswith("auth/") and servers.missing_denials:
+                    raise NotCopied(f"its logins could gain access without {servers.missing_denials[0]}")
+                await copy_mount(servers, _to_mount(path, mounts[path]))
+    with servers.step("other settings"):
+        copied = [path for path, mount in mounts.items() if mount["accessor"] in servers.ids]
+        await copy_remaining(servers, only, copied)
+    if not only:
+        await _copy_namespaces(servers)
+        if not servers.namespace:
+            with servers.step("quotas"):  # last, because quotas would slow down the copy
+                for kind in ("rate-limit", "lease-count"):
+                    await servers.copy_each(servers.copy, servers.walk_source(f"sys/quotas/{kind}"))
+
+
+async def _read_mounts(server: HttpApi) -> dict[str, Data]:
+    """Return all secrets engines and auth methods of a server by path, without a trailing slash."""
+    return {f"{prefix}{path.rstrip('/')}": mount for table, prefix in (("mounts", ""), ("auth", "auth/"))
+            for path, mount in (await server.read(f"sys/{table}") or {}).items()}  # fmt: skip
+
+
+def _mount_type(mount: Data) -> str:
+    """Return a mount's type, normalized: without the ``ns_`` prefix, and with ``generic`` as ``kv``."""
+    kind = str(mount.get("type", "")).removeprefix("ns_")
+    return "kv" if kind == "generic" else kind  # "generic" is the legacy name
+
+
+def _to_mount(path: str, mount: Data) -> Mount:
+    """Build a ``Mount`` from an entry of the mount table."""
+    kind = f"auth/{_mount_type(mount)}" if path.startswith("auth/") else _mount_type(mount)
+    return Mount(path, kind, mount.get("uuid", ""), (mount.get("options") or {}).get("version", "1"))
+
+
+async def sync_mount(servers: ServerPair, path: str, mount: Data, existing: Data | None) -> None:
+    """Create or tune a mount on the new server to match the old one. ``existing`` is its current entry, if any.
+
+    Raises NotCopied if a mount of another type is at that path.
+    """
+    if _mount_type(mount) in BUILTIN_MOUNT_TYPES and _mount_type(mount) != "token":
+        return
+    tune_path = f"sys/mounts/{path}/tune"
+    if existing is None:
+        enable_path = f"sys/{path}" if path.startswith("auth/") else f"sys/mounts/{path}"
+        await servers.send(enable_path, mount)
+        config = dict(mount.get("config") or {})
+        has_lockout = config.pop("user_lockout_config", None)  # Vault accepts it only when the mount is tuned
+        await servers.verify(
+            tune_path, config, await servers.read_target(tune_path), partial(servers.new.delete, enable_path)
+        )
+        if not has_lockout:
+            return
+    elif _mount_type(existing) != _mount_type(mount):
+        raise NotCopied(f"the new server has a mount of type {_mount_type(existing)} there")
+    settings = await servers.read_source(tune_path)
+    if _mount_type(mount) == "token":
+        settings.pop("token_type", None)  # the token auth method does not allow tuning it
+    if not (mount.get("config") or {}).get("default_lease_ttl"):
+        settings.pop("default_lease_ttl", None)  # the server's default, which can exceed the mount's maximum
+    if differs(settings, await servers.read_target(tune_path)):
+        # User lockout settings are read and written under different names.
+        lockout = {
+            name.removeprefix("user_"): value for name, value in settings.items() if name.startswith(_LOCKOUT_PREFIX)
+        }
+        await servers.write_verified(
+            tune_path, settings, write_only={"user_lockout_config": lockout} if lockout else {}
+        )
+
+
+async def _copy_shared(servers: ServerPair) -> None:
+    """Copy the objects that belong to no mount: identities, policies, the OIDC provider and token roles."""
+    with servers.step("identity"):
+        await copy_identity(servers)
+    with servers.step("policies"):
+        for kind in ("acl", "password"):
+            await servers.copy_each(partial(_copy_policy, servers), servers.walk_source(f"sys/policies/{kind}"))
+    with servers.step("OpenID provider"):
+        await copy_oidc(servers)
+    with servers.step("roles of tokens"):
+        await servers.copy_each(servers.copy, servers.walk_source("auth/token/roles"))
+
+
+async def _copy_policy(servers: ServerPair, path: str) -> None:
+    """Copy one policy if it differs. If a restrictive policy fails, record it so that auth methods are skipped."""
+    if path == "sys/policies/acl/root":  # the root policy has no rules
+        return
+    policy, existing = await servers.read_source(path), await servers.read_target(path)
+    if not differs(policy, existing):
+        return
+    # With cas_required, a write must name the current version; -1 means that the policy does not exist.
+    cas = {"cas": existing.get("version", -1)} if policy.get("cas_required") or existing.get("cas_required") else {}
+    rules = _COMMENT.sub("", policy.get("policy", ""))
+    try:
+        if _CONTROL_GROUP.search(rules) and not await _enforces_control_groups(servers.new):
+            if not servers.allow_lost_restrictions:
+                raise RestrictionLost(["control_group"])
+            servers.report(path, "it allows more than before, without control_group")
+        await servers.write_verified(path, policy, write_only=cas)
+    except (RestrictionLost, ApiError):
+        # Omitting the policy would also widen access, for tokens whose other policies allow what it restricts.
+        if _CONSTRAINT.search(rules) and not servers.allow_lost_restrictions:
+            servers.missing_denials.append(f"{servers.namespace}{path}")
+        raise
+
+
+async def _enforces_control_groups(server: HttpApi) -> bool:
+    """Return whether the server enforces control groups.
+
+    Vault Community Edition stores a policy with a control group, but grants its requests without approval.
+    """
+    try:
+        await server.write("sys/control-group/request", {"accessor": "none"})  # this only queries a status
+    except ApiError as error:
+        if not error.status:
+            raise
+        return error.status == 400 and "enterprise" not in str(error)
+    return True
+
+
+async def _copy_namespaces(servers: ServerPair) -> None:
+    """Create the missing child namespaces on the new server, and copy each of them."""
+    existing = await servers.new.list("sys/namespaces")
+    for name in await servers.list_source("sys/namespaces"):
+        with servers.record_errors(name):
+            if name not in existing:
+                metadata = (await servers.read_source(f"sys/namespaces/{name}")).get("custom_metadata")
+                await servers.write_verified(f"sys/namespaces/{name}", {"custom_metadata": metadata})
+            await copy_namespace(servers.for_child_namespace(name))

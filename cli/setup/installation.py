@@ -1,0 +1,198 @@
+"""Installs Caveau where the system service can use it: outside home directories, and writable only by root.
+
+An installation in such a location is used in place. Any other is copied, with the libraries that Caveau and its plugins
+need. Each copy has its own directory, so that a running server keeps its modules until it restarts.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import importlib.metadata
+import os
+import re
+import shutil
+import subprocess
+import sys
+import sysconfig
+import venv
+from collections.abc import Iterator
+from pathlib import Path
+
+from ... import __version__
+from ..errors import CommandError
+
+LINK_PATH = Path("/usr/local/bin/caveau")
+COPIES_DIRECTORY = Path("/usr/local/lib/caveau")
+# from the service, by its settings
+_SANDBOXED_DIRECTORIES = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")  # noqa: S108
+_PACKAGE = Path(__file__).resolve().parents[2]
+_REQUIREMENT = re.compile(r"([\w.-]+)\s*(?:\[(.*?)\])?")
+_LAUNCHER_SCRIPT = "#!{python}\nimport sys\n\nfrom caveau.cli.main import main\n\nsys.exit(main())\n"
+
+
+def check() -> None:
+    """Raise CommandError if the service could use neither this installation nor a copy of it."""
+    python = Path(sys.base_prefix).resolve()
+    if _is_hidden(python):
+        raise CommandError(
+            f"The service cannot use the Python in {python}, because that folder is hidden from it. "
+            "Install Caveau again with the Python of the system, in a new folder: /usr/bin/python3 -m venv FOLDER"
+        )
+
+
+def install() -> bool:
+    """Point the ``caveau`` symlink at this installation, or at a copy if necessary. Return whether it changed.
+
+    Raises CommandError if another binary is in the way, and OSError if a file operation fails.
+    """
+    if LINK_PATH.exists() and not LINK_PATH.is_symlink() and executable_path() != LINK_PATH:
+        raise CommandError(f"{LINK_PATH} is another program: move it away first")
+    target = executable_path() if is_usable() else _copy_installation()
+    if target == LINK_PATH or (LINK_PATH.is_symlink() and LINK_PATH.readlink() == target):
+        return False
+    new_link = LINK_PATH.with_name(".caveau.new")
+    new_link.unlink(missing_ok=True)
+    new_link.symlink_to(target)
+    new_link.replace(LINK_PATH)
+    return True
+
+
+def is_usable() -> bool:
+    """Return whether the service can use this installation in place, without a copy."""
+    locations = Path(sys.prefix).resolve(), _PACKAGE
+    if Path(sys.prefix) not in _PACKAGE.parents and _PACKAGE.parent != Path(sysconfig.get_path("purelib")).resolve():
+        return False  # a checkout, whose files change under a running server
+    return not any(_is_hidden(location) or _is_writable_by_others(location) for location in locations)
+
+
+def remove_old_copies() -> None:
+    """Delete the copies that are no longer used."""
+    used = LINK_PATH.resolve()
+    for directory in COPIES_DIRECTORY.glob("*"):
+        if directory not in used.parents:
+            shutil.rmtree(directory)
+
+
+def remove() -> None:
+    """Delete all copies, and the link to one."""
+    if COPIES_DIRECTORY in LINK_PATH.resolve().parents:
+        LINK_PATH.unlink()
+    shutil.rmtree(COPIES_DIRECTORY, ignore_errors=True)
+
+
+def executable_path() -> Path:
+    """Return the path of this installation's ``caveau`` executable."""
+    return Path(sysconfig.get_path("scripts"), "caveau")
+
+
+def _is_hidden(path: Path) -> bool:
+    """Return whether the service cannot read ``path``, because of its sandbox or of restrictive permissions."""
+    directories = path, *path.parents
+    return any(Path(directory) in directories for directory in _SANDBOXED_DIRECTORIES) or any(
+        ~directory.stat().st_mode & 0o005 for directory in directories
+    )
+
+
+def _is_writable_by_others(path: Path) -> bool:
+    """Return whether ``path`` or one of its parents is owned by a user other than root, or is world-writable."""
+    return any(status.st_uid or status.st_mode & 0o002 for status in map(os.stat, (path, *path.parents)))
+
+
+def _copy_installation() -> Path:
+    """Copy this installation to a root-owned virtual environment, and return the path of its executable.
+
+    The directory is named after a fingerprint of the files, so an existing identical copy is reused.
+    """
+    files = dict(_files_to_copy())
+    state = [(str(name), source.stat().st_size, source.stat().st_mtime_ns) for name, source in sorted(files.items())]
+    destination = COPIES_DIRECTORY / hashlib.sha256(repr([sys.version, __version__, state]).encode()).hexdigest()[:12]
+    if not destination.exists():
+        staging = destination.with_name(f"{destination.name}.new")
+        shutil.rmtree(staging, ignore_errors=True)
+        venv.create(staging, symlinks=True)
+        library = staging / "lib" / f"python{sys.version_info[0]}.{sys.version_info[1]}" / "site-packages"
+        for name, source in files.items():
+            (library / name).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy2(source, library / name)
+            compiled = Path("__pycache__", f"{source.stem}.{sys.implementation.cache_tag}.pyc")
+            # compiling all takes minutes on a Raspberry Pi
+            if source.suffix == ".py" and (source.parent / compiled).exists():
+                (library / name.parent / compiled.parent).mkdir(exist_ok=True)
+                shutil.copy2(source.parent / compiled, library / name.parent / compiled)
+        _update_version(library)
+        subprocess.run([sys.executable, "-m", "compileall", "-q", "-j0", library], check=False)  # noqa: S603  # ours
+        for entry in staging.rglob("*"):
+            if not entry.is_symlink():
+                entry.chmod(0o755 if entry.is_dir() else 0o644)
+                os.chown(entry, 0, 0)
+        launcher = staging / "bin" / "caveau"
+        launcher.write_text(_LAUNCHER_SCRIPT.format(python=destination / "bin" / "python"))
+        launcher.chmod(0o755)
+        staging.rename(destination)
+    return destination / "bin" / "caveau"
+
+
+def _update_version(library: Path) -> None:
+    """Write the current version into the copy's metadata, which in a checkout dates from the time of installation."""
+    for metadata in library.glob("caveau-*.dist-info/METADATA"):
+        metadata.write_text(re.sub(r"(?m)^Version: .*", f"Version: {__version__}", metadata.read_text(), count=1))
+
+
+def _files_to_copy() -> Iterator[tuple[Path, Path]]:
+    """Yield each file to copy, as its path relative to ``site-packages`` and its current location."""
+    for file in _package_files(_PACKAGE):
+        yield Path("caveau") / file.relative_to(_PACKAGE), file
+    for distribution in _distributions():
+        for name in distribution.files or ():
+            is_package_file = distribution.name == "caveau" and ".dist-info" not in name.parts[0]
+            source = Path(str(distribution.locate_file(name)))
+            if not is_package_file and ".." not in name.parts and source.is_file():
+                yield Path(name), source
+
+
+def _package_files(directory: Path) -> Iterator[Path]:
+    """Yield the files of the ``caveau`` package, skipping the top-level files and directories of a checkout."""
+    for entry in directory.iterdir():
+        if entry.is_dir() and ((entry / "__init__.py").exists() or directory != _PACKAGE or entry.name == "systemd"):
+            if entry.name != "__pycache__":
+                yield from _package_files(entry)
+        elif entry.is_file() and (directory != _PACKAGE or entry.suffix == ".py" or entry.name == "py.typed"):
+            yield entry
+
+
+def _distributions() -> Iterator[importlib.metadata.Distribution]:
+    """Yield the distributions of Caveau and its plugins, with all their installed dependencies.
+
+    Caveau's extras are included if they are installed, except for those that a server does not use.
+    """
+    paths = list(dict.fromkeys((sysconfig.get_path("purelib"), sysconfig.get_path("platlib"))))
+    installed = {
+        _normalize_name(distribution.name): distribution
+        for distribution in importlib.metadata.distributions(path=paths)
+    }
+    plugins = {
+        name
+        for name, distribution in installed.items()
+        for p in distribution.entry_points
+        if p.group.startswith("caveau.")
+    }
+    extras = set(installed["caveau"].metadata.get_all("Provides-Extra") or ()) - {"lab", "benchmarks"}
+    pending = [(name, extras if name == "caveau" else set()) for name in plugins]
+    seen: dict[str, set[str]] = {}
+    while pending:
+        name, extras = pending.pop()
+        if name not in installed or (extras <= seen.get(name, set()) and name in seen):
+            continue
+        if name not in seen:
+            yield installed[name]
+        seen[name] = seen.get(name, set()) | extras
+        for requirement in installed[name].requires or ():
+            match = _REQUIREMENT.match(requirement)
+            marker = re.search(r"extra == .([\w.-]+)", requirement)
+            if match and (not marker or marker[1] in extras):
+                pending.append((_normalize_name(match[1]), set(re.findall(r"[\w.-]+", match[2] or ""))))
+
+
+def _normalize_name(name: str) -> str:
+    """Normalize a distribution name (PEP 503)."""
+    return re.sub(r"[-_.]+", "-", name).lower()

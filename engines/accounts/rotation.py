@@ -1,0 +1,307 @@
+"""Crash-safe password rotation for accounts in external systems, on demand or on schedule.
+
+    class RolePasswords(PasswordRotator[Role]):
+        kind = "static"
+        ...  # how roles are stored, and which account each one manages
+
+    await roles.rotate("app")               # in a route
+    await roles.recover_rotation(intent)    # in the @recover("static") method
+
+A new password is stored as pending before it is sent to the external system. After a crash at any step, storage
+therefore contains a password that works.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+import weakref
+from abc import ABC, abstractmethod
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from typing import Any, ClassVar, Generic, TypeVar
+
+from ...framework import Context, Engine, Intent, System
+from ...framework.errors import CaveauError, Conflict, Unavailable
+from ...framework.records import dataclass
+from ...framework.schedules import AutomatedRotation
+from ...framework.storage import ReadView, View
+from ...framework.tasks import NamedLocks
+from ..failures import notify_on_failure
+from .pending import Account, AccountError, PendingPasswords, complete_rotation, find_accepted_password
+
+_log = logging.getLogger(__name__)
+_RETRY_INTERVAL_SECONDS = 60.0
+
+
+R = TypeVar("R", bound=AutomatedRotation)
+
+
+@dataclass(frozen=True, slots=True)
+class RotationEvent:
+    """The events that a rotation publishes: one for each of ``types``, with the suffix ``-fail`` if it fails."""
+
+    types: Sequence[str]
+    path: str
+    details: Mapping[str, str]
+
+
+class AccountEngine(Engine):
+    """Base class of engines that rotate passwords in external systems."""
+
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        self.locks = NamedLocks()
+        self.rotators: dict[str, PasswordRotator[Any]] = {}  # by kind
+
+    @property
+    def system(self) -> System:
+        assert self.context.system is not None
+        return self.context.system
+
+    async def due(self, storage: View, id: str) -> None:
+        """Run the scheduled rotation ``id`` (``KIND/NAME``), and schedule a retry if it fails."""
+        kind, _, name = id.partition("/")
+        try:
+            await self.rotators[kind].rotate_if_due(name)
+        except CaveauError as error:
+            _log.warning("changing the %s password of %s failed and will be retried: %s", kind, name, error)
+            self.system.schedule(storage, self.clock.time() + _RETRY_INTERVAL_SECONDS, id)
+
+
+class PasswordRotator(ABC, Generic[R]):
+    """Rotates the passwords of one kind of account, whose records are stored in the mount of ``engine``."""
+
+    kind: ClassVar[str]
+    """The kind of the rotation intents, and the prefix of the IDs of scheduled rotations (``KIND/NAME``)."""
+
+    engine: AccountEngine
+
+    def __init__(self, engine: AccountEngine) -> None:
+        self.engine = weakref.proxy(engine)  # A weak reference, so that the engine is freed together with its mount.
+        engine.rotators[self.kind] = self
+        self.pending = PendingPasswords(self.kind)
+
+    @abstractmethod
+    async def load_record(self, view: ReadView, name: str) -> R | None:
+        """Return the stored record ``name``, or None if it does not exist."""
+
+    @abstractmethod
+    def put_record(self, view: View, name: str, record: R) -> None:
+        """Write the record to storage, without changing its schedule."""
+
+    @abstractmethod
+    def get_password(self, record: R) -> str:
+        """Return the password that is stored in the record."""
+
+    @abstractmethod
+    def with_password(self, record: R, password: str, now: float) -> R:
+        """Return a copy of the record with the new password and the time of its next rotation."""
+
+    @abstractmethod
+    async def get_account(self, name: str, record: R) -> Account:
+        """Return the external account that the record manages. Raises CaveauError if it is unavailable."""
+
+    @abstractmethod
+    async def check_rotatable(self, name: str, record: R) -> None:
+        """Raise CaveauError if the password may not be rotated or the account does not exist."""
+
+    @abstractmethod
+    async def generate_password(self, name: str, record: R) -> str:
+        """Generate a new password for the account."""
+
+    @abstractmethod
+    def rotation_event(self, name: str, record: R) -> RotationEvent:
+        """Return the events to publish when this password is rotated."""
+
+    def account_identity(self, record: R) -> Mapping[str, str]:
+        """Return the values that identify the record's account, which are stored in the rotation intent.
+
+        An interrupted rotation is discarded if they have changed by the time it is recovered.
+        """
+        return {}
+
+    def is_new(self, record: R) -> bool:
+        """Return whether the record is being created, and so is not stored until its first rotation succeeds."""
+        return False
+
+    async def is_configured(self, view: ReadView, record: R) -> bool:
+        """Return whether the external system is still configured. If not, an interrupted rotation is discarded."""
+        return True
+
+    @contextlib.contextmanager
+    def rotation_guard(self, name: str) -> Iterator[None]:
+        """Wrap a rotation so that subclasses can handle its failure.
+
+        If the block raises, the external system may or may not have the new password.
+        """
+        yield
+
+    def on_rotated(self, name: str, account: Account, record: R) -> None:
+        """Handle a successful rotation. This hook runs after the new password has been stored in ``record``."""
+
+    # Methods that engines call
+
+    def store_and_schedule(self, view: View, name: str, old: R | None, new: R) -> None:
+        """Store ``new`` in place of ``old``, and reschedule the next rotation."""
+        self.unschedule(view, name, old)
+        if new.due:
+            self.engine.system.schedule(view, new.due, self._schedule_id(name))
+        self.put_record(view, name, new)
+
+    def unschedule(self, view: View, name: str, old: R | None) -> None:
+        """Cancel the scheduled rotation of the record ``old``, if it has one."""
+        if old is not None and old.due:
+            self.engine.system.unschedule(view, old.due, self._schedule_id(name))
+
+    def lock(self, name: str) -> asyncio.Lock:
+        """Return the lock that serializes the rotations of one password.
+
+        If rotations overlapped, it would be impossible to tell which password was set last.
+        """
+        return self.engine.locks(self._schedule_id(name))
+
+    @contextlib.asynccontextmanager
+    async def write_lock(self, view: View, name: str) -> AsyncIterator[None]:
+        """Hold the rotation lock while a request writes the record.
+
+        Raises Conflict, so that the request is retried, if the record has changed since ``view`` was opened.
+        """
+        async with self.lock(name):
+            if await self.load_record(view, name) != await self.engine.system.transact(
+                lambda latest_view: self.load_record(latest_view, name)
+            ):
+                raise Conflict("the password has changed while this request was waiting")
+            yield
+
+    async def current_password(self, name: str, record: R, pending: Sequence[str]) -> str:
+        """Return the password that the external system accepts, even during a rotation or after an interrupted one.
+
+        ``pending`` must have been read in the same transaction as ``record``. Returns an empty string if the password
+        is unknown.
+        """
+        password = self.get_password(record)
+        if pending:
+            with contextlib.suppress(AccountError):  # If the external system is down, no password works anyway.
+                password = await find_accepted_password(await self.get_account(name, record), pending) or password
+        return password
+
+    async def rotate_if_due(self, name: str) -> None:
+        """Rotate the password if it is due, or reschedule it if the rotation window was missed.
+
+        Raises CaveauError if the rotation fails.
+        """
+
+        def is_not_due(record: R) -> bool:
+            return not 0 < record.due <= self.engine.clock.time()
+
+        async def check_schedule(view: View) -> bool:
+            record, now = await self.load_record(view, name), self.engine.clock.time()
+            if record is None or is_not_due(record):
+                return False
+            if record.missed_window(record.due, now):
+                _log.warning("the window to change the %s password of %s was missed", self.kind, name)
+                self.store_and_schedule(view, name, record, replace(record, due=record.next_rotation(now)))
+                return False
+            return True
+
+        if await self.engine.system.transact(check_schedule):
+            await self._retry_pending(name)
+            await self.rotate(name, unless=is_not_due)  # A request may have rotated it in the meantime.
+            _log.info("the %s password of %s was changed on schedule", self.kind, name)
+
+    async def _retry_pending(self, name: str) -> None:
+        """Retry the last pending rotation if the account does not accept its password.
+
+        Otherwise, pending passwords would pile up while the external system is not responding.
+        """
+
+        async def load_state(view: View) -> tuple[R | None, Sequence[str]]:
+            return await self.load_record(view, name), await self.pending.passwords(view, name)
+
+        async with self.lock(name):
+            record, pending = await self.engine.system.transact(load_state)
+            if (
+                record is None
+                or not pending
+                or await (await self.get_account(name, record)).accepts_password(pending[-1])
+            ):
+                return
+        event = self.rotation_event(name, record)
+        with notify_on_failure(self.engine.system, event.types, event.path, event.details):
+            await self.recover_rotation(Intent(self.kind, {"name": name, "password": pending[-1]}))
+
+    async def rotate(self, name: str, new: R | None = None, unless: Callable[[R], bool] | None = None) -> None:
+        """Set a new password on the account, and store it in the record.
+
+        ``new`` is a record that has not been stored yet; it is stored together with the password. Does nothing if the
+        record has been deleted, or if ``unless`` returns True for it.
+        """
+        system = self.engine.system
+        async with self.lock(name):
+            record = new or await system.transact(lambda view: self.load_record(view, name))
+            if record is None or (unless is not None and unless(record)):
+                return
+            event = self.rotation_event(name, record)
+            with notify_on_failure(system, event.types, event.path, event.details), self.rotation_guard(name):
+                await self.check_rotatable(name, record)
+                account = await self.get_account(name, record)
+                password = await self.generate_password(name, record)
+                details = {"name": name, "password": password, **self.account_identity(record)}
+                async with system.intend(self.kind, details) as intent:
+                    await system.transact(lambda view: self.pending.add(view, name, password))
+                    await account.set_password(password)
+                    store = partial(self._store_password, name=name, old=record, password=password)
+                    stored = await system.transact(store, settles=intent)
+                    if stored is not None:
+                        self.on_rotated(name, account, stored)
+
+    async def recover_rotation(self, intent: Intent) -> None:
+        """Recover an interrupted rotation, so that the record and the external system have the same password."""
+        name, password = intent.details["name"], intent.details["password"]
+        system = self.engine.system
+
+        async def load_if_pending(view: View) -> R | None:
+            record = await self.load_record(view, name)
+            if record is None or password not in await self.pending.passwords(view, name):
+                return None
+            same_account = all(
+                intent.details.get(key) in (None, value) for key, value in self.account_identity(record).items()
+            )
+            return record if same_account and await self.is_configured(view, record) else None
+
+        async with self.lock(name):
+            record = await system.transact(load_if_pending)
+            if record is not None:
+                with self.rotation_guard(name):
+                    completed = await complete_rotation(
+                        await self.get_account(name, record), password, self.get_password(record)
+                    )
+                if completed:
+                    await system.transact(partial(self._store_password, name=name, old=record, password=password))
+                    return
+            await system.transact(lambda view: self.pending.remove(view, name, password))
+
+    async def _store_password(self, view: View, name: str, old: R, password: str) -> R | None:
+        """Store the new password, publish the rotation events, and return the updated record.
+
+        Returns None if the record has been deleted. Raises Unavailable if its password is no longer the one in ``old``.
+        """
+        record = await self.load_record(view, name) or (old if self.is_new(old) else None)
+        if record is None:
+            return None
+        if self.get_password(record) != self.get_password(old):
+            # Recovery finds out which password is valid.
+            raise Unavailable("another request has changed the password too")
+        stored = self.with_password(record, password, self.engine.clock.time())
+        self.store_and_schedule(view, name, record, stored)
+        await self.pending.remove(view, name, password)
+        event = self.rotation_event(name, record)
+        for event_type in event.types:
+            self.engine.system.notify(event_type, event.path, lambda: event.details, storage=view)
+        return stored
+
+    def _schedule_id(self, name: str) -> str:
+        return f"{self.kind}/{name}"

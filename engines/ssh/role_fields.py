@@ -1,0 +1,150 @@
+"""The fields of an SSH role, which define what clients may request, and their validation."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import field
+from typing import Annotated, Any
+
+from ...framework.cidr import check_cidrs
+from ...framework.errors import InvalidRequest
+from ...framework.params import Field, Params
+from ...framework.wire import COMMA_INTS, COMMA_TEXT, OBJECT, PAIRS, SECONDS
+from .certificates import RSA_ALGORITHMS
+from .issuers import DEFAULT
+from .keys import KEY_TYPE_ALIASES, PublicKey
+
+CA, OTP = "ca", "otp"
+_DEFAULT_PORT = 22
+
+
+class RoleFields(Params):
+    """The fields of a role, in requests and in storage. Lists are comma-separated strings, as Vault clients expect."""
+
+    key_type: Annotated[str, Field("What the role issues: ca for certificates, otp for one-time passwords.")] = ""
+    default_user: Annotated[str, Field(
+        "User for requests that name none. For certificates, allowed_users must contain it too.",
+    )] = ""  # fmt: skip
+    allowed_users: Annotated[
+        str, Field("Users that clients may ask for, separated by commas. * allows all.", COMMA_TEXT)
+    ] = ""
+    cidr_list: Annotated[str, Field("otp: CIDR blocks of the machines, separated by commas.", COMMA_TEXT)] = ""
+    exclude_cidr_list: Annotated[str, Field("otp: CIDR blocks within cidr_list that are not allowed.", COMMA_TEXT)] = ""
+    port: Annotated[int, Field("otp: port of SSH, which clients are told; 0: 22.")] = _DEFAULT_PORT
+    allow_user_certificates: Annotated[bool, Field("Allow certificates for users.")] = False
+    allow_host_certificates: Annotated[bool, Field("Allow certificates for hosts.")] = False
+    allowed_users_template: Annotated[bool, Field("Fill in identity templates in allowed_users.")] = False
+    default_user_template: Annotated[bool, Field("Fill in identity templates in default_user.")] = False
+    allowed_domains: Annotated[
+        str, Field("Domains for host certificates, separated by commas. * allows all names.", COMMA_TEXT)
+    ] = ""
+    allowed_domains_template: Annotated[bool, Field("Fill in identity templates in allowed_domains.")] = False
+    allow_bare_domains: Annotated[bool, Field("Allow the names in allowed_domains themselves.")] = False
+    allow_subdomains: Annotated[bool, Field("Allow subdomains of allowed_domains.")] = False
+    allow_empty_principals: Annotated[
+        bool, Field("Allow certificates without principals, which are valid for every user or host.")
+    ] = False
+    allow_commas_in_identity_templates: Annotated[
+        bool, Field("Allow commas in the values of identity templates, so that a value can be a list.")
+    ] = False
+    allow_wildcards_in_identity_templates: Annotated[
+        bool, Field("Allow + and * in the values of identity templates.")
+    ] = False
+    ttl: Annotated[int, Field("Default lifetime of certificates; 0: that of the mount.", SECONDS)] = 0
+    max_ttl: Annotated[int, Field("Maximum lifetime of certificates; 0: that of the mount.", SECONDS)] = 0
+    not_before_duration: Annotated[
+        int, Field("Start the validity period this long before now, for machines with slow clocks.", SECONDS)
+    ] = 30
+    allowed_extensions: Annotated[
+        str, Field("Extensions that clients may ask for, separated by commas. * allows all.", COMMA_TEXT)
+    ] = ""
+    default_extensions: Annotated[
+        dict[str, str], Field("Extensions of certificates for which the client asks for none.", PAIRS)
+    ] = field(default_factory=dict)
+    default_extensions_template: Annotated[bool, Field("Fill in identity templates in default_extensions.")] = False
+    allowed_critical_options: Annotated[str, Field(
+        "Critical options that clients may set, separated by commas. If empty, they may set all but the default ones.",
+        COMMA_TEXT,
+    )] = ""  # fmt: skip
+    default_critical_options: Annotated[dict[str, str], Field("Critical options of every certificate.", PAIRS)] = field(
+        default_factory=dict
+    )
+    allow_user_key_ids: Annotated[bool, Field("Let clients choose the key id, which machines log.")] = False
+    key_id_format: Annotated[str, Field(
+        "Key id, with {{token_display_name}}, {{role_name}} and {{public_key_hash}}.",
+    )] = ""  # fmt: skip
+    allowed_user_key_lengths: Annotated[dict[str, Any], Field(
+        "Types of keys that are signed, each with its sizes in bits. If empty, all are.", OBJECT,
+    )] = field(default_factory=dict)  # fmt: skip
+    algorithm_signer: Annotated[
+        str, Field("Signature algorithm of issuers with an RSA key.", choices=("", DEFAULT, *RSA_ALGORITHMS))
+    ] = DEFAULT
+    issuer_ref: Annotated[str, Field("Name or id of the issuer that signs the certificates.")] = DEFAULT
+
+
+_OTP_FIELDS = ("key_type", "default_user", "allowed_users", "cidr_list", "exclude_cidr_list", "port")
+_OTP_ONLY_FIELDS = ("cidr_list", "exclude_cidr_list", "port")
+
+
+def validate_role(p: RoleFields) -> dict[str, Any]:
+    """Validate a role, and return the fields that apply to its key type, for storage. Raises InvalidRequest."""
+    for limit in ("allowed_critical_options", "exclude_cidr_list"):
+        if "," in (text := getattr(p, limit)) and not split_names(text):
+            raise InvalidRequest(f"{limit} has only empty items, and would limit nothing")
+    p.key_type = p.key_type.lower()
+    if p.key_type == OTP:
+        if not p.default_user:
+            raise InvalidRequest("missing default user")
+        for name in ("cidr_list", "exclude_cidr_list"):
+            check_cidrs(split_names(getattr(p, name)))
+        return {name: getattr(p, name) for name in _OTP_FIELDS} | {"port": p.port or _DEFAULT_PORT}
+    if p.key_type != CA:
+        raise InvalidRequest("invalid key type" if p.key_type else "missing key type")
+    if not (p.allow_user_certificates or p.allow_host_certificates):
+        raise InvalidRequest("Either 'allow_user_certificates' or 'allow_host_certificates' must be set to 'true'")
+    if p.max_ttl and p.ttl > p.max_ttl:
+        raise InvalidRequest('"ttl" value must be less than "max_ttl" when both are specified')
+    fields = {name: getattr(p, name) for name in RoleFields.specs if name not in _OTP_ONLY_FIELDS}
+    return fields | {
+        "algorithm_signer": p.algorithm_signer or DEFAULT,
+        "issuer_ref": p.issuer_ref or DEFAULT,
+        "allowed_user_key_lengths": _parse_key_lengths(p.allowed_user_key_lengths),
+    }
+
+
+def _parse_key_lengths(lengths: dict[str, Any]) -> dict[str, list[int]]:
+    try:
+        return {name: COMMA_INTS.parse(sizes) for name, sizes in lengths.items()}
+    except ValueError as error:
+        raise InvalidRequest(f"error processing allowed_user_key_lengths: {error}") from None
+
+
+def role_warnings(p: RoleFields) -> list[str]:
+    """Return a warning for each type of key that is allowed, but not supported."""
+    supported = {*KEY_TYPE_ALIASES, *(short for aliases in KEY_TYPE_ALIASES.values() for short in aliases)}
+    return [
+        f"allowed_user_key_lengths: keys of type {name[:64]!r} are not supported; use rsa, ec or ed25519"
+        for name in p.allowed_user_key_lengths
+        if name not in supported
+    ]
+
+
+def check_key(role: RoleFields, key: PublicKey) -> None:
+    """Raise InvalidRequest if the role does not allow the type or size of ``key``."""
+    allowed = role.allowed_user_key_lengths
+    if not allowed:
+        return
+    sizes = [allowed[name] for name in (key.type, *KEY_TYPE_ALIASES[key.type]) if name in allowed]
+    if not sizes:
+        raise InvalidRequest(
+            f"public_key failed to meet the key requirements: key of type {KEY_TYPE_ALIASES[key.type][0]} is not "
+            "allowed"
+        )
+    has_one_size = (key.type in allowed and key.type != "ssh-rsa") or "ed25519" in key.type
+    if not has_one_size and not any(key.bits in allowed_bits for allowed_bits in sizes):
+        raise InvalidRequest(f"public_key failed to meet the key requirements: key is of an invalid size: {key.bits}")
+
+
+def split_names(text: str) -> Sequence[str]:
+    """Split a comma-separated string into its distinct non-empty items, in order."""
+    return tuple(dict.fromkeys(name for item in text.split(",") if (name := item.strip())))

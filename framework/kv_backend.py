@@ -1,0 +1,105 @@
+"""The interface of engines that store secrets under user-chosen names, such as ``kv``.
+
+The server can move and copy their secrets, search their names, and report who can read them. For that, it needs to know
+their paths, and which requests a user would make to do the same manually.
+"""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from collections.abc import AsyncIterator, Callable, Mapping
+from typing import Any, ClassVar
+
+from .clock import parse_rfc3339
+from .engine import Engine
+from .messages import Caller, Request
+from .records import dataclass
+from .storage import ReadView
+
+
+async def noop_handler(req: Request, p: Any) -> None:
+    """Do nothing. Use this handler for subrequests that only check authorization."""
+
+
+@dataclass(frozen=True, slots=True)
+class ExportedSecret:
+    """The parts of a secret and its history that a caller can read, exported for a move or copy."""
+
+    content: Any  # opaque, except to engines of the same ``family``
+    size: int  # bytes of its data
+    omitted: tuple[str, ...] = ()  # what the caller cannot read, such as "version 2"
+
+
+EXPIRES = "expires"
+"""The custom metadata key for a secret's expiration, as a date (2027-01-31) or a time (2027-01-31T12:00:00Z)."""
+
+
+def expiry(custom_metadata: Mapping[str, str]) -> float | None:
+    """Return a secret's expiration time in seconds since the epoch, or None if its custom metadata has none.
+
+    Raises ValueError if the value is invalid.
+    """
+    text = custom_metadata.get(EXPIRES, "").strip()
+    if not text:
+        return None
+    return parse_rfc3339(text if "T" in text.upper() else f"{text}T00:00:00Z")
+
+
+class KvBackend(Engine):
+    """The base class of key-value engines. Names are relative to the mount. Folders end in a slash; the root is
+    empty.
+    """
+
+    family: ClassVar[str]
+    """Engines of the same family can import each other's secrets."""
+
+    @abstractmethod
+    def data_path(self, name: str) -> str:
+        """Return the path at which clients read and write a secret."""
+
+    @abstractmethod
+    def metadata_path(self, name: str) -> str:
+        """Return the path at which clients list a folder, or delete a secret with its history."""
+
+    @abstractmethod
+    async def children(self, storage: ReadView, prefix: str, after: str = "", limit: int = 0) -> list[str]:
+        """List the names in a folder, in byte order."""
+
+    async def names(
+        self, storage: ReadView, folder: str = "", enter: Callable[[str], bool] = lambda _: True
+    ) -> AsyncIterator[str]:
+        """Yield the names of all secrets below a folder, descending only into subfolders for which ``enter`` is
+        true.
+        """
+        folders = [folder]
+        while folders:
+            folder = folders.pop()
+            for name in await self.children(storage, folder):
+                if not name.endswith("/"):
+                    yield folder + name
+                elif enter(folder + name):
+                    folders.append(folder + name)
+
+    async def get_custom_metadata(self, storage: ReadView, name: str) -> Mapping[str, str]:
+        """Return the custom metadata of a secret, which is not confidential."""
+        return {}
+
+    async def searchable_logins(self, storage: ReadView, name: str) -> str:
+        """Return the usernames and addresses in a secret's data for searching, as lines such as ``username=ann``."""
+        return ""
+
+    @abstractmethod
+    async def export_secret(self, storage: ReadView, name: str, caller: Caller) -> ExportedSecret:
+        """Read a secret with its history on behalf of ``caller``. Raises NotFound or PermissionDenied."""
+
+    @abstractmethod
+    async def import_secret(self, name: str, exported: ExportedSecret, caller: Caller) -> tuple[str, ...]:
+        """Store an exported secret under an unused name, and return the parts skipped because the caller may not write
+        them.
+
+        Raises PermissionDenied if access is denied, and InvalidRequest if the engine cannot store all of it.
+        """
+
+    @abstractmethod
+    async def delete_moved_secret(self, name: str, caller: Caller) -> None:
+        """Delete a secret with its history after it has been moved. Raises PermissionDenied if the caller may not."""

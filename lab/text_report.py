@@ -1,0 +1,149 @@
+"""Formats the measurements as text for a terminal."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from .commit import Commit, LatencyBreakdown, estimate_saving, latency_breakdown, typical_commit
+from .load import Load
+from .prediction import quantile
+from .study import SLOW_DISK_SECONDS, Findings, Forecast
+from .units import digits, duration
+
+_COMPONENT_LABELS = {
+    "network": "on the network",
+    "disk": "on the disk",
+    "program": "in the program",
+    "waiting": "waiting for earlier commits",
+}
+_BAR_WIDTH = 40
+_MISPREDICTION_FACTOR = 2.0
+"""The factor by which a commit must be slower than predicted to be called a miss."""
+_MIN_RETRANSMIT_SECONDS = 0.05
+"""The minimum latency of a commit that probably waited for a retransmission. It is less than TCP's 200 ms, because the
+commit may have started during the wait."""
+
+
+def _significant_components(latency: float, parts: LatencyBreakdown) -> list[tuple[str, float, str]]:
+    """Return the name, seconds and rounded milliseconds of each latency component above 1 %, longest first.
+
+    The longest absorbs the rounding errors, so that the components add up to the latency.
+    """
+    components = [(name, getattr(parts, name)) for name in _COMPONENT_LABELS]
+    components = sorted(
+        (component for component in components if component[1] > latency / 100), key=lambda component: -component[1]
+    )
+    places = digits(latency)
+    rounded = [round(share * 1000, places) for _, share in components]
+    rounded[0] = round(latency * 1000, places) - sum(rounded[1:])
+    return [(name, share, f"{ms:.{places}f}") for (name, share), ms in zip(components, rounded, strict=True)]
+
+
+def format_breakdown(latency: float, parts: LatencyBreakdown) -> str:
+    """Format a latency and its components: ``5.1 ms: 4.0 on the network, 0.9 on the disk, 0.2 in the program``."""
+    named = ", ".join(f"{ms} {_COMPONENT_LABELS[name]}" for name, _, ms in _significant_components(latency, parts))
+    return f"{latency * 1000:.{digits(latency)}f} ms: {named}"
+
+
+def format_bars(latency: float, parts: LatencyBreakdown) -> str:
+    """Format the latency components as a bar chart."""
+    components = _significant_components(latency, parts)
+    longest = components[0][1]
+    return "\n".join(
+        f"    {name:8} {'█' * max(round(share / longest * _BAR_WIDTH), 1)} {ms} ms" for name, share, ms in components
+    )
+
+
+def format_advice(commit: Commit, ping: float | None) -> str:
+    """Describe how much time a disk or a network that is twice as fast would save."""
+    disk, network = estimate_saving(commit, ping, disk=0.5), estimate_saving(commit, ping, network=0.5)
+    if not commit.round_trip:
+        return f"A disk that is twice as fast would save {duration(disk)}."
+    qualifier = " at most" * (ping is None)  # without a ping, the round trip includes the followers' processing time
+    return (
+        f"Disks that are twice as fast would save {duration(disk)}, and a network that is twice as fast"
+        f" {duration(network)}{qualifier}."
+    )
+
+
+def describe(findings: Findings) -> list[str]:
+    """Return the report on the findings as paragraphs and charts, the most important first."""
+    alone, *_, many = findings.loads
+    commit = typical_commit(alone.commits)
+    parts = latency_breakdown(commit, findings.ping, single_writer=True)
+    paragraphs = [
+        f"A commit takes {format_breakdown(commit.latency, parts)}.",
+        format_bars(commit.latency, parts),
+        format_advice(commit, findings.ping),
+    ]
+    paragraphs += [describe_concurrency(many, findings.ping), format_load_table(findings.loads)]
+    if findings.slow:
+        follower, leader = (
+            duration(typical_commit(findings.slow[role].commits).latency) for role in ("follower", "leader")
+        )
+        paragraphs.append(
+            f"If the disk of one follower takes {duration(SLOW_DISK_SECONDS)} longer, a commit takes {follower}. If it "
+            "is the"
+            f" leader's disk, {leader}."
+        )
+    if "the leader dies" in findings.waits:
+        follower, leader = (duration(findings.waits[f"{role} dies"]) for role in ("a follower", "the leader"))
+        paragraphs.append(f"When a follower dies, a writer waits {follower} at most. When the leader dies, {leader}.")
+    paragraphs += map(describe_forecast, findings.forecasts)
+    if findings.busy:
+        paragraphs.append(
+            "Other programs used this machine at the same time, so all times are too long, most of all the program's."
+        )
+    return paragraphs
+
+
+def describe_concurrency(load: Load, ping: float) -> str:
+    """Describe the throughput and latency with many concurrent writers."""
+    commit = typical_commit(load.commits)
+    return (
+        f"{load.writers} writers at once make {load.rate:,.0f} commits per second. Each commit then takes"
+        f" {format_breakdown(commit.latency, latency_breakdown(commit, ping))}."
+    )
+
+
+def format_load_table(loads: Sequence[Load]) -> str:
+    """Format throughput and latency by number of writers. ``per sync`` is the number of commits that share one
+    fsync.
+    """
+    rows = [f"    {'writers':>7}{'commits/s':>12}{'per sync':>11}{'time':>10}{'p99':>10}"]
+    for load in loads:
+        time, late = duration(typical_commit(load.commits).latency), duration(quantile(load.latencies, 0.99))
+        rows.append(f"    {load.writers:>7}{load.rate:>12,.0f}{load.shared:>11.1f}{time:>10}{late:>10}")
+    return "\n".join(rows)
+
+
+def describe_forecast(forecast: Forecast) -> str:
+    """Compare the predicted latency with the measured one, and explain a large difference."""
+    if not forecast.loss:  # omit the measured median, which can differ from the typical commit's latency
+        expected = duration(quantile(forecast.predicted, 0.5))
+        return f"From separate measurements of network and disk, a commit would be expected to take {expected}."
+    p99, limit = quantile(forecast.measured, 0.99), quantile(forecast.predicted, 0.99)
+    text = (
+        f"If {forecast.loss * 100:g} % of the packets are lost, one commit in a hundred takes longer than"
+        f" {duration(p99)}. The prediction says {duration(limit)}."
+    )
+    if p99 > max(_MISPREDICTION_FACTOR * limit, _MIN_RETRANSMIT_SECONDS):
+        text += (
+            " It misses that TCP sends a lost packet again only after some 200 ms, and that the following commits"
+            " wait for it."
+        )
+    return text
+
+
+def describe_running_server(commits: Sequence[Commit]) -> list[str]:
+    """Return the report on the latest commits of a running server."""
+    commit = typical_commit(commits)
+    parts = latency_breakdown(commit)
+    p99 = quantile([sample.latency for sample in commits], 0.99)
+    return [
+        f"A commit takes {format_breakdown(commit.latency, parts)}.",
+        format_bars(commit.latency, parts),
+        format_advice(commit, None),
+        f"These are the last {len(commits)} commits. One in a hundred took longer than {duration(p99)}."
+        + " The network includes the program of the other nodes." * bool(commit.round_trip),
+    ]

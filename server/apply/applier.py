@@ -1,0 +1,120 @@
+"""Applies a plan to a server."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable
+from pathlib import Path
+
+from ...framework.errors import InvalidRequest
+from .api import Api, ApiError
+from .entry import ConfigFilesError, Data, DeclaredConfig
+from .files import load
+from .plan import Change, Plan, Planner, Problem, fingerprint_values
+from .server_view import UnresolvedReference
+
+_FINGERPRINT_BATCH_SIZE = 200  # objects; after a crash, at most this many are written again
+
+
+class Applier(Planner):
+    """A planner that also applies its plan. It can be interrupted at any time, and the next run continues the work.
+
+    ``done`` is called with each change that was made.
+    """
+
+    def __init__(self, api: Api, folder: DeclaredConfig, done: Callable[[Change], None] = lambda change: None) -> None:
+        super().__init__(api, folder)
+        self._done = done
+        self._pending_fingerprints: dict[str, Data] = {}
+
+    async def apply(self, plan: Plan) -> list[Problem]:
+        """Make the planned changes, and return a problem for each one that the server rejected.
+
+        Rejected changes are retried as long as other changes succeed, because they may depend on those. Objects are
+        deleted last, and only if every other change succeeded.
+        """
+        by_entry = {id(change.entry): change for change in plan.changes if change.entry is not None}
+        ordered = [[by_entry[id(entry)] for entry in stage if id(entry) in by_entry] for stage in self.stages]
+        rejected = [failure for stage in ordered if stage for failure in await self._apply_changes(stage)]
+        while rejected:
+            still_rejected = await self._apply_changes([change for change, _ in rejected])
+            if len(still_rejected) == len(rejected):
+                break
+            rejected = still_rejected
+        if not rejected:
+            rejected += await self._apply_changes([change for change in reversed(plan.changes) if change.entry is None])
+        return [
+            Problem(change.name, change.entry.origin if change.entry else "", reason) for change, reason in rejected
+        ]
+
+    async def _apply_changes(self, changes: Iterable[Change]) -> list[tuple[Change, str]]:
+        """Make independent changes concurrently, and return the rejected ones with their errors."""
+        outcomes = await asyncio.gather(*map(self._try_change, changes))
+        await self._flush_fingerprints()
+        await self.server.refresh()
+        return [outcome for outcome in outcomes if outcome is not None]
+
+    async def _try_change(self, change: Change) -> tuple[Change, str] | None:
+        """Make one change. Return None on success, or the change and the error message."""
+        async with self._semaphore:
+            try:
+                await self._apply_change(change)
+            except UnresolvedReference as missing:
+                return change, f"{missing} does not exist"
+            except (ApiError, ConfigFilesError) as error:
+                if change.entry is not None:
+                    # Read it again on retry: a request from an interrupted run may still have been in flight.
+                    change.resolved = None
+                return change, str(error)
+        self._done(change)
+        return None
+
+    async def _apply_change(self, change: Change) -> None:
+        """Write or delete the object of a change, reading it first if necessary, and queue its fingerprints."""
+        if change.resolved is None:
+            assert change.entry is not None
+            fields = await self.server.resolve_references(change.entry.fields)
+            target = await self.server.resource(change.entry.path, fields)
+            current = await target.read()
+            if current is not None:
+                change.fields = tuple(target.changed_fields(fields, current))
+        else:
+            target, fields, current = change.resolved
+        if change.action == "delete":
+            await target.delete()
+            if not target.is_fully_readable:
+                await self.fingerprints.record({target.name: {}})  # it may be recreated with a different password
+            return
+        if current is None or change.fields:
+            settled = () if current is None else change.skipped_fields
+            await target.write({name: value for name, value in fields.items() if name not in settled}, current)
+        if not target.is_fully_readable:
+            written = await target.read() or {}
+            self._pending_fingerprints[target.name] = fingerprint_values(
+                fields, written, target.changed_fields(fields, written)
+            )
+            if len(self._pending_fingerprints) >= _FINGERPRINT_BATCH_SIZE:
+                await self._flush_fingerprints()
+
+    async def _flush_fingerprints(self) -> None:
+        """Store the queued fingerprints of write-only fields on the server."""
+        pending, self._pending_fingerprints = (
+            {name: values for name, values in self._pending_fingerprints.items() if values},
+            {},
+        )
+        await self.fingerprints.record(pending)
+
+
+async def apply(api: Api, path: Path, *, anywhere: bool = False) -> None:
+    """Reconcile the server with the files at ``path``. See ``load`` for ``anywhere``.
+
+    Raises InvalidRequest with a list of all problems.
+    """
+    try:
+        applier = Applier(api, await asyncio.to_thread(load, path, anywhere=anywhere))
+        plan = await applier.plan()
+        problems = plan.problems + await applier.apply(plan)
+    except (ConfigFilesError, ApiError) as error:
+        raise InvalidRequest(str(error)) from None
+    if problems:
+        raise InvalidRequest("\n".join(map(str, problems)))

@@ -1,0 +1,277 @@
+"""Exports a running server as declarative configuration files: the reverse of `applier`."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import AsyncIterator, Callable, Collection, Iterable, Iterator, Mapping
+from pathlib import Path
+from typing import Any, Final, NamedTuple
+
+from ...framework.files import write_private
+from ..policy import builtin
+from ..requests.quotas import DEFAULT_EXEMPT_PATHS
+from .api import MAX_CONCURRENT_REQUESTS, Api
+from .api_schema import ApiSchema
+from .compare import is_equivalent
+from .documents import as_yaml
+from .entry import ConfigFilesError, Data
+from .objects import GeneratedIdResource, MountResource, Resource, SecretResource
+from .owned import is_unmodified_builtin, list_names, list_objects
+from .references import escape_references, map_strings
+from .server_view import ServerView
+
+_KEY_CONFIG_PATH: Final = re.compile(r"config/(ca|issuers|keys)")
+"""Configuration paths for the keys of a PKI or SSH mount. They are not exported: another server has its own keys."""
+_MOUNT_TYPES_WITH_KEYS: Final = ("pki", "ssh")
+_GENERATED_ENTITY_NAME: Final = re.compile("entity_[0-9a-f]{8}")
+"""Matches the names of entities that were created automatically by a login."""
+_ENTITY_ID_FIELDS: Final = ("entity_ids", "identity_entity_ids")
+"""Fields in which login enforcements and OIDC assignments refer to entities."""
+_REQUIRED_DEPRECATED_FIELDS: Final = ("deny_null_bind", "disable_iss_validation", "issuer", "namespace_in_state")
+"""Deprecated fields without a replacement. Without them, another server would accept different logins."""
+_UNDOCUMENTED_DEFAULT_FIELDS: Final = ("allowed_client_ids", "inheritable", "rate_limit_exempt_paths")
+"""Fields that have a non-empty default on a new server, although the OpenAPI document lists none."""
+_SECRET_FIELDS: Final = ("headers", "tls_certificate_key")
+"""Fields in which the server returns secrets: tokens of audit devices, and private keys for databases."""
+_ID_FIELDS: Final = ("id", "client_id")
+"""Fields of identity objects whose values are specific to this server."""
+
+Files = dict[str, dict[str, Any]]
+"""Exported objects, by file name (without a suffix) and then by API path."""
+
+_POSSIBLE_ID: Final = re.compile(r"[\w-]{8,}")
+_UNSAFE_FILE_CHARS: Final = re.compile(r"^\.|[^\w.-]")
+
+
+class _ExportItem(NamedTuple):
+    """An object to export and its target file. ``schema`` is the OpenAPI path that describes its fields."""
+
+    file: str
+    schema: str
+    object: Resource
+
+
+class Exporter:
+    """Reads the objects of a server and converts them to the content of configuration files."""
+
+    def __init__(self, api: Api) -> None:
+        self._api = api
+        self._server = ServerView(api, {})
+        self._schema = ApiSchema({})
+        self._references_by_id: dict[str, str] = {}
+
+    async def files(self) -> Files:
+        """Export everything except KV secrets. Raises ApiError if a request fails."""
+        await self._refresh()
+        items = [item async for item in self._discover_objects()]
+        responses = await self._read(items)
+        self._references_by_id |= {str(data[name]): f"${{{_reference(item.object)}.{name}}}"
+                      for item, data in zip(items, responses, strict=True) if item.file == "identity"
+                      for name in _ID_FIELDS if data and data.get(name)}  # fmt: skip
+        files: Files = {}
+        login_entity_ids = _login_only_entity_ids(responses, {item.object.path for item in items})
+        for item, data in zip(items, responses, strict=True):
+            if data is None or _is_builtin_default(item.object, data):
+                continue
+            if {str(data.get("id")), str(data.get("canonical_id"))} & login_entity_ids:
+                continue
+            fields = self._export_fields(item, data)
+            # these exist only if a user created them
+            is_named = item.schema.endswith("}") or isinstance(item.object, GeneratedIdResource)
+            if not fields and not is_named:
+                continue
+            objects = files.setdefault(item.file, {})
+            if isinstance(item.object, GeneratedIdResource):
+                objects.setdefault(item.object.path, []).append(fields)
+            else:
+                objects[item.object.path] = fields
+        return files
+
+    async def secrets(self) -> Files:
+        """Export the secrets of all ``kv`` mounts, with their metadata. Raises ApiError if a request fails."""
+        await self._refresh()
+        items = []
+        for point, kind in self._server.mounts.items():
+            if kind in ("kv-v1", "kv-v2"):
+                items += [_ExportItem(f"secrets/{point}", "", item) async for item in list_objects(self._server, point)]
+            if kind == "kv-v2":
+                schema = f"{point}/metadata/{{}}"
+                items += [
+                    _ExportItem(f"secrets/{point}", schema, Resource(self._api, f"{point}/metadata/{name}"))
+                    async for name in list_names(self._api, f"{point}/metadata")
+                ]
+        files: Files = {}
+        for item, data in zip(items, await self._read(items), strict=True):
+            if not item.schema and not isinstance(item.object, SecretResource):  # see objects()
+                data = {"data": data["data"]} if data and data.get("data") is not None else None
+            elif item.schema:
+                data = _non_default_fields(self._schema.fields(item.schema), data or {}) or None
+            if data is not None:
+                files.setdefault(item.file, {})[item.object.path] = data
+        return files
+
+    async def _refresh(self) -> None:
+        """Reload the server's mount tables and OpenAPI document."""
+        await self._server.refresh()
+        self._schema = await self._server.schema()
+
+    async def _discover_objects(self) -> AsyncIterator[_ExportItem]:
+        """Yield every exportable object except KV secrets, and record the references that replace mount accessors."""
+        for table, folder in (("sys/mounts", "mounts"), ("sys/auth", "auth"), ("sys/audit", "")):
+            async for resource in list_objects(self._server, table):
+                name = resource.path.removeprefix(f"{table}/")
+                yield _ExportItem(f"{folder}/{name}" if folder else "server", f"{table}/{{}}", resource)
+            if table == "sys/auth":  # every server has the token auth method, but its tuning can differ
+                yield _ExportItem("auth/token", f"{table}/{{}}", await self._server.resource(f"{table}/token", {}))
+            for name, mount in (await self._api.read(table) or {}).items():
+                self._references_by_id[str(mount.get("accessor"))] = f"${{{table}/{name.strip('/')}.accessor}}"
+        for plugin in (await self._api.read("sys/plugins/catalog") or {}).get("detailed") or ():
+            if plugin.get("sha256"):  # an external plugin; only its latest version is exported
+                path = f"sys/plugins/catalog/{plugin['type']}/{plugin['name']}"
+                yield _ExportItem("server", "sys/plugins/catalog/{}/{}", await self._server.resource(path, {}))
+        for path in GeneratedIdResource.FOLDERS:
+            async for resource in list_objects(self._server, path):
+                yield _ExportItem("identity", path, resource)
+        for point, kind in self._server.mounts.items():
+            for path in self._schema.settings(point):
+                if not (kind in _MOUNT_TYPES_WITH_KEYS and _KEY_CONFIG_PATH.fullmatch(path[len(point) + 1 :])):
+                    yield _ExportItem(_file_name(point, path), path, await self._server.resource(path, {}))
+            if kind not in ("kv-v1", "kv-v2"):
+                async for resource in list_objects(self._server, point):
+                    yield _ExportItem(_file_name(point, resource.path), self._schema.template(resource.path), resource)
+
+    async def _read(self, items: list[_ExportItem]) -> list[Data | None]:
+        """Read the objects concurrently, and return their data in the same order."""
+        semaphore = asyncio.Semaphore(MAX_CONCURRENT_REQUESTS)
+
+        async def read(item: _ExportItem) -> Data | None:
+            async with semaphore:
+                return await item.object.read()
+
+        return await asyncio.gather(*map(read, items))
+
+    def _export_fields(self, item: _ExportItem, actual: Data) -> Data:
+        """Return the fields to write in order to reproduce ``actual``, leaving out defaults and secrets."""
+        fields = _non_default_fields(self._schema.fields(item.schema), actual)
+        fields |= _without_secrets(actual.get("connection_details"))  # of databases
+        match item.object:
+            case MountResource():
+                settings = _non_default_fields(self._schema.fields(f"{item.schema}/tune"), actual.get("config") or {})
+                default_setting = ("token_type", "default-service")  # the default of every new auth method
+                fields["config"] = dict(setting for setting in settings.items() if setting != default_setting)
+                fields["options"] = _without_secrets(fields.get("options"))
+                if actual["type"] == "kv":
+                    fields |= {"type": f"kv-v{(actual.get('options') or {}).get('version') or 1}", "options": {}}
+            case GeneratedIdResource(identifying_fields=identifying_fields):
+                fields = {**identifying_fields, **fields}
+        if item.file == "identity":
+            server_specific = (
+                {*_ID_FIELDS, "issuer"} if item.object.path.startswith("identity/oidc/provider/") else _ID_FIELDS
+            )
+            fields = {name: value for name, value in fields.items() if name not in server_specific}
+            if actual.get("type") == "external":  # its members come from logins
+                fields.pop("member_entity_ids", None)
+        exported: Data = self._replace_ids({name: value for name, value in fields.items() if value != {}})
+        return exported
+
+    def _replace_ids(self, value: Any) -> Any:
+        """Escape ``value`` for a file, and replace server-specific IDs in it with references."""
+        return map_strings(
+            escape_references(value),
+            lambda text: _POSSIBLE_ID.sub(lambda word: self._references_by_id.get(word[0], word[0]), text),
+        )
+
+
+def _reference(resource: Resource) -> str:
+    """Return the name by which configuration files refer to an object."""
+    return resource.name.replace(" ", "/", 1) if isinstance(resource, GeneratedIdResource) else resource.path
+
+
+def _non_default_fields(schemas: Mapping[str, Mapping[str, Any]], actual: Mapping[str, Any]) -> Data:
+    """Return the writable fields of ``actual`` that differ from their defaults, without most deprecated ones."""
+    defaults = {name: schema.get("default") for name, schema in schemas.items()
+               if name in _REQUIRED_DEPRECATED_FIELDS or not schema.get("deprecated")}  # fmt: skip
+    return {
+        name: actual[name]
+        for name, default in defaults.items()
+        if name in actual and (name in _UNDOCUMENTED_DEFAULT_FIELDS or not is_equivalent(default, actual[name]))
+    }
+
+
+def _without_secrets(settings: Data | None) -> Data:
+    """Return the settings without those that hold secrets."""
+    return {name: value for name, value in (settings or {}).items() if name not in _SECRET_FIELDS}
+
+
+def _file_name(point: str, path: str) -> str:
+    """Return the name, without a suffix, of the file for the object at ``path`` in the mount at ``point``."""
+    if path.startswith("sys/policies/"):
+        return "policies"
+    if path.startswith("sys/grants/"):
+        return "grants"
+    if point == "sys":
+        return "server"
+    return point if point == "identity" or point.startswith("auth/") else f"mounts/{point}"
+
+
+def _is_builtin_default(resource: Resource, actual: Data) -> bool:
+    """Return whether a new server already has the object in this state."""
+    if resource.path == "sys/policies/acl/default":
+        return actual.get("policy") == builtin.DEFAULT
+    if resource.path == "sys/auth/token":
+        return not any(value for name, value in actual["config"].items() if name != "token_type")
+    if resource.path == "sys/quotas/config":
+        exempt = actual.get("rate_limit_exempt_paths")
+        return exempt == [*DEFAULT_EXEMPT_PATHS] and not any(value for value in actual.values() if value is not exempt)
+    return is_unmodified_builtin(resource.path, actual)
+
+
+def _login_only_entity_ids(responses: Iterable[Data | None], paths: Collection[str]) -> set[str]:
+    """Return the IDs of entities that were created by a login and never customized or referenced.
+
+    ``responses`` and ``paths`` are the data and the paths of all exported objects.
+    """
+    all_data = [data for data in responses if data]
+    # their members come from logins
+    external_group_ids = {data.get("id") for data in all_data if data.get("type") == "external"}
+    referenced_ids = {id for data in all_data for name in _ENTITY_ID_FIELDS for id in data.get(name) or ()}
+    return {
+        str(data.get("id"))
+        for data in all_data
+        if _GENERATED_ENTITY_NAME.fullmatch(str(data.get("name")))
+        and f"sys/grants/entity/name/{data.get('name')}" not in paths
+        and not (data.get("disabled") or data.get("id") in referenced_ids)
+        and not (
+            data.get("policies") or data.get("metadata") or {*(data.get("direct_group_ids") or ())} - external_group_ids
+        )
+    }
+
+
+def write_files(directory: Path, files: Files, mode: int, encrypt: Callable[[Path, str], str] | None = None) -> None:
+    """Write ``files`` to ``directory`` as YAML. If given, ``encrypt`` is called with each file's path and text.
+
+    Raises ConfigFilesError if a file cannot be written.
+    """
+    try:
+        for path, declared in _assign_file_paths(files):
+            file = directory / path
+            text = as_yaml({name.replace("${", "$${"): fields for name, fields in declared.items()})
+            file.parent.mkdir(parents=True, exist_ok=True)
+            write_private(file, (encrypt(file, text) if encrypt else text).encode(), mode)
+    except OSError as error:
+        raise ConfigFilesError(f"{error.filename or directory} cannot be written: {error.strerror}") from None
+
+
+def _assign_file_paths(files: Files) -> Iterator[tuple[str, dict[str, object]]]:
+    """Yield a safe, unique relative path for each file, with its objects. Names from the server can contain
+    anything.
+    """
+    used_paths: set[str] = set()
+    for name, declared in files.items():
+        directory, slash, rest = name.partition("/")
+        path = base_path = directory + slash + _UNSAFE_FILE_CHARS.sub("-", rest)
+        while path.lower() in used_paths:
+            path = f"{base_path}-{len(used_paths)}"
+        used_paths.add(path.lower())
+        yield f"{path}.yaml", declared

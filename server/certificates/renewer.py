@@ -1,0 +1,170 @@
+"""Obtains the certificate of a listener, and renews it before it expires."""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import logging
+import ssl
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Protocol
+
+from cryptography.hazmat.primitives.asymmetric.ec import EllipticCurvePrivateKey
+from cryptography.hazmat.primitives.serialization import load_pem_private_key
+
+from ...framework.certificates import key_pem, new_key
+from ...framework.clock import Clock, rfc3339
+from ...framework.errors import CaveauError
+from ...framework.http_client import HttpClient
+from ...framework.tasks import wait_at_most
+from ...framework.trust import client_context, read_certificates
+from ..config import ConfigError, ListenerConfig
+from ..config.acme import is_remote
+from ..http.listeners import Listener
+from ..namespaces.tenant import Tenant
+from . import mount
+from .pair import CertificatePair, write
+
+_log = logging.getLogger(__name__)
+_MIN_RETRY_SECONDS, _MAX_RETRY_SECONDS = 5.0, 6 * 3600.0  # bounds of the retry backoff
+_MAX_LOCAL_RETRY_SECONDS = 30.0  # for a local PKI mount
+_CHECK_INTERVAL_SECONDS = 3600.0  # the file may have been replaced
+_LOCAL_CHECK_INTERVAL_SECONDS = 60.0  # the mount may have revoked the certificate or replaced its issuer
+
+
+class _Server(Protocol):
+    clock: Clock
+    tenant: Tenant | None  # of the root namespace; replaced when the node's role changes, and None while sealed
+
+
+class CertificateRenewer:
+    """Renews the certificate of one listener.
+
+    ``on_renewed`` is called after each change of the certificate. ``lock`` is held while a certificate is requested,
+    because all listeners need the same port for http-01.
+    """
+
+    def __init__(self, server: _Server, listener: Listener, on_renewed: Callable[[], None], lock: asyncio.Lock) -> None:
+        self._server, self._listener, self._on_renewed, self._lock = server, listener, on_renewed, lock
+        self._retry_delay = _MIN_RETRY_SECONDS
+        self._last_error = self._excluded_names = ""
+        self._reloaded = asyncio.Event()
+
+    async def run(self) -> None:
+        """Renew the certificate whenever it is due, until cancelled."""
+        while True:
+            self._reloaded.clear()
+            delay = await self.renew_if_due()
+            await wait_at_most(delay, self._reloaded)
+
+    def notify_reload(self) -> None:
+        """Reset the backoff and check immediately, because a configuration reload may have changed or fixed the
+        names.
+        """
+        self._retry_delay = _MIN_RETRY_SECONDS
+        self._reloaded.set()
+
+    async def renew_if_due(self) -> float:
+        """Renew the certificate if necessary. Returns the seconds until the next check."""
+        config = self._listener.config
+        if not config.tls_acme_domains:  # since a reload, the operator supplies the certificate
+            return _CHECK_INTERVAL_SECONDS
+        pair = await asyncio.to_thread(CertificatePair.read, config.tls_cert_file)
+        remote, tenant, directory = is_remote(config), self._server.tenant, config.tls_acme_ca_directory
+        names = (
+            config.tls_acme_domains
+            if remote
+            else await mount.permitted_names(tenant, directory, config.tls_acme_domains)
+        )
+        self._warn_excluded_names(", ".join(name for name in config.tls_acme_domains if name not in names), directory)
+        seconds_until_renewal = 0.0 if pair is None else pair.renewal_time(names, directory) - self._server.clock.time()
+        try:
+            if (
+                pair is not None
+                and seconds_until_renewal > 0
+                and (remote or not await mount.is_rejected_by_clients(tenant, directory, pair))
+            ):
+                return min(seconds_until_renewal, _CHECK_INTERVAL_SECONDS if remote else _LOCAL_CHECK_INTERVAL_SECONDS)
+            async with self._lock:
+                pair = await _obtain_certificate(self._server.tenant, self._listener, names)
+            await asyncio.to_thread(write, config.tls_cert_file, pair.pem)
+            await self._listener.reload()
+        except (CaveauError, ConfigError, OSError) as error:
+            return self._record_failure(error)
+        except Exception as error:  # an unexpected error must not stop future renewals
+            _log.exception("unexpected error while getting a certificate for %s", self._listener.url)
+            return self._record_failure(error)
+        self._on_renewed()
+        # back off, because ACME servers have rate limits
+        if pair.renewal_time(names, directory) <= self._server.clock.time():
+            return self._record_failure(
+                ConfigError("the one it got lacks a name of tls_acme_domains, or this clock is wrong")
+            )
+        self._retry_delay, self._last_error = _MIN_RETRY_SECONDS, ""
+        expires_at = rfc3339(pair.certificate.not_valid_after_utc.timestamp())
+        _log.info("%s has a certificate for %s until %s", self._listener.url, ", ".join(names), expires_at)
+        return _MIN_RETRY_SECONDS
+
+    def _warn_excluded_names(self, names: str, directory: str) -> None:
+        """Warn about names that the issuer's name constraints exclude, once per change."""
+        if names and names != self._excluded_names:
+            _log.warning(
+                "%s gets no certificate for %s: the name constraints of the issuer of %s do not allow it",
+                self._listener.url, names, directory,
+            )  # fmt: skip
+        self._excluded_names = names
+
+    def _record_failure(self, error: Exception) -> float:
+        """Log a failed attempt unless it repeats the last error. Returns the retry delay, and doubles the next one."""
+        if str(error) != self._last_error:
+            self._last_error = str(error)
+            _log.warning("%s has no new certificate yet, and will try again: %s", self._listener.url, error)
+        delay = self._retry_delay
+        self._retry_delay = min(
+            2 * delay, _MAX_RETRY_SECONDS if is_remote(self._listener.config) else _MAX_LOCAL_RETRY_SECONDS
+        )
+        return delay
+
+
+async def _obtain_certificate(tenant: Tenant | None, listener: Listener, names: Sequence[str]) -> CertificatePair:
+    """Obtain a new certificate from the PKI mount or the ACME server. Raises CaveauError or OSError on failure.
+
+    ``names`` applies only to a mount; an ACME order always has all the configured names.
+    """
+    config = listener.config
+    if not is_remote(config):
+        return await mount.obtain(tenant, config.tls_acme_ca_directory, names)
+    from .challenges import ChallengeSolver
+    from .client import AcmeClient
+
+    key = await asyncio.to_thread(_load_account_key, config)
+    http = HttpClient(await asyncio.to_thread(_create_acme_tls_context, config))
+    try:
+        async with ChallengeSolver.open(listener) as challenges:
+            return await AcmeClient(http, config, key).obtain(challenges)
+    finally:
+        await http.close()
+
+
+def _create_acme_tls_context(config: ListenerConfig) -> ssl.SSLContext:
+    """Create the TLS context for connections to the ACME server. Raises ConfigError if the CA file is unusable."""
+    try:
+        return client_context(read_certificates(config.tls_acme_ca_root) if config.tls_acme_ca_root else "")
+    except (OSError, ValueError) as error:  # includes ssl.SSLError
+        raise ConfigError(f"tls_acme_ca_root: {config.tls_acme_ca_root} cannot be used: {error}") from None
+
+
+def _load_account_key(config: ListenerConfig) -> EllipticCurvePrivateKey:
+    """Load or create the ACME account key, which is stored next to the certificate. Raises OSError on failure."""
+    server = hashlib.sha256(config.tls_acme_ca_directory.encode()).hexdigest()[:16]
+    path = Path(config.tls_acme_cache_path, f"account-{server}.pem")
+    try:
+        key = load_pem_private_key(path.read_bytes(), None)
+        if isinstance(key, EllipticCurvePrivateKey):
+            return key
+    except (FileNotFoundError, ValueError):
+        pass
+    key = new_key()
+    write(path, key_pem(key))
+    return key

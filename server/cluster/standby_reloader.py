@@ -1,0 +1,163 @@
+"""Keeps a standby's in-memory state up to date with the writes of other nodes.
+
+Data that is read through the store stays current, because the changed keys are invalidated in the store's cache.
+Settings and objects built from stored data, such as the mount table, are reloaded when one of their keys changes.
+Requests wait for that reload.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable, Collection, Mapping
+from typing import TYPE_CHECKING, Any, Protocol
+from weakref import WeakSet
+
+from ...framework.errors import NotActive, StoredByNewer, StoreError, Unavailable
+from ...storage.barrier import KEYRING, ROOT, WrongRootKey
+from ..audit.devices import HEADERS_KEY
+from ..mounts.layout import NAMESPACES
+from ..settings import Setting, setting_prefix_of
+from ..tokens.token_trees import DISABLED_MOUNTS_PREFIX, FRONTIER_PREFIX
+
+if TYPE_CHECKING:
+    from ...storage.store import Store
+    from ..audit import Broker
+    from ..namespaces.namespaces import Namespaces
+    from ..seal.unseal import SealCore
+
+_log = logging.getLogger(__name__)
+_RELOAD_TIMEOUT_SECONDS = 5.0  # how long a request waits for a reload
+_RETRY_INTERVAL_SECONDS = 1.0
+_ALL = "*"
+_Load = Callable[["Namespaces"], Awaitable[None]]
+
+
+class _Server(Protocol):
+    settings: tuple[Setting[Any], ...]  # their values are attributes of this object
+    namespaces: Namespaces | None  # replaced by ``serve``; None while sealed
+
+    async def serve(self, *, active: bool) -> None: ...
+
+
+class StandbyReloader:
+    """Invalidates changed keys in a standby's store caches, and reloads the objects that are built from them."""
+
+    def __init__(self, server: _Server, seal: SealCore, audit: Broker) -> None:
+        self._server, self._seal = server, seal
+        # Reload functions, keyed by the storage locations that their objects are built from. The order matters, because
+        # later ones can depend on earlier ones. Settings reload themselves (see ``Setting``), and mounts are reloaded
+        # per namespace.
+        self._loaders: Mapping[tuple[str, ...], _Load] = {
+            (KEYRING, ROOT): lambda namespaces: namespaces.barrier.reload(),
+            (setting_prefix_of(NAMESPACES),): lambda namespaces: namespaces.sync_from_store(),
+            (setting_prefix_of(HEADERS_KEY),): lambda namespaces: audit.sync(
+                namespaces.store, active=namespaces.active
+            ),
+            (FRONTIER_PREFIX, DISABLED_MOUNTS_PREFIX): lambda namespaces: namespaces.tokens.trees.sync_from_store(
+                namespaces.store
+            ),
+        }
+        self._stores: WeakSet[Store] = WeakSet()
+        self._locations = {place for places in self._loaders for place in places}
+        self._locations |= {place for setting in server.settings for place in setting.prefixes}
+        self._pending: set[str] = set()  # storage locations, IDs of namespaces whose mounts have changed, or _ALL
+        self._task: asyncio.Task[None] | None = None
+        self.outdated = False  # whether a newer version stored data that this node cannot load
+
+    def track_store(self, store: Store) -> None:
+        """Keep the cache of ``store`` up to date from now on. Call this just before everything is loaded from it."""
+        self._pending.clear()
+        self.outdated = False
+        self._stores.add(store)
+
+    def on_leadership_lost(self) -> None:
+        """Make all tracked stores reject further commits, even those still being loaded, because this node is no longer
+        the leader.
+        """
+        for store in self._stores:
+            store.close(NotActive)
+
+    def on_keys_changed(self, keys: Collection[str] | None) -> None:
+        """Invalidate ``keys``, which other nodes have changed, and schedule the necessary reloads. None means that any
+        key may have changed.
+        """
+        for store in self._stores:
+            store.invalidate(keys)
+        parts = {_ALL} if keys is None else set(filter(None, map(self._reload_target, keys)))
+        self._pending |= parts
+        if parts and self._task is None:
+            self._task = asyncio.create_task(self._reload_loop(), name="follow the active node")
+
+    @property
+    def is_behind(self) -> bool:
+        """Whether objects still have to be reloaded."""
+        return self._task is not None or self.outdated
+
+    async def wait_for_reload(self) -> None:
+        """Wait until all changes received before the call are loaded. Raises Unavailable on timeout."""
+        if (task := self._task) is not None:
+            await asyncio.wait({task}, timeout=_RELOAD_TIMEOUT_SECONDS)
+            if not task.done():
+                raise Unavailable("this node is catching up with the cluster; try again")
+
+    async def _reload_loop(self) -> None:
+        """Reload pending changes under the seal's lock until none is left, retrying after errors."""
+        try:
+            while self._pending:
+                async with self._seal.lock:
+                    parts, self._pending = self._pending, set()
+                    if (namespaces := self._server.namespaces) is None or namespaces.active:
+                        return  # ``serve`` will load everything
+                    try:
+                        await self._reload(parts)
+                        self.outdated = False
+                        continue
+                    except WrongRootKey:
+                        await self._seal.seal_for_stale_root_key()
+                        return
+                    except StoredByNewer as error:
+                        _log.error("the active node answers the requests to this one: %s", error)
+                        self.outdated = True
+                        self._pending |= parts  # retried with the next change
+                        return
+                    except Exception as error:
+                        # a StoreError is expected, e.g. in a worker whose server is stopping
+                        trace = not isinstance(error, StoreError)
+                        _log.error(
+                            "changes by other nodes could not be applied; it will be tried again: %s",
+                            error,
+                            exc_info=trace,
+                        )
+                        self._pending |= parts
+                await asyncio.sleep(_RETRY_INTERVAL_SECONDS)
+        finally:
+            self._task = None
+
+    async def _reload(self, parts: set[str]) -> None:
+        """Reload the objects, settings and mount tables named by ``parts`` (see ``_reload_target``)."""
+        server, namespaces = self._server, self._server.namespaces
+        assert namespaces is not None
+        if _ALL in parts:
+            await server.serve(active=False)
+            return
+        for places, load in self._loaders.items():
+            if not parts.isdisjoint(places):
+                await load(namespaces)
+        for setting in server.settings:
+            if not setting.prefixes.isdisjoint(parts):
+                await setting.load(server, namespaces.store)
+        for namespace in parts - self._locations:
+            await namespaces.sync_mounts(namespace)
+
+    def _reload_target(self, key: str) -> str:
+        """Return what must be reloaded when ``key`` changes: a storage location, a namespace ID, or "" for nearly all
+        keys.
+        """
+        if key.startswith("core/"):
+            place = setting_prefix_of(key)
+            return place if place in self._locations else ""
+        if key.startswith((FRONTIER_PREFIX, DISABLED_MOUNTS_PREFIX)):
+            return FRONTIER_PREFIX
+        namespace, _, below = key.partition("/")[2].partition("/")
+        return namespace if below.startswith("core/") else ""

@@ -1,0 +1,118 @@
+"""Directives of Vault and OpenBao that this server ignores, with the reason.
+
+A configuration that works with Vault therefore also works here. ``debug`` and ``warn`` are the levels at which the
+reason is logged. At the level ``error``, the server does not start unless the directive is disabled, because it would
+accept other clients than the file intends.
+"""
+
+from __future__ import annotations
+
+from typing import Final, Literal, TypeAlias
+
+from ...framework.hcl import Value
+
+Level: TypeAlias = Literal["debug", "warn", "error"]
+IgnoredDirectives: TypeAlias = "dict[str, tuple[Level, str]]"
+
+
+def _build_table(**levels: dict[str, str]) -> IgnoredDirectives:
+    """Build a table of ignored directives. Each keyword is a level, and maps space-separated directive names to their
+    reason.
+    """
+    return {
+        name: (level, reason)  # type: ignore[misc]
+        for level, reasons in levels.items()
+        for names, reason in reasons.items()
+        for name in names.split()
+    }
+
+
+_BELONGS_IN_LISTENER: Final = "it belongs in the telemetry block of a listener"
+SERVER: Final = _build_table(
+    debug={
+        "disable_mlock": "memory is not locked; use encrypted swap, or none",
+        "disable_sealwrap entropy": "the barrier encrypts all entries, and the seal does not encrypt any a second time",
+        "enable_multiseal": "several seals can be configured without it",
+        "disable_performance_standby replication": "there are no performance standbys or replication",
+        "license license_path reporting license_entitlement": "this server needs no licence",
+        "remove_irrevocable_lease_after": "irrevocable leases stay until they can be revoked",
+        "sentinel disable_sentinel_trace": "Sentinel is not part of this server",
+        "disable_indexing imprecise_lease_role_tracking": "leases are always indexed, and their roles are always known",
+        "disable_printable_check": "paths with non-printable characters are always refused",
+        "detect_deadlocks enable_post_unseal_trace post_unseal_trace_directory": (
+            "the server uses no locks between requests, and writes no trace of its start"
+        ),
+        "cluster_cipher_suites": "nodes only use TLS 1.3 among themselves, which has no weak suites",
+        "disable_ssct_tokens": "tokens do not contain the state of the store",
+        "plugin_tmpdir plugin_auto_download plugin_auto_register plugin_download_behavior plugin_download_max_size "
+        "plugin_oci_auth": "plugins are registered programs or Python packages, and do not run in containers",
+        "request_limiter adaptive_overload_protection": "requests are limited by quotas",
+        "experiments feature_flags": "there are no features to switch on",
+        "allow_unauthenticated_workflows": "workflows are not part of this server",
+    },
+    warn={
+        "administrative_namespace_path": (
+            "only the root namespace can use the paths that this would open to another one"
+        ),
+        "observations": "use the audit log and sys/metrics instead",
+        "cloud": "the server is not linked to HCP",
+        "unauthenticated_metrics_access": _BELONGS_IN_LISTENER,
+        "api_proxy auto_auth cache vault": "this is for an agent or a proxy, not for a server",
+        "plugin plugins": (
+            "auth methods and engines such as ldap are part of Caveau, and programs made for Vault are registered "
+            "with plugin register"
+        ),
+    },
+)
+
+LISTENER: Final = _build_table(
+    debug={
+        "tls_prefer_server_cipher_suites": "the server's order of cipher suites is always preferred",
+        "purpose enable_quit agent_api proxy_api disable_request_limiter": "only role limits what a listener serves",
+        "tls_auto_reload tls_auto_reload_interval": "certificates are read again on SIGHUP",
+        "tls_acme_test_ca_directory": "certificates always come from the server in tls_acme_ca_directory",
+        "tls_acme_key_type": "certificates by ACME always have EC keys",
+    },
+    warn={
+        "profiling.unauthenticated_in_flight_request_access": (
+            "as in Vault, this has no effect: set unauthenticated_in_flight_requests_access in "
+            "inflight_requests_logging"
+        ),
+        "cors_enabled cors_allowed_origins cors_allowed_headers": (
+            "CORS is configured through the API, at sys/config/cors"
+        ),
+        "tls_acme_alpn_challenge_port": "the listener itself answers these challenges: forward port 443 to it",
+    },
+    error={
+        "chroot_namespace": "a listener cannot be restricted to a namespace",
+        "x_forwarded_for_client_cert_keep_not_forwarded x_forwarded_for_client_cert_keep_unauthorized": (
+            "the header with a client's certificate is only accepted from an authorized proxy"
+        ),
+    },
+)
+
+TELEMETRY: Final = _build_table(
+    warn={
+        "unauthenticated_metrics_access": _BELONGS_IN_LISTENER,
+        "statsd_address statsite_address dogstatsd_addr dogstatsd_tags circonus_api_app circonus_api_token "
+        "circonus_api_url circonus_broker_id circonus_broker_select_tag circonus_check_display_name "
+        "circonus_check_force_metric_activation circonus_check_id circonus_check_instance_id "
+        "circonus_check_search_tag circonus_check_tags circonus_submission_interval circonus_submission_url "
+        "stackdriver_debug_logs stackdriver_location stackdriver_namespace stackdriver_project_id": (
+            "metrics are not pushed: let Prometheus or an agent read sys/metrics"
+        ),
+    },
+)
+
+ONCE_IGNORED: Final[dict[str, Value | None]] = {
+    **dict.fromkeys((
+        "cache_static_secrets", "max_json_token", "max_token_header_size", "plugin_file_permissions", "plugin_file_uid",
+        "static_secret_token_capability_refresh_interval", "tls_key_exchange_preferences",
+    )),
+    "disable_caching_dynamic_secrets": True,
+    "disable_replication_status_endpoints": True,
+    "enable_unauthenticated_access": [],
+    "static_secret_token_capability_refresh_behavior": "pessimistic",
+}  # fmt: skip
+"""Directives that an earlier release ignored. It started with any value for them, so an invalid one is only a warning.
+If the default is the permissive choice, the restrictive value given here is used instead."""

@@ -1,0 +1,105 @@
+"""Log messages about directives that have no effect, or not the configured one."""
+
+from __future__ import annotations
+
+import re
+import sys
+from collections.abc import Iterator
+from dataclasses import fields
+from typing import Any, Final
+
+from ...framework.jsonlimits import MAX_DEPTH
+from .listener import ListenerConfig
+from .model import SHARE_OPERATIONS, ServerConfig, TelemetryConfig
+
+Reasons = dict[str, tuple[str, str]]
+
+SERVER: Final[Reasons] = {
+    "ha_storage": ("warn", "this node serves alone; nothing is stored there"),
+    "unsafe_cross_namespace_identity": ("debug", "identities stay in their namespace"),
+}
+WITHOUT_RAFT: Final[Reasons] = {
+    "cluster_addr": ("debug", "this node serves alone"),
+    "disable_clustering": ("debug", "this node serves alone"),
+    "disable_standby_reads": ("debug", "this node serves alone"),
+    "enable_response_header_raft_node_id": ("debug", "this node is not part of a Raft cluster"),
+}
+"""Directives without effect if the store is not raft."""
+WITH_TRACING: Final[Reasons] = {
+    "worker_processes": ("warn", "otlp_endpoint asks for traces, and other processes make none"),
+}
+MACOS: Final[Reasons] = {
+    "worker_processes": ("warn", "macOS has no sockets of the kind that they need"),
+}
+TELEMETRY: Final[Reasons] = {
+    "add_mount_point_rollback_metrics": ("debug", "attempts to undo interrupted work are always measured by mount"),
+}
+LISTENER: Final[Reasons] = {
+    "cluster_address": ("debug", "this node serves alone"),
+}
+
+_URL = re.compile(r"https?://[^/]", re.IGNORECASE)
+
+
+def ineffective_directives(config: ServerConfig) -> Iterator[tuple[str, str]]:
+    """Yield a log level and a message for each configured directive that has no effect or only a partial one."""
+    source = ", ".join(config.sources) or "configuration"
+    standalone = config.storage is None or config.storage.type != "raft"
+    reasons = SERVER | (WITHOUT_RAFT if standalone else {}) | (WITH_TRACING if config.telemetry.otlp_endpoint else {})
+    reasons |= MACOS if sys.platform == "darwin" else {}
+    yield from _non_default_notices(config, ServerConfig(), reasons, source)
+    yield from _non_default_notices(config.telemetry, TelemetryConfig(), TELEMETRY, source)
+    yield from (("warn", text) for text in _value_warnings(config, source))
+    if standalone:
+        for listener in config.listeners:
+            yield from _non_default_notices(listener, ListenerConfig(), LISTENER, listener.origin)
+
+
+def unauthenticated_access_warning(config: ServerConfig) -> str:
+    """Return a warning if a listener serves generate-root or rekey without a token, and otherwise ""."""
+    served = {
+        "generate-root": any(not listener.disable_unauthed_generate_root_endpoints for listener in config.listeners),
+        "rekey": any(not listener.disable_unauthed_rekey_endpoints for listener in config.listeners),
+    }
+    names = [name for name, is_served in served.items() if is_served and not config.needs_token(name)]
+    if not names:
+        return ""
+    return (
+        f"anyone who can reach this server can start or cancel {' and '.join(names)} without a token, and key shares "
+        "alone complete the operation. To require a token, set enable_unauthenticated_access = []"
+    )
+
+
+def _value_warnings(config: ServerConfig, source: str) -> Iterator[str]:
+    """Yield a warning for each value that is unsafe or does not behave as written."""
+    if config.api_addr and not _URL.match(config.api_addr):
+        yield f"{source}: api_addr: {config.api_addr!r} is no URL, so clients cannot use it: write https://HOST:PORT"
+    for name in config.enable_unauthenticated_access or ():
+        if name not in SHARE_OPERATIONS:
+            names = " and ".join(SHARE_OPERATIONS)
+            yield f"{source}: enable_unauthenticated_access: {name[:64]!r} opens nothing: the names are {names}"
+    for listener in config.listeners:
+        origin, depth = listener.origin, listener.max_json_depth
+        if listener.proxy_protocol_behavior and listener.type == "unix":
+            yield f"{origin}: proxy_protocol_behavior has no effect on a Unix socket"
+        elif listener.proxy_protocol_behavior == "use_always":
+            yield (
+                f"{origin}: proxy_protocol_behavior = use_always lets every client choose its own address: use "
+                "deny_unauthorized with proxy_protocol_authorized_addrs"
+            )
+        if listener.tls_min_version < "tls12" and not listener.tls_disable:
+            yield (
+                f"{origin}: tls_min_version = {listener.tls_min_version} acts as tls12: older versions are insecure "
+                "and "
+                "not offered"
+            )
+        if not 0 <= depth <= MAX_DEPTH:
+            yield f"{origin}: max_json_depth = {depth} acts as {MAX_DEPTH}, which is as much as there is"
+
+
+def _non_default_notices(config: Any, defaults: Any, reasons: Reasons, source: str) -> Iterator[tuple[str, str]]:
+    """Yield a log level and a message for each field in ``reasons`` that is not at its default."""
+    for config_field in fields(config):
+        if config_field.name in reasons and getattr(config, config_field.name) != getattr(defaults, config_field.name):
+            level, reason = reasons[config_field.name]
+            yield level, f"{source}: {config_field.name} has no effect: {reason}"

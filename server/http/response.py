@@ -1,0 +1,208 @@
+"""HTTP/1.1 responses, each sent in a single write.
+
+A response is complete when it is created, so its status line, headers and body are written together.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import re
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from email.utils import formatdate
+from functools import lru_cache
+from http import HTTPStatus
+from time import time
+
+import orjson
+
+from .http_request import HTTP_1_0, HttpRequest
+
+HSTS = "max-age=31536000; includeSubDomains"
+
+_COMMON_HEADERS = (
+    "Cache-Control: no-store\r\n"
+    f"Strict-Transport-Security: {HSTS}\r\n"
+    "X-Content-Type-Options: nosniff\r\n"
+    "Server: Caveau\r\n"
+)
+"""The headers of every response. A response's own headers of the same name replace them."""
+_JSON_CONTENT_TYPE = "Content-Type: application/json\r\n"
+_PHRASES = {status.value: status.phrase for status in HTTPStatus}
+_HEADS = {
+    status: f"HTTP/1.1 {status} {_PHRASES.get(status, '')}\r\n{_JSON_CONTENT_TYPE}{_COMMON_HEADERS}"
+    for status in range(200, 600)  # callers of sys/health can choose any status
+}
+_HEADS[101] = f"HTTP/1.1 101 {_PHRASES[101]}\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n{_COMMON_HEADERS}"
+_COMMON_HEADER_NAMES = frozenset(
+    line.partition(":")[0].lower() for line in (_JSON_CONTENT_TYPE + _COMMON_HEADERS).splitlines()
+)
+_CONTROL_CHARACTERS = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")  # RFC 9110 section 5.5
+_SMALL_BODY_BYTES = 64 << 10  # larger responses are written directly, with backpressure
+_STREAM_WRITE_TIMEOUT_SECONDS = 10.0  # how long a stream waits for its client to read
+_BODILESS_STATUSES = frozenset({204, 304})
+Handle = Callable[[HttpRequest, str], Awaitable["HttpResponse"]]
+"""Handles a request that another node has forwarded. The second argument is the request ID."""
+
+
+class HttpResponse:
+    """An HTTP response with a ``status`` and a ``body``, which is JSON by default. ``headers`` extend the common
+    ones.
+    """
+
+    __slots__ = ("body", "headers", "keep_alive", "status")
+
+    def __init__(self, status: int, body: bytes = b"", headers: Mapping[str, str] | None = None) -> None:
+        self.status = status
+        self.body = body
+        self.headers: dict[str, str] = dict(headers) if headers else {}
+        self.keep_alive: bool | None = None
+
+    def force_close(self) -> None:
+        """Close the connection after this response."""
+        self.keep_alive = False
+
+    def try_enqueue(self, request: HttpRequest) -> bool:
+        """Queue the response to be sent with the others from this event loop iteration.
+
+        Returns False if it must be sent with ``send`` instead, because it is large or the last on its connection.
+        Raises ConnectionError if the client has disconnected.
+        """
+        if len(self.body) > _SMALL_BODY_BYTES:
+            return False
+        text, transport = self._serialize(request), self._require_transport(request)
+        if not self.keep_alive:
+            return False
+        request.protocol.outbox.enqueue(transport, text)
+        return True
+
+    async def send(self, request: HttpRequest) -> None:
+        """Send the response, waiting if the client reads slowly. Raises ConnectionError if the client has
+        disconnected.
+        """
+        large = len(self.body) > _SMALL_BODY_BYTES and self.status not in _BODILESS_STATUSES
+        if large:
+            await asyncio.sleep(0)  # building the body was slow and copying it will be too, so let others run
+            text = self._serialize_head(request, f"Content-Length: {len(self.body)}\r\n")
+        else:
+            text = self._serialize(request)
+        transport = self._require_transport(request)
+        request.protocol.outbox.flush()  # send earlier pipelined responses first
+        transport.write(text)
+        if large and request.method != "HEAD":
+            transport.write(self.body)
+        if request.protocol.writing_paused:
+            await request.protocol.drained()
+
+    def _serialize(self, request: HttpRequest) -> bytes:
+        """Serialize the status line, headers and body, with a fast path for a plain 200 response."""
+        if self.status == 200 and not self.headers and self.keep_alive is None and request.cached_head is not None:
+            self.keep_alive = request.response_started = True
+            return serialize_ok_response(self.body)
+        if self.status in _BODILESS_STATUSES:
+            return self._serialize_head(request, "")
+        head = self._serialize_head(request, f"Content-Length: {len(self.body)}\r\n")
+        return head if request.method == "HEAD" else head + self.body
+
+    def _serialize_head(self, request: HttpRequest, framing: str) -> bytes:
+        """Serialize the status line and headers. ``framing`` holds the header lines that delimit the body."""
+        if self.keep_alive is None:
+            self.keep_alive = request.keep_alive
+        head = _HEADS[self.status]
+        if self.headers:
+            head = _merge_headers(head, self.headers)
+        if not self.keep_alive:
+            framing += "Connection: close\r\n"
+        elif request.version == HTTP_1_0:
+            framing += "Connection: keep-alive\r\n"
+        request.response_started = True
+        text = f"{head}{framing}Date: {_http_date(int(time()))}\r\n\r\n"
+        return text.encode("utf-8", "surrogateescape")
+
+    @staticmethod
+    def _require_transport(request: HttpRequest) -> asyncio.Transport:
+        """Return the request's transport. Raises ConnectionResetError if the connection is closed."""
+        transport = request.protocol.transport
+        if transport is None:
+            raise ConnectionResetError("the client has closed the connection")
+        return transport
+
+
+class StreamingResponse(HttpResponse):
+    """A response with a streamed, chunked body (RFC 9112 section 7.1). The connection closes after it.
+
+    While there is no data, ``pieces`` must periodically yield empty bytes, so that a disconnected client is detected.
+    """
+
+    __slots__ = ("_pieces",)
+
+    def __init__(self, status: int, pieces: AsyncIterator[bytes], headers: Mapping[str, str] | None = None) -> None:
+        # This header makes nginx and similar proxies forward each chunk immediately instead of buffering.
+        super().__init__(status, headers={**(headers or {}), "X-Accel-Buffering": "no"})
+        self._pieces = pieces
+        self.keep_alive = False
+
+    def try_enqueue(self, request: HttpRequest) -> bool:
+        return False
+
+    async def send(self, request: HttpRequest) -> None:
+        transport = self._require_transport(request)
+        chunked = request.version != HTTP_1_0
+        request.protocol.outbox.flush()
+        transport.write(self._serialize_head(request, "Transfer-Encoding: chunked\r\n" if chunked else ""))
+        async with contextlib.aclosing(self._pieces) as pieces:  # type: ignore[type-var]  # generators, all of them
+            async for piece in pieces:
+                if transport.is_closing() or (request.protocol.half_closed and not piece):
+                    raise ConnectionResetError("the client has closed the connection")
+                if piece:
+                    transport.write(b"%x\r\n%b\r\n" % (len(piece), piece) if chunked else piece)
+                    if request.protocol.writing_paused:
+                        await self._wait_for_drain(request, transport)
+        if chunked and not transport.is_closing():
+            transport.write(b"0\r\n\r\n")
+
+    async def _wait_for_drain(self, request: HttpRequest, transport: asyncio.Transport) -> None:
+        """Wait until the client has received what was written. Raises ConnectionError if that takes too long."""
+        try:
+            async with asyncio.timeout(_STREAM_WRITE_TIMEOUT_SECONDS):
+                await request.protocol.drained()
+        except TimeoutError:
+            transport.abort()
+            raise ConnectionResetError("the client does not read its answer") from None
+
+
+def serialize_ok_response(body: bytes) -> bytes:
+    """Serialize the most common response: status 200 with a JSON body and no extra headers."""
+    return _plain_head(int(time()), len(body)) + body
+
+
+@lru_cache(64)
+def _plain_head(now: int, length: int) -> bytes:
+    """Return the cached head of a plain 200 response, for a time in whole seconds and a body length."""
+    return f"{_HEADS[200]}Date: {_http_date(now)}\r\nContent-Length: {length}\r\n\r\n".encode()
+
+
+@lru_cache(1)
+def _http_date(now: int) -> str:
+    return formatdate(now, usegmt=True)
+
+
+def build_error_response(status: int, messages: list[str]) -> HttpResponse:
+    """Build an error response in Vault's format, ``{"errors": [...]}``."""
+    return HttpResponse(status, orjson.dumps({"errors": messages}) + b"\n")
+
+
+def _merge_headers(head: str, headers: Mapping[str, str]) -> str:
+    """Add ``headers`` to a serialized head, replacing common headers of the same name.
+
+    Raises ValueError for control characters, which could inject another header line.
+    """
+    replaced = {name.lower() for name in headers} & _COMMON_HEADER_NAMES
+    if replaced:
+        status, *lines = head.splitlines(keepends=True)
+        head = status + "".join(line for line in lines if line.partition(":")[0].lower() not in replaced)
+    for name, value in headers.items():
+        if _CONTROL_CHARACTERS.search(name) or _CONTROL_CHARACTERS.search(value) or ":" in name:
+            raise ValueError("a response header has a control character in it")
+        head += f"{name}: {value}\r\n"
+    return head

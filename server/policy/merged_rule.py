@@ -1,0 +1,272 @@
+"""The merged rules for a path, from all policies of a token."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+from functools import cached_property
+from typing import Any, Final
+from weakref import WeakValueDictionary
+
+from ...framework.limits import min_limit
+from ...framework.records import dataclass
+from ...framework.wire import INT, parse_bool
+from .control import Control
+from .parse import Parameters, Pattern, Rule
+
+OPERATIONS: Final = frozenset({"create", "read", "update", "patch", "delete", "list", "scan"})
+_WITH_PARAMETERS: Final = frozenset({"create", "read", "update", "patch"})
+
+
+@dataclass(frozen=True, slots=True)
+class Decision:
+    """The result of a policy check.
+
+    ``conditional`` is whether the request could be denied with other data or another wrapping TTL. ``sudo`` is whether
+    the rule grants sudo; the caller knows whether the route requires it. ``path`` and ``policies`` identify the rule
+    and policies behind the decision, and ``reason`` explains a denial. These are for the audit log and operators, not
+    for the client. ``pagination_limit`` (0: none) is the default ``limit`` of a list request. ``filter_path`` is for
+    ``ACL.visible_keys``. ``control`` has the required approvals, or None. With ``filter_before_paging``, ``after`` and
+    ``limit`` apply to the filtered list, because otherwise the boundaries of pages would reveal the hidden keys.
+    """
+
+    allowed: bool
+    root: bool = False
+    conditional: bool = False
+    sudo: bool = False
+    path: str = ""
+    policies: tuple[str, ...] = ()
+    reason: str = ""
+    pagination_limit: int = 0
+    filter_path: str = ""
+    control: Control | None = None
+    filter_before_paging: bool = False
+
+
+class MergedRule:
+    """The rules for a path, each with the name of its policy. They are only merged to one ``rule`` when a request needs
+    it, since most rules of a large policy are never needed."""
+
+    def __init__(self, path: str, rules: tuple[tuple[str, Rule], ...]) -> None:
+        self.path = path
+        self.rules = rules
+
+    def grants_anything(self) -> bool:
+        """Return whether any operation is allowed, without merging the rules."""
+        capabilities = {capability for _, rule in self.rules for capability in rule.capabilities}
+        return bool(capabilities) and "deny" not in capabilities
+
+    @cached_property
+    def rule(self) -> Rule:
+        return _merge_rules([rule for _, rule in self.rules])
+
+    @cached_property
+    def conditional(self) -> bool:
+        """Whether the rule constrains parameters, response wrapping or pagination. See ``denial_reason``."""
+        rule = self.rule
+        return bool(
+            rule.allowed or rule.denied or rule.required or rule.min_wrapping_ttl or rule.max_wrapping_ttl
+            or rule.pagination_limit
+        )  # fmt: skip
+
+    @cached_property
+    def decisions(self) -> Mapping[str, Decision]:
+        """The decision for each operation, regardless of its parameters."""
+        return {operation: self._decision(operation) for operation in OPERATIONS}
+
+    def _decision(self, operation: str) -> Decision:
+        rule, is_listing = self.rule, operation in ("list", "scan")
+        allowed = operation in rule.capabilities
+        decisive, sources = operation if allowed else "deny", self.sources()
+        return Decision(
+            allowed=allowed,
+            conditional=self.conditional,
+            sudo="sudo" in rule.capabilities,
+            path=self.path,
+            policies=tuple(name for name, capabilities in sources.items() if decisive in capabilities)
+            or tuple(sources),
+            reason="" if allowed else f"the rule does not grant {operation}",
+            pagination_limit=rule.pagination_limit if is_listing else 0,
+            filter_path=rule.filter_path if is_listing else "",
+            control=_control(rule, operation) if allowed else None,
+        )
+
+    def sources(self) -> dict[str, set[str]]:
+        """Return the capabilities that each policy contributes."""
+        by_policy: dict[str, set[str]] = {}
+        for policy, rule in self.rules:
+            by_policy.setdefault(policy, set()).update(rule.capabilities)
+        return by_policy
+
+    def denial_reason(self, operation: str, data: Mapping[str, Any], wrap_ttl: float | None) -> str:
+        """Return why a granted operation is denied because of its parameters or wrapping, or an empty string.
+
+        The reason never contains values from ``data``.
+        """
+        if self.rule.max_wrapping_ttl and (wrap_ttl is None or wrap_ttl > self.rule.max_wrapping_ttl):
+            return "the response must be wrapped, for no longer than the rule's max_wrapping_ttl"
+        if self.rule.min_wrapping_ttl and (wrap_ttl is None or wrap_ttl < self.rule.min_wrapping_ttl):
+            return "the response must be wrapped, for no less than the rule's min_wrapping_ttl"
+        if operation in _WITH_PARAMETERS:
+            return self._check_parameters(data)
+        if self.rule.pagination_limit and operation == "list":
+            return self._check_limit(data.get("limit"))
+        return ""
+
+    def _check_parameters(self, data: Mapping[str, Any]) -> str:
+        """Check ``data`` against the required, denied and allowed parameters. Return the violation, or an empty
+        string.
+        """
+        for name in self.rule.required:
+            if name.lower() not in data:
+                return f"parameter {name} is required"
+        if not data:
+            return ""
+        if "*" in self.rule.denied:
+            return "every parameter is denied"
+        for name, value in data.items():
+            values = self.rule.denied.get(name.lower())
+            if values is not None and _is_denied(value, values):
+                return f"parameter {name.lower()} is denied"
+        if not self.rule.allowed or self.rule.allowed.keys() == {"*"}:
+            return ""
+        for name, value in data.items():
+            values = self.rule.allowed.get(name.lower())
+            if "*" not in self.rule.allowed if values is None else not _is_allowed(value, values):
+                return f"parameter {name.lower()} is not allowed"
+        return ""
+
+    def _check_limit(self, requested: object) -> str:
+        """Check a requested list limit against ``pagination_limit``. Return the violation, or an empty string."""
+        try:
+            limit = INT.parse(requested or 0)
+        except ValueError:
+            return ""  # the route reports this error
+        return "" if 0 <= limit <= self.rule.pagination_limit else "limit is above the rule's pagination_limit"
+
+
+_shared: WeakValueDictionary[tuple[object, ...], MergedRule] = WeakValueDictionary()
+
+
+def intern_merged_rule(path: str, rules: tuple[tuple[str, Rule], ...]) -> MergedRule:
+    """Return the shared ``MergedRule`` for ``path`` and its ``rules``.
+
+    The ACLs of many entities have most paths in common, so equal instances are interned, keyed by the ``id`` of their
+    rules. Each instance references its rules, so that no other object can reuse those IDs.
+    """
+    key = (path, *[part for name, rule in rules for part in (name, id(rule))])
+    grant = _shared.get(key)
+    if grant is None:
+        grant = _shared[key] = MergedRule(path, rules)
+    return grant
+
+
+def _merge_rules(rules: Sequence[Rule]) -> Rule:
+    """Merge rules for the same path. Capabilities accumulate, deny overrides all others, and the lowest limit
+    applies.
+    """
+    capabilities = frozenset(capability for rule in rules for capability in rule.capabilities)
+    return replace(
+        rules[0],
+        capabilities=capabilities if capabilities and "deny" not in capabilities else frozenset({"deny"}),
+        allowed=_merge_parameters(rule.allowed for rule in rules),
+        denied=_merge_parameters(rule.denied for rule in rules),
+        required=tuple(dict.fromkeys(name for rule in rules for name in rule.required)),
+        min_wrapping_ttl=min_limit(*(rule.min_wrapping_ttl for rule in rules)),
+        max_wrapping_ttl=min_limit(*(rule.max_wrapping_ttl for rule in rules)),
+        pagination_limit=min_limit(*(rule.pagination_limit for rule in rules)),
+        filter_path=next((rule.filter_path for rule in rules if rule.filter_path), ""),
+        factors=tuple(dict.fromkeys(factor for rule in rules for factor in rule.factors)),
+        control_ttl=min_limit(*(rule.control_ttl for rule in rules)),
+        event_types=tuple(
+            event_type for rule in rules if "subscribe" in rule.capabilities for event_type in rule.event_types
+        ),
+    )
+
+
+def _merge_parameters(constraints: Iterable[Parameters]) -> Parameters:
+    """Merge parameter constraints. An empty list of values means any value, and overrides other lists."""
+    merged: dict[str, tuple[Pattern, ...]] = {}
+    for parameters in constraints:
+        for name, values in parameters.items():
+            previous = merged.get(name)
+            merged[name] = values if previous is None else (*previous, *values) if previous and values else ()
+    return merged
+
+
+def _control(rule: Rule, operation: str) -> Control | None:
+    """Return the control group requirements of a rule for an operation, or None."""
+    factors = tuple(factor for factor in rule.factors if not factor.capabilities or operation in factor.capabilities)
+    sudo = tuple(factor for factor in rule.factors if "sudo" in factor.capabilities)
+    return Control(factors, sudo, rule.control_ttl) if factors or sudo else None
+
+
+def _is_allowed(value: object, patterns: tuple[Pattern, ...]) -> bool:
+    """Return whether a value, or every item of a list, matches a pattern. An empty tuple allows everything."""
+    if _matches_any(value, patterns):
+        return True
+    items = _items(value)
+    return bool(items) and all(_matches_any(item, patterns) for item in items)
+
+
+def _is_denied(value: object, patterns: tuple[Pattern, ...]) -> bool:
+    """Return whether a value, or any item of a list, matches a pattern. An empty tuple denies everything.
+
+    Clients can spell many values in several ways. Letter case and surrounding spaces are ignored, as they are in policy
+    names. Numbers and booleans can also be sent as strings.
+    """
+    return not patterns or any(
+        _matches_loosely(item, pattern) for item in (value, *_items(value)) for pattern in patterns
+    )
+
+
+def _matches_loosely(value: Any, pattern: Any) -> bool:
+    """Match a value against a pattern, ignoring case, surrounding spaces and the spelling of booleans."""
+    if isinstance(value, bool) or isinstance(pattern, bool):
+        try:
+            return parse_bool(value) is parse_bool(pattern)
+        except ValueError:
+            return False
+    return _matches(_normalize_scalar(value), _normalize_scalar(pattern))
+
+
+def _normalize_scalar(value: Any) -> Any:
+    return str(value).strip().lower() if isinstance(value, str | int | float) else value
+
+
+def _items(value: object) -> list[Any]:
+    """Return the items of a list or of a comma-separated string."""
+    if isinstance(value, str):
+        return [item.strip() for item in value.split(",")] if value else []
+    return value if isinstance(value, list) else []
+
+
+def _matches_any(value: object, patterns: tuple[Pattern, ...]) -> bool:
+    """Return whether ``value`` matches one of ``patterns``, or there are no patterns."""
+    return not patterns or any(_matches(value, pattern) for pattern in patterns)
+
+
+def _matches(value: object, pattern: Pattern) -> bool:
+    """Match a value against a pattern, in which a leading or trailing ``*`` is a wildcard."""
+    if isinstance(value, str) and isinstance(pattern, str):
+        if len(pattern) < 2:
+            return value == pattern
+        head, tail = pattern.startswith("*"), pattern.endswith("*")
+        if head and tail:
+            return pattern[1:-1] in value
+        if head:
+            return value.endswith(pattern[1:])
+        if tail:
+            return value.startswith(pattern[:-1])
+    return _equal(value, pattern)
+
+
+def _equal(value: object, pattern: Pattern) -> bool:
+    """Compare deeply, except that numbers are never equal, as in Vault, which compares Go types."""
+    if isinstance(value, str | bool):
+        return type(value) is type(pattern) and value == pattern
+    if isinstance(value, list) and isinstance(pattern, list):
+        return len(value) == len(pattern) and all(map(_equal, value, pattern))
+    if isinstance(value, Mapping) and isinstance(pattern, dict):
+        return value.keys() == pattern.keys() and all(_equal(value[name], part) for name, part in pattern.items())
+    return False

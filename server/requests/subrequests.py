@@ -1,0 +1,122 @@
+"""Subrequests, which the server makes on behalf of a caller whose request names additional paths in its body.
+
+Each goes through the same steps as an external request: namespace, rate limits, policies, approvals, filters and audit
+log. Nothing else decides what is allowed on those paths.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from ...framework import Request, Response
+from ...framework.errors import PermissionDenied
+from ...framework.messages import NOTHING, Handler
+from ..mounts.canonical import path_problem, resolve_by_route
+from ..policy import Decision
+from .request import CoreRequest, LogicalRequest, ParentRequest
+
+_LIMITED_USES_HINT: Final = (
+    "This consists of several requests, for which a token with a limited number of uses is not enough."
+)
+
+
+class Subrequests:
+    """Makes subrequests with the caller's token, in the parent's transaction if it has one. ``point`` prefixes all
+    paths.
+
+    With ``stored_names``, paths are not validated, so that a secret can be found and renamed if an earlier release has
+    stored it under an invalid name. Policies still apply to the literal name. Never use this to create anything.
+    """
+
+    def __init__(self, req: CoreRequest, point: str = "", *, stored_names: bool = False) -> None:
+        self._req = req
+        self._point = point
+        self._stored_names = stored_names
+
+    async def ask(
+        self,
+        op: str,
+        path: str,
+        data: Mapping[str, Any] = NOTHING,
+        handler: Handler | None = None,
+        *,
+        large: bool = False,
+    ) -> Response:
+        """Make a subrequest and return its response. See ``Caller``."""
+        req, parent = self._req, self._req.incoming
+        if req.caller.num_uses:
+            raise PermissionDenied(hint=_LIMITED_USES_HINT)
+        parent.outcome.subrequest_count += 1
+        incoming = LogicalRequest(
+            f"{parent.id}-{parent.outcome.subrequest_count}",
+            op,
+            self._point + path,
+            token=parent.token,
+            data=data,
+            headers=parent.headers,
+            remote_address=parent.remote_address,
+            peer_certificates=parent.peer_certificates,
+            peer=parent.peer,
+            namespace=parent.namespace,
+            large=large,
+            parent=ParentRequest(req.root, req.after_commit, handler, self._stored_names),
+        )
+        try:
+            return await req.tenant.hooks.handle_subrequest(incoming)
+        except PermissionDenied as error:
+            route = resolve_by_route(req.tenant.router, op, incoming.path).route
+            needed = "create" if op == "update" and route is not None and route.exists else op
+            message = f"permission denied: this needs the capability {needed} for {incoming.path}"
+            raise PermissionDenied(message, error.hint) from None
+
+    def may(self, op: str, path: str, data: Mapping[str, Any] = NOTHING, *, below: str = "") -> bool:
+        """Return whether the caller's policies allow a request, without making it.
+
+        ``below`` is the relative path of a child namespace, if the request is not for the current one.
+        """
+        return (decision := self.decision(op, path, data, below)) is not None and decision.allowed
+
+    def decision(self, op: str, path: str, data: Mapping[str, Any] = NOTHING, below: str = "") -> Decision | None:
+        """Return the policy decision for a request without making it, or None if it needs approval or has no route."""
+        req, path = self._req, self._point + path
+        resolved = resolve_by_route(req.tenant.router, op, path)
+        if (route := resolved.route) is None or (path_problem(op, path) and not self._stored_names):
+            return None
+        acl_path = req.tenant.acl_path(req.caller, below + resolved.path)
+        decision = req.permissions.decide(op, acl_path, route, names=resolved.names, data=data)
+        if decision.control is not None and decision.control.required_factors(sudo=route.sudo):
+            return None
+        return decision
+
+
+def is_allowed_in_namespace(req: CoreRequest, namespace: str) -> bool:
+    """Return whether the caller's policies also allow the same request in ``namespace``.
+
+    ``namespace`` is the full path of the request's namespace or of a descendant, which may be locked or deleted.
+    """
+    below, incoming = namespace.removeprefix(req.tenant.namespace.path), req.incoming
+    return not below or Subrequests(req).may(incoming.op, incoming.path, incoming.data, below=below)
+
+
+def constant_handler(data: Mapping[str, Any]) -> Handler:
+    """Return a handler that responds with ``data``, which the client receives in another form."""
+
+    async def respond(req: Request, p: Any) -> Mapping[str, Any]:
+        return data
+
+    return respond
+
+
+def transactional(handler_name: str) -> Handler:
+    """Return a handler that calls the route's own, for a subrequest that writes in ``sys/``.
+
+    The pipeline rejects those by default, because many of them change the running server. Use this only for a handler
+    that has no effect before the commit.
+    """
+
+    async def handle(req: Request, p: Any) -> Any:
+        assert isinstance(req, CoreRequest)
+        return await getattr(req.mount.engine, handler_name)(req, p)
+
+    return handle

@@ -1,0 +1,110 @@
+"""Copies SQLite stores, and writes and deletes large files, without stalling other I/O on the disk."""
+
+from __future__ import annotations
+
+import os
+import sqlite3
+import sys
+import time
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
+from typing import Self
+
+from ..framework.errors import StoreError
+from ..framework.files import sync_data
+from .table import connect
+
+_MAX_UNSYNCED_BYTES = 1 << 20
+"""The maximum number of unsynced bytes, because any small fsync must wait for them too. Syncing the last 250 MB of a
+file at once took 1 s on a disk that writes 250 MB/s.
+"""
+TRUNCATE_STEP_BYTES, _TRUNCATE_PAUSE_SECONDS = 2 << 20, 0.01
+"""The step size in bytes, and the pause after each step in seconds, for freeing a file's disk space. Freeing a gigabyte
+at once delayed other fsyncs by 220 ms (ext4, 300 MB/s). With steps of 8 MiB on three nodes concurrently, the delay was
+100 ms.
+"""
+
+
+class IncrementalSyncFile:
+    """A file that is synced incrementally while it is written, and is dropped from the page cache."""
+
+    def __init__(self, descriptor: int) -> None:
+        """Take ownership of ``descriptor``, which must refer to a new file."""
+        self._descriptor = descriptor
+        self._written = self._synced = 0
+
+    def write(self, data: bytes) -> None:
+        """Append data, and sync regularly. Raises OSError."""
+        view = memoryview(data)
+        while view:
+            written = os.write(self._descriptor, view)
+            view = view[written:]
+            self.record_size(self._written + written)
+
+    def record_size(self, size: int) -> None:
+        """Record that the file has grown to ``size`` bytes, and sync it if enough data is unsynced."""
+        self._written = size
+        if size - self._synced >= _MAX_UNSYNCED_BYTES:
+            self.sync()
+
+    def sync(self) -> None:
+        """Sync the written data, and drop it from the page cache."""
+        sync_data(self._descriptor)
+        if sys.platform != "darwin":
+            os.posix_fadvise(self._descriptor, self._synced, self._written - self._synced, os.POSIX_FADV_DONTNEED)
+        self._synced = self._written
+
+    def close(self) -> None:
+        os.close(self._descriptor)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *error: object) -> None:
+        self.close()
+
+
+def remove_gradually(path: Path) -> None:
+    """Delete a file that no other process has open, freeing its space gradually.
+
+    Deleting a gigabyte at once blocks a file system for most of a second.
+    """
+    descriptor = os.open(path, os.O_WRONLY | os.O_CLOEXEC)
+    path.unlink()
+    truncate_and_close(descriptor)
+
+
+def truncate_and_close(descriptor: int) -> None:
+    """Truncate an unlinked file in small steps, and then close it. This takes seconds per gigabyte."""
+    size = os.fstat(descriptor).st_size
+    while size > TRUNCATE_STEP_BYTES:
+        size -= TRUNCATE_STEP_BYTES
+        os.ftruncate(descriptor, size)
+        time.sleep(_TRUNCATE_PAUSE_SECONDS)
+    os.close(descriptor)
+
+
+def copy_database(source: Path, target: Path, should_continue: Callable[[], bool] = lambda: True) -> None:
+    """Copy the committed data of the store ``source`` to the empty file ``target``, without a final sync.
+
+    Commits can continue meanwhile. ``should_continue`` is polled during the copy. Raises StoreError if it returns
+    False, and sqlite3.Error or OSError if the copy fails.
+    """
+    with (
+        closing(connect(source)) as reader,
+        closing(sqlite3.connect(target)) as writer,
+        IncrementalSyncFile(os.open(target, os.O_WRONLY | os.O_CLOEXEC)) as file,
+    ):
+        writer.execute("PRAGMA synchronous = OFF")
+        ((size,),) = reader.execute("PRAGMA page_size")
+        # In a transaction, all steps see the same state. Without one, each commit would restart the copy.
+        reader.execute("BEGIN")
+        reader.execute("SELECT 1 FROM sqlite_schema").fetchone()
+
+        def progress(status: int, remaining: int, total: int) -> None:
+            if not should_continue():
+                raise StoreError("the store was closed in the meantime")
+            file.record_size((total - remaining) * size)
+
+        reader.backup(writer, pages=_MAX_UNSYNCED_BYTES // size, progress=progress)

@@ -1,0 +1,36 @@
+"""Deletes all keys under a prefix in small batches, so that requests can run in between."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+
+from .store import MAX_ATTEMPTS, Store, Transaction
+
+DELETE_BATCH_SIZE = 250
+"""Number of keys that are deleted in one transaction. This delays others by about a millisecond."""
+
+
+async def delete_prefix(store: Store, prefix: str, max_keys: int = 0) -> bool:
+    """Delete all keys under ``prefix``, stopping after about ``max_keys`` (0: no limit). Return whether none remain.
+
+    There must be no new writers under the prefix. Each batch is durable, so this can be repeated after a crash.
+    """
+    after, deleted = "", 0
+    while not max_keys or deleted < max_keys:
+        keys = await store.keys(prefix, after, DELETE_BATCH_SIZE)
+        if keys:
+            await store.run(_delete, MAX_ATTEMPTS, keys)
+            deleted += len(keys)
+            after = keys[-1]  # otherwise the store would scan the deleted range again
+            await asyncio.sleep(0)
+        elif after:
+            after = ""  # rescan for keys from requests that were still in flight
+        else:
+            return True
+    return False
+
+
+async def _delete(txn: Transaction, keys: Sequence[str]) -> None:
+    for key in keys:
+        txn.delete(key)

@@ -1,0 +1,15 @@
+"""Runs the web UI's unit tests in ``ui/tests``, which cover file handling without a browser."""
+
+from __future__ import annotations
+
+import subprocess
+from pathlib import Path
+
+import pytest
+
+pytestmark = [pytest.mark.slow, pytest.mark.same_process("node")]
+
+
+def test_ui_unit_tests_pass(page_sources: Path):
+    result = subprocess.run(["npm", "test"], cwd=page_sources, capture_output=True, text=True)
+    assert result.returncode == 0, result.stdout + result.stderr

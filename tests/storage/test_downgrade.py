@@ -1,0 +1,70 @@
+"""The released version can read everything that this version stores, so an upgrade can be rolled back."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import subprocess
+from pathlib import Path
+from typing import Any
+
+import aiohttp
+import hvac
+import pytest
+from caveau.server.tokens.tokens import TokenEntry
+from caveau.tests.peers import _run_server
+from caveau.tests.released import unpack
+from caveau.tests.waiting import until
+
+from .formats.content import KINDS, Client
+from .formats.make import server
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture(scope="module")
+def released(tmp_path_factory: pytest.TempPathFactory) -> list[str]:
+    return unpack(tmp_path_factory.mktemp("released"))
+
+
+@pytest.fixture(scope="module")
+def stored(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, str, dict[str, str]]:
+    """The directory and address of a server that was filled and killed, and the values needed to verify its data."""
+    home = tmp_path_factory.mktemp("filled") / "server"
+    with server(home, "sqlite", f'path = "{home}/data"') as (running, generated):
+        return home, running.address, generated
+
+
+async def verify_data(address: str, generated: dict[str, str]) -> None:
+    async with aiohttp.ClientSession(address) as session:
+
+        async def send(verb: str, path: str, body: object, headers: dict[str, str]) -> tuple[int, Any]:
+            async with session.request(verb, path, json=body, headers=headers) as response:
+                return response.status, json.loads(await response.read() or b"null")
+
+        client = Client(send, generated["root"], lambda: float(generated["time"]) + 1, generated)
+        for kind in KINDS:
+            await kind.verify(client)
+
+
+def unseal(address: str, key: str) -> None:
+    client = hvac.Client(address)
+    client.sys.submit_unseal_key(key)
+    until(lambda: isinstance(client.sys.read_health_status(method="GET"), dict))
+
+
+def test_the_released_version_honours_newer_token_fields(released: list[str]) -> None:
+    """It ignores optional fields, and treats a token with an unknown restriction as used up."""
+    entry = TokenEntry("", ("default",), "auth/token/create", 5.0, num_uses=3)
+    lines = [entry._replace(later=later).dump() for later in ({}, {"colour?": "red"}, {"only_on": "mondays"})]
+    load = "[TokenEntry.load('', line).num_uses for line in sys.stdin.buffer]"
+    script = f"import sys; from caveau.server.tokens.entry import TokenEntry; print({load})"
+    result = subprocess.run([*released[:-2], "-c", script], input=b"\n".join(lines), capture_output=True, check=True)
+    assert result.stdout == b"[3, 3, -1]\n"
+
+
+def test_the_released_version_opens_the_store(released: list[str], stored: tuple[Path, str, dict[str, str]]) -> None:
+    home, address, generated = stored
+    with _run_server([*released, "server", f"-config={home}/server.hcl"], address, "", home):
+        unseal(address, generated["key"])
+        asyncio.run(verify_data(address, generated))
