@@ -12,7 +12,7 @@ listener "tcp" {
 api_addr = "http://127.0.0.1:8200"
 ui       = true
 
-# generate-root and rekey require a token. If nobody can log in: docs/seal.md, "With or without a token".
+# generate-root and rekey require a token. If nobody can log in: see "Generate a root token" in docs/seal.md.
 enable_unauthenticated_access = []
 
 # Unseals the server after every start.

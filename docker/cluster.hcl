@@ -16,5 +16,5 @@ listener "tcp" {
   tls_disable = true
 }
 
-# generate-root and rekey require a token. If nobody can log in: docs/seal.md, "With or without a token".
+# generate-root and rekey require a token. If nobody can log in: see "Generate a root token" in docs/seal.md.
 enable_unauthenticated_access = []
