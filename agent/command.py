@@ -18,9 +18,9 @@ _LOG_FLAGS = ("log-level", "log-format", "log-file", "log-rotate-bytes", "log-ro
 
 _FLAGS = (
     Flag("config", "strings", "A configuration file, or a directory of *.hcl and *.json files. May be repeated."),
-    Flag("exit-after-auth", "bool", "End with exit code 0 after the first login, when all files are written."),
-    Flag("log-level", "string", "trace, debug, info, warn or error.", env="LOG_LEVEL"),
-    Flag("log-format", "string", "standard or json.", env="LOG_FORMAT"),
+    Flag("exit-after-auth", "bool", "Exit with code 0 after the first login, once all files are written."),
+    Flag("log-level", "string", "Log level: trace, debug, info, warn or error.", env="LOG_LEVEL"),
+    Flag("log-format", "string", "Log format: standard or json.", env="LOG_FORMAT"),
     Flag("log-file", "string", "Also write the log to this file, or to files in this directory if it ends in /."),
     Flag("log-rotate-bytes", "int", "Start a new log file after this many bytes. The default is no limit."),
     Flag("log-rotate-duration", "string", "Start a new log file after this time. The default is 24h."),
@@ -108,7 +108,7 @@ def _without_templates(config: AgentConfig) -> AgentConfig:
     """
     if not (config.templates or config.env_templates):
         return config
-    notice = ("warn", "templates and exec are ignored: only caveau agent has them")
+    notice = ("warn", "templates and exec are ignored: only caveau agent supports them")
     process = replace(config.process, notices=(*config.process.notices, notice))
     return replace(config, process=process, templates=(), env_templates=(), exec=None)
 
@@ -120,26 +120,36 @@ def _generate(run: Invocation) -> int:
 
 
 _GENERATE = Command(
-    "generate-config", _generate,
-    "Writes a configuration that runs a program with secrets as environment variables.\n\n"
+    "generate-config",
+    _generate,
+    "Generates an agent configuration that runs an application with secrets as environment variables.\n\n"
     "    $ caveau agent generate-config -type=env-template -path=secret/shop/* -exec=./shop agent.hcl",
-    summary="Write a configuration file", usage="[options] [FILE]", arity=Arity(0, 1),
+    summary="Generate an agent configuration file",
+    usage="[options] [FILE]",
+    arity=Arity(0, 1),
     flags=(
-        Flag("exec", "string", "The program with its arguments. The default is env."),
-        Flag("path", "strings", "A key-value secret, or all below a path that ends in *. May be repeated."),
-        Flag("type", "string", "The type of the configuration, env-template."),
+        Flag("exec", "string", "Command to run, with its arguments. The default is env."),
+        Flag(
+            "path",
+            "strings",
+            "Path of a KV secret. A path that ends in * selects all secrets under it. May be repeated.",
+        ),
+        Flag("type", "string", "Type of configuration to generate. Must be env-template."),
     ),
-)  # fmt: skip
+)
 AGENT = Command(
     "agent", agent,
-    "Logs in for an application. It writes secrets into files or the application's environment, or passes the\n"
-    "application's requests on to the server.\n\n"
+    "Runs an agent that authenticates on behalf of an application. The agent renders secrets to files or "
+    "environment\nvariables, or proxies the application's requests. Use it for applications that cannot "
+    "log in themselves.\n\n"
     "    $ caveau agent -config=/etc/caveau/agent.hcl",
-    summary="Log in for other programs, and bring them secrets", flags=_FLAGS, children=(_GENERATE,),
+    summary="Run an agent that authenticates and renders secrets", flags=_FLAGS, children=(_GENERATE,),
 )  # fmt: skip
 PROXY = Command(
     "proxy", proxy,
-    "Passes requests of applications on to the server. It can log in for them.\n\n"
+    "Runs a proxy that forwards API requests to the server. Use it to authenticate on behalf of "
+    "applications and to\n"
+    "cache responses.\n\n"
     "    $ caveau proxy -config=/etc/caveau/proxy.hcl",
-    summary="Pass requests on to a server, with a token", flags=_FLAGS,
+    summary="Run an API proxy with auto-auth and caching", flags=_FLAGS,
 )  # fmt: skip

@@ -32,7 +32,7 @@ def _parse_mode(raw: Value) -> int:
         return int(raw.lstrip("0o") or "0", 8)
     if isinstance(raw, int) and not isinstance(raw, bool) and 0 <= raw <= 0o7777:
         return raw
-    raise ValueError('write the permissions as octal digits, such as "0640"')
+    raise ValueError('permissions must be octal digits, such as "0640"')
 
 
 def _parse_fraction(raw: Value) -> float:
@@ -124,7 +124,7 @@ def _parse_argv(raw: Value) -> tuple[str, ...]:
     """Parse a command into an argument list. As in Vault, a single string with spaces is run by the shell."""
     items = [raw] if isinstance(raw, str) else raw
     if not isinstance(items, list) or not all(isinstance(item, str) for item in items):
-        raise ValueError('write the program and its arguments as a list of strings, such as ["touch", "file"]')
+        raise ValueError('must be a list of strings with the command and its arguments, such as ["touch", "file"]')
     words = tuple(str(item) for item in items)
     return ("/bin/sh", "-c", words[0]) if len(words) == 1 and len(words[0].split()) > 1 else words
 
@@ -136,7 +136,7 @@ def _parse_wait(raw: Value) -> tuple[float, float]:
     if isinstance(value, dict) and value.keys() <= {"min", "max"}:
         raw_min, raw_max = value.get("min", 0), value.get("max", "")
     if raw_min is None:
-        raise ValueError('write durations such as "2s" or "2s:10s"')
+        raise ValueError('must be a duration or a range, such as "2s" or "2s:10s"')
     min_seconds = SECONDS.parse(raw_min)
     return min_seconds, max(SECONDS.parse(raw_max) if raw_max else 4 * min_seconds, min_seconds)
 
@@ -188,7 +188,7 @@ def parse_signal(raw: Value) -> signal.Signals:
     try:
         return signal.Signals["SIG" + name.removeprefix("SIG")]
     except KeyError:
-        raise ValueError(f"{name[:32]!r} is not a signal: write a name such as SIGTERM") from None
+        raise ValueError(f"{name[:32]!r} is not a signal: use a name such as SIGTERM") from None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

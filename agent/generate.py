@@ -75,9 +75,11 @@ def generate(run: Invocation) -> int:
                     else:
                         variables[name] = contents
                     if len(variables) > _MAX_VARIABLES:
-                        raise CommandError(f"Error: there are more than {_MAX_VARIABLES} values")
+                        raise CommandError(f"Error: the selected secrets have more than {_MAX_VARIABLES} values")
                 if rejected:
-                    terminal.warn(format_skipped_fields(path, rejected, "To set one, write an env_template for it."))
+                    terminal.warn(
+                        format_skipped_fields(path, rejected, "To set one anyway, add an env_template block for it.")
+                    )
     except (ClientError, SecretNotFound) as error:
         raise CommandError(f"Error: could not generate templates: {error}") from None
     token = str(Path.home() / ".vault-token")
@@ -87,7 +89,7 @@ def generate(run: Invocation) -> int:
     )
     text += _EXEC_TEMPLATE.format(command=json.dumps((run.flags.get_string("exec") or "env").split()))
     Path(file).write_text(text, encoding="utf-8")
-    return run.echo(f'Wrote "{file}". It logs in with your own token. Choose another method for production.')
+    return run.echo(f'Wrote "{file}". It authenticates with your own token. Use another auth method in production.')
 
 
 def _expand_paths(sources: Sources, pattern: str) -> Iterator[str]:

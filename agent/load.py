@@ -44,21 +44,21 @@ _BLOCKS = ("vault", "auto_auth", "template", "template_config", "env_template", 
 _LIST_FIELDS = ("templates", "env_templates", "listeners")
 """Fields whose values are concatenated across files instead of replaced."""
 _IGNORED_IN_PROXIES: IgnoredDirectives = dict.fromkeys(
-    ("enforce_consistency", "when_inconsistent"), ("debug", "the server itself waits for its data")
+    ("enforce_consistency", "when_inconsistent"), ("debug", "the server handles read consistency")
 )
 _IGNORED_IN_TEMPLATES: IgnoredDirectives = {
     "error_fatal": ("debug", "use exit_on_retry_failure in template_config"),
 }
 _IGNORED: IgnoredDirectives = {
-    "disable_mlock": ("debug", "memory is not locked; use encrypted swap, or none"),
+    "disable_mlock": ("debug", "memory is not locked; encrypt or disable swap"),
 }
 _IGNORED_IN_TEMPLATE_CONFIG: IgnoredDirectives = {
-    "max_connections_per_host": ("debug", "all templates share one connection at a time"),
+    "max_connections_per_host": ("debug", "all templates share a single connection"),
 }
 _SERVER_ONLY_TELEMETRY: IgnoredDirectives = dict.fromkeys(
     ("usage_gauge_period", "maximum_gauge_cardinality", "lease_metrics_epsilon", "num_lease_metrics_buckets",
      "add_lease_metrics_namespace_labels", "add_mount_point_rollback_metrics", "otlp_endpoint"),
-    ("debug", "only servers have these metrics or traces"),
+    ("debug", "these metrics and traces are only available on servers"),
 )  # fmt: skip
 
 
@@ -129,7 +129,7 @@ class _Reader(BlockReader):
         if exec_block := self.single_block(root, "exec"):
             values["exec"] = ExecConfig(**self.read_fields(ExecConfig, exec_block, "exec", {}))
             if not values["exec"].command:
-                self.add_problem(exec_block.line, "exec needs a command")
+                self.add_problem(exec_block.line, "exec requires a command")
         return values
 
     def read_telemetry(self, block: Block) -> TelemetryConfig:
@@ -157,7 +157,7 @@ class _Reader(BlockReader):
         if bool(template.source) == bool(template.contents):
             self.add_problem(line, "an env_template needs either source or contents")
         if not name or "=" in name or "\0" in name:
-            self.add_problem(line, f"{name[:32]!r} is not a valid name of an environment variable")
+            self.add_problem(line, f"{name[:32]!r} is not a valid name for an environment variable")
         return template
 
     def read_listener(self, type_: str, block: Block, line: int) -> AgentListenerConfig:
@@ -169,7 +169,7 @@ class _Reader(BlockReader):
         for text in listener_problems(listener):
             self.add_problem(line, text)
         if listener.tls_acme_domains:
-            self.add_problem(line, "tls_acme_domains: only servers get certificates by themselves; set tls_cert_file")
+            self.add_problem(line, "tls_acme_domains: ACME is only supported on servers; set tls_cert_file")
         api: dict[str, Any] = {}
         for name in api_block_names:
             if api_block := self.single_block(block, name):
@@ -246,7 +246,7 @@ class _Reader(BlockReader):
         if bool(sink.dh_type) != bool(sink.dh_path):
             self.add_problem(line, "dh_type and dh_path must be set together")
         if not sink.dh_type and (sink.aad or sink.aad_env_var or sink.derive_key):
-            self.add_problem(line, "aad and derive_key need dh_type")
+            self.add_problem(line, "aad and derive_key require dh_type")
         return sink
 
 
@@ -254,9 +254,9 @@ def _validate(config: AgentConfig, source: str) -> None:
     """Validate the constraints between blocks. Raises ConfigError if one is violated."""
     auth = config.auto_auth
     if config.cache and config.api_proxy and config.cache.use_auto_auth_token and config.api_proxy.use_auto_auth_token:
-        raise ConfigError(f"{source}: use_auto_auth_token is in api_proxy and in cache; remove it from cache")
+        raise ConfigError(f"{source}: use_auto_auth_token is set in both api_proxy and cache; remove it from cache")
     if bool(config.exec) != bool(config.env_templates):
-        raise ConfigError(f"{source}: exec and env_template blocks need each other")
+        raise ConfigError(f"{source}: exec and env_template blocks must be used together")
     if config.cache and not (config.listeners or config.templates or config.env_templates):
         raise ConfigError(f"{source}: a cache needs a listener or a template")
     if config.exec and config.templates:
@@ -266,13 +266,15 @@ def _validate(config: AgentConfig, source: str) -> None:
     templates = config.templates or config.env_templates
     if auth is None:
         if not config.listeners:
-            raise ConfigError(f"{source}: there is no auto_auth block and no listener block")
+            raise ConfigError(f"{source}: an auto_auth block or a listener block is required")
         if templates or config.token_use:
-            raise ConfigError(f"{source}: templates and use_auto_auth_token need an auto_auth block")
+            raise ConfigError(f"{source}: templates and use_auto_auth_token require an auto_auth block")
         return
     if not (auth.sinks or templates or (config.listeners and config.token_use)):
         raise ConfigError(f"{source}: auto_auth needs a sink, a template, or a listener with use_auto_auth_token")
     if auth.method.wrap_ttl and (templates or config.token_use):
-        raise ConfigError(f"{source}: templates and use_auto_auth_token need a method without wrap_ttl")
+        raise ConfigError(
+            f"{source}: templates and use_auto_auth_token cannot be used with a method that sets wrap_ttl"
+        )
     if auth.method.wrap_ttl and (len(auth.sinks) != 1 or auth.sinks[0].wrap_ttl):
-        raise ConfigError(f"{source}: a method with wrap_ttl needs exactly one sink, and that without wrap_ttl")
+        raise ConfigError(f"{source}: a method with wrap_ttl requires exactly one sink, which must not set wrap_ttl")

@@ -141,7 +141,7 @@ class Login:
             return Token(dumps(wrapped) + "\n", 0, renewable=False, wrapped=True)
         auth = (client.write(mount, params) or {}).get("auth") or {}
         if not auth.get("client_token"):
-            raise NoCredentials("the login needs a second factor, or the server returned no token")
+            raise NoCredentials("the login requires MFA, or the server returned no token")
         return Token(auth["client_token"], float(auth.get("lease_duration") or 0), bool(auth.get("renewable")))
 
     def _look_up_token(self, client: Client, text: str) -> Token:
@@ -173,7 +173,7 @@ class Login:
                 return
             unwritten = self._write_sinks(unwritten, token.text) if unwritten else []
             if check and self._has_new_credentials():
-                _log.info("there are new credentials, re-authenticating")
+                _log.info("found new credentials, re-authenticating")
                 return
             if self._token_check_requested and not token.wrapped:
                 self._token_check_requested = False
@@ -184,7 +184,7 @@ class Login:
                 continue
             renewed = self._renew(client, token, next_plan) if next_plan.renews else None
             if renewed is None:
-                _log.info("the token has reached its end, re-authenticating")
+                _log.info("the token can no longer be renewed, re-authenticating")
                 return
             next_plan = renewed
 

@@ -87,7 +87,7 @@ class FilePersistence(Persistence):
                 return token
         except (OSError, NoCredentials) as error:
             raise ConfigError(f"persist: {error}") from None
-        raise ConfigError(f"persist: there is no service account token in {file}")
+        raise ConfigError(f"persist: no service account token found in {file}")
 
     def _restore(self) -> bool:
         """Read the file. Returns False if it is unusable."""
@@ -153,7 +153,7 @@ def _decrypt(blob: bytes, account_token: str) -> bytes:
     from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
     if not blob.startswith(_FORMAT):
-        raise ValueError("it has another format")
+        raise ValueError("unknown file format")
     sealed = blob.removeprefix(_FORMAT)
     salt, nonce, text = (
         sealed[:_SALT_BYTES],

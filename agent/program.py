@@ -94,7 +94,7 @@ class FieldsTarget:
         data: dict[str, Any] = json.loads(text or "{}")
         names = self._source.names or self._safe_names(data)
         if missing := sorted(field for field in names.values() if field not in data):
-            raise OSError(0, f"there is no field {missing[0]}")
+            raise OSError(0, f"field {missing[0]} does not exist")
         self.variables.clear()
         for name, field in names.items():
             value = data[field]
@@ -105,7 +105,7 @@ class FieldsTarget:
         rejected = {name: reason for name in fields if (reason := rejection_reason(name, self._suffix))}
         if rejected and rejected != self._skipped:
             path = self._source.cli_path
-            terminal.warn(format_skipped_fields(path, rejected, f"To set one, name it: -env=NAME={path}#FIELD"))
+            terminal.warn(format_skipped_fields(path, rejected, f"To set one anyway, use -env=NAME={path}#FIELD"))
         self._skipped = rejected
         return {name: name for name in fields if name not in rejected}
 
@@ -149,10 +149,12 @@ def run_program(run: Invocation) -> int:
     flags = run.flags
     words = tuple(run.args[1:] if run.args[:1] == ["--"] else run.args)
     if not words:
-        raise CommandError("Which program? Write it after --, as in: caveau run -secret=secret/app -- ./server", 1)
+        raise CommandError(
+            "No command specified. Add it after --, for example: caveau run -secret=secret/app -- ./server", 1
+        )
     sources = list(_parse_sources(run.client, flags))
     if not sources:
-        raise CommandError("Which secrets? Use -secret=PATH or -env=NAME=PATH#FIELD", 1)
+        raise CommandError("No secrets specified. Use -secret=PATH or -env=NAME=PATH#FIELD.", 1)
     try:
         change_signal = parse_signal(flags.get_string("signal")) if flags.get_string("signal") else 0
         config = AgentConfig(
@@ -222,21 +224,36 @@ def _secret_files() -> Iterator[Callable[[dict[str, str]], dict[str, str]]]:
 
 
 RUN = Command(
-    "run", run_program,
-    "Runs a program with secrets in its environment, and restarts it when they change. Each field of a secret becomes\n"
-    "a variable with its name, except names that a shell, the loader or a language obeys.\n\n"
+    "run",
+    run_program,
+    "Runs a command with secrets as environment variables, and restarts it when they change. Each field "
+    "of a secret\n"
+    "becomes a variable of the same name. Names that affect a shell, the dynamic loader or a language "
+    "runtime are\n"
+    "skipped. Use it instead of an agent when you do not want a configuration file.\n\n"
     "    $ caveau run -secret=secret/shop -- ./server\n"
     "    $ caveau run -env=DB_PASSWORD=secret/db#password -- psql",
-    summary="Run a program with secrets", usage="[options] -- PROGRAM [ARGUMENT...]", arity=Arity(0, None),
+    summary="Run a command with secrets in its environment",
+    usage="[options] -- PROGRAM [ARGUMENT...]",
+    arity=Arity(0, None),
     forwards_args=True,
     flags=(
-        Flag("secret", "strings", "A secret whose fields become variables. May be repeated."),
+        Flag("secret", "strings", "Path of a secret whose fields become environment variables. May be repeated."),
         Flag("env", "key=value", "A variable and its source, as NAME=PATH#FIELD. May be repeated."),
-        Flag("files", "bool", "Write the values to files in memory. PASSWORD_FILE is then the path of the file with "
-             "PASSWORD."),
-        Flag("signal", "string", "Send this signal, such as HUP, when a secret changes, instead of a restart. Use it "
-             "with -files."),
-        Flag("interval", "duration", "How often to look for changes. The default is 1m.", default=60 * SECOND),
-        Flag("log-level", "string", "trace, debug, info, warn or error. The default is warn.", default="warn"),
+        Flag(
+            "files",
+            "bool",
+            "Write the values to in-memory files. For a variable PASSWORD, PASSWORD_FILE contains the path "
+            "of the file.",
+        ),
+        Flag(
+            "signal",
+            "string",
+            "Signal to send instead of restarting the command when a secret changes, such as HUP. Use it with -files.",
+        ),
+        Flag("interval", "duration", "How often to check for changes. The default is 1m.", default=60 * SECOND),
+        Flag(
+            "log-level", "string", "Log level: trace, debug, info, warn or error. The default is warn.", default="warn"
+        ),
     ),
-)  # fmt: skip
+)

@@ -80,13 +80,13 @@ def _run_command(command: Command, path: str) -> None:
         # A separate process group lets us kill its child processes too.
         process = subprocess.Popen(command.argv, stdin=subprocess.DEVNULL, process_group=0)  # noqa: S603
     except OSError as error:
-        _log.error("the command has failed: %s", format_error(error), extra=log_fields)
+        _log.error("the command failed: %s", format_error(error), extra=log_fields)
         return
     try:
         if code := process.wait(command.timeout or None):
-            _log.error("the command has failed: exit code %d", code, extra=log_fields)
+            _log.error("the command failed: exit code %d", code, extra=log_fields)
     except subprocess.TimeoutExpired:
-        _log.error("the command took more than %g seconds", command.timeout, extra=log_fields)
+        _log.error("the command timed out after %g seconds", command.timeout, extra=log_fields)
         os.killpg(process.pid, signal.SIGKILL)
         process.wait()
 
@@ -138,7 +138,7 @@ class _Rendering:
             self._source = source  # even if invalid, so that the error is reported only once
             text = source.decode("utf-8-sig")
             template = Template(text, config.left_delimiter, config.right_delimiter, config.error_on_missing_key)
-            denied = dict.fromkeys(config.function_denylist, "function_denylist forbids it")
+            denied = dict.fromkeys(config.function_denylist, "disabled by function_denylist")
             template.check(
                 {name: function for name, function in self._functions.items() if name not in denied},
                 UNSUPPORTED_FUNCTIONS | denied,
@@ -228,7 +228,7 @@ class Renderer:
                 if rendering.read():
                     rendering.schedule(self._clock())
             except ConfigError as error:
-                _log.error("the template is not reloaded: %s", error)
+                _log.error("failed to reload the template: %s", error)
 
     def _process_due(self) -> float:
         """Refresh the secrets and render the templates that are due. Returns the seconds until more work is due."""

@@ -184,10 +184,10 @@ class Agent:
         try:
             component.run()
         except (LoginFailed, RenderFailed) as error:
-            _log.error("%s has failed: %s", name, error)
+            _log.error("%s failed: %s", name, error)
             self.exit_codes.put(1)
         except Exception:
-            _log.exception("%s has failed", name)
+            _log.exception("%s failed", name)
             self.exit_codes.put(1)
 
     def on_token(self, token: str) -> None:
@@ -213,7 +213,7 @@ class Agent:
         try:
             level = reload().process.log_level
         except ConfigError as error:
-            _log.error("the configuration is not reloaded: %s", error)
+            _log.error("failed to reload the configuration: %s", error)
             return
         logs.set_level(level or "info")
         for component in (self.renderer, self.proxy):

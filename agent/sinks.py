@@ -79,7 +79,7 @@ class Sink:
             local_public = private_key.public_key().public_bytes_raw()
             shared = private_key.exchange(X25519PublicKey.from_public_bytes(peer_public))
         except (ValueError, KeyError, TypeError):
-            raise SinkError(f"{self.config.dh_path} has no public key for Curve25519 in it") from None
+            raise SinkError(f"{self.config.dh_path} does not contain a Curve25519 public key") from None
         if self.config.derive_key:
             first, second = sorted((local_public, peer_public))
             shared = HKDF(SHA256(), _KEY_BYTES, salt=first, info=second).derive(shared)

@@ -185,7 +185,7 @@ class Sources:
                 response = self._client.write("sys/leases/renew", {"lease_id": entry.lease}) or {}
         except ClientError as error:
             if isinstance(error, APIError) and not is_temporary(error.status):
-                _log.info("a lease has ended", extra=values(path=key.path))
+                _log.info("a lease has expired or was revoked", extra=values(path=key.path))
                 return False
             raise
         ttl, renewable = float(response.get("lease_duration") or 0), bool(response.get("renewable"))
@@ -304,7 +304,7 @@ class Sources:
         """Request a new certificate. Raises Missing if the response has none."""
         certificate = certificate_from_response((self._client.write(key.path, dict(key.given)) or {}).get("data") or {})
         if certificate is None:
-            raise SecretNotFound(f"{key.path} has issued no certificate")
+            raise SecretNotFound(f"{key.path} did not return a certificate")
         return self._certificate_entry(certificate)
 
     def _certificate_entry(self, certificate: IssuedCertificate) -> _Entry:
@@ -348,7 +348,7 @@ def _parse_pairs(args: tuple[str, ...]) -> Iterator[tuple[str, str]]:
     for arg in filter(None, args):
         name, separator, value = arg.partition("=")
         if not separator:
-            raise TemplateError("parameters are written as name=value")
+            raise TemplateError("parameters must have the form name=value")
         yield name.strip(), value.strip()
 
 

@@ -58,7 +58,7 @@ class Supervisor:
         try:
             while (variables := self._updates.get()) is not None:
                 if self._process is not None and self._config.restart_on_secret_changes == "never":
-                    _log.info("secrets have changed, but the program is not restarted")
+                    _log.info("secrets have changed, but the child process is not restarted")
                     self._to_environment(variables)
                     if self._change_signal:
                         self.signal(self._change_signal)
@@ -79,9 +79,9 @@ class Supervisor:
             # A shell does not forward signals, so it gets its own process group.
             self._process = subprocess.Popen(command, env=environment, process_group=0 if self._uses_shell else None)  # noqa: S603
         except (OSError, ValueError) as error:
-            _log.error("the program cannot be started", extra=values(program=command[0], error=format_error(error)))
+            _log.error("failed to start the child process", extra=values(program=command[0], error=format_error(error)))
             return False
-        _log.info("started the program", extra=values(pid=self._process.pid))
+        _log.info("started the child process", extra=values(pid=self._process.pid))
         Thread(target=self._watch, args=(self._process,), daemon=True).start()
         return True
 
@@ -98,7 +98,7 @@ class Supervisor:
         """Wait for a process, and report its exit code unless the supervisor stopped it."""
         code = process.wait()
         if process is self._process:  # it exited on its own
-            _log.info("the program has ended", extra=values(code=code))
+            _log.info("the child process exited", extra=values(code=code))
             self._on_exit(code if code >= 0 else 128 - code)
 
     def _terminate(self) -> None:
@@ -106,12 +106,12 @@ class Supervisor:
         process, self._process = self._process, None
         if process is None or process.poll() is not None:
             return
-        _log.info("stopping the program", extra=values(pid=process.pid))
+        _log.info("stopping the child process", extra=values(pid=process.pid))
         self._signal(process, self._config.restart_stop_signal)
         try:
             process.wait(_KILL_TIMEOUT_SECONDS)
         except subprocess.TimeoutExpired:
-            _log.warning("the program did not end in time, and is killed", extra=values(pid=process.pid))
+            _log.warning("the child process did not exit in time, killing it", extra=values(pid=process.pid))
             self._signal(process, 9)
             process.wait()
 

@@ -24,12 +24,12 @@ _CONFIG_FILE_NAMES: Final = r"(AWS_CONFIG|AWS_SHARED_CREDENTIALS|PIP_CONFIG)_FIL
 _DANGEROUS_NAMES: Final = {
     "shells": r"PATH|HOME|BASH\w*|ENV|IFS|PS\d|SHELL|SHELLOPTS|PROMPT_COMMAND|CDPATH|FPATH|MAILPATH|ZDOTDIR|NULLCMD"
     r"|READNULLCMD|INPUTRC|FCEDIT|fish_\w+",
-    "the loader": r"(LD|DYLD)_\w+|_RLD\w*|LIBPATH|SHLIB_PATH|GCONV_PATH|LOCPATH|NLSPATH|GLIBC_TUNABLES",
-    "the runtime of a language": r"(PYTHON|PERL|RUBY|TCL)\w*|(GEM|BUNDLE|BUNDLER|LUA|ERL|ELIXIR|JULIA|GUILE|R)_\w+"
+    "the dynamic loader": r"(LD|DYLD)_\w+|_RLD\w*|LIBPATH|SHLIB_PATH|GCONV_PATH|LOCPATH|NLSPATH|GLIBC_TUNABLES",
+    "a language runtime": r"(PYTHON|PERL|RUBY|TCL)\w*|(GEM|BUNDLE|BUNDLER|LUA|ERL|ELIXIR|JULIA|GUILE|R)_\w+"
     r"|(NODE|NPM|npm|YARN|COREPACK|BUN|DENO)_\w+|_?(JAVA|JDK|JRE)_\w+|CLASSPATH|\w*OPTS|PHPRC|PHP_INI_SCAN_DIR"
     r"|(DOTNET|CORECLR|COR|COMPlus|MONO)_\w+|ASPNETCORE_HOSTINGSTARTUP\w+"
     r"|GO(ENV|FLAGS|PATH|PROXY|ROOT|TOOLCHAIN)|CARGO_\w+|RUST(FLAGS|C_\w+|UP_\w+)",
-    "the tools of developers": r"(GIT|SSH|XDG|OPENSSL)_\w+|\w*(EDITOR|PAGER|ASKPASS|_COMMAND)|VISUAL|BROWSER"
+    "developer tools": r"(GIT|SSH|XDG|OPENSSL)_\w+|\w*(EDITOR|PAGER|ASKPASS|_COMMAND)|VISUAL|BROWSER"
     r"|LESS(OPEN|CLOSE)?|(GNU)?MAKEFLAGS|MAKEFILES|TAR_OPTIONS|RSYNC_RSH|PSQLRC|GUNICORN_CMD_ARGS|"
     + _CONFIG_FILE_NAMES,
 }
@@ -42,12 +42,12 @@ def rejection_reason(name: str, suffix: str = "") -> str:
     ``suffix`` is appended to the name in the environment.
     """
     if not _VALID_NAME.fullmatch(name):
-        return "no ordinary name"
+        return "invalid variable name"
     name += suffix
     if _SAFE_NAMES.fullmatch(name) and not re.fullmatch(_CONFIG_FILE_NAMES, name):
         return ""
     return next(
-        (f"obeyed by {consumer}" for consumer, names in _DANGEROUS_NAMES.items() if re.fullmatch(names, name)), ""
+        (f"affects {consumer}" for consumer, names in _DANGEROUS_NAMES.items() if re.fullmatch(names, name)), ""
     )
 
 
@@ -57,4 +57,4 @@ def format_skipped_fields(path: str, reasons: Mapping[str, str], remedy: str) ->
     """
     shown = [f"{name[:_MAX_NAMES_SHOWN]!a} ({reason})" for name, reason in islice(reasons.items(), _MAX_NAMES_SHOWN)]
     more = f" and {len(reasons) - _MAX_NAMES_SHOWN} more" if len(reasons) > _MAX_NAMES_SHOWN else ""
-    return f"Left out of {path}: {', '.join(shown)}{more}. {remedy}"
+    return f"Skipped fields of {path}: {', '.join(shown)}{more}. {remedy}"

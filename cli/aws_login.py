@@ -67,8 +67,8 @@ def _find_credentials(options: Mapping[str, str]) -> Credentials:
         if credentials := files.load_credentials():
             return credentials
     raise ValueError(
-        "there are no AWS credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE for those in"
-        " ~/.aws/credentials"
+        "no AWS credentials found: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or set AWS_PROFILE "
+        "to a profile in ~/.aws/credentials"
     )
 
 

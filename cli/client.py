@@ -252,7 +252,7 @@ class Client:
                 return response
             current_url = urljoin(current_url, location)
             if not settings.follow_redirects:
-                raise TransportError(f"redirect to {current_url} refused (-disable-redirects)")
+                raise TransportError(f"redirect to {current_url} not followed (-disable-redirects)")
             if address.scheme == "https" and not current_url.startswith("https:"):
                 raise TransportError("redirect would cause protocol downgrade")
             if hop == 0 and address.scheme != "unix":
@@ -273,17 +273,17 @@ class Client:
         if response.status == 404 and not self._is_api_not_found(body):
             # Not an APIError, because callers treat its 404 as "no value at this path".
             address = self.settings.address
-            hint = f"There is no Vault server at {address.text}{address.prefix}"
+            hint = f"No Vault server found at {address.text}{address.prefix}"
             if address.prefix:
-                hint += f", but perhaps at {address.text}"
+                hint += f"; try {address.text}"
             return ClientError(f"{preamble}{hint}. Check VAULT_ADDR.")
         if isinstance(errors, list):
             details = "\n".join(f"* {error}" for error in errors)
             if response.status == 403 and not self.settings.token and not _LOGIN_PATH.search(url):
                 details += "\n\nYou are not logged in: run caveau login, or set VAULT_TOKEN."
             if response.status == 404 and "unsupported path" in details and _PATH_WITH_SPECIAL_CHARACTERS.search(url):
-                details = (
-                    details.rstrip() + "\n\nMost names can only have the letters a to z, digits, dots, hyphens and _."
+                details = details.rstrip() + (
+                    "\n\nMost names can only contain the letters a to z, digits, dots, hyphens and underscores."
                 )
             return APIError(f"{preamble}Errors:\n\n{details}", response.status, _secret_from_error(body))
         secret = _secret_from_error(body)
@@ -322,7 +322,7 @@ class Client:
         try:
             return values.loads(response.body)
         except ValueError as e:
-            raise ClientError(f"the answer to {method} {path} is not JSON: {e}") from e
+            raise ClientError(f"the response to {method} {path} is not JSON: {e}") from e
 
     def request_data(self, method: str, path: str, **options: Any) -> dict[str, Any]:
         """Send a request and return the response's ``data``, or the whole JSON object if it has no data.
@@ -331,7 +331,7 @@ class Client:
         """
         body = self.request_json(method, path, **options)
         if not isinstance(body, dict):
-            raise ClientError(f"the answer to {method} {path} is not from a Vault server")
+            raise ClientError(f"the response to {method} {path} is not from a Vault server")
         data = response_data(body)
         return data if isinstance(data, dict) and data else body
 
@@ -339,7 +339,7 @@ class Client:
         """GET a table whose values are all objects, such as the list of mounts. A 404 raises APIError."""
         data = response_data(self.request_secret("GET", path))
         if not all(isinstance(entry, dict) for entry in data.values()):
-            raise ClientError(f"the answer to GET {path} is not from a Vault server")
+            raise ClientError(f"the response to GET {path} is not from a Vault server")
         return data
 
     def request_secret(self, method: str, path: str, **options: Any) -> Secret | None:
@@ -353,7 +353,7 @@ class Client:
         if isinstance(body, dict) and body and not body.keys() & _ENVELOPE_FIELDS:
             return {"data": body}
         if not _is_secret(body):
-            raise ClientError(f"the answer to {method} {path} is not from a Vault server")
+            raise ClientError(f"the response to {method} {path} is not from a Vault server")
         return body
 
     def read(self, path: str, query: dict[str, Any] | None = None, **options: Any) -> Secret | None:
@@ -380,7 +380,7 @@ class Client:
         if not (isinstance(keys, list) and all(isinstance(key, str) for key in keys)) or not (
             isinstance(key_info, dict) and all(isinstance(entry, dict) for entry in key_info.values())
         ):
-            raise ClientError(f"the answer to LIST {path} is not from a Vault server")
+            raise ClientError(f"the response to LIST {path} is not from a Vault server")
         return secret
 
     def write(self, path: str, data: Any = None, method: str = "PUT", **options: Any) -> Secret | None:
@@ -404,7 +404,7 @@ def response_data(secret: Secret | None) -> dict[str, Any]:
     Raises ClientError if the response is wrapped, because the command would otherwise report an empty result.
     """
     if secret and secret.get("wrap_info"):
-        raise ClientError("the answer is wrapped; use this command without -wrap-ttl and VAULT_WRAP_TTL")
+        raise ClientError("the response is wrapped; use this command without -wrap-ttl and VAULT_WRAP_TTL")
     return (secret or {}).get("data") or {}
 
 

@@ -27,9 +27,9 @@ def load_seed(path: str) -> Mapping[str, Mapping[str, Any]]:
     except (ValueError, yaml.YAMLError, RecursionError) as error:
         raise CommandError(f"{path} is neither JSON nor YAML: {error}", 1) from None
     except TypeError as error:  # such as !!binary
-        raise CommandError(f"{path} has a value that a secret cannot have: {error}", 1) from None
+        raise CommandError(f"{path} contains a value that cannot be stored in a secret: {error}", 1) from None
     if not isinstance(secrets, dict) or not all(isinstance(data, dict) for data in secrets.values()):
-        raise CommandError(f"{path} must contain paths, and the fields of a secret for each of them", 1)
+        raise CommandError(f"{path} must map each secret path to the fields of that secret", 1)
     if invalid_paths := [name for name in secrets if "/" not in name.strip("/")]:
         raise CommandError(f"{path}: {invalid_paths[0]} is not the path of a secret, such as secret/shop/db", 1)
     return secrets

@@ -19,10 +19,10 @@ HTTP = (
          "Names that start with X-Vault- are not allowed."),
     Flag("mfa", "strings", "MFA credentials, for an X-Vault-MFA header; may be repeated.", env="MFA"),
     Flag("namespace", "string", "Namespace of the request.", env="NAMESPACE", aliases=("ns",)),
-    Flag("non-interactive", "bool", "Never ask for input on the terminal."),
+    Flag("non-interactive", "bool", "Never prompt for input."),
     Flag("output-curl-string", "bool", "Print the request as a curl command instead of sending it."),
     Flag("output-policy", "bool", "Print a policy that allows the request instead of sending it."),
-    Flag("policy-override", "bool", "Ask the server to override a soft-mandatory policy."),
+    Flag("policy-override", "bool", "Request an override of a soft-mandatory policy."),
     Flag("tls-server-name", "string", "Host name to expect in the server's certificate.", env="TLS_SERVER_NAME"),
     Flag("tls-skip-verify", "bool", "Do not verify the server's certificate. An attacker on the network can then "
          "read and change everything.", env="SKIP_VERIFY"),

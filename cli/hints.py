@@ -53,7 +53,10 @@ def unseal_hint(run: Invocation, failure: BaseException) -> str:
 def hint_for_seal_status(status: Mapping[str, Any]) -> str:
     """Return advice on initializing or unsealing a sealed server, given its ``sys/seal-status``."""
     if not status.get("initialized"):
-        return "The server is new. To initialize it, run: caveau operator init"
+        return "The server is not initialized. To initialize it, run: caveau operator init"
     if status.get("recovery_seal"):
-        return "The server unseals itself as soon as it can use its seal. Its log says what has failed."
+        return (
+            "The server uses auto-unseal, and unseals as soon as its seal is available. See the server log "
+            "for the error."
+        )
     return "To unseal the server, run: caveau operator unseal"

@@ -74,7 +74,7 @@ class Invocation:
     def print_secret(self, secret: Secret, field: str = "") -> int:
         """Print a secret or one of its fields."""
         if field:
-            hint = ": the answer is wrapped. Leave out -field to see its token" if secret.get("wrap_info") else ""
+            hint = ": the response is wrapped. Omit -field to see the wrapping token" if secret.get("wrap_info") else ""
             return self.print_field(envelope.get_field(secret, field), field, f"secret{hint}")
         if not self.is_table:
             return self.print_data(envelope.structured_output(secret))

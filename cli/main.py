@@ -40,7 +40,10 @@ def main(argv: list[str] | None = None) -> int:
         return 1
     except (AttributeError, ImportError) as e:
         if sys.platform == "win32" and e.name in _UNIX_ONLY_NAMES:
-            print("Windows itself cannot run this: install Caveau in WSL, its subsystem for Linux.", file=sys.stderr)
+            print(
+                "This command is not supported on Windows. Install Caveau in WSL (Windows Subsystem for Linux).",
+                file=sys.stderr,
+            )
             return 1
         raise
     except RecursionError:
@@ -97,7 +100,7 @@ def _dispatch(arguments: list[str]) -> int:
         from . import completion
 
         changed = completion.install(remove=arguments[0] == "-autocomplete-uninstall")
-        print(*(f"Changed {file}, which new shells read." for file in changed), sep="\n")
+        print(*(f"Updated {file}. The change takes effect in new shells." for file in changed), sep="\n")
         return 0
     node, words, rest = find_command(ROOT, arguments)
     before_separator = rest[: rest.index("--")] if "--" in rest else rest
@@ -114,7 +117,7 @@ def _dispatch(arguments: list[str]) -> int:
         and rest[0].startswith("-")
         and find_command(ROOT, [a for a in rest if not a.startswith("-")])[1]
     ):
-        print("Flags belong after the command: caveau <command> [flags] [args].", file=sys.stderr)
+        print("Flags must come after the command: caveau <command> [flags] [args].", file=sys.stderr)
         return 1
     if isinstance(node, Group):
         from .help import help_page
@@ -123,7 +126,7 @@ def _dispatch(arguments: list[str]) -> int:
         if rest and not rest[0].startswith("-"):
             from .hints import suggest_commands
 
-            print(f"\nThere is no command: caveau {' '.join([*words, rest[0]])}", file=sys.stderr)
+            print(f"\nUnknown command: caveau {' '.join([*words, rest[0]])}", file=sys.stderr)
             if rest[0] != "help" and (suggestions := suggest_commands(node, words, rest[0])):
                 print(f"Did you mean: {', '.join(suggestions)}", file=sys.stderr)
         return 1 if words else 127

@@ -26,7 +26,7 @@ def validate(run: Invocation, secret: Secret) -> Secret | None:
     methods = constraints[0].get("any") or [] if len(constraints) == 1 else []
     if len(methods) != 1 or run.flags.get_bool("non-interactive") or not _is_terminal():
         terminal.warn(terminal.wrap(
-            "This login needs a second factor. Send it to sys/mfa/validate with the request ID shown below."
+            "This login requires MFA. Complete it at sys/mfa/validate with the request ID shown below."
         ))  # fmt: skip
         return None
     method = methods[0]
@@ -40,7 +40,7 @@ def validate(run: Invocation, secret: Secret) -> Secret | None:
     passcode: list[str] = []
     if method.get("uses_passcode"):
         question = f"Passcode for the {method.get('type')} method {method.get('name') or method.get('id')}: "
-        passcode = [run.prompt(question, lambda reason: f"cannot ask for a passcode: {reason}", 2).strip()]
+        passcode = [run.prompt(question, lambda reason: f"cannot prompt for a passcode: {reason}", 2).strip()]
     else:
         terminal.warn(f"Confirm the login on your {method.get('type')} device.")
     login = client.write(

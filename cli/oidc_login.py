@@ -129,7 +129,7 @@ def _poll(client: Client, mount: str, flow: dict[str, Any], nonce: str) -> Secre
 def _require_token(secret: Secret | None) -> Secret:
     """Return ``secret`` if it contains a token or is wrapped. Raises ClientError otherwise."""
     if not secret or not (secret.get("auth") or secret.get("wrap_info")):
-        raise ClientError("the server gave no token")
+        raise ClientError("the server returned no token")
     return secret
 
 

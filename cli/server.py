@@ -35,35 +35,35 @@ _LOG_FLAGS = {
 
 # Flags of Vault and OpenBao that are not supported here, with the alternative, which the error message names.
 _UNSUPPORTED_FLAGS = {
-    "recovery": ("bool", "there is no recovery mode: restore a snapshot instead"),
-    "dev-ha": ("bool", "a dev server is one server: configure storage \"raft\" for a cluster"),
-    "dev-three-node": ("bool", "a dev server is one server: configure storage \"raft\" for a cluster"),
-    "dev-four-cluster": ("bool", "a dev server is one server: configure storage \"raft\" for a cluster"),
-    "dev-consul": ("bool", "Consul is not supported as a store"),
+    "recovery": ("bool", "recovery mode is not available: restore a snapshot instead"),
+    "dev-ha": ("bool", 'a dev server is a single node: configure storage "raft" for a cluster'),
+    "dev-three-node": ("bool", 'a dev server is a single node: configure storage "raft" for a cluster'),
+    "dev-four-cluster": ("bool", 'a dev server is a single node: configure storage "raft" for a cluster'),
+    "dev-consul": ("bool", "Consul is not supported as a storage backend"),
     "dev-auto-seal": ("bool", "add a seal block with -config instead"),
     "dev-leased-kv": ("bool", "the KV engine does not create leases"),
-    "dev-latency": ("string", "answers are not slowed down"),
-    "dev-latency-jitter": ("string", "answers are not slowed down"),
+    "dev-latency": ("string", "artificial latency is not available"),
+    "dev-latency-jitter": ("string", "artificial latency is not available"),
 }  # fmt: skip
 
 # Flags that are accepted and ignored with a warning.
 _IGNORED_FLAGS = {
-    "experiment": ("strings", "what is stable is always available"),
+    "experiment": ("strings", "stable features are always enabled"),
     "pprof-dump-dir": ("string", "profiles are available at sys/pprof"),
-    "dev-plugin-init": ("bool", "programs are always tried before they are registered"),
+    "dev-plugin-init": ("bool", "plugins are always started once to verify them before registration"),
 }
 
 _FLAGS = (
     Flag("config", "strings", "A configuration file, or a directory of *.hcl and *.json files. May be repeated."),
-    Flag("exit-on-core-shutdown", "bool", "The process always ends with its core.", hidden=True),
+    Flag("exit-on-core-shutdown", "bool", "Ignored. The process always exits when the core shuts down.", hidden=True),
     Flag(
         "initialize-again",
         "strings",
-        "Execute a request of the initialize blocks once more, for example to reset a password. May be repeated.",
+        "Run this request from the initialize blocks again, for example to reset a password. May be repeated.",
         placeholder="block/request",
     ),
-    Flag("log-level", "string", "trace, debug, info, warn or error.", env="LOG_LEVEL"),
-    Flag("log-format", "string", "standard or json.", env="LOG_FORMAT"),
+    Flag("log-level", "string", "Log level: trace, debug, info, warn or error.", env="LOG_LEVEL"),
+    Flag("log-format", "string", "Log format: standard or json.", env="LOG_FORMAT"),
     Flag("log-file", "string", "Also write the log to this file, or to files in this directory if it ends in /."),
     Flag("log-rotate-bytes", "int", "Start a new log file after this many bytes. The default is no limit."),
     Flag("log-rotate-duration", "string", "Start a new log file after this time. The default is 24h."),
@@ -92,27 +92,27 @@ _FLAGS = (
     ),
     Flag("dev-cluster-json", "string", "Write the server's address, CA and root token to this file."),
     Flag("dev-skip-init", "bool", "Leave the dev server uninitialized."),
-    Flag("dev-kv-v1", "bool", "Let secret/ have version 1 of the KV engine."),
+    Flag("dev-kv-v1", "bool", "Mount KV version 1 at secret/."),
     Flag(
         "dev-control",
         "bool",
-        "Let a test suite reset the dev server, and make requests fail: see docs/testing.md. "
-        "It ends when its standard input is closed.",
+        "Allow a test suite to reset the dev server and inject request failures (see docs/testing.md). "
+        "The server exits when its standard input is closed.",
     ),
     Flag(
         "dev-seed",
         "string",
-        "A JSON or YAML file with secrets by path, which the dev server has from the start, or "
-        "a folder for 'caveau apply'.",
+        "Initial data for the dev server: a JSON or YAML file that maps paths to secrets, or a directory "
+        "for 'caveau apply'.",
         placeholder="path",
     ),
     Flag(
         "dev-plugin-dir",
         "string",
-        "A folder with programs made for Vault. The dev server registers all of them as plugins.",
+        "Directory of external Vault plugins. The dev server registers all of them.",
         placeholder="folder",
     ),
-    Flag("dev-transactional", "bool", "Every store is transactional.", hidden=True),
+    Flag("dev-transactional", "bool", "Ignored. All storage backends are transactional.", hidden=True),
     *IGNORED_HTTP_FLAGS,
     *(
         Flag(name, type_, reason, hidden=True)
@@ -184,11 +184,11 @@ def _serve_dev(config: ServerConfig, flags: Flags, signals: Signals) -> int:
     if flags.get_bool("dev-control") and (
         flags.get_string("dev-persist") or flags.get_bool("dev-skip-init") or config.storage
     ):
-        raise CommandError("-dev-control needs a dev server that keeps its data in memory and is initialized", 1)
+        raise CommandError("-dev-control requires an initialized, in-memory dev server", 1)
     seed: Mapping[str, Mapping[str, Any]] | Path = {}
     if flags.get_string("dev-seed"):
         if flags.get_bool("dev-skip-init"):
-            raise CommandError("-dev-seed needs a dev server that is initialized: remove -dev-skip-init", 1)
+            raise CommandError("-dev-seed requires an initialized dev server: remove -dev-skip-init", 1)
         from . import dev_seed
 
         seed = Path(flags.get_string("dev-seed"))
@@ -197,7 +197,7 @@ def _serve_dev(config: ServerConfig, flags: Flags, signals: Signals) -> int:
     address = flags.get_string("dev-listen-address") or _DEV_ADDRESS
     if plugin_directory := flags.get_string("dev-plugin-dir"):
         if not Path(plugin_directory).is_dir():
-            raise CommandError(f"-dev-plugin-dir: {plugin_directory} is no folder", 1)
+            raise CommandError(f"-dev-plugin-dir: {plugin_directory} is not a directory", 1)
         config = replace(config, plugin_directory=str(Path(plugin_directory).absolute()))
     persist = Path(flags.get_string("dev-persist")) if flags.get_string("dev-persist") else None
     with _certificate_directory(flags) as tls:
@@ -263,9 +263,9 @@ def _store_token(token: str) -> None:
 
 COMMAND = Command(
     "server", server,
-    "Runs a server. It starts sealed, unless it has auto-unseal.\n\n"
+    "Runs a server. It starts sealed, unless auto-unseal is configured.\n\n"
     "    $ caveau server -config=/etc/caveau/caveau.hcl\n\n"
-    "For development, start a server that is ready immediately and keeps its data only in memory:\n\n"
+    "For development, start an in-memory server that is already initialized and unsealed:\n\n"
     "    $ caveau server -dev -dev-root-token-id=root",
     summary="Run a server", flags=_FLAGS, http=False,
 )  # fmt: skip

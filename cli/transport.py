@@ -93,7 +93,7 @@ class TLS(NamedTuple):
             return f"{self.client_key} is not the key of the certificate in {self.client_cert}"
         files = (self.ca_cert, "CERTIFICATE"), (self.client_cert, "CERTIFICATE"), (self.client_key, "PRIVATE KEY")
         mistakes = (diagnose_pem_file(path, kind) for path, kind in files if path)
-        return next(filter(None, mistakes), "they are damaged")
+        return next(filter(None, mistakes), "the files are invalid")
 
 
 class Response(NamedTuple):
@@ -106,7 +106,9 @@ def parse_address(text: str) -> Address:
     """Parse an ``http://``, ``https://`` or ``unix://`` server address. Raises TransportError if it is invalid."""
     text = text.strip()
     if sys.platform == "win32" and text.startswith("unix://"):
-        raise TransportError("Windows has no Unix sockets: an address starts with http:// or https://")
+        raise TransportError(
+            "Unix sockets are not supported on Windows: the address must start with http:// or https://"
+        )
     if text.startswith("unix://"):
         return Address("unix", unquote(text.removeprefix("unix://")), 0, "", "http://localhost")
     try:
@@ -115,7 +117,7 @@ def parse_address(text: str) -> Address:
     except ValueError as e:
         raise TransportError(f'parse "{text}": {e}') from e
     if not parts.scheme or "://" not in text:
-        raise TransportError(f'parse "{text}": an address starts with http://, https:// or unix://')
+        raise TransportError(f'parse "{text}": the address must start with http://, https:// or unix://')
     if parts.scheme not in ("http", "https"):
         raise TransportError(f'unsupported protocol scheme "{parts.scheme}"')
     if not parts.hostname:
@@ -182,7 +184,7 @@ def exchange(
             raw_response.status, _lowercase_headers(raw_response), raw_response.read(MAX_BODY_BYTES + 1)
         )
     if len(response.body) > MAX_BODY_BYTES:
-        raise TransportError(f"the answer is longer than {MAX_BODY_BYTES} bytes")
+        raise TransportError(f"the response is larger than {MAX_BODY_BYTES} bytes")
     if response.status == 400 and address.scheme == "http" and b"HTTP request to an HTTPS server" in response.body:
         raise TransportError(_https_expected_message(address))
     return response
@@ -285,7 +287,7 @@ def _translate_errors(address: Address, timeout: float, proxy: Proxy | None = No
     except (http.client.HTTPException, ConnectionResetError) as e:
         raise TransportError(_describe_http_error(e, address)) from e
     except TimeoutError as e:
-        raise TransportError(f"no answer within {timeout:g} seconds") from e
+        raise TransportError(f"no response within {timeout:g} seconds") from e
     except OSError as e:
         raise TransportError(_describe_dial_error(e, proxy.address if proxy else address)) from e
 
@@ -328,11 +330,14 @@ def _describe_tls_error(error: ssl.SSLError, address: Address) -> str:
             else ""
         )
         if error.verify_code == _SELF_SIGNED:
-            hint += "\nIf the server is new and has only a temporary one, use -tls-skip-verify on the server's machine."
+            hint += (
+                "\nIf the server is new and has only a temporary certificate, use -tls-skip-verify on the "
+                "server's machine."
+            )
         return f"tls: failed to verify certificate: {error.verify_message or error}{hint}"
     if error.reason not in ("WRONG_VERSION_NUMBER", "HTTP_REQUEST", "RECORD_LAYER_FAILURE", "PACKET_LENGTH_TOO_LONG"):
         return f"tls: {error.reason or error}"
-    hint = f"\nThe server speaks plain HTTP. Set VAULT_ADDR={address.text.replace('https:', 'http:', 1)}"
+    hint = f"\nThe server uses plain HTTP. Set VAULT_ADDR={address.text.replace('https:', 'http:', 1)}"
     return f"http: {_HTTP_TO_TLS}" + (hint if address.is_loopback else "")
 
 
@@ -345,7 +350,7 @@ def _describe_http_error(error: Exception, address: Address) -> str:
 
 def _https_expected_message(address: Address) -> str:
     """Return the error message for an HTTP request to a server that expects HTTPS."""
-    hint = f"\nThe server speaks HTTPS. Set VAULT_ADDR={address.text.replace('http:', 'https:', 1)}"
+    hint = f"\nThe server uses HTTPS. Set VAULT_ADDR={address.text.replace('http:', 'https:', 1)}"
     return "http: server gave HTTPS response to HTTP client" + (hint if address.is_loopback else "")
 
 

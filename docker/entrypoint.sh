@@ -57,13 +57,13 @@ as_server() {
     drop="/usr/bin/setpriv --reuid=caveau --regid=caveau --clear-groups --inh-caps=-all --no-new-privs"
     if ! $drop true 2>/dev/null; then
         is_writable "$own" && exec "$name" "$@"
-        echo 'The container may neither change its user nor write to its volume: run it with user "65532:65532".' >&2
+        echo 'The container can neither switch users nor write to its volume. Run it with user "65532:65532".' >&2
         exit 1
     fi
     if [ -z "${SKIP_CHOWN:-}" ]; then
         for folder in "$own" /vault/* /openbao/*; do
             [ ! -d "$folder" ] || [ "$(stat -c %u "$folder")" = 65532 ] || chown -R 65532:65532 "$folder" ||
-                echo "$folder stays with its owner: the server may not be able to use it." >&2
+                echo "Failed to change the owner of $folder: the server may not be able to use it." >&2
         done
     fi
     export HOME=$own

@@ -12,7 +12,9 @@ if TYPE_CHECKING:
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addini("caveau_seed", "A JSON or YAML file with secrets by path, which every test finds in the server.")
+    parser.addini(
+        "caveau_seed", "JSON or YAML file that maps paths to secrets. They are loaded into the server for every test."
+    )
 
 
 @pytest.fixture(scope="session")

@@ -153,11 +153,13 @@ class Server:
             name = path.strip("/")
             mount = next((prefix for prefix in mounts if name.startswith(prefix)), "")  # mounts are never nested
             if not mount:
-                raise RuntimeError(f"there is no mount for {path}: enable it first")
+                raise RuntimeError(f"no mount found for {path}: enable it first")
             if (mounts[mount]["options"] or {}).get("version") == "2":
                 if name.startswith(f"{mount}data/"):
                     corrected = mount + name.removeprefix(f"{mount}data/")
-                    warnings.warn(f"seed adds data/ itself. For {name} of the API, give it {corrected}", stacklevel=2)
+                    warnings.warn(
+                        f"seed adds data/ automatically. For the API path {name}, use {corrected}", stacklevel=2
+                    )
                 name, data = f"{mount}data/{name.removeprefix(mount)}", {"data": data}
             self.write(quote(name), data)
 

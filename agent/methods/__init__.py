@@ -20,5 +20,7 @@ METHODS: dict[str, type[Method]] = {
     "token_file": TokenFile,
     "userpass": Password,
 }
-UNSUPPORTED_METHODS = dict.fromkeys(("alicloud", "cf", "kerberos", "oci"), "the server has no such auth method")
+UNSUPPORTED_METHODS = dict.fromkeys(
+    ("alicloud", "cf", "kerberos", "oci"), "the server does not support this auth method"
+)
 """Methods of Vault's agent that are not supported, and why."""

@@ -38,10 +38,10 @@ def fetch_identity(
             endpoint, TLS(), method, endpoint.prefix + path, request_headers, body, _REQUEST_TIMEOUT_SECONDS
         )
     except TransportError as error:
-        raise NoCredentials(f"{address} cannot be asked for an identity: {error}") from None
+        raise NoCredentials(f"failed to request an identity from {address}: {error}") from None
     text = response.body.decode(errors="replace")
     if response.status != 200:
-        raise NoCredentials(f"{address} has refused an identity with status {response.status}: {text[:300]}")
+        raise NoCredentials(f"{address} rejected the identity request with status {response.status}: {text[:300]}")
     return text
 
 
@@ -52,7 +52,7 @@ def json_object(text: str, *names: str) -> dict[str, Any]:
     except ValueError:
         parsed = None
     if not isinstance(parsed, dict) or not all(isinstance(parsed.get(name), str) for name in names):
-        raise NoCredentials(f"the answer of the cloud has no {names[0] if names else 'JSON object'}")
+        raise NoCredentials(f"the cloud provider's response contains no {names[0] if names else 'JSON object'}")
     return parsed
 
 
@@ -76,8 +76,8 @@ class CloudMethod(Method):
         yield from super().problems()
         if self.needs_metadata and not self.address:
             yield (
-                f"needs the address of the metadata service, as metadata_address in its config or as {self.variable} "
-                "in the environment: the agent contacts only what is configured"
+                "needs the address of the metadata service: set metadata_address in its config, or "
+                f"{self.variable} in the environment. The agent only contacts configured addresses"
             )
 
 

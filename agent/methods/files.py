@@ -56,7 +56,7 @@ class _FileSecret:
                     "cannot delete the %s after reading", description, extra=values(path=path, error=error.strerror)
                 )
         if not (text or self.text):
-            raise NoCredentials(f"there is no {description} in {path}")
+            raise NoCredentials(f"no {description} found in {path}")
         if not text or text == self._last_read:
             return False
         self.text = self._last_read = text
@@ -139,7 +139,7 @@ class Kubernetes(Method):
     def login(self, client: Client) -> tuple[str, dict[str, Any]]:
         path = self.token_path or SERVICE_ACCOUNT_TOKEN
         if not (token := read_credential_file(path)):
-            raise NoCredentials(f"there is no token in {path}")
+            raise NoCredentials(f"no token found in {path}")
         return "login", {"role": self.role, "jwt": token}
 
 
@@ -173,11 +173,13 @@ class AppRole(Method):
         lookup = client.write("sys/wrapping/lookup", {"token": token}) or {}
         path = (lookup.get("data") or {}).get("creation_path")
         if path != expected:
-            raise NoCredentials(f"the wrapped secret id was created by {path}, not by {expected}: somebody may know it")
+            raise NoCredentials(
+                f"the wrapped secret ID was created by {path}, not by {expected}: it may have been intercepted"
+            )
         secret = client.with_settings(token=token).write("sys/wrapping/unwrap") or {}
         secret_id = (secret.get("data") or {}).get("secret_id")
         if not isinstance(secret_id, str):
-            raise NoCredentials("the wrapping token has no secret id in it")
+            raise NoCredentials("the wrapping token does not contain a secret ID")
         return secret_id
 
 

@@ -140,7 +140,7 @@ class LeaseCache:
             str(auth.get("accessor") or ""),
         )  # fmt: skip
         self._saved.put(_SAVED_KEY_PREFIX + key.hex(), _serialize_entry(entry, now))
-        _log.debug("kept an answer", extra=values(path=path))
+        _log.debug("cached a response", extra=values(path=path))
 
     async def check_token(self, token: str) -> None:
         """Check a token for which the server has denied a request.

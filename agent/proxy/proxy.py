@@ -154,7 +154,7 @@ class Proxy:
             try:
                 await listener.reload()
             except ConfigError as error:
-                _log.error("the certificate is not reloaded: %s", error)
+                _log.error("failed to reload the certificate: %s", error)
 
     async def _renew(self) -> None:
         """Keep the tokens and leases in the cache alive."""
@@ -191,7 +191,7 @@ class Proxy:
                 exposition = await expose(self._metrics, self._config.telemetry, format, accept, time.time())
                 return HttpResponse(exposition.status, exposition.body, {"Content-Type": exposition.content_type})
             if config.listener.role == "metrics_only" or not path.startswith("/"):
-                return build_error_response(404, ["this listener only has metrics"])
+                return build_error_response(404, ["this listener only serves metrics"])
             try:
                 client_address(request, config.listener)
             except InvalidRequest as error:
@@ -238,7 +238,7 @@ class Proxy:
                 return build_error_response(503, ["the agent has not logged in yet"])
         if not token and (rejection := restrictions.reject_unauthenticated(listener, body)) is not None:
             return rejection
-        _log.debug("passing a request on", extra=values(method=request.method, path=path))
+        _log.debug("forwarding a request", extra=values(method=request.method, path=path))
         try:
             reply = await self._fetch_reply(request, path, token, body)
         except Unreachable as error:
@@ -315,10 +315,10 @@ class Proxy:
             reason = f"status {reply.status}"
         except TimeoutError:
             self._last_timeout = time.monotonic()
-            reason = "no answer in time"
+            reason = "request timed out"
         except Unreachable as error:
             reason = str(error)
-        _log.warning("the server is down: answering with a copy", extra=values(error=reason))
+        _log.warning("the server is down: serving a cached response", extra=values(error=reason))
         return cached
 
 

@@ -166,7 +166,7 @@ class StaticSecretCache:
         ):
             return
         del self._entries[key]
-        _log.info("forgot a secret", extra=values(path=entry.target, status=reply.status))
+        _log.info("evicted a secret from the cache", extra=values(path=entry.target, status=reply.status))
         if _is_invalid_token(reply):
             self.evict_token(entry.token)
 

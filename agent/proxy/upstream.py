@@ -234,9 +234,9 @@ class Upstream:
             )  # fmt: skip
             prefix, is_complete = await _read_prefix(response)
         except aiohttp.ConnectionTimeoutError:
-            raise Unreachable("no connection in time") from None
+            raise Unreachable("connection timed out") from None
         except TimeoutError:
-            raise ResponseTimeout("no answer in time") from None
+            raise ResponseTimeout("request timed out") from None
         except (aiohttp.ClientError, OSError, ValueError, TransportError) as error:
             raise Unreachable(str(error) or type(error).__name__) from None
         location = response.headers.get("Location", "")

@@ -43,7 +43,7 @@ def loop(first: Any, second: Any = None) -> range:
     if type(start) is not int or type(stop) is not int:
         raise TemplateError("loop takes integers")
     if stop - start > _MAX_LOOP_ITERATIONS:
-        raise TemplateError(f"a loop has at most {_MAX_LOOP_ITERATIONS} rounds")
+        raise TemplateError(f"loop is limited to {_MAX_LOOP_ITERATIONS} iterations")
     return range(start, stop)
 
 

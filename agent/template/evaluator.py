@@ -44,7 +44,7 @@ class Template:
         try:
             return evaluator.render(self._tree.nodes, None)
         except RecursionError:
-            raise TemplateError("templates call each other without an end") from None
+            raise TemplateError("templates are nested too deeply: check for infinite recursion") from None
 
 
 class _Variables:
@@ -197,7 +197,7 @@ class _Evaluator:
         if callable(value) and isinstance(first, nodes.FieldChain):  # a method, such as scratch.Get
             return self._call(first.names[-1], value, [self._evaluate(operand, dot) for operand in operands] + piped)
         if operands or piped:
-            raise self._error("an argument is given to something that is not a function")
+            raise self._error("cannot pass an argument to a value that is not a function")
         if isinstance(first, nodes.Literal) and value is None:
             raise self._error("nil is not a command")
         return value
@@ -242,7 +242,7 @@ class _Evaluator:
         if value is not None:
             raise self._error(f"a {type_name(value)} has no field {name[:64]}")
         if self._strict or is_nested:
-            raise self._error(f"there is nothing of which .{name[:64]} could be read")
+            raise self._error(f"cannot read field .{name[:64]} of a nil value")
         return None
 
     def _call(self, name: str, function: Callable[..., Any], arguments: list[Any]) -> Any:
@@ -256,7 +256,7 @@ class _Evaluator:
         except TemplateError as error:
             raise error if error.line else TemplateError(f"{name}: {error.message}", line) from None
         except (ArithmeticError, AttributeError, LookupError, TypeError, ValueError):
-            raise TemplateError(f"{name} does not work with these arguments", line) from None
+            raise TemplateError(f"invalid arguments for {name}", line) from None
 
 
 def _argument_problem(function: Any, arguments: list[Any]) -> str:

@@ -66,7 +66,7 @@ def index(value: Any, *keys: Any) -> Any:
                 raise TemplateError(f"index {key} is out of range")
             value = elements[key]
         else:
-            raise TemplateError(f"a {type_name(value)} has no index of the type {type_name(key)}")
+            raise TemplateError(f"a {type_name(value)} cannot be indexed with a {type_name(key)}")
     return value
 
 
@@ -78,7 +78,7 @@ def slice_(value: Any, *bounds: int) -> Any:
     start = bounds[0] if bounds else 0
     end = bounds[1] if len(bounds) > 1 else size
     if not 0 <= start <= end <= size:
-        raise TemplateError("a bound of the slice is out of range")
+        raise TemplateError("slice index out of range")
     return from_bytes(to_bytes(value)[start:end]) if isinstance(value, str) else value[start:end]
 
 

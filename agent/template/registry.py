@@ -51,6 +51,6 @@ UNSUPPORTED_FUNCTIONS = {
         _CONSUL_AND_NOMAD_FUNCTIONS, "it reads from Consul or Nomad, and this agent only reads from the server"
     ),
     **dict.fromkeys(_UNIMPLEMENTED_FUNCTIONS, "it is not supported"),
-    "plugin": "templates cannot start programs",
+    "plugin": "templates cannot run external commands",
 }
 """Functions of Vault Agent that do not exist here, with the reason that the error message gives."""

@@ -31,7 +31,7 @@ def format_date(layout: str, value: Any) -> str:
 
 def format_date_in_zone(layout: str, value: Any, zone: str) -> str:
     if zone not in ("", "UTC"):
-        raise TemplateError("the only time zone is UTC")
+        raise TemplateError("only the UTC time zone is supported")
     return format_date(layout, value)
 
 

@@ -52,7 +52,7 @@ def bcrypt_hash(password: str) -> str:
 def htpasswd(username: str, password: str) -> str:
     """Return a line for an htpasswd file, with a bcrypt hash."""
     if ":" in username:
-        raise TemplateError("the name of a user has no colon")
+        raise TemplateError("the username must not contain a colon")
     return f"{username}:{bcrypt_hash(password)}"
 
 

@@ -50,5 +50,5 @@ def _format_inline(value: Any) -> str:
     if isinstance(value, dict):
         return "{" + ", ".join(f"{_format_key(key)} = {_format_inline(value[key])}" for key in sorted(value)) + "}"
     if value is None:
-        raise TemplateError("TOML has no null")
+        raise TemplateError("TOML cannot represent null values")
     return json.dumps(value, ensure_ascii=False)

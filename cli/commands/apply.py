@@ -93,12 +93,12 @@ def _confirm_deletions(run: Invocation, changes: Sequence[Change]) -> None:
     if not destructive or run.flags.get_bool("yes"):
         return
     if reason := update_in_progress(Path(run.args[0])):
-        raise CommandError(f"Nothing was changed. {destructive[0].name} may only be missing for a moment: {reason}", 1)
+        raise CommandError(f"Nothing was changed. {destructive[0].name} may be missing only temporarily: {reason}", 1)
     if not sys.stdin.isatty():
         return
     print("\n".join(map(_format_change, destructive)))
     objects, pronoun = ("this object", "it") if len(destructive) == 1 else (f"these {len(destructive)} objects", "them")
-    if not terminal.confirm(f"No file describes {objects}. Delete {pronoun}, with everything inside?"):
+    if not terminal.confirm(f"The configuration does not contain {objects}. Delete {pronoun}, including all data?"):
         raise CommandError("Nothing was changed.", 1)
 
 
@@ -138,27 +138,42 @@ def _raise_for_problems(problems: Sequence[Problem], code: int) -> None:
 
 
 FLAGS = (
-    Flag("var", "key=value", "Value of a variable in the files. With @FILE, it is read from a file. May be repeated."),
-    Flag("var-file", "strings", "File with values of variables, which can be encrypted with SOPS. May be repeated."),
+    Flag(
+        "var",
+        "key=value",
+        "Value of a configuration variable. Use @FILE to read the value from a file. May be repeated.",
+    ),
+    Flag("var-file", "strings", "File with variable values, optionally encrypted with SOPS. May be repeated."),
 )
 
 APPLY = Command(
     "apply", apply,
-    "Makes the server have what the files in a folder describe: mounts, policies, users, roles, secrets, and all\n"
-    "else that 'caveau write' can write. Run again, it changes nothing. What no file names stays as it is, except\n"
-    "below paths that the files own. On a terminal, you are asked before anything is deleted with data in it.\n\n"
+    "Reconciles a server with the declarative configuration in a directory: mounts, policies, users, "
+    "roles, secrets,\n"
+    "and anything else that 'caveau write' can write. The command is idempotent. Objects that are not in "
+    "the\nconfiguration are left unchanged, except under paths that the configuration owns. On a "
+    "terminal, the command\n"
+    "prompts for confirmation before it deletes anything that contains data.\n\n"
     "    $ caveau plan home/\n"
     "    $ caveau apply home/\n\n"
-    "The manual, docs/apply.md, describes the files.",
-    summary="Make a server have what files describe", usage="[options] DIR", arity=ONE,
-    flags=(*FLAGS, Flag("yes", "bool", "Do not ask before something is deleted that a file cannot bring back.")),
+    "For the file format, see docs/apply.md.",
+    summary="Apply a declarative configuration to a server", usage="[options] DIR", arity=ONE,
+    flags=(*FLAGS, Flag("yes", "bool", "Do not prompt before deleting data that the configuration cannot recreate.")),
 )  # fmt: skip
 
 PLAN = Command(
-    "plan", plan,
-    "Shows what 'caveau apply' would change, by name and without secret values.\n\n"
-    "    $ caveau plan -var domain=example.com home/",
-    summary="Show what apply would change", usage="[options] DIR", arity=ONE, formats=True,
-    flags=(*FLAGS, Flag("detailed-exitcode", "bool", "Exit with 0 if nothing would change, 2 if something would, and "
-                         "1 after an error.")),
-)  # fmt: skip
+    "plan",
+    plan,
+    "Shows the changes that 'caveau apply' would make, without making them. Secret values are not "
+    "shown.\n\n    $ caveau plan -var domain=example.com home/",
+    summary="Show what apply would change",
+    usage="[options] DIR",
+    arity=ONE,
+    formats=True,
+    flags=(
+        *FLAGS,
+        Flag(
+            "detailed-exitcode", "bool", "Exit with 0 if there are no changes, 2 if there are changes, and 1 on error."
+        ),
+    ),
+)

@@ -65,7 +65,7 @@ def _device_output(device: dict[str, Any]) -> dict[str, Any]:
 
 AUDIT = Group(
     "audit",
-    "Works with audit devices, the logs of every request and response, and with what they have recorded.",
+    "Manages audit devices, which log every request and response, and analyzes their logs.",
     (
         Command(
             "disable", disable,
@@ -78,8 +78,8 @@ AUDIT = Group(
             summary="Enable an audit device", usage="[options] TYPE [CONFIG K=V...]", arity=None,
             flags=(
                 Flag("description", "string", "Description of the device."),
-                Flag("local", "bool", "For Vault Enterprise: do not replicate it to other clusters."),
-                Flag("path", "string", "Where it is enabled. The default is the type."),
+                Flag("local", "bool", "For Vault Enterprise: do not replicate the device to other clusters."),
+                Flag("path", "string", "Path at which to enable the device. The default is its type."),
             ),
         ),
         Command(
@@ -87,6 +87,6 @@ AUDIT = Group(
             "Lists the audit devices. The exit code is 2 if there are none.\n\n    $ caveau audit list",
             summary="List audit devices", flags=(global_flags.DETAILED,), formats=True,
         ),
-        Lazy("report", "Show what was unusual in a log, or who has read a secret", ".commands.audit_report:REPORT"),
+        Lazy("report", "Report anomalies in an audit log, or who read a secret", ".commands.audit_report:REPORT"),
     ),
 )  # fmt: skip

@@ -26,7 +26,7 @@ def report(run: Invocation) -> int:
         raise CommandError(str(error), 1) from None
     if log.damaged:
         locations = "\n".join(f"  {location}" for location in log.damage)
-        terminal.warn(f"{log.damaged:,} lines have no audit entry, and were skipped. The first ones:\n{locations}")
+        terminal.warn(f"Skipped {log.damaged:,} lines that are not valid audit entries, starting with:\n{locations}")
     return code
 
 
@@ -58,7 +58,7 @@ def _print_readers(run: Invocation, log: AuditLog, secret: str) -> int:
     if not records:
         subject = f"anything below {secret}" if secret.endswith("/") else secret
         mount_hint = "" if "/" in secret else " The path of a secret begins with its mount, such as secret/."
-        return run.echo(f"Nobody has read {subject} since {rfc3339(log_start)}, when these files begin.{mount_hint}")
+        return run.echo(f"Nobody has read {subject} since the start of the log ({rfc3339(log_start)}).{mount_hint}")
     rows = [(record["last_read"], record["identity"], record["address"], str(record["reads"])) for record in records]
     return run.print_table(rows, ("Last Read", "Identity", "Address", "Reads"))
 
@@ -76,7 +76,7 @@ def _print_anomalies(run: Invocation, log: AuditLog) -> int:
     if not run.is_table:
         return run.print_data({"entries": log.entries, "findings": anomalies})
     if not anomalies:
-        return run.echo(f"Nothing was unusual in {log.entries:,} entries.")
+        return run.echo(f"No anomalies found in {log.entries:,} entries.")
     rows = [
         (finding["time"], finding["kind"], finding["identity"], finding["address"], finding["reason"])
         for finding in anomalies
@@ -88,23 +88,31 @@ def _require_entries(log: AuditLog) -> None:
     """Raise CommandError if the log contains no valid audit entries."""
     if not log.entries:
         locations = "\n".join(f"  {location}" for location in log.damage)
-        raise CommandError(f"There are no audit entries.\n{locations}".rstrip(), 1)
+        raise CommandError(f"No audit entries found.\n{locations}".rstrip(), 1)
 
 
 REPORT = Command(
-    "report", report,
-    "Shows what was unusual in an audit log of Caveau, OpenBao or Vault: request rates, paths that a client has never\n"
-    "read before, bursts of refusals, and new networks. Each client is compared with what it did before.\n\n"
-    "    $ caveau audit report /var/log/caveau/audit*.log\n\n"
-    "With -path, shows who has read a secret, the last reader first:\n\n"
+    "report",
+    report,
+    "Reports anomalies in a Caveau, OpenBao or Vault audit log: unusual request rates, paths that a "
+    "client has never\n"
+    "read before, bursts of denied requests, and new networks. Each client is compared with its own "
+    "history.\n\n    $ caveau audit report /var/log/caveau/audit*.log\n\n"
+    "With -path, lists who has read a secret, most recent first:\n\n"
     "    $ caveau audit report -path=secret/data/db /var/log/caveau/audit.log\n\n"
-    "The files may be compressed with gzip, bzip2 or xz. Standard input is called -.",
-    summary="Show what was unusual in a log, or who has read a secret", usage="[options] FILE...", arity=Arity(1, None),
+    "The files may be compressed with gzip, bzip2 or xz. Use - to read from standard input.",
+    summary="Report anomalies in an audit log, or who read a secret",
+    usage="[options] FILE...",
+    arity=Arity(1, None),
     flags=(
-        Flag("learning-period", "duration", "How long a client must be known before its requests can be unusual. "
-             "The default is 72h.",
-             72 * durations.HOUR),
-        Flag("path", "string", "Path of a secret, or of a folder with a slash at the end. Shows who has read it."),
+        Flag(
+            "learning-period",
+            "duration",
+            "How long a client is observed before its requests can be reported as anomalies. The default is 72h.",
+            72 * durations.HOUR,
+        ),
+        Flag("path", "string", "List who has read the secret at this path. For a folder, add a trailing slash."),
     ),
-    http=False, formats=True,
-)  # fmt: skip
+    http=False,
+    formats=True,
+)

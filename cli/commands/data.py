@@ -169,15 +169,16 @@ def unwrap(run: Invocation) -> int:
 
 READ = Command(
     "read", read,
-    "Reads a path: a secret, fresh credentials, configuration. K=V pairs become query parameters.\n\n"
-    "    $ caveau read database/creds/readonly",
+    "Reads data from a path, such as a secret, dynamic credentials or configuration. K=V pairs are sent "
+    "as query\n"
+    "parameters.\n\n    $ caveau read database/creds/readonly",
     usage="[options] PATH [K=V...]", arity=Arity(1, None), flags=(SNAPSHOT,), formats=True, field=True, raw=True,
 )  # fmt: skip
 
 WRITE = Command(
     "write", write,
-    "Writes data to a path. A value that starts with @ is read from that file, and - from standard input.\n"
-    "@file or - as the only argument reads a JSON object.\n\n"
+    "Writes data to a path. A value of @FILE is read from that file, and a value of - from standard "
+    "input.\nIf @FILE or - is the only data argument, it is read as a JSON object.\n\n"
     "    $ caveau write auth/userpass/users/ann password=-\n"
     "    $ caveau write -f transit/keys/orders",
     usage="[options] PATH [DATA K=V...]", arity=Arity(1, None), flags=(FORCE,), formats=True, field=True,
@@ -185,14 +186,14 @@ WRITE = Command(
 
 PATCH = Command(
     "patch", patch,
-    "Changes parts of the data at a path (JSON merge patch, RFC 7396). Data is given as for write.\n\n"
-    "    $ caveau patch pki/roles/web ttl=24h",
+    'Updates part of the data at a path (JSON merge patch, RFC 7396). Specify the data as for "caveau '
+    'write".\n\n    $ caveau patch pki/roles/web ttl=24h',
     usage="[options] PATH [DATA K=V...]", arity=Arity(1, None), flags=(FORCE,), formats=True, field=True,
 )  # fmt: skip
 
 DELETE = Command(
     "delete", delete,
-    "Deletes the data at a path. It is not an error if there is none.\n\n"
+    "Deletes the data at a path. The command also succeeds if the path has no data.\n\n"
     "    $ caveau delete auth/userpass/users/ann",
     usage="[options] PATH", arity=Arity(1, None, "at least 1"), formats=True, field=True,
 )  # fmt: skip
@@ -211,7 +212,9 @@ SCAN = Command(
 
 UNWRAP = Command(
     "unwrap", unwrap,
-    "Shows the response in a wrapping token, which works once. Without TOKEN, the current token is unwrapped.\n\n"
+    "Unwraps a wrapping token and prints the response. A wrapping token can be used only once. Without "
+    "TOKEN, the\n"
+    "current token is unwrapped.\n\n"
     "    $ caveau unwrap hvs.CAESIJ...",
     usage="[options] [TOKEN]", arity=Arity(0, 1), formats=True, field=True,
 )  # fmt: skip

@@ -114,12 +114,12 @@ def debug(run: Invocation) -> int:
     if unknown := [target for target in requested if target not in _TARGETS]:
         terminal.warn(f"-target: {', '.join(unknown)} ignored; use {', '.join(_TARGETS)}")
     if not targets:
-        raise CommandError("-target names nothing to collect", 1)
+        raise CommandError("-target contains no valid targets", 1)
     periods_ns = []
     for name in ("duration", "interval", "metrics-interval"):
         period_ns = flags.get_int(name)
         if period_ns < _MIN_PERIOD_NS:
-            terminal.warn(f"-{name} is raised to its minimum, 5s")
+            terminal.warn(f"-{name} was raised to the minimum of 5s")
         periods_ns.append(max(period_ns, _MIN_PERIOD_NS))
     duration, interval, metrics_interval = (period_ns / durations.SECOND for period_ns in periods_ns)
     compress = flags.get_bool("compress")
@@ -134,7 +134,7 @@ def debug(run: Invocation) -> int:
     with run.on_error("Error reading the server's status"):
         health = run.client.request_data("GET", "sys/health", query=_HEALTH_QUERY)
     bundle, started_at = DebugBundle(), _now()
-    run.echo(f"==> Starting debug capture of {', '.join(targets)} for {duration:g}s; Ctrl-C ends it early")
+    run.echo(f"==> Starting debug capture of {', '.join(targets)} for {duration:g}s; press Ctrl-C to stop early")
     log_capture = (
         _capture_log(run, bundle, flags.get_string("log-format")) if "log" in targets else contextlib.nullcontext()
     )
@@ -150,7 +150,7 @@ def debug(run: Invocation) -> int:
     with _handle_write_errors(destination):
         bundle.write(destination, compress=compress)
     if bundle.errors:
-        run.echo(f"{len(bundle.errors)} answers are missing. index.json has the reasons.")
+        run.echo(f"{len(bundle.errors)} requests failed. See index.json for details.")
     return run.echo(f"Success! Bundle written to: {destination}")
 
 
@@ -215,17 +215,19 @@ def _encode_json(value: Any) -> bytes:
 
 DEBUG = Command(
     "debug", debug,
-    "Polls a server's configuration, state, metrics and profiles, records its log, and writes all of this to one\n"
-    "package. Data that the token may not read is omitted, and listed in index.json. The package contains no\n"
-    "secrets, but names and addresses.\n\n    $ caveau debug -duration=1m -output=found.tar.gz",
+    "Collects a server's configuration, state, metrics, profiles and logs into a debug bundle for "
+    "troubleshooting.\nData that the token is not allowed to read is omitted and listed in index.json. "
+    "The bundle contains names and\n"
+    "addresses, but no secrets.\n\n"
+    "    $ caveau debug -duration=1m -output=found.tar.gz",
     flags=(
         Flag("compress", "bool", "Write a .tar.gz file instead of a directory. The default is true.", default=True),
         Flag("duration", "duration", "How long to collect data. The default is 2m.", default=120 * durations.SECOND),
         Flag("interval", "duration", "How often to poll. The default is 30s.", default=30 * durations.SECOND),
-        Flag("log-format", "string", "standard or json.", default="standard"),
+        Flag("log-format", "string", "Log format: standard or json.", default="standard"),
         Flag("metrics-interval", "duration", "How often to poll metrics. The default is 10s.",
              default=10 * durations.SECOND),
-        Flag("output", "string", "Where to write the package. The default is a name with the current time."),
+        Flag("output", "string", "Path of the debug bundle. The default is a name with the current time."),
         Flag("target", "strings", f"What to collect: {', '.join(_TARGETS)}. May be repeated. The default is all."),
     ),
 )  # fmt: skip

@@ -51,27 +51,33 @@ def subscribe(run: Invocation) -> int:
     finally:
         if sys.platform != "win32" and timeout:
             signal.setitimer(signal.ITIMER_REAL, 0)
-    raise CommandError("The server has ended the subscription: its log says why.", 1)
+    raise CommandError("The server closed the subscription. See the server log for the reason.", 1)
 
 
 EVENTS = Group(
     "events",
-    "Event notifications say what changes on a server.",
+    "Subscribes to event notifications, which report changes on a server.",
     (
         Command(
-            "subscribe", subscribe,
-            "Shows events as they happen, each as a line of JSON. In the type, * stands for any text:\n\n"
+            "subscribe",
+            subscribe,
+            "Streams events, each as one line of JSON. The event type may contain * as a wildcard:\n\n"
             "    $ caveau events subscribe 'kv-v2/data-*'\n\n"
-            "The token needs the capabilities list and subscribe for the paths that have changed. Other events are\n"
-            "left out.",
-            summary="Show events as they happen", usage="[options] TYPE", arity=ONE,
+            "The token only receives events for paths on which it has the list and subscribe "
+            "capabilities.",
+            summary="Stream events",
+            usage="[options] TYPE",
+            arity=ONE,
             flags=(
-                Flag("filter", "string", "Only show events that pass this expression."),
-                Flag("namespaces", "strings", "Also show events of this namespace below the current one. * stands for "
-                     "any text. May be repeated."),
+                Flag("filter", "string", "Only show events that match this expression."),
+                Flag(
+                    "namespaces",
+                    "strings",
+                    "Also show events from this child namespace. Use * as a wildcard. May be repeated.",
+                ),
                 Flag("timeout", "duration", "Stop after this time."),
             ),
         ),
     ),
-    summary="Work with event notifications",
-)  # fmt: skip
+    summary="Subscribe to event notifications",
+)

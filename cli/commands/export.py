@@ -25,7 +25,10 @@ def export(run: Invocation) -> int:
 
     directory = Path(run.args[0])
     if directory.exists() and not (directory.is_dir() and not any(directory.iterdir())):
-        raise CommandError(f"{directory} already has files: name a new folder, and compare the two", 1)
+        raise CommandError(
+            f"{directory} already exists and is not an empty directory: export to a new directory, and compare the two",
+            1,
+        )
     encrypt = run.flags.get_bool("sops")
     secrets: Files = {}
     try:
@@ -38,7 +41,7 @@ def export(run: Invocation) -> int:
     except (ConfigFilesError, ApiError) as error:
         raise CommandError(str(error), 1) from None
     count = sum(map(len, [*files.values(), *secrets.values()]))
-    return run.echo(f"Success! Described {count} objects in {len(files) + len(secrets)} files in {directory}")
+    return run.echo(f"Success! Exported {count} objects to {len(files) + len(secrets)} files in {directory}")
 
 
 async def _fetch_files(run: Invocation, *, secrets: bool) -> tuple[Files, Files]:
@@ -56,13 +59,15 @@ async def _fetch_files(run: Invocation, *, secrets: bool) -> tuple[Files, Files]
 
 EXPORT = Command(
     "export", export,
-    "Writes files that describe the server into a new folder, for 'caveau apply'. They have no secrets unless you ask\n"
-    "for those of the kv engine. Nobody can export passwords and keys, which the server does not show.\n\n"
-    "    $ caveau export home",
-    summary="Describe a server in files", usage="[options] DIR", arity=ONE,
+    "Exports the server's configuration to a new directory, as declarative configuration for 'caveau "
+    "apply'. KV\n"
+    "secrets are included only with -secrets or -sops. Passwords and keys that the API does not return "
+    "cannot be\n"
+    "exported.\n\n    $ caveau export home",
+    summary="Export a server as declarative configuration", usage="[options] DIR", arity=ONE,
     flags=(
-        Flag("secrets", "bool", "Also write the secrets of the kv engine, into files that only you can read."),
-        Flag("sops", "bool", "Also write these secrets, encrypted with SOPS for the keys in .sops.yaml or its "
-             "environment."),
+        Flag("secrets", "bool", "Also export KV secrets, to files that only you can read."),
+        Flag("sops", "bool", "Also export KV secrets, encrypted with SOPS for the keys in .sops.yaml or in the SOPS "
+                             "environment variables."),
     ),
 )  # fmt: skip

@@ -16,7 +16,13 @@ from ..invocation import Invocation
 from .data import data_argument, path_argument, print_keys
 from .kv_mount import MOUNT, VERSIONS, KvLocation, is_mistaken_api_path, locate, parse_versions, split_data_and_metadata
 
-CAS = Flag("cas", "int", "Write only if this is the current version; 0 means that the key must not exist.", default=-1)
+CAS = Flag(
+    "cas",
+    "int",
+    "Check-and-set: write only if the current version matches this number. With 0, write only if the key "
+    "does not exist.",
+    default=-1,
+)
 
 
 def get(run: Invocation) -> int:
@@ -175,7 +181,7 @@ def restore(run: Invocation) -> int:
     """Restore a KV v2 secret that was deleted together with its metadata."""
     location = locate(run)
     if location.version == 1:
-        raise CommandError("Version 1 of the engine does not keep deleted secrets", 1)
+        raise CommandError("KV version 1 does not retain deleted secrets", 1)
     with run.on_error(f"Error restoring {location.path('data')}"):
         run.client.write(location.path("restore"), {}, "POST")
     return run.print_success(f"Restored: {location.path('data')}")
@@ -233,15 +239,18 @@ def _find_dropped_keys(run: Invocation, location: KvLocation, data: dict[str, An
 
 KV = Group(
     "kv",
-    "Works with both versions of the key-value engine. -mount is the path of the mount. Without it, the argument\n"
-    "starts with that path.\n\n"
+    "Manages secrets in the KV secrets engine, version 1 or 2. Specify the mount path with -mount, or as "
+    "the first\n"
+    "part of the secret's path.\n\n"
     "    $ caveau kv put -mount=secret db/prod password=-\n"
     "    $ caveau kv get -mount=secret db/prod",
     (
         Command(
             "copy", copy,
-            "Copies a secret or a folder with all versions and metadata, also to another mount. You need not\n"
-            "be able to read it.\n\n    $ caveau kv copy secret/web secret/web-test",
+            "Copies a secret or a folder with all versions and metadata, within a mount or to another "
+            "one. Read\n"
+            "permission on the secret is not required.\n\n"
+            "    $ caveau kv copy secret/web secret/web-test",
             summary="Copy a secret or a folder", usage="[options] SOURCE DESTINATION", arity=Arity(2, 2),
             flags=(MOUNT,), formats=True,
         ),
@@ -275,11 +284,12 @@ KV = Group(
             "Lists keys. A key that ends with / is a folder.\n\n    $ caveau kv list -mount=secret db",
             summary="List keys", usage="[options] PATH", arity=Arity(0, 1, "1"), flags=(MOUNT,), formats=True,
         ),
-        Lazy("metadata", "Work with the metadata of a key", ".commands.kv_metadata:METADATA"),
+        Lazy("metadata", "Manage the metadata of a key", ".commands.kv_metadata:METADATA"),
         Command(
             "move", move,
-            "Moves or renames a secret or a folder with all versions and metadata, also to another mount. You\n"
-            "need not be able to read it.\n\n    $ caveau kv move secret/web secret/shop/web",
+            "Moves or renames a secret or a folder with all versions and metadata, within a mount or to "
+            "another\none. Read permission on the secret is not required.\n\n"
+            "    $ caveau kv move secret/web secret/shop/web",
             summary="Move or rename a secret or a folder", usage="[options] SOURCE DESTINATION", arity=Arity(2, 2),
             flags=(MOUNT,), formats=True,
         ),
@@ -293,7 +303,9 @@ KV = Group(
         ),
         Command(
             "restore", restore,
-            "Restores a secret that was deleted with its metadata, if the server's keep_deleted_for allows this.\n\n"
+            "Restores a secret that was deleted together with its metadata. This is possible for the "
+            "period set by\n"
+            "the server's keep_deleted_for.\n\n"
             "    $ caveau kv restore -mount=secret db/prod",
             summary="Restore a deleted secret", usage="[options] KEY", arity=ONE, flags=(MOUNT,), formats=True,
         ),

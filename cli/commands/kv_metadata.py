@@ -103,7 +103,7 @@ def _write(run: Invocation, method: str, settings: dict[str, Any]) -> int:
 
 METADATA = Group(
     "metadata",
-    "Works with the metadata of a key: its settings, custom metadata and versions.",
+    "Manages the metadata of a key: its settings, custom metadata and versions.",
     (
         Command(
             "delete", delete,

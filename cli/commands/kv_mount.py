@@ -12,8 +12,12 @@ from ..flags import Flag
 from ..invocation import Invocation
 from .data import path_argument
 
-MOUNT = Flag("mount", "string", "The path of the mount. The argument is then the path inside the mount. "
-             "Without it, the argument starts with the path of the mount.")  # fmt: skip
+MOUNT = Flag(
+    "mount",
+    "string",
+    "Path of the KV mount. If set, the argument is relative to the mount. Otherwise, the argument must start "
+    "with the mount path.",
+)
 VERSIONS = Flag("versions", "strings", "Version numbers, separated by commas.")
 
 
@@ -43,7 +47,7 @@ def locate(run: Invocation, *, exact: bool = False) -> KvLocation:
     except ClientError as e:
         hint = ""
         if run.client.settings.dry_run_format:
-            hint = ("\n\nTo print this request, the engine's version must be known. Use a token that may read "
+            hint = ("\n\nThe KV version must be known to print this request. Use a token that can read "
                     f"{mount or text}.")  # fmt: skip
         elif isinstance(e, APIError) and e.status == 403 and sys.stdout.isatty():
             hint = _usable_mounts_hint(run.client)
@@ -64,7 +68,7 @@ def _api_path_hint(location: KvLocation) -> str:
         return ""
     suggestion = "/".join(filter(None, (location.mount, key)))
     api_path = f"{location.mount}/{location.key}"
-    return f"caveau kv adds data/ and metadata/ itself. For {api_path} of the API, give it {suggestion}"
+    return f"caveau kv adds data/ and metadata/ automatically. For the API path {api_path}, use {suggestion}"
 
 
 def is_mistaken_api_path(run: Invocation, location: KvLocation) -> bool:
@@ -82,7 +86,7 @@ def _usable_mounts_hint(client: Client) -> str:
     except ClientError:
         return ""
     mounts = ", ".join(sorted(path for path, entry in engines.items() if entry.get("type") in ("kv", "generic")))
-    return f"\n\nIs there an engine at this path? You can use: {mounts}" if mounts else ""
+    return f"\n\nCheck that an engine is mounted at this path. Available mounts: {mounts}" if mounts else ""
 
 
 def split_data_and_metadata(secret: Secret | None, path: str) -> tuple[dict[str, Any] | None, dict[str, Any]]:
@@ -90,7 +94,7 @@ def split_data_and_metadata(secret: Secret | None, path: str) -> tuple[dict[str,
     body = (secret or {}).get("data") or {}
     data, metadata = body.get("data"), body.get("metadata") or {}
     if not isinstance(data, dict | None) or not isinstance(metadata, dict):
-        raise CommandError(f"The answer for {path} is not from a key-value engine")
+        raise CommandError(f"The response for {path} is not from a KV secrets engine")
     return data, metadata
 
 

@@ -108,9 +108,7 @@ def _read_version(
     with run.on_error(f"Error doing pre-read at {path}"):
         secret = run.client.read(path, {"version": version} if version else None, preflight=preflight)
     if secret and secret.get("wrap_info"):
-        raise CommandError(
-            f"The current data at {path} is needed, but reading it needs an approval, or -wrap-ttl is set"
-        )
+        raise CommandError(f"Cannot read the current data at {path}: reading it needs an approval, or -wrap-ttl is set")
     return split_data_and_metadata(secret, path)
 
 
@@ -124,8 +122,8 @@ def _version_number(metadata: dict[str, Any], path: str) -> int:
 
 PATCH = Command(
     "patch", patch,
-    "Changes the given keys of a secret, and keeps the others. If the token may not patch, the command reads\n"
-    "and writes the secret instead.\n\n"
+    "Updates the given keys of a secret, and keeps the others. If the token lacks the patch capability, "
+    "the\ncommand reads and rewrites the secret instead.\n\n"
     "    $ caveau kv patch -mount=secret db/prod password=-",
     usage="[options] KEY [DATA]", arity=Arity(1, None, ">1"), formats=True, field=True,
     flags=(

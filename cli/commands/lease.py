@@ -57,7 +57,7 @@ def _lease_id_argument(run: Invocation) -> str:
 
 LEASE = Group(
     "lease",
-    "Works with leases: credentials and tokens that the server revokes when they expire.",
+    "Manages leases. When a lease expires, the server revokes its credentials or token.",
     (
         Command(
             "lookup", lookup,
@@ -79,7 +79,7 @@ LEASE = Group(
             summary="Revoke leases", usage="[options] ID", arity=ONE,
             flags=(
                 Flag("force", "bool", "Delete leases whose revocation fails; requires -prefix.", aliases=("f",)),
-                Flag("prefix", "bool", "ID is a prefix of leases."),
+                Flag("prefix", "bool", "Treat ID as a prefix, and revoke all leases under it."),
                 Flag("sync", "bool", "Wait until the revocation is complete."),
             ),
         ),

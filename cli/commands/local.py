@@ -22,17 +22,18 @@ def print_token(run: Invocation) -> int:
 
 
 VERSION = Command(
-    "version", version, "Shows the version of this program, not the server's. Arguments are ignored.",
+    "version", version, "Prints the version of the CLI. For the server's version, use \"caveau status\". Arguments are "
+                        "ignored.",
     usage="", http=False, verbatim=True,
 )  # fmt: skip
 
 PRINT = Group(
     "print",
-    "Shows settings that commands use, from the environment and the token store.",
+    "Prints the settings that the CLI takes from the environment and the token helper.",
     (
         Command(
-            "token", print_token, "Shows the token that commands would use.\n\n    $ caveau print token",
-            summary="Show the token that commands would use", usage="", arity=Arity(0, None), http=False,
+            "token", print_token, "Prints the token that the CLI currently uses.\n\n    $ caveau print token",
+            summary="Print the current token", usage="", arity=Arity(0, None), http=False,
         ),
     ),
     usage="<subcommand>",

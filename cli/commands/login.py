@@ -18,127 +18,97 @@ from ..okta_login import show_number_challenge
 SERVICE_ACCOUNT_TOKEN_PATH = "/var/run/secrets/kubernetes.io/serviceaccount/token"
 PASSWORD_METHODS = ("userpass", "ldap", "okta", "radius")
 
-_PASSWORD_HELP = """Usage: caveau login -method={0} [CONFIG K=V...]
-
-  Logs in with a user name and a password. If the password is missing, there is a prompt.
-
-      $ caveau login -method={0} username=ann
-      Password (will be hidden):
-
-Configuration:
-
-  password=<string>
-      The password; "password=-" reads it from standard input.
-
-  username=<string>
-      The user name."""
+_PASSWORD_HELP = (
+    "Usage: caveau login -method={0} [CONFIG K=V...]\n\n"
+    "  Logs in with a username and password. Prompts for the password if it is not given.\n\n"
+    "      $ caveau login -method={0} username=ann\n"
+    "      Password (will be hidden):\n\n"
+    "Configuration:\n\n  password=<string>\n"
+    '      The password; "password=-" reads it from standard input.\n\n'
+    "  username=<string>\n"
+    "      The username."
+)
 
 METHOD_HELP = {
-    "token": """Usage: caveau login TOKEN [CONFIG K=V...]
-
-  Checks a token and stores it. Without TOKEN, there is a prompt; "-" reads the token from standard input.
-
-Configuration:
-
-  token=<string>
-      The token, as an alternative to the argument.
-
-  lookup=<bool>
-      Whether to look up the token on the server. The default is true.""",
+    "token": (
+        "Usage: caveau login TOKEN [CONFIG K=V...]\n\n"
+        '  Verifies a token and stores it. Prompts for TOKEN if it is omitted; "-" reads it from standard '
+        "input.\n\nConfiguration:\n\n"
+        "  token=<string>\n"
+        "      The token, as an alternative to the argument.\n\n"
+        "  lookup=<bool>\n"
+        "      Whether to look up the token on the server. The default is true."
+    ),
     **{method: _PASSWORD_HELP.format(method) for method in PASSWORD_METHODS},
-    "okta": f"""{_PASSWORD_HELP.format("okta")}
-
-  totp=<string>
-      A passcode of Okta Verify or Google Authenticator. Without it, Okta
-      sends a push to the user's phone.
-
-  provider=<string>
-      Whose passcode it is, if the user has both: okta or google.""",
-    "approle": """Usage: caveau login -method=approle [CONFIG K=V...]
-
-  Logs in with the id of a role and one of its secret ids.
-
-      $ caveau login -method=approle role_id=... secret_id=@/run/secret-id
-
-Configuration:
-
-  role_id=<string>
-      The id of the role, which is not its name.
-
-  secret_id=<string>
-      The secret id, unless the role needs none; "secret_id=-" reads it from
-      standard input and "secret_id=@file" from a file.""",
-    "aws": """Usage: caveau login -method=aws [CONFIG K=V...]
-
-  Logs in as an IAM user or role, with a signed request for the caller's
-  identity. The credentials are those in the environment
-  (AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN), or in
-  ~/.aws/credentials (AWS_PROFILE).
-
-      $ caveau login -method=aws role=dev
-
-Configuration:
-
-  aws_access_key_id=<string>, aws_secret_access_key=<string>,
-  aws_security_token=<string>
-      Other credentials.
-
-  header_value=<string>
-      The iam_server_id_header_value of the server, if it has one.
-
-  region=<string>
-      Region of the STS endpoint that the server asks. The default is us-east-1.
-
-  role=<string>
-      The role to log in as. The default is the name of the IAM user or role.""",
-    "gcp": """Usage: caveau login -method=gcp [CONFIG K=V...]
-
-  Logs in as a service account of Google Cloud, with a token that its key has
-  signed.
-
-      $ caveau login -method=gcp role=dev credentials=@key.json
-
-Configuration:
-
-  credentials=<string>
-      The JSON key of the service account. The default is the file in
-      GOOGLE_APPLICATION_CREDENTIALS.
-
-  jwt=<string>
-      A token instead, such as the identity token of an instance.
-
-  jwt_exp=<int>
-      Minutes until the signed token expires. The default is 15.
-
-  role=<string>
-      The role to log in as.""",
-    "oidc": """Usage: caveau login -method=oidc [CONFIG K=V...]
-
-  Logs in through an OpenID provider, in a browser.
-
-      $ caveau login -method=oidc role=dev
-
-Configuration:
-
-  role=<string>
-      The role to log in as; the default is the default_role of the method.
-
-  callbackmode=<string>
-      The callback_mode of the role: client, direct or device. The default is
-      client.
-
-  port=<string>
-      Local port to which the browser is redirected. The default is 8250.
-
-  listenaddress=<string>
-      Local address for it. The default is localhost.
-
-  callbackhost=<string>, callbackport=<string>, callbackmethod=<string>
-      Host, port and scheme of the address in the provider's settings, if they
-      differ from those.
-
-  skip_browser=<bool>
-      Show the address, and open no browser. The default is false.""",
+    "okta": (
+        f"{_PASSWORD_HELP.format('okta')}\n\n"
+        "  totp=<string>\n"
+        "      A passcode from Okta Verify or Google Authenticator. Without it, Okta\n"
+        "      sends a push notification to the user's phone.\n\n"
+        "  provider=<string>\n"
+        "      The provider of the passcode, if the user has both: okta or google."
+    ),
+    "approle": (
+        "Usage: caveau login -method=approle [CONFIG K=V...]\n\n"
+        "  Logs in with a role ID and a secret ID.\n\n"
+        "      $ caveau login -method=approle role_id=... secret_id=@/run/secret-id\n\n"
+        "Configuration:\n\n  role_id=<string>\n"
+        "      The role ID (not the role name).\n\n"
+        "  secret_id=<string>\n"
+        '      The secret ID, if the role requires one; "secret_id=-" reads it from\n'
+        '      standard input and "secret_id=@file" from a file.'
+    ),
+    "aws": (
+        "Usage: caveau login -method=aws [CONFIG K=V...]\n\n"
+        "  Logs in as an IAM user or role, with a signed GetCallerIdentity request.\n"
+        "  Credentials are read from the environment (AWS_ACCESS_KEY_ID,\n"
+        "  AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN) or from ~/.aws/credentials\n"
+        "  (AWS_PROFILE).\n\n"
+        "      $ caveau login -method=aws role=dev\n\n"
+        "Configuration:\n\n  aws_access_key_id=<string>, aws_secret_access_key=<string>,\n"
+        "  aws_security_token=<string>\n"
+        "      Explicit credentials to use instead.\n\n"
+        "  header_value=<string>\n"
+        "      The server's iam_server_id_header_value, if it is configured.\n\n"
+        "  region=<string>\n"
+        "      Region of the STS endpoint that the server calls. The default is us-east-1.\n\n"
+        "  role=<string>\n"
+        "      The role to log in as. The default is the name of the IAM user or role."
+    ),
+    "gcp": (
+        "Usage: caveau login -method=gcp [CONFIG K=V...]\n\n"
+        "  Logs in as a Google Cloud service account, using a JWT signed with the\n"
+        "  account's key.\n\n"
+        "      $ caveau login -method=gcp role=dev credentials=@key.json\n\n"
+        "Configuration:\n\n  credentials=<string>\n"
+        "      The JSON key of the service account. The default is the file in\n"
+        "      GOOGLE_APPLICATION_CREDENTIALS.\n\n"
+        "  jwt=<string>\n"
+        "      A signed JWT to use instead, such as an instance identity token.\n\n"
+        "  jwt_exp=<int>\n"
+        "      Minutes until the signed token expires. The default is 15.\n\n"
+        "  role=<string>\n"
+        "      The role to log in as."
+    ),
+    "oidc": (
+        "Usage: caveau login -method=oidc [CONFIG K=V...]\n\n"
+        "  Logs in through an OpenID provider, in a browser.\n\n"
+        "      $ caveau login -method=oidc role=dev\n\n"
+        "Configuration:\n\n  role=<string>\n"
+        "      The role to log in as; the default is the default_role of the method.\n\n"
+        "  callbackmode=<string>\n"
+        "      The callback_mode of the role: client, direct or device. The default is\n"
+        "      client.\n\n"
+        "  port=<string>\n"
+        "      Local port to which the browser is redirected. The default is 8250.\n\n"
+        "  listenaddress=<string>\n"
+        "      Local address of the callback listener. The default is localhost.\n\n"
+        "  callbackhost=<string>, callbackport=<string>, callbackmethod=<string>\n"
+        "      Host, port and scheme of the redirect URI registered with the provider,\n"
+        "      if they differ from those of the listener.\n\n"
+        "  skip_browser=<bool>\n"
+        "      Print the URL instead of opening a browser. The default is false."
+    ),
     "kubernetes": f"""Usage: caveau login -method=kubernetes [CONFIG K=V...]
 
   Logs in as a Kubernetes service account.
@@ -163,7 +133,7 @@ def generic_help(method: str) -> str:
     return (
         f"Usage: caveau login -method={method} [CONFIG K=V...]\n\n"
         f"  The K=V pairs are sent to auth/{method}/login (see -path). A username becomes part of the\n"
-        '  path. For the names, see "caveau path-help".'
+        '  path. For the parameter names, see "caveau path-help".'
     )
 
 
@@ -192,7 +162,7 @@ def login(run: Invocation) -> int:
         except token_store.TokenStoreError as e:
             terminal.error(f"Error storing token: {e}")
             if not flags.get_bool("no-print"):  # the token is valid, and would otherwise be lost
-                terminal.error("The login has succeeded, but the token is only shown here.")
+                terminal.error("The login succeeded, but the token was not stored. It is shown only here.")
                 run.print_secret(secret, field)
             return 2
     if flags.get_bool("no-print"):
@@ -375,7 +345,7 @@ LOGIN = Command(
         Flag("method", "string", 'Type of the auth method. The default is "token".', default="token"),
         Flag("no-print", "bool", "Store the token, but do not show it."),
         Flag("no-store", "bool", "Show the token, but do not store it."),
-        Flag("path", "string", "Where the method is mounted. The default is its type."),
+        Flag("path", "string", "Mount path of the auth method. The default is its type."),
         Flag("token-only", "bool", "Print only the token, and do not store it (-field=token -no-store)."),
     ),
 )  # fmt: skip

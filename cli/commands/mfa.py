@@ -21,7 +21,7 @@ def status(run: Invocation) -> int:
     if not run.is_table:
         return run.print_data(data)
     if not data["enabled"]:
-        advice = "Turn it on with: caveau mfa enable" if data["available"] else f"Note: {data['unavailable_reason']}."
+        advice = "Enable it with: caveau mfa enable" if data["available"] else f"Note: {data['unavailable_reason']}."
         return run.echo(f"Two-factor authentication is off. {advice}")
     return run.echo(f"Two-factor authentication is on. Unused recovery codes: {data['recovery_codes_remaining']}")
 
@@ -41,7 +41,7 @@ def list_users(run: Invocation) -> int:
 
 def enable(run: Invocation) -> int:
     """Enroll an authenticator app for the caller, and print the recovery codes. Replacing one needs a current code."""
-    with run.on_error("Error turning on 2FA"):
+    with run.on_error("Error enabling 2FA"):
         replaces = run.client.request_data("GET", f"{_SELF_PATH}/status")["enabled"]
         key = run.client.request_data("POST", f"{_SELF_PATH}/generate", body={})
         mfa_prompt.print_totp_key(key)
@@ -54,7 +54,7 @@ def enable(run: Invocation) -> int:
 
 
 def disable(run: Invocation) -> int:
-    with run.on_error("Error turning off 2FA"):
+    with run.on_error("Error disabling 2FA"):
         run.client.write(f"{_SELF_PATH}/disable", {"current_code": _read_code(run, _CURRENT_CODE_PROMPT)})
     return run.print_success("Two-factor authentication is off.")
 
@@ -81,7 +81,7 @@ def _read_code(run: Invocation, question: str) -> str:
     if sys.stdin.isatty():
         return run.prompt(question, lambda reason: f"Cannot prompt for a code: {reason}").strip()
     if not (code := sys.stdin.readline().strip()):
-        raise CommandError(f"Standard input has no line for: {question.rstrip(': ')}", 1)
+        raise CommandError(f"No input on standard input for: {question.rstrip(': ')}", 1)
     return code
 
 
@@ -96,15 +96,17 @@ MFA = Group(
     "them from standard input, one per line.",
     (
         Command(
-            "disable", disable, "Turns off 2FA for your logins. This needs a current code or a recovery code.",
-            summary="Turn off 2FA for your logins",
+            "disable", disable, "Disables 2FA for your logins. Requires a current code or a recovery code.",
+            summary="Disable 2FA for your logins",
         ),
         Command(
             "enable", enable,
-            "Shows a key for your authenticator app, and turns on 2FA once you have entered a code from it. Prints\n"
-            "your recovery codes. If 2FA is already on, this replaces the authenticator, and also needs a code from\n"
-            "the current one or a recovery code.",
-            summary="Turn on 2FA, or replace your authenticator", formats=True,
+            "Prints a key for your authenticator app, enables 2FA once you enter a code from the app, "
+            "and prints\n"
+            "your recovery codes. If 2FA is already enabled, this replaces the authenticator, and also "
+            "requires a\n"
+            "code from the current one or a recovery code.",
+            summary="Enable 2FA, or replace your authenticator", formats=True,
         ),
         Command(
             "list", list_users, "Lists all entities, and whether 2FA is on for them.",
@@ -121,7 +123,7 @@ MFA = Group(
             "their next login.\n\n"
             "    $ caveau mfa require oidc",
             summary="Require 2FA for an auth method", usage="[options] PATH", arity=ONE,
-            flags=(Flag("off", "bool", "Stop requiring it."),),
+            flags=(Flag("off", "bool", "Stop requiring 2FA for the auth method."),),
         ),
         Command(
             "status", status, "Shows whether 2FA is on for your logins.", summary="Show whether your 2FA is on",

@@ -36,10 +36,12 @@ def monitor(run: Invocation) -> int:
 
 MONITOR = Command(
     "monitor", monitor,
-    "Streams the log of a server until you or the server stop. The log level can be lower than that of the server\n"
-    "itself:\n\n    $ caveau monitor -log-level=debug",
+    "Streams a server's log until you interrupt the command or the server stops. The log level can be "
+    "more verbose\n"
+    "than the server's own:\n\n"
+    "    $ caveau monitor -log-level=debug",
     flags=(
-        Flag("log-format", "string", "standard or json.", default="standard", env="LOG_FORMAT"),
+        Flag("log-format", "string", "Log format: standard or json.", default="standard", env="LOG_FORMAT"),
         Flag("log-level", "string", "The lowest level to show: trace, debug, info, warn or error.",
              default="info", env="LOG_LEVEL"),
     ),

@@ -46,33 +46,40 @@ _CONFIG_KEYS = ("default_lease_ttl", "max_lease_ttl", "force_no_cache", "audit_n
 _TUNE_FLAGS = (
     Flag("allowed-response-headers", "strings", "Response header that the engine may set; may be repeated."),
     Flag("audit-non-hmac-request-keys", "strings", "Request field that audit devices do not hash; may be repeated."),
-    Flag("audit-non-hmac-response-keys", "strings", "The same for a response field."),
+    Flag("audit-non-hmac-response-keys", "strings", "Response field that audit devices do not hash; may be repeated."),
     Flag("default-lease-ttl", "duration", "Default lifetime of leases. The default is the server's."),
     Flag("description", "string", "Description of the mount."),
-    Flag("listing-visibility", "string", '"unauth" shows the mount before login; "hidden" does not.'),
+    Flag("listing-visibility", "string", '"unauth" lists the mount to unauthenticated clients; "hidden" does not.'),
     Flag("max-lease-ttl", "duration", "Maximum lifetime of leases. The default is the server's."),
     Flag("options", "key=value", "Option of the engine; may be repeated."),
-    Flag("passthrough-request-headers", "strings", "Request header that the engine gets; may be repeated."),
+    Flag("passthrough-request-headers", "strings", "Request header to pass through to the engine; may be repeated."),
     Flag("plugin-version", "string", "Version of the plugin to run."),
-    Flag("trim-request-trailing-slashes", "bool", "Ignore slashes at the end of paths, except in lists."),
+    Flag(
+        "trim-request-trailing-slashes", "bool", "Ignore trailing slashes in request paths, except for list requests."
+    ),
     Flag("version", "int", "Version of the engine, such as 2 for kv."),
     Flag("allowed-managed-keys", "strings", "For Vault Enterprise: key that the engine may use; may be repeated."),
-    Flag("delegated-auth-accessors", "strings", "For Vault Enterprise: auth method at which the engine may log in for "
-         "its clients; may be repeated."),
+    Flag(
+        "delegated-auth-accessors",
+        "strings",
+        "For Vault Enterprise: accessor of an auth method to which the engine may delegate authentication; "
+        "may be repeated.",
+    ),
     Flag("override-pinned-version", "*bool", "For Vault Enterprise: use -plugin-version instead of the pinned one."),
-    Flag("identity-token-key", "string", "For Vault Enterprise: key that signs the identity of plugins."),
-)  # fmt: skip
+    Flag("identity-token-key", "string", "For Vault Enterprise: key that signs plugin identity tokens."),
+)
 _ENABLE_FLAGS = (
     *_TUNE_FLAGS,
     Flag("external-entropy-access", "bool", "For Vault Enterprise: allow access to an external source of entropy."),
-    Flag("local", "bool", "For Vault Enterprise: do not replicate it to other clusters."),
-    Flag("path", "string", "Where to mount it. The default is the type."),
+    Flag("local", "bool", "For Vault Enterprise: do not replicate the mount to other clusters."),
+    Flag("path", "string", "Mount path. The default is the type."),
     Flag("plugin-name", "string", 'Name of the plugin, if the type is "plugin".'),
     Flag("seal-wrap", "bool", "For Vault Enterprise: also encrypt critical values with the seal."),
 )
 _NO_CACHE = Flag("force-no-cache", "bool", "Do not cache stored data.")
-_TOKEN_TYPE = Flag("token-type", "string", 'Type of the tokens from logins: "default-service", "default-batch", '
-                   '"service" or "batch".')  # fmt: skip
+_TOKEN_TYPE = Flag(
+    "token-type", "string", 'Type of tokens issued at login: "default-service", "default-batch", "service" or "batch".'
+)
 _LOCKOUT_FLAGS = (
     Flag("user-lockout-counter-reset-duration", "duration", "Reset the counter of failed logins after this time."),
     Flag("user-lockout-disable", "bool", "Disable the lockout of users."),
@@ -320,17 +327,17 @@ def _shared_commands(
         Command(
             "disable",
             lambda run: disable(run, mount_kind),
-            f"Unmounts the {mount_kind.title} at PATH, and deletes all of its data.\n\n"
+            f"Disables the {mount_kind.title} at PATH, and deletes all of its data.\n\n"
             f"    $ caveau {word} disable {example}/",
-            summary=f"Unmount the {mount_kind.title} at a path",
+            summary=f"Disable the {mount_kind.title} at a path",
             usage="[options] PATH",
             arity=ONE,
         ),
         Command(
             "enable",
             lambda run: enable(run, mount_kind),
-            f"Mounts a new {mount_kind.title}.\n\n    $ caveau {word} enable -path=my-{example} {example}",
-            summary=f"Mount a new {mount_kind.title}",
+            f"Enables a new {mount_kind.title} at a path.\n\n    $ caveau {word} enable -path=my-{example} {example}",
+            summary=f"Enable a new {mount_kind.title}",
             usage="[options] TYPE",
             arity=ONE,
             flags=_ENABLE_FLAGS + enable_extra,
@@ -338,8 +345,8 @@ def _shared_commands(
         Command(
             "list",
             lambda run: list_(run, mount_kind),
-            f"Lists the mounted {mount_kind.title}s.\n\n    $ caveau {word} list -detailed",
-            summary=f"List each {mount_kind.title}",
+            f"Lists the enabled {mount_kind.title}s.\n\n    $ caveau {word} list -detailed",
+            summary=f"List enabled {mount_kind.title}s",
             flags=(global_flags.DETAILED,),
             formats=True,
         ),
@@ -356,17 +363,18 @@ def _shared_commands(
         Command(
             "restore",
             lambda run: restore(run, mount_kind),
-            f"Brings back a disabled {mount_kind.title} with its data, if the server's keep_deleted_for allows this.\n"
-            f"With a second argument, it gets another path.\n\n    $ caveau {word} restore {example}/",
-            summary=f"Bring back a disabled {mount_kind.title}",
+            f"Restores a disabled {mount_kind.title} with its data, within the period set by the "
+            "server's\nkeep_deleted_for. To restore it at a different path, pass that path as the second "
+            f"argument.\n\n    $ caveau {word} restore {example}/",
+            summary=f"Restore a disabled {mount_kind.title}",
             usage="[options] PATH [NEW-PATH]",
             arity=Arity(1, 2),
         ),
         Command(
             "tune",
             lambda run: tune(run, mount_kind),
-            f"Changes settings of the {mount_kind.title} at PATH. Others keep their values.\n\n"
-            f"    $ caveau {word} tune -default-lease-ttl=72h {example}/",
+            f"Changes the given settings of the {mount_kind.title} at PATH. Other settings are "
+            f"unchanged.\n\n    $ caveau {word} tune -default-lease-ttl=72h {example}/",
             summary=f"Change settings of {mount_kind.title_with_article}",
             usage="[options] PATH",
             arity=ONE,
@@ -377,13 +385,13 @@ def _shared_commands(
 
 SECRETS = Group(
     "secrets",
-    "Works with secrets engines, which store, generate or encrypt secrets. Each is mounted at a path.",
+    "Manages secrets engines, which store, generate or encrypt secrets. Each is mounted at a path.",
     _shared_commands(SECRETS_ENGINE, "secrets", "database", (_NO_CACHE,), ()),
 )
 
 AUTH = Group(
     "auth",
-    'Works with auth methods: the ways to log in. To log in, use "caveau login".',
+    'Manages auth methods, which authenticate users and applications. To log in, use "caveau login".',
     (
         *_shared_commands(AUTH_METHOD, "auth", "userpass", (_TOKEN_TYPE,), (_TOKEN_TYPE, *_LOCKOUT_FLAGS)),
         Command(

@@ -194,7 +194,7 @@ def _print_namespace(run: Invocation, secret: Secret | None, data: dict[str, Any
 
 NAMESPACE = Group(
     "namespace",
-    "Works with namespaces: parts of the server with their own mounts, policies and tokens.",
+    "Manages namespaces: isolated environments with their own mounts, policies and tokens.",
     (
         Command(
             "create", create,

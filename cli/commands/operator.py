@@ -64,30 +64,53 @@ def _format_rfc822(text: str) -> str:
 
 OPERATOR = Group(
     "operator",
-    "Operates a server: its seal, keys and cluster.",
+    "Administers a server: its seal, keys, storage and cluster.",
     (
-        Lazy("adopt", "Take over the data of a Vault or OpenBao server", ".commands.operator_adopt:ADOPT"),
-        Lazy("copy", "Copy everything from another server", ".commands.operator_copy:COPY"),
+        Lazy("adopt", "Migrate the storage of a Vault or OpenBao server", ".commands.operator_adopt:ADOPT"),
+        Lazy("copy", "Copy data from another server through its API", ".commands.operator_copy:COPY"),
         Lazy("diagnose", "Find problems that prevent a server from starting", ".commands.operator_diagnose:DIAGNOSE"),
         Lazy("generate-root", "Generate a root token with key shares", ".commands.operator_root:GENERATE_ROOT"),
         Lazy("init", "Initialize a server", ".commands.operator_init:INIT"),
-        Command("key-status", key_status, "Shows the encryption key in use.\n\n    $ caveau operator key-status",
-                summary="Show the encryption key in use", formats=True),
+        Command(
+            "key-status",
+            key_status,
+            "Shows the encryption key in use.\n\n    $ caveau operator key-status",
+            summary="Show the encryption key in use",
+            formats=True,
+        ),
         Lazy("members", "List the nodes of the cluster", ".commands.operator_raft:MEMBERS"),
-        Lazy("migrate", "Copy data from one store to another", ".commands.operator_migrate:MIGRATE"),
-        Lazy("raft", "Operate a cluster", ".commands.operator_raft:RAFT"),
+        Lazy("migrate", "Migrate data between storage backends", ".commands.operator_migrate:MIGRATE"),
+        Lazy("raft", "Manage a Raft cluster", ".commands.operator_raft:RAFT"),
         Lazy("rekey", "Replace the unseal keys", ".commands.operator_rekey:REKEY"),
-        Command("rotate", rotate,
-                "Creates a new encryption key for future writes. Existing data stays readable.\n\n"
-                "    $ caveau operator rotate",
-                summary="Create a new encryption key", formats=True),
-        Lazy("rotate-keys", "Replace the unseal keys, with a token", ".commands.operator_rekey:ROTATE_KEYS"),
-        Command("seal", seal, "Seals the server: it discards its keys, and serves no secrets until it is unsealed.\n\n"
-                "    $ caveau operator seal", summary="Seal a server"),
-        Command("step-down", step_down, "Makes the active node step down, so that another one takes over.\n\n"
-                "    $ caveau operator step-down", summary="Make the active node step down"),
+        Command(
+            "rotate",
+            rotate,
+            "Creates a new encryption key for future writes. Existing data stays readable.\n\n"
+            "    $ caveau operator rotate",
+            summary="Create a new encryption key",
+            formats=True,
+        ),
+        Lazy("rotate-keys", "Replace the unseal keys (requires a token)", ".commands.operator_rekey:ROTATE_KEYS"),
+        Command(
+            "seal",
+            seal,
+            "Seals the server: it discards its keys, and serves no secrets until it is unsealed.\n\n"
+            "    $ caveau operator seal",
+            summary="Seal a server",
+        ),
+        Command(
+            "step-down",
+            step_down,
+            "Makes the active node step down, so that a standby node becomes active.\n\n"
+            "    $ caveau operator step-down",
+            summary="Make the active node step down",
+        ),
         Lazy("unseal", "Unseal a server", ".commands.operator_unseal:UNSEAL"),
-        Lazy("usage", "Show how many clients a server has had", ".commands.operator_usage:USAGE"),
-        Lazy("validate-config", "Check a configuration without using it", ".commands.operator_diagnose:VALIDATE"),
+        Lazy("usage", "Show client counts", ".commands.operator_usage:USAGE"),
+        Lazy(
+            "validate-config",
+            "Validate a configuration without starting a server",
+            ".commands.operator_diagnose:VALIDATE",
+        ),
     ),
-)  # fmt: skip
+)

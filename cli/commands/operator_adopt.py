@@ -47,10 +47,10 @@ def adopt(run: Invocation) -> int:
         report = take_over(old_store, config, _UnsealKeyReader(run), seals, told=on_progress, dry_run=dry_run)
     except (CaveauError, ConfigError, Unreadable, WrongKeys) as error:
         on_progress("", 0)
-        raise CommandError(terminal.wrap(f"Nothing was taken over: {error}"), 1) from error
+        raise CommandError(terminal.wrap(f"Nothing was migrated: {error}"), 1) from error
     except KeyboardInterrupt:
         on_progress("", 0)
-        raise CommandError("Nothing was taken over: the command was interrupted.", 1) from None
+        raise CommandError("Nothing was migrated: the command was interrupted.", 1) from None
     finally:
         for signum, handler in previous_handlers.items():
             signal.signal(signum, handler)
@@ -63,9 +63,9 @@ def adopt(run: Invocation) -> int:
     return run.echo(
         "\n"
         + terminal.wrap(
-            f"Success! Start the new server. {report.unseal_summary} All tokens are valid as before. Never start the "
-            "old server "
-            "again with its data: both would change passwords and revoke leases."
+            f"Success! Start the new server. {report.unseal_summary} Existing tokens remain valid. Never "
+            "start the old server with its data again: both servers would rotate passwords and revoke "
+            "leases."
         )
     )
 
@@ -82,7 +82,7 @@ def _open_old_server(run: Invocation) -> tuple[OldStore, Sequence[OpensOldData]]
     file, stores = run.flags.get_string("old-config"), [FileSource(Path(path)) for path in run.args]
     config = load([file] if file else [], {})
     if not stores and config.storage is None:
-        raise CommandError("Name a snapshot, or the directory of the old server's storage.", 1)
+        raise CommandError("Specify a snapshot, or the storage directory of the old server.", 1)
     seals = [seal for seal in make_auto_seals(config.seals).values() if isinstance(seal, OpensOldData)]
     if stores or config.storage is None:
         return stores[0], seals
@@ -143,7 +143,7 @@ class _UnsealKeyReader:
                 continue
             if shares and not entered & {*shares}:
                 return shares
-            terminal.warn("You have entered this key already." if shares else "This is not an unseal key.")
+            terminal.warn("You have already entered this key." if shares else "This is not an unseal key.")
 
 
 def _progress_callback() -> ProgressCallback:
@@ -164,10 +164,10 @@ def _progress_callback() -> ProgressCallback:
 def _print_report(run: Invocation, report: Report) -> None:
     """Print what was migrated, skipped or preserved, and the numbers of entries read and written."""
     migrated = [(area, f"{number:,}" if number else "empty") for area, number in report.migrated.items()]
-    run.echo(values.format_table(("Taken over", "Entries"), migrated))
+    run.echo(values.format_table(("Migrated", "Entries"), migrated))
     for title, rows in (
-        ("In part, or not at all:", [(skipped.path, skipped.reason) for skipped in report.warnings]),
-        ("Kept as it is, encrypted, for a later version:", list(report.preserved.items())),
+        ("Partly migrated or not migrated:", [(skipped.path, skipped.reason) for skipped in report.warnings]),
+        ("Preserved unchanged and encrypted, for a future release:", list(report.preserved.items())),
     ):
         if rows:
             run.echo(f"\n{title}\n" + "\n".join(terminal.wrap(f"{path}: {reason}", "  ") for path, reason in rows))
@@ -184,32 +184,51 @@ def _describe_last_write(last_write: float, now: float) -> str:
     if now - last_write < _STALE_AFTER_SECONDS:
         return message
     return (
-        f"{message} If the old server was used after that, this is an old copy, or the directory of a node that was "
-        "behind: take a new snapshot, or the directory of the last leader."
+        f"{message} If the old server was used after that, the source is an outdated copy or comes from "
+        "a node that was lagging. Take a new snapshot, or use the storage directory of the last leader."
     )
 
 
 ADOPT = Command(
-    "adopt", adopt,
-    "Takes over all data of a Vault or OpenBao server: secrets, keys, users, tokens and leases. Clients go on with\n"
-    "what they have. SOURCE is a snapshot file, or the directory of the storage of a server that is stopped. It is\n"
-    "only read.\n\n"
+    "adopt",
+    adopt,
+    "Migrates all data of a Vault or OpenBao server offline: secrets, keys, users, tokens and leases. "
+    "Clients keep\n"
+    "their existing tokens and credentials. SOURCE is a snapshot file, or the storage directory of a "
+    "stopped server.\n"
+    "It is not modified.\n\n"
     "    $ bao operator raft snapshot save old.snap\n"
     "    $ caveau operator adopt -config=/etc/caveau/caveau.hcl old.snap\n\n"
-    "The configuration is that of the new server, whose store must be empty. Run the command as the same user as\n"
-    "that server. It asks for the unseal keys of the old server, or reads them from standard input if that is not a\n"
-    "terminal. The new server has the same unseal keys.\n\n"
-    "At the end, it lists what could not be taken over, or only in part, and compares how much there was with how\n"
-    "much was written. To see this first, use -dry-run.",
-    usage="[options] [SOURCE]", arity=Arity(0, 1), http=False, formats=True,
+    "-config is the configuration of the new server, whose storage must be empty. Run the command as the "
+    "same user\n"
+    "as that server. It prompts for the unseal keys of the old server, or reads them from standard input "
+    "if that is\n"
+    "not a terminal. The new server uses the same unseal keys.\n\n"
+    "The final report lists anything that was not fully migrated, and compares the number of entries "
+    "read and\n"
+    "written. To preview the report, use -dry-run.",
+    usage="[options] [SOURCE]",
+    arity=Arity(0, 1),
+    http=False,
+    formats=True,
     flags=(
         Flag("config", "strings", "The configuration of the new server: a file, or a directory. May be repeated."),
-        Flag("dry-run", "bool", "Only show what would be taken over."),
-        Flag("keys-file", "string", "A file with the unseal keys of the old server, one in each line; - is standard "
-             "input."),
-        Flag("old-config", "string", "The configuration of the old server, if it unseals itself, or if its data is in "
-             "PostgreSQL."),
-        Flag("namespace-keys-file", "key=value", "A file with the unseal keys of a namespace that has its own seal. "
-             "May be repeated.", placeholder="NAMESPACE=FILE"),
+        Flag("dry-run", "bool", "Show what would be migrated, without writing anything."),
+        Flag(
+            "keys-file",
+            "string",
+            "File with the unseal keys of the old server, one per line. Use - for standard input.",
+        ),
+        Flag(
+            "old-config",
+            "string",
+            "Configuration of the old server. Required if it uses auto-unseal or PostgreSQL storage.",
+        ),
+        Flag(
+            "namespace-keys-file",
+            "key=value",
+            "A file with the unseal keys of a namespace that has its own seal. May be repeated.",
+            placeholder="NAMESPACE=FILE",
+        ),
     ),
-)  # fmt: skip
+)

@@ -33,7 +33,7 @@ def copy(run: Invocation) -> int:
     except TransportError as e:
         raise CommandError(f"-from: {e}", 1) from e
     if address == target_settings.address:
-        raise CommandError("-from is the address of the new server too. Set VAULT_ADDR to the new server.", 1)
+        raise CommandError("-from is the same as the address of the new server. Set VAULT_ADDR to the new server.", 1)
     tls = target_settings.tls._replace(server_name="")
     source = Client(Settings(address, tls, token, target_settings.namespace, timeout=target_settings.timeout))
     with run.on_error("Error copying"):
@@ -100,19 +100,23 @@ class _ExportConsent:
 
 COPY = Command(
     "copy", copy,
-    "Copies everything from a server of Vault or OpenBao to the one in VAULT_ADDR: secrets, keys, roles, users,\n"
-    "policies, groups and namespaces. With a MOUNT, it copies only what is there.\n\n"
+    "Copies secrets, keys, roles, users, policies, groups and namespaces from a running Vault or OpenBao "
+    "server to\n"
+    "the server at VAULT_ADDR. If MOUNT is given, only that mount is copied.\n\n"
     "    $ export VAULT_ADDR=https://new.example.com:8200 VAULT_TOKEN=...\n"
     "    $ VAULT_FROM_TOKEN=... caveau operator copy -from=https://old.example.com:8200\n"
-    "    $ VAULT_FROM_TOKEN=... caveau operator copy -from=https://old.example.com:8200 secret auth/userpass\n\n"
-    "Both tokens must be allowed to do everything, like root tokens. Run again, the command copies what has changed.\n"
-    "It deletes nothing. Transit keys may have to become exportable on the old server, which cannot be undone. The\n"
-    "command warns before that, and asks first on a terminal.\n\n"
-    "At the end, it lists what could not be copied and every field that the new server dropped, and then exits with\n"
-    "code 2. It does not copy an object that would lose a restriction, such as the expiration of a policy.",
+    "    $ VAULT_FROM_TOKEN=... caveau operator copy -from=https://old.example.com:8200 secret "
+    "auth/userpass\n\nBoth tokens need full permissions, like root tokens. Running the command again "
+    "copies only what has changed.\n"
+    "It never deletes anything. Copying transit keys may require making them exportable on the old "
+    "server, which\n"
+    "cannot be undone. The command warns about this first, and on a terminal prompts for "
+    "confirmation.\n\nIf objects could not be copied or the new server dropped fields, the command lists "
+    "them and exits with code 2.\n"
+    "It skips objects that would lose a restriction, such as the expiration of a policy.",
     usage="[options] [MOUNT...]", arity=None,
     flags=(
-        Flag("allow-lost-restrictions", "bool", "Also copy objects that allow more on the new server."),
+        Flag("allow-lost-restrictions", "bool", "Also copy objects that would lose a restriction on the new server."),
         Flag("from", "string", "Address of the old server."),
         Flag("from-token-file", "string", "File with the token for the old server, instead of VAULT_FROM_TOKEN."),
     ),

@@ -93,10 +93,10 @@ def _print_results(run: Invocation, result: Check) -> None:
 
 DIAGNOSE = Command(
     "diagnose", diagnose,
-    "Finds problems that would prevent a server from starting or working well. Checks the configuration, store,\n"
-    "TLS files, addresses and system limits. Run it as the same user as the server.\n\n"
+    "Finds problems that would prevent a server from starting or working well. Checks the configuration, "
+    "storage,\nTLS files, addresses and system limits. Run it as the same user as the server.\n\n"
     "    $ caveau operator diagnose -config=/etc/caveau/caveau.hcl\n\n"
-    "While the server runs, its address and store are in use. Skip these checks:\n\n"
+    "If the server is running, its address and storage are in use, so skip those checks:\n\n"
     "    $ caveau operator diagnose -config=/etc/caveau/caveau.hcl -skip=listener -skip=storage\n\n"
     "Exit code 0: no problems; 1: a check failed; 2: there are warnings; 3: no configuration was given;\n"
     "4: the configuration cannot be read.",
@@ -110,8 +110,9 @@ DIAGNOSE = Command(
 
 VALIDATE = Command(
     "validate-config", validate,
-    "Reads a configuration as a server would, and shows its errors. Only the configuration files are checked, not\n"
-    "this machine, so the configuration may be for another one.\n\n"
+    "Validates a server configuration and reports its errors. Only the files are checked, not the local "
+    "machine, so\n"
+    "you can validate the configuration of another host.\n\n"
     "    $ caveau operator validate-config -config=/etc/caveau/caveau.hcl",
     usage="", arity=None, http=False, formats=True, flags=(_CONFIG,),
 )  # fmt: skip

@@ -109,22 +109,32 @@ def _print_keys(run: Invocation, result: dict[str, Any]) -> int:
 
 
 INIT = Command(
-    "init", init,
+    "init",
+    init,
     "Initializes a server: creates its keys, splits the unseal key into shares, and creates the first root token.\n"
     "This works only once.\n\n    $ caveau operator init -key-shares=3 -key-threshold=2",
     formats=True,
     flags=(
         Flag("key-shares", "int", "Number of shares of the unseal key. The default is 5.", aliases=("n",)),
-        Flag("key-threshold", "int", "How many shares unseal the server. The default is 3.", aliases=("t",)),
-        Flag("pgp-keys", "string", "Files with PGP keys that encrypt the shares, one per share, separated by commas.",
-             placeholder="file,..."),
-        Flag("recovery-pgp-keys", "string", "The same for the shares of the recovery key.",
-             placeholder="file,..."),
+        Flag(
+            "key-threshold", "int", "Number of shares required to unseal the server. The default is 3.", aliases=("t",)
+        ),
+        Flag(
+            "pgp-keys",
+            "string",
+            "Files with PGP keys that encrypt the shares, one per share, separated by commas.",
+            placeholder="file,...",
+        ),
+        Flag(
+            "recovery-pgp-keys",
+            "string",
+            "Files with PGP keys that encrypt the recovery key shares, one per share, separated by commas.",
+            placeholder="file,...",
+        ),
         Flag("recovery-shares", "int", "Number of shares of the recovery key, with auto-unseal. The default is 5."),
         Flag("recovery-threshold", "int", "How many recovery shares are needed. The default is 3."),
-        Flag("root-token-pgp-key", "string", "File with a PGP key that encrypts the root token.",
-             placeholder="file"),
-        Flag("stored-shares", "int", "Has no effect, as in Vault."),
+        Flag("root-token-pgp-key", "string", "File with a PGP key that encrypts the root token.", placeholder="file"),
+        Flag("stored-shares", "int", "Ignored. Accepted for compatibility with Vault."),
         Flag("status", "bool", "Only show whether the server is initialized (exit code 0) or not (exit code 2)."),
     ),
-)  # fmt: skip
+)

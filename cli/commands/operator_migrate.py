@@ -52,21 +52,34 @@ def _log_progress(copied: int, last_key: str) -> None:
 
 
 MIGRATE = Command(
-    "migrate", migrate,
-    "Copies all data from one store to another, which must be empty. Entries stay encrypted, so no key is needed,\n"
-    "and the new store has the same unseal keys as the old one. No server may use either store.\n\n"
+    "migrate",
+    migrate,
+    "Copies all data from one storage backend to another, which must be empty. Entries stay encrypted, "
+    "so no keys are\n"
+    "needed and the unseal keys do not change. Stop all servers that use either backend first.\n\n"
     "    $ caveau operator migrate -config=migrate.hcl\n\n"
-    "The file has both stores, each with the same settings as in a server's configuration:\n\n"
-    '    storage_source "sqlite" {\n      path = "/var/lib/caveau"\n    }\n'
-    '    storage_destination "postgresql" {\n      connection_url = "postgres://caveau@db/caveau"\n    }\n\n'
-    "At the end, it compares both stores, and prints how many entries they have of each kind.\n\n"
+    "The file defines both backends, with the same settings as in a server configuration:\n\n"
+    '    storage_source "sqlite" {\n'
+    '      path = "/var/lib/caveau"\n'
+    "    }\n"
+    '    storage_destination "postgresql" {\n'
+    '      connection_url = "postgres://caveau@db/caveau"\n'
+    "    }\n\n"
+    "After copying, the command compares both backends and prints the number of entries of each kind.\n\n"
     "To resume an interrupted migration, run the same command again.",
-    usage="[options]", arity=None, http=False,
+    usage="[options]",
+    arity=None,
+    http=False,
     flags=(
-        Flag("config", "string", "The configuration file with the two stores.", env="MIGRATE_CONFIG_PATH"),
-        Flag("log-level", "string", "trace, debug, info, warn or error.", "info", env="LOG_LEVEL"),
+        Flag(
+            "config",
+            "string",
+            "Configuration file that defines the source and destination storage.",
+            env="MIGRATE_CONFIG_PATH",
+        ),
+        Flag("log-level", "string", "Log level: trace, debug, info, warn or error.", "info", env="LOG_LEVEL"),
         Flag("max-parallel", "int", "Maximum number of concurrent reads from the source.", 10),
         Flag("reset", "bool", "Abandon an interrupted migration: empty its destination, and copy nothing."),
-        Flag("start", "string", "Copy only keys from this one on, in sorted order."),
+        Flag("start", "string", "Copy only the keys that sort at or after this one."),
     ),
-)  # fmt: skip
+)

@@ -184,19 +184,21 @@ def members(run: Invocation) -> int:
     return run.print_table(rows, tuple(_MEMBER_COLUMNS))
 
 
-_DR_FLAGS = (Flag("dr-token", "string", "Only secondary clusters of Vault Enterprise ask for it.", hidden=True),)
+_DR_FLAGS = (
+    Flag("dr-token", "string", "DR operation token. Only Vault Enterprise secondary clusters require it.", hidden=True),
+)
 _SETTING_FLAGS = (
-    Flag("cleanup-dead-servers", "*bool", "Whether nodes without contact for a long time are removed."),
+    Flag("cleanup-dead-servers", "*bool", "Whether to remove dead nodes automatically."),
     Flag("dead-server-last-contact-threshold", "duration", "Time without contact after which a node is removed."),
     Flag("last-contact-threshold", "duration", "Time without contact after which a node is unhealthy."),
     Flag("max-trailing-logs", "uint", "How many log entries a healthy node may be behind."),
-    Flag("min-quorum", "uint", "Minimum number of voters, which is never undercut."),
+    Flag("min-quorum", "uint", "Minimum number of voters. Autopilot never removes nodes below this number."),
     Flag("server-stabilization-time", "duration", "How long a new node must be healthy before it becomes a voter."),
 )
 
 AUTOPILOT = Group(
     "autopilot",
-    "Works with autopilot, which promotes and removes nodes automatically.",
+    "Manages autopilot, which promotes and removes nodes automatically.",
     (
         Command("get-config", get_config,
                 "Shows the settings of autopilot.\n\n"
@@ -210,12 +212,12 @@ AUTOPILOT = Group(
                 "Shows the health of all nodes, as the leader sees it.\n\n    $ caveau operator raft autopilot state",
                 summary="Show the health of the nodes", usage="", flags=_DR_FLAGS, formats=True),
     ),
-    summary="Manage the health of the nodes",
+    summary="Manage autopilot",
 )  # fmt: skip
 
 RAFT = Group(
     "raft",
-    "Operates a cluster with raft storage.",
+    "Manages a cluster that uses Raft storage.",
     (
         AUTOPILOT,
         Command("demote", _peer_handler("demote", "demoting server", "Server demoted successfully!"),
@@ -236,7 +238,7 @@ RAFT = Group(
                     Flag("retry", "bool", "Retry until the join succeeds."),
                 ), formats=True),
         Command("join-token", join_token,
-                "Creates a token with which one new node can join without the unseal keys.\n\n"
+                "Creates a single-use token that lets a new node join without the unseal keys.\n\n"
                 "    $ caveau operator raft join-token -ttl=15m -field=join_token >token",
                 summary="Create a join token",
                 flags=(Flag("ttl", "duration", "Lifetime of the token. The default is an hour."),),
@@ -254,7 +256,7 @@ RAFT = Group(
                 summary="Remove a node", usage="<server_id>", arity=None, flags=_DR_FLAGS, formats=True),
         Lazy("snapshot", "Save, restore and inspect snapshots", ".commands.operator_snapshot:SNAPSHOT"),
     ),
-    summary="Operate a cluster",
+    summary="Manage a Raft cluster",
 )  # fmt: skip
 
 MEMBERS = Command(

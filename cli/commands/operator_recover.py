@@ -63,8 +63,9 @@ def _recover(run: Invocation) -> int:
     best = max(survivors, key=lambda survivor: survivor.log_rank)
     if best.log_rank > survivors[0].log_rank:
         raise CommandError(
-            f"Refused: {best.directory} has a newer log (term {best.position.term}, entry {best.position.last}) than "
-            f"{chosen}, whose additional entries would be lost. Recover from {best.directory} instead.", 1,
+            f"Cannot recover: {best.directory} has a newer log (term {best.position.term}, entry "
+            f"{best.position.last}) than {chosen}, and its additional entries would be lost. Recover "
+            f"from {best.directory} instead.", 1,
         )  # fmt: skip
     missing_voters = len(members.voters) - len(survivors)
     if missing_voters > 0:
@@ -96,7 +97,7 @@ def _resolve_node_id(run: Invocation, directory: Path, member_ids: list[str]) ->
 
 def _print_survivors(survivors: list[Survivor], members: list[str]) -> None:
     """Print the cluster members, and the log position of each survivor."""
-    print("Members of the cluster, as this node knows them:\n  " + "\n  ".join(members) + "\n")
+    print("Cluster members according to this node:\n  " + "\n  ".join(members) + "\n")
     rows = [
         (
             str(survivor.directory),
@@ -123,15 +124,18 @@ def _confirm(run: Invocation, node: str, address: str) -> None:
 
 RECOVER = Command(
     "recover", recover,
-    "Forms a new cluster from one node after the permanent loss of most voters. All nodes must be stopped. Give\n"
-    "the data directory of this node, and copies of those of all other survivors. If one of them has a newer log,\n"
-    "nothing is changed, because its additional entries would be lost. If a majority survives, remove the dead\n"
-    "nodes with remove-peer instead.\n\n"
+    "Forms a new single-node cluster after quorum is permanently lost. All nodes must be stopped. "
+    "Specify the data\n"
+    "directory of this node, followed by copies of the data directories of all other surviving nodes. If "
+    "one of them\n"
+    "has a newer log, nothing is changed, because its additional entries would be lost. If a majority of "
+    "the voters\n"
+    "survives, use remove-peer to remove the dead nodes instead.\n\n"
     "    $ caveau operator raft recover /var/lib/caveau /mnt/node-b /mnt/node-c",
     usage="[options] DIRECTORY [DIRECTORY...]", arity=Arity(1, None), http=False,
     flags=(
-        Flag("cluster-addr", "string", "The new address (host:port) for other nodes, if it has changed."),
-        Flag("node-id", "string", "The id of the node, if it is not in the directory."),
+        Flag("cluster-addr", "string", "New cluster address (host:port) of this node, if it has changed."),
+        Flag("node-id", "string", "ID of the node, if it is not stored in the data directory."),
         Flag("yes", "bool", "Do not ask for confirmation."),
     ),
 )  # fmt: skip

@@ -215,26 +215,34 @@ def _print_verified(run: Invocation, result: dict[str, Any]) -> int:
 
 _FLAGS = (
     Flag("backup", "bool", "Keep a copy of the PGP-encrypted keys on the server."),
-    Flag("backup-delete", "bool", "Delete that copy."),
-    Flag("backup-retrieve", "bool", "Show that copy."),
+    Flag("backup-delete", "bool", "Delete the backup of the PGP-encrypted keys."),
+    Flag("backup-retrieve", "bool", "Show the backup of the PGP-encrypted keys."),
     Flag("cancel", "bool", "Cancel, and discard the shares provided so far."),
     Flag("init", "bool", "Start."),
-    Flag("key-shares", "int", "Number of shares of the new key. The default is 5.", default=5,
-         aliases=("n",)),
+    Flag("key-shares", "int", "Number of shares of the new key. The default is 5.", default=5, aliases=("n",)),
     Flag("key-threshold", "int", "How many shares are needed. The default is 3.", default=3, aliases=("t",)),
     Flag("nonce", "string", "The nonce shown at the start. Required if KEY is given."),
-    Flag("pgp-keys", "string", "Files with PGP keys that encrypt the new shares, separated by commas.",
-         placeholder="file,..."),
+    Flag(
+        "pgp-keys",
+        "string",
+        "Files with PGP keys that encrypt the new shares, separated by commas.",
+        placeholder="file,...",
+    ),
     Flag("status", "bool", "Show the progress."),
-    Flag("target", "string", '"barrier" or "recovery". The default is barrier.', default="barrier"),
-    Flag("verify", "bool", "With -init: require the new shares before the old ones become invalid. Else: act on that "
-         "verification."),
-)  # fmt: skip
+    Flag("target", "string", 'Keys to replace: "barrier" or "recovery". The default is barrier.', default="barrier"),
+    Flag(
+        "verify",
+        "bool",
+        "With -init, require verification of the new shares before they replace the old ones. Without -init, "
+        "operate on the pending verification.",
+    ),
+)
 
 REKEY = Command(
     "rekey", lambda run: run_operation(run, REKEY_API),
-    "Replaces the unseal keys, given enough of the old ones. Start with -init, then provide one share at a time.\n"
-    "Without KEY, there is a hidden prompt; - reads the share from standard input.\n\n"
+    "Replaces the unseal keys. Requires a quorum of the current keys. Start with -init, then provide one "
+    "share at a\n"
+    "time. If KEY is omitted, the command prompts for it; - reads it from standard input.\n\n"
     "    $ caveau operator rekey -init -key-shares=5 -key-threshold=3\n"
     "    $ caveau operator rekey",
     usage="[options] [KEY]", arity=Arity(0, 1), flags=_FLAGS, formats=True,

@@ -105,7 +105,7 @@ def _generate_otp(run: Invocation) -> int:
     with run.on_error("Error getting root generation status"):
         length = int(_call_endpoint(run, "GET", "attempt").get("otp_length") or 0)
     if not length:
-        raise CommandError("The server does not say how long the OTP must be")
+        raise CommandError("The server did not report the required OTP length")
     otp = "".join(secrets.choice(_OTP_ALPHABET) for _ in range(length))
     return run.print_field(otp, "otp", "answer") if run.is_table else run.print_data({"otp": otp, "otp_length": length})
 
@@ -131,7 +131,8 @@ def _decode_token(run: Invocation) -> int:
 
 GENERATE_ROOT = Command(
     "generate-root", generate_root,
-    "Generates a root token, given enough key shares. Start with -init, which shows a one-time password (or use\n"
+    "Generates a root token from a quorum of key shares. Start with -init, which prints a one-time "
+    "password (or use\n"
     "-pgp-key). Provide one share at a time, then decode the result with the password.\n\n"
     "    $ caveau operator generate-root -init\n"
     "    $ caveau operator generate-root\n"

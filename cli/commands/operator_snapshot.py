@@ -60,12 +60,14 @@ def restore(run: Invocation) -> int:
             run.client.upload(f"{_PATH}-force" if run.flags.get_bool("force") else _PATH, content)
         except APIError as e:
             if e.status == 503 and not run.client.request_data("GET", "sys/init").get("initialized", True):
-                raise ClientError(f"{e}\n\nThis server is new. Add -force to restore the snapshot there.") from None
+                raise ClientError(
+                    f"{e}\n\nThis server is not initialized. Add -force to restore the snapshot there."
+                ) from None
             raise
     if run.flags.get_bool("force"):
         terminal.warn(terminal.wrap(
-            "The server now has the unseal keys from the time of the snapshot, and no others. If it is sealed now, "
-            "unseal it with them. To replace them, use operator rekey."
+            "The server now has the unseal keys from the time of the snapshot; no other keys are valid. "
+            "If it is sealed, unseal it with those keys. To replace them, use operator rekey."
         ))  # fmt: skip
     return 0
 
@@ -139,7 +141,7 @@ def recover(run: Invocation) -> int:
     namespace = run.flags.get_string("namespace").strip("/")
     write_back, version = run.flags.get_bool("write"), run.flags.get_int("version")
     if version and path.endswith("/"):
-        raise CommandError("-version is for single secrets, not for folders", 1)
+        raise CommandError("-version cannot be used with a folder", 1)
     shares = _read_shares(run)
 
     async def read() -> tuple[list[str], list[tuple[str, str, dict[str, Any]]]]:
@@ -155,7 +157,7 @@ def recover(run: Invocation) -> int:
                 with contextlib.suppress(SecretDeleted):
                     recovered.append(await snapshot.read(namespace_path, name))
             if write_back and not recovered:
-                raise SecretDeleted(f"all secrets below {path} were deleted when the snapshot was taken")
+                raise SecretDeleted(f"all secrets under {path} were already deleted when the snapshot was taken")
             return names, recovered
 
     names, secrets = _run_async(run, read)
@@ -258,43 +260,91 @@ SNAPSHOT = Group(
     "Saves all data of a server to a file, restores it, and inspects such files. The data in them is encrypted, and\n"
     "can only be read with the unseal keys of the server.",
     (
-        Command("diff", diff,
-                "Shows how many entries were added, removed and changed between two snapshots. With unseal keys,\n"
-                "mounts are shown by path.\n\n"
-                "    $ caveau operator raft snapshot diff monday.snap tuesday.snap",
-                summary="Compare two snapshots", usage="[options] <older_file> <newer_file>", arity=Arity(2, 2),
-                flags=_UNSEAL_FLAGS, http=False, formats=True),
-        Command("inspect", inspect,
-                "Verifies a whole snapshot, and shows the number and size of its entries. With unseal keys, mounts\n"
-                "are shown by path. Snapshots of Vault and OpenBao can be shown too.\n\n"
-                "    $ caveau operator raft snapshot inspect vault.snap",
-                summary="Show what is in a snapshot", usage=f"[options] {_SNAPSHOT}", arity=ONE,
-                flags=(*_UNSEAL_FLAGS, Flag("details", "bool", "Show the entries. The default is true.", default=True),
-                       Flag("depth", "int", "Group the entries by this many parts of their keys; 0 shows each key. "
-                            "The default is to group them by mount."),
-                       *IGNORED_HTTP_FLAGS,
-                       Flag("filter", "string", "Show only entries whose key or mount begins with this text.")),
-                http=False, formats=True),
-        Command("recover", recover,
-                "Shows a key-value secret from a snapshot, or writes it back to the server. If PATH ends in a slash,\n"
-                "the command lists all secrets below it, or writes all of them back. The unseal keys from the time of\n"
-                "the snapshot are read from a file or a prompt.\n\n"
-                "    $ caveau operator raft snapshot recover vault.snap secret/app\n"
-                "    $ caveau operator raft snapshot recover -write vault.snap secret/team/",
-                summary="Recover secrets from a snapshot", usage=f"[options] {_SNAPSHOT} PATH",
-                arity=Arity(2, 2), formats=True, field=True,
-                flags=(*_UNSEAL_FLAGS, Flag("version", "int", "The version to recover. The default is the latest."),
-                       Flag("write", "bool", "Write it to the server instead of showing it."))),
-        Command("restore", restore,
-                "Replaces all data of a server with a snapshot. The whole snapshot is verified first. A snapshot from\n"
-                "another cluster, or from before the unseal keys were replaced, is refused without -force.\n\n"
-                "    $ caveau operator raft snapshot restore vault.snap",
-                summary="Restore a server from a snapshot", usage=_SNAPSHOT, arity=ONE, formats=True,
-                flags=(Flag("force", "bool", "Restore even if the snapshot has other unseal keys than the server. They "
-                            "then replace the server's current keys."),)),
-        Command("save", save,
-                "Saves all data of a server to a file, and verifies it; - is standard output.\n\n"
-                "    $ caveau operator raft snapshot save vault.snap",
-                summary="Save a snapshot", usage=_SNAPSHOT, arity=ONE, formats=True),
+        Command(
+            "diff",
+            diff,
+            "Shows how many entries were added, removed and changed between two snapshots. With unseal keys,\n"
+            "mounts are shown by path.\n\n"
+            "    $ caveau operator raft snapshot diff monday.snap tuesday.snap",
+            summary="Compare two snapshots",
+            usage="[options] <older_file> <newer_file>",
+            arity=Arity(2, 2),
+            flags=_UNSEAL_FLAGS,
+            http=False,
+            formats=True,
+        ),
+        Command(
+            "inspect",
+            inspect,
+            "Verifies a whole snapshot, and shows the number and size of its entries. With unseal keys, mounts\n"
+            "are shown by path. Snapshots of Vault and OpenBao can be shown too.\n\n"
+            "    $ caveau operator raft snapshot inspect vault.snap",
+            summary="Show what is in a snapshot",
+            usage=f"[options] {_SNAPSHOT}",
+            arity=ONE,
+            flags=(
+                *_UNSEAL_FLAGS,
+                Flag("details", "bool", "Show the entries. The default is true.", default=True),
+                Flag(
+                    "depth",
+                    "int",
+                    "Group the entries by this many parts of their keys; 0 shows each key. "
+                    "The default is to group them by mount.",
+                ),
+                *IGNORED_HTTP_FLAGS,
+                Flag("filter", "string", "Show only entries whose key or mount begins with this text."),
+            ),
+            http=False,
+            formats=True,
+        ),
+        Command(
+            "recover",
+            recover,
+            "Shows a key-value secret from a snapshot, or writes it back to the server. If PATH ends in a slash,\n"
+            "the command lists all secrets below it, or writes all of them back. The unseal keys from the time of\n"
+            "the snapshot are read from a file or a prompt.\n\n"
+            "    $ caveau operator raft snapshot recover vault.snap secret/app\n"
+            "    $ caveau operator raft snapshot recover -write vault.snap secret/team/",
+            summary="Recover secrets from a snapshot",
+            usage=f"[options] {_SNAPSHOT} PATH",
+            arity=Arity(2, 2),
+            formats=True,
+            field=True,
+            flags=(
+                *_UNSEAL_FLAGS,
+                Flag("version", "int", "The version to recover. The default is the latest."),
+                Flag("write", "bool", "Write the secret to the server instead of printing it."),
+            ),
+        ),
+        Command(
+            "restore",
+            restore,
+            "Replaces all data on a server with a snapshot. The whole snapshot is verified first. A "
+            "snapshot from\n"
+            "another cluster, or from before a rekey, is rejected unless -force is set.\n\n"
+            "    $ caveau operator raft snapshot restore vault.snap",
+            summary="Restore a server from a snapshot",
+            usage=_SNAPSHOT,
+            arity=ONE,
+            formats=True,
+            flags=(
+                Flag(
+                    "force",
+                    "bool",
+                    "Restore even if the snapshot uses different unseal keys. They then replace the server's "
+                    "current keys.",
+                ),
+            ),
+        ),
+        Command(
+            "save",
+            save,
+            "Saves all data of a server to a file, and verifies it; - is standard output.\n\n"
+            "    $ caveau operator raft snapshot save vault.snap",
+            summary="Save a snapshot",
+            usage=_SNAPSHOT,
+            arity=ONE,
+            formats=True,
+        ),
     ),
-)  # fmt: skip
+)

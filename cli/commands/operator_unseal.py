@@ -43,8 +43,10 @@ def unseal(run: Invocation) -> int:
 
 UNSEAL = Command(
     "unseal", unseal,
-    "Provides a key share to a sealed server, which is unsealed when it has enough shares. Without KEY, there is a\n"
-    "hidden prompt; - reads the share from standard input. A share as an argument stays in the shell's history.\n\n"
+    "Provides a key share to a sealed server, which unseals once it has enough shares. If KEY is "
+    "omitted, the command\n"
+    "prompts for it; - reads it from standard input. A share passed as an argument is saved in your "
+    "shell history.\n\n"
     "    $ caveau operator unseal",
     usage="[options] [KEY]", arity=Arity(0, 1, "1"), formats=True,
     flags=(

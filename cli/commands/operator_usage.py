@@ -64,7 +64,7 @@ def _time_flag(run: Invocation, name: str) -> str:
 
 USAGE = Command(
     "usage", usage,
-    "Shows how many clients the server has had, by namespace.\n\n"
+    "Shows the number of active clients in a period, by namespace.\n\n"
     "    $ caveau operator usage -start-time=2026-01 -end-time=2026-06",
     formats=True,
     flags=(

@@ -59,7 +59,7 @@ def _parse_options(arguments: list[str]) -> dict[str, Any]:
 def _create_intermediate(run: Invocation, parent: str, child: str, options: dict[str, Any]) -> int:
     """Create an intermediate in the mount ``child``, signed by the issuer ``parent``, and print it."""
     if not _ISSUER_PATH.fullmatch(parent):
-        raise CommandError(f"{parent} is no path of an issuer, such as /pki/issuer/default", 1)
+        raise CommandError(f"{parent} is not an issuer path, such as /pki/issuer/default", 1)
     parent, child, client = normalize_path(parent)[1:], normalize_path(child)[1:], run.client
     with _handle_errors(f"Error reading the issuer {parent}"):
         parent_issuer = _read_issuer(run, parent)
@@ -69,9 +69,9 @@ def _create_intermediate(run: Invocation, parent: str, child: str, options: dict
     existing_names = {issuer["issuer_name"] for issuer in issuers.values()}
     if name and name in existing_names:
         raise CommandError(f"{child} already has an issuer named {name}: choose another -issuer_name", 1)
-    with _handle_errors(f"Error generating a key and a request at {child}"):
+    with _handle_errors(f"Error generating a key and a CSR at {child}"):
         generated = _data(client.write(f"{child}/intermediate/generate/{run.flags.get_string('type')}", options))
-    with _handle_errors(f"Error signing by {parent}"):
+    with _handle_errors(f"Error signing the CSR with {parent}"):
         signed = _data(client.write(f"{parent}/sign-intermediate", options | {"csr": generated.get("csr")}))
     with _handle_errors(f"Error importing the new certificate into {child}"):
         issuer_id = _import_certificates(run, child, str(signed.get("certificate")), name)
@@ -268,7 +268,7 @@ def _read_issuer(run: Invocation, path: str) -> dict[str, Any]:
     """Read an issuer from its mount. Raises ClientError if the request fails or the response has no certificate."""
     data = _data(run.client.read_strict(normalize_path(path)[1:]))
     if not isinstance(data.get("certificate"), str):
-        raise ClientError("this is no path of an issuer: there is no certificate")
+        raise ClientError("not an issuer path: the response contains no certificate")
     return data
 
 
@@ -296,52 +296,92 @@ def _handle_errors(prefix: str) -> Iterator[None]:
 
 _NEW_ISSUER_FLAGS = (
     Flag("issuer_name", "string", "Name for the new issuer."),
-    Flag("type", "string", "internal creates a new key, existing uses the one in key_ref.", default="internal"),
+    Flag(
+        "type",
+        "string",
+        'Key source: "internal" generates a new key, and "existing" uses the key in key_ref.',
+        default="internal",
+    ),
 )
 
 PKI = Group(
     "pki",
-    "Works with the certificate authorities of pki mounts.\n\n    $ caveau pki health-check pki",
+    "Manages the certificate authorities (CAs) in PKI mounts.\n\n    $ caveau pki health-check pki",
     (
         Lazy("health-check", "Check a mount for problems and bad practice", ".commands.pki_health:HEALTH_CHECK"),
         Command(
-            "issue", issue,
+            "issue",
+            issue,
             "Creates an intermediate CA in CHILD_MOUNT, signed by the issuer PARENT. The certificates of PARENT are\n"
             "imported too. Options such as common_name are settings of the new certificate.\n\n"
-            "    $ caveau pki issue -issuer_name=web /root/issuer/default /int/ common_name=\"Web CA\" ttl=8760h",
-            summary="Create an intermediate CA", usage="PARENT CHILD_MOUNT options", arity=None,
-            flags=_NEW_ISSUER_FLAGS, formats=True,
+            '    $ caveau pki issue -issuer_name=web /root/issuer/default /int/ common_name="Web CA" ttl=8760h',
+            summary="Create an intermediate CA",
+            usage="PARENT CHILD_MOUNT options",
+            arity=None,
+            flags=_NEW_ISSUER_FLAGS,
+            formats=True,
         ),
         Command(
-            "list-intermediates", list_intermediates,
-            "Shows which issuers the issuer PARENT has signed. Each CHILD is an issuer, or a mount with issuers.\n"
-            "Without any, all pki mounts are searched. The flags are conditions, which must all be met.\n\n"
-            "    $ caveau pki list-intermediates /root/issuer/default",
-            summary="Show which issuers another one has signed", usage="PARENT [CHILD] [CHILD] [CHILD] ...", arity=None,
+            "list-intermediates",
+            list_intermediates,
+            "Lists the issuers that were signed by the issuer PARENT. Each CHILD is an issuer or a "
+            "mount. Without\n"
+            "CHILD, all PKI mounts are searched. An issuer must meet all conditions that the flags "
+            "enable.\n\n    $ caveau pki list-intermediates /root/issuer/default",
+            summary="List the issuers signed by an issuer",
+            usage="PARENT [CHILD] [CHILD] [CHILD] ...",
+            arity=None,
             flags=(
-                Flag("direct_sign", "bool", "The key of PARENT has signed it. The default is true.", default=True),
-                Flag("indirect_sign", "bool", "PARENT is in its chain of trust. The default is true.", default=True),
-                Flag("key_id_match", "bool", "It has the id of the key of PARENT. The default is true.", default=True),
-                Flag("path_match", "bool", "PARENT is in its ca_chain."),
-                Flag("subject_match", "bool", "PARENT is its issuer by name. The default is true.", default=True),
-                Flag("use_names", "bool", "Show the names of issuers that have one, instead of their ids."),
+                Flag(
+                    "direct_sign",
+                    "bool",
+                    "Require that the issuer was signed by the key of PARENT. The default is true.",
+                    default=True,
+                ),
+                Flag(
+                    "indirect_sign",
+                    "bool",
+                    "Require that PARENT is in the issuer's chain of trust. The default is true.",
+                    default=True,
+                ),
+                Flag(
+                    "key_id_match",
+                    "bool",
+                    "Require that the issuer's authority key ID matches the key of PARENT. The default is true.",
+                    default=True,
+                ),
+                Flag("path_match", "bool", "Require that PARENT is in the issuer's ca_chain."),
+                Flag(
+                    "subject_match",
+                    "bool",
+                    "Require that the certificate's issuer name matches the subject of PARENT. The default is true.",
+                    default=True,
+                ),
+                Flag("use_names", "bool", "Show issuer names instead of IDs, where available."),
             ),
             formats=True,
         ),
         Command(
-            "reissue", reissue,
+            "reissue",
+            reissue,
             "Creates an intermediate CA with the settings of the issuer TEMPLATE, signed by the issuer PARENT.\n"
             "Options replace settings of the template.\n\n"
             "    $ caveau pki reissue /root/issuer/default /int/issuer/web /int/ ttl=17520h",
-            summary="Create an intermediate CA like another one", usage="PARENT TEMPLATE CHILD_MOUNT options",
-            arity=None, flags=_NEW_ISSUER_FLAGS, formats=True,
+            summary="Create an intermediate CA based on an existing one",
+            usage="PARENT TEMPLATE CHILD_MOUNT options",
+            arity=None,
+            flags=_NEW_ISSUER_FLAGS,
+            formats=True,
         ),
         Command(
-            "verify-sign", verify_sign,
+            "verify-sign",
+            verify_sign,
             "Shows whether the first issuer has signed the second.\n\n"
             "    $ caveau pki verify-sign root/issuer/default int/issuer/web",
-            summary="Check whether one issuer has signed another", usage="POSSIBLE-ISSUER POSSIBLE-ISSUED",
-            arity=Arity(2, 2), formats=True,
+            summary="Check whether one issuer has signed another",
+            usage="POSSIBLE-ISSUER POSSIBLE-ISSUED",
+            arity=Arity(2, 2),
+            formats=True,
         ),
     ),
-)  # fmt: skip
+)

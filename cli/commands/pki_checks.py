@@ -130,8 +130,9 @@ def ca_validity_period(mount: Mount, settings: Settings) -> Iterator[Finding]:
                 yield Finding(
                     status,
                     path,
-                    f"The issuer ends on {expires_at:%Y-%m-%d}, in less than {limit / _SECONDS_PER_DAY:.0f} "
-                    "days. Create its successor now, so that clients can learn to trust it.",
+                    f"The issuer expires on {expires_at:%Y-%m-%d}, in less than "
+                    f"{limit / _SECONDS_PER_DAY:.0f} days. Create its successor now, so that there is "
+                    "time to distribute it to clients.",
                 )
                 break
         else:
@@ -161,8 +162,12 @@ def crl_validity_period(mount: Mount, settings: Settings) -> Iterator[Finding]:
             used_percent = (_now() - last_update) / max(next_update - last_update, datetime.timedelta(seconds=1)) * 100
             period = f"from {last_update:%Y-%m-%d} to {next_update:%Y-%m-%d}"
             if used_percent > float(settings[f"{limit}_expiry_pct_critical"]):
-                yield Finding(INFORMATIONAL if disabled else CRITICAL, path, f"The {name}, {period}, has ended or "
-                              "ends soon. Rotate it, or set auto_rebuild in config/crl.")  # fmt: skip
+                yield Finding(
+                    INFORMATIONAL if disabled else CRITICAL,
+                    path,
+                    f"The {name}, valid {period}, has expired or expires soon. Rotate it, or set "
+                    "auto_rebuild in config/crl.",
+                )
             else:
                 yield Finding(OK, path, f"The {name} is valid {period}.")
 
@@ -172,9 +177,9 @@ def hardware_backed_root(mount: Mount, settings: Settings) -> Iterator[Finding]:
     for path, certificate in mount.issuers():
         if _is_root(certificate) and (key := mount.read(path).get("key_id")):
             if mount.read(f"key/{key}").get("managed_key_id"):
-                yield Finding(OK, path, "The root's key is in a hardware module.")
+                yield Finding(OK, path, "The root CA's key is in an HSM.")
             else:
-                yield Finding(WARNING, path, "The root's key is in the server's storage, and in no hardware module.")
+                yield Finding(WARNING, path, "The root CA's key is in the server's storage, not in an HSM.")
 
 
 def root_issued_leaves(mount: Mount, settings: Settings) -> Iterator[Finding]:
@@ -195,10 +200,14 @@ def root_issued_leaves(mount: Mount, settings: Settings) -> Iterator[Finding]:
             leaf_serials |= {path: serial for path, root in roots if root.subject == certificate.issuer}
     for path, serial in leaf_serials.items():
         if serial:
-            yield Finding(WARNING, path, f"The root has signed certificates of servers or clients itself, such as "
-                          f"{serial}. Use an intermediate for that, which is easier to replace.")  # fmt: skip
+            yield Finding(
+                WARNING,
+                path,
+                f"The root CA has issued leaf certificates directly, such as {serial}. Use an intermediate "
+                "CA instead, which is easier to replace.",
+            )
     if not any(leaf_serials.values()):
-        yield Finding(OK, "certs", "No root has signed certificates of servers or clients itself.")
+        yield Finding(OK, "certs", "No root CA has issued leaf certificates directly.")
 
 
 def role_allows_localhost(mount: Mount, settings: Settings) -> Iterator[Finding]:
@@ -207,8 +216,12 @@ def role_allows_localhost(mount: Mount, settings: Settings) -> Iterator[Finding]
     for path, role in mount.roles():
         if role.get("allow_localhost") and not role.get("allow_any_name"):
             passed = False
-            yield Finding(WARNING, path, "The role allows the name localhost, which every machine has: set "
-                          "allow_localhost=false.")  # fmt: skip
+            yield Finding(
+                WARNING,
+                path,
+                "The role allows certificates for localhost, which are valid on every machine: set "
+                "allow_localhost=false.",
+            )
     if passed and mount.keys("roles"):
         yield Finding(OK, "roles", "No role allows the name localhost in addition to its own domains.")
 
@@ -220,10 +233,15 @@ def role_allows_glob_wildcards(mount: Mount, settings: Settings) -> Iterator[Fin
         globs = [domain for domain in role.get("allowed_domains") or () if "*" in domain]
         if role.get("allow_wildcard_certificates") and role.get("allow_glob_domains") and globs:
             passed = False
-            yield Finding(WARNING, path, f"The role allows names with a star, which {', '.join(globs)} matches in "
-                          "several places: set allow_wildcard_certificates=false, or make two roles.")  # fmt: skip
+            yield Finding(
+                WARNING,
+                path,
+                f"The role allows wildcard certificates together with the glob patterns {', '.join(globs)}, "
+                "so wildcards can match at several levels: set allow_wildcard_certificates=false, or use two "
+                "roles.",
+            )
     if passed and mount.keys("roles"):
-        yield Finding(OK, "roles", "No role allows both patterns and names with a star.")
+        yield Finding(OK, "roles", "No role allows both glob patterns and wildcard certificates.")
 
 
 def role_no_store_false(mount: Mount, settings: Settings) -> Iterator[Finding]:
@@ -232,10 +250,14 @@ def role_no_store_false(mount: Mount, settings: Settings) -> Iterator[Finding]:
     for path, role in mount.roles():
         if not role.get("no_store") and path.removeprefix("roles/") not in settings["allowed_roles"]:
             passed = False
-            yield Finding(WARNING, path, "Every certificate of the role is stored. With very many of them, use short "
-                          "lifetimes and no_store=true, or tidy often.")  # fmt: skip
+            yield Finding(
+                WARNING,
+                path,
+                "The role stores every certificate. If it issues many, use short TTLs and no_store=true, or "
+                "tidy often.",
+            )
     if passed and mount.keys("roles"):
-        yield Finding(OK, "roles", "No role stores certificates without need.")
+        yield Finding(OK, "roles", "No role stores certificates unnecessarily.")
 
 
 def audit_visibility(mount: Mount, settings: Settings) -> Iterator[Finding]:
@@ -246,8 +268,11 @@ def audit_visibility(mount: Mount, settings: Settings) -> Iterator[Finding]:
         for name in names:
             if name not in (mount.tune.get(setting) or ()) and name not in settings["ignored_parameters"]:
                 passed = False
-                yield Finding(INFORMATIONAL, mount.tune_path, f"The audit log hides {name}, which is not secret: add "
-                              f"it to {setting} of the mount.")  # fmt: skip
+                yield Finding(
+                    INFORMATIONAL,
+                    mount.tune_path,
+                    f"The audit log hashes {name}, which is not secret: add it to {setting} of the mount.",
+                )
     if passed:
         yield Finding(OK, mount.tune_path, "The audit log shows the fields that are not secret.")
 
@@ -257,10 +282,14 @@ def allow_if_modified_since(mount: Mount, settings: Settings) -> Iterator[Findin
     request_headers = _lowercase_set(mount.tune.get("passthrough_request_headers"))
     response_headers = _lowercase_set(mount.tune.get("allowed_response_headers"))
     if "if-modified-since" in request_headers and "last-modified" in response_headers:
-        yield Finding(OK, mount.tune_path, "Clients can ask for CAs and CRLs only if they have changed.")
+        yield Finding(OK, mount.tune_path, "Clients can send conditional requests for CAs and CRLs.")
     else:
-        yield Finding(INFORMATIONAL, mount.tune_path, "Clients cannot ask for CAs and CRLs only if they have changed: "
-                      "allow the request header If-Modified-Since and the response header Last-Modified.")  # fmt: skip
+        yield Finding(
+            INFORMATIONAL,
+            mount.tune_path,
+            "Clients cannot send conditional requests for CAs and CRLs: allow the request header "
+            "If-Modified-Since and the response header Last-Modified.",
+        )
 
 
 def enable_auto_tidy(mount: Mount, settings: Settings) -> Iterator[Finding]:
@@ -268,12 +297,12 @@ def enable_auto_tidy(mount: Mount, settings: Settings) -> Iterator[Finding]:
     path = "config/auto-tidy"
     tidy = mount.read(path)
     if not tidy.get("enabled"):
-        yield Finding(INFORMATIONAL, path, "Certificates that have ended are not removed: enable auto-tidy.")
+        yield Finding(INFORMATIONAL, path, "Expired certificates are not removed: enable auto-tidy.")
         return
     passed = True
     for name, problem in (
-        ("interval_duration", "Tidying is too rare"),
-        ("pause_duration", "Tidying pauses for too long"),
+        ("interval_duration", "Auto-tidy does not run often enough"),
+        ("pause_duration", "Auto-tidy pauses for too long"),
     ):
         for status in (CRITICAL, WARNING):
             seconds = parse_duration(tidy.get(name) or 0)
@@ -297,7 +326,7 @@ def tidy_last_run(mount: Mount, settings: Settings) -> Iterator[Finding]:
         if age > parse_duration(settings[f"last_run_{STATUS[status]}"]):
             yield Finding(status, path, f"The mount was last tidied {age / _SECONDS_PER_DAY:.0f} days ago.")
             return
-    yield Finding(OK, path, "The mount was tidied lately.")
+    yield Finding(OK, path, "The mount was tidied recently.")
 
 
 def too_many_certs(mount: Mount, settings: Settings) -> Iterator[Finding]:
@@ -305,9 +334,9 @@ def too_many_certs(mount: Mount, settings: Settings) -> Iterator[Finding]:
     count = len(mount.keys("certs"))
     for status in (CRITICAL, WARNING):
         if count >= int(settings[f"count_{STATUS[status]}"]):
-            yield Finding(status, "certs", f"{count} certificates are stored: tidy, or let roles store none.")
+            yield Finding(status, "certs", f"{count} certificates are stored: run tidy, or set no_store=true on roles.")
             return
-    yield Finding(OK, "certs", f"{count} certificates are stored, which are not too many.")
+    yield Finding(OK, "certs", f"{count} certificates are stored, which is below the threshold.")
 
 
 def enable_acme_issuance(mount: Mount, settings: Settings) -> Iterator[Finding]:
@@ -319,11 +348,15 @@ def enable_acme_issuance(mount: Mount, settings: Settings) -> Iterator[Finding]:
         if address.startswith("https://"):
             yield Finding(OK, path, "ACME is enabled.")
         else:
-            yield Finding(WARNING, "config/cluster", "ACME clients want https://, and path does not begin with it.")
+            yield Finding(
+                WARNING,
+                "config/cluster",
+                "ACME clients require HTTPS, but the configured path does not start with https://.",
+            )
     elif all(_is_root(certificate) for _, certificate in mount.issuers()):
-        yield Finding(NOT_APPLICABLE, path, "The mount has only roots, which need no ACME.")
+        yield Finding(NOT_APPLICABLE, path, "The mount contains only root CAs, so ACME is not needed.")
     else:
-        yield Finding(INFORMATIONAL, path, "Servers could renew their certificates by themselves: enable ACME.")
+        yield Finding(INFORMATIONAL, path, "Enable ACME so that servers can renew their certificates automatically.")
 
 
 def allow_acme_headers(mount: Mount, settings: Settings) -> Iterator[Finding]:
@@ -346,7 +379,9 @@ def _lowercase_set(names: Any) -> set[str]:
 
 def permission_finding(denied: ReadDenied) -> Finding:
     """Return the finding for a path that the token lacks permission to read."""
-    return Finding(NO_PERMISSION, denied.path, "The token may not read this, which the check needs.")
+    return Finding(
+        NO_PERMISSION, denied.path, "The token lacks permission to read this path, which the check requires."
+    )
 
 
 CHECKS: dict[Check, dict[str, Any]] = {

@@ -51,7 +51,7 @@ def health_check(run: Invocation) -> int:
         raise CommandError(f"-return-indicator: use one of {', '.join(_INDICATORS)}", 1)
     mount = Mount(run, run.args[0])
     if not _is_pki(run, mount):
-        raise CommandError(f"{mount.path} is no pki mount", 1)
+        raise CommandError(f"{mount.path} is not a PKI mount", 1)
     results: dict[str, list[Finding]] = {}
     for check in CHECKS:
         check_settings = settings[check.__name__]
@@ -89,9 +89,9 @@ def _run_check(check: Check, mount: Mount, settings: Settings) -> list[Finding]:
         findings.append(permission_finding(denied))
     except APIError as e:
         status = INVALID_VERSION if e.status in (404, 405) else CRITICAL
-        findings.append(Finding(status, f"/{mount.path}", f"The server did not answer: {e}"))
+        findings.append(Finding(status, f"/{mount.path}", f"The request to the server failed: {e}"))
     except (ClientError, ValueError) as e:
-        findings.append(Finding(CRITICAL, f"/{mount.path}", f"What the server says cannot be read: {e}"))
+        findings.append(Finding(CRITICAL, f"/{mount.path}", f"The server's response cannot be read: {e}"))
     return findings
 
 
@@ -118,24 +118,26 @@ def _load_settings(run: Invocation) -> dict[str, dict[str, Any]]:
         if unknown := (set() if name in all_defaults else {name}) or changes.keys() - all_defaults[name].keys() - {
             "enabled"
         }:
-            raise CommandError(f"-health-config: there is no {min(unknown)}; -list shows all checks and settings", 1)
+            raise CommandError(
+                f"-health-config: unknown check or setting {min(unknown)}; use -list to show all checks and settings", 1
+            )
     return {name: defaults | overrides.get(name, {}) for name, defaults in all_defaults.items()}
 
 
 HEALTH_CHECK = Command(
     "health-check", health_check,
-    "Checks a pki mount for good practice, and for problems such as certificates that\n"
-    "expire soon. A file can disable checks that do not fit, or change their limits.\n\n"
+    "Checks a PKI mount against best practices, and for problems such as certificates that\n"
+    "expire soon. Use -health-config to disable checks or change their thresholds.\n\n"
     "    $ caveau pki health-check pki\n"
     "    $ caveau pki health-check -health-config=checks.json pki\n\n"
-    "The exit code shows the worst result: 2 advice, 3 a warning, 4 something critical,\n"
-    "5 a server that lacks what a check asks for, 6 a token that may not read it.",
+    "The exit code reflects the most severe result: 2 informational, 3 warning, 4 critical,\n"
+    "5 the server does not support a check, 6 the token lacks permission for a check.",
     usage="[options] MOUNT", arity=None, formats=True,
     flags=(
-        Flag("default-disabled", "bool", "Run only the checks that the file enables."),
+        Flag("default-disabled", "bool", "Run only the checks that are enabled in -health-config."),
         Flag("health-config", "string", "JSON file with settings of the checks."),
-        Flag("list", "bool", "Show the checks with their settings, and run none."),
-        Flag("return-indicator", "string", "Lowest severity with an exit code other than 0: informational, warning,\n"
-             "critical or permission; default means informational.", default="default"),
+        Flag("list", "bool", "List the checks and their settings without running them."),
+        Flag("return-indicator", "string", "Lowest severity that causes a nonzero exit code: informational, warning,\n"
+                                           'critical or permission. "default" means informational.', default="default"),
     ),
 )  # fmt: skip

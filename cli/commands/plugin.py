@@ -134,12 +134,12 @@ _ONE_PLUGIN = Arity(1, 2, "1 or 2")
 
 PLUGIN = Group(
     "plugin",
-    "Works with plugins: the secrets engines, auth methods and databases that the server can use. They are part of it, "
-    "or programs that were registered.",
+    "Manages plugins: the secrets engines, auth methods and database plugins that the server can use. "
+    "Plugins are either built in or registered external binaries.",
     (
         Command(
             "deregister", deregister,
-            "Removes a program from the plugin catalog.\n\n"
+            "Removes an external plugin from the plugin catalog.\n\n"
             "    $ caveau plugin deregister auth my-plugin",
             summary="Remove a plugin from the catalog", usage="[options] TYPE NAME", arity=_ONE_PLUGIN,
             flags=(_VERSION,),
@@ -159,14 +159,14 @@ PLUGIN = Group(
         ),
         Command(
             "register", register,
-            "Adds a program to the plugin catalog. It must be in the plugin directory of the server.\n\n"
-            "    $ caveau plugin register -sha256=d3f0a8b... auth my-plugin",
+            "Registers an external plugin in the catalog. Its binary must be in the server's plugin "
+            "directory.\n\n    $ caveau plugin register -sha256=d3f0a8b... auth my-plugin",
             summary="Add a plugin to the catalog", usage="[options] TYPE NAME", arity=_ONE_PLUGIN,
             flags=(
                 Flag("args", "strings", "Argument for the plugin; may be repeated."),
                 Flag("command", "string", "Command that starts the plugin. The default is its name."),
                 Flag("env", "strings", "Environment variable for the plugin, as NAME=VALUE; may be repeated."),
-                Flag("oci", "bool", "For OpenBao: the plugin is an image that its configuration names."),
+                Flag("oci", "bool", "For OpenBao: the plugin is an OCI image declared in the server's configuration."),
                 Flag("oci_image", "string", "For Vault: image with the plugin."),
                 Flag("runtime", "string", "Runtime for the image; see \"caveau plugin runtime\"."),
                 Flag("sha256", "string", "SHA-256 of the plugin's binary."),
@@ -175,12 +175,13 @@ PLUGIN = Group(
         ),
         Command(
             "reload", reload,
-            "Starts the engines of a plugin, or of certain mounts, again.\n\n    $ caveau plugin reload -plugin=kv",
-            summary="Start the engines of a plugin again",
+            "Reloads all mounts of a plugin, or the given mounts.\n\n    $ caveau plugin reload "
+            "-plugin=kv",
+            summary="Reload a plugin",
             flags=(
                 Flag("mounts", "strings", "Path of a mount; may be repeated."),
                 Flag("plugin", "string", "Name of the plugin."),
-                Flag("scope", "string", "global: on all nodes."),
+                Flag("scope", "string", 'Set to "global" to reload on all nodes.'),
                 Flag("type", "string", "Type of the plugin: auth, database or secret. The default is all."),
             ),
         ),
@@ -190,6 +191,6 @@ PLUGIN = Group(
             "    $ caveau plugin reload-status d60a3e83-a598-4f3a-879d-0ddd95f11d4e",
             summary="Show the result of a reload on all nodes", usage="RELOAD_ID", arity=ONE,
         ),
-        Lazy("runtime", "Work with the container runtimes of a Vault server", ".commands.plugin_runtime:RUNTIME"),
+        Lazy("runtime", "Manage the plugin runtimes of a Vault server", ".commands.plugin_runtime:RUNTIME"),
     ),
 )  # fmt: skip

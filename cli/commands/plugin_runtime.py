@@ -81,7 +81,8 @@ _TYPE = Flag("type", "string", "Type of the runtime: container.")
 
 RUNTIME = Group(
     "runtime",
-    "Works with the container runtimes in which a Vault server runs plugins. A Caveau server has none.",
+    "Manages the container runtimes in which a Vault server runs plugins. Caveau servers do not support "
+    "them.",
     (
         Command(
             "deregister", deregister,
@@ -103,10 +104,10 @@ RUNTIME = Group(
             summary="Add a runtime", usage="[options] NAME", arity=ONE,
             flags=(
                 Flag("cgroup_parent", "string", "Parent cgroup of the containers."),
-                Flag("cpu_nanos", "int", "CPU limit of a container, in billionths of a processor; by default none."),
-                Flag("memory_bytes", "int", "Memory limit of a container, in bytes; by default none."),
-                Flag("oci_runtime", "string", "Program that runs the containers. The server's default is runsc."),
-                Flag("rootless", "bool", "The runtime is not run by root."),
+                Flag("cpu_nanos", "int", "CPU limit per container, in billionths of a core. The default is no limit."),
+                Flag("memory_bytes", "int", "Memory limit per container, in bytes. The default is no limit."),
+                Flag("oci_runtime", "string", "OCI runtime that runs the containers. The server's default is runsc."),
+                Flag("rootless", "bool", "Whether the runtime runs as a non-root user."),
                 _TYPE,
             ),
         ),

@@ -90,44 +90,66 @@ def test(run: Invocation) -> int:
         count = asyncio.run(check_files(load_configuration(run)))
     except ConfigFilesError as e:
         raise CommandError(str(e), 1) from e
-    return run.echo(f"Success! All {count} permissions are as the tests say")
+    return run.echo(f"Success! All {count} permission checks passed")
 
 
 POLICY = Group(
     "policy",
-    "Works with policies, which define what a token may do.",
+    "Manages policies, which define what a token is allowed to do.",
     (
         Command(
-            "delete", delete,
+            "delete",
+            delete,
             "Deletes a policy. Its tokens lose their permissions immediately.\n\n    $ caveau policy delete app",
-            summary="Delete a policy", usage="[options] NAME", arity=ONE,
+            summary="Delete a policy",
+            usage="[options] NAME",
+            arity=ONE,
         ),
         Command(
-            "fmt", format_,
+            "fmt",
+            format_,
             "Checks a policy file, and formats it in place.\n\n    $ caveau policy fmt app.hcl",
-            summary="Format a policy file", usage="[options] PATH", arity=ONE,
+            summary="Format a policy file",
+            usage="[options] PATH",
+            arity=ONE,
         ),
         Command(
-            "list", list_,
+            "list",
+            list_,
             "Lists the policies.\n\n    $ caveau policy list",
-            summary="List policies", formats=True,
+            summary="List policies",
+            formats=True,
         ),
         Command(
-            "read", read,
+            "read",
+            read,
             "Shows a policy.\n\n    $ caveau policy read app",
-            summary="Show a policy", usage="[options] [NAME]", arity=ONE, formats=True,
+            summary="Show a policy",
+            usage="[options] [NAME]",
+            arity=ONE,
+            formats=True,
         ),
         Command(
-            "test", test,
-            "Runs the tests in a folder for 'caveau apply', which say who may do what. It needs no server.\n\n"
+            "test",
+            test,
+            "Runs the policy tests in a 'caveau apply' configuration directory. Use it to verify "
+            "permissions before\n"
+            "you apply them. No server is required.\n\n"
             "    $ caveau policy test home",
-            summary="Test the policies in a folder", usage="[options] DIR", arity=ONE, flags=FLAGS, http=False,
+            summary="Test the policies in a configuration directory",
+            usage="[options] DIR",
+            arity=ONE,
+            flags=FLAGS,
+            http=False,
         ),
         Command(
-            "write", write,
+            "write",
+            write,
             "Uploads a policy from a file, or from standard input if PATH is -.\n\n"
             "    $ caveau policy write app app.hcl",
-            summary="Upload a policy", usage="[options] NAME PATH", arity=Arity(2, 2),
+            summary="Upload a policy",
+            usage="[options] NAME PATH",
+            arity=Arity(2, 2),
         ),
     ),
-)  # fmt: skip
+)

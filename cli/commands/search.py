@@ -45,20 +45,32 @@ def _format_pairs(values: dict[str, str] | None) -> str:
 
 
 SEARCH = Command(
-    "search", search,
-    "Finds secrets in all mounts, by words in their paths and custom metadata. Without words, it finds all.\n"
-    "You see only what your policies would also show you otherwise.\n\n"
+    "search",
+    search,
+    "Searches all mounts for secrets by path and custom metadata. Without search terms, it lists all "
+    "secrets.\nResults are limited to what your policies allow you to see.\n\n"
     "    $ caveau search shop owner=ann\n"
     "    $ caveau search -data ann@example.net\n"
     "    $ caveau search -expires-within=720h",
-    summary="Find secrets by name and metadata", usage="[options] [WORD...]", arity=Arity(0, None), formats=True,
+    summary="Find secrets by name and metadata",
+    usage="[options] [WORD...]",
+    arity=Arity(0, None),
+    formats=True,
     flags=(
         Flag("data", "bool", "Also search the user names and addresses in secrets that you may read."),
-        Flag("expires-within", "duration", "Find only secrets that expire within this time, the first ones first. The "
-             "date is in their custom metadata, as expires=2027-01-31."),
+        Flag(
+            "expires-within",
+            "duration",
+            "Find only secrets that expire within this duration, soonest first. The expiry date is read from "
+            "custom metadata, such as expires=2027-01-31.",
+        ),
         Flag("folder", "string", "Search only in this folder, such as secret/shop."),
-        Flag("invalid-names", "bool", "Find only secrets that an earlier release has stored under an invalid name, "
-             "such as a/../b. Rename them with 'caveau kv move'."),
+        Flag(
+            "invalid-names",
+            "bool",
+            "Find only secrets that an earlier release has stored under an invalid name, "
+            "such as a/../b. Rename them with 'caveau kv move'.",
+        ),
         Flag("limit", "int", "Find at most this many secrets, up to 1000.", default=100),
     ),
-)  # fmt: skip
+)

@@ -30,7 +30,7 @@ def ssh(run: Invocation) -> int:
     user, _, host = run.args[0].rpartition("@")
     user = user or getpass.getuser()
     if not run.flags.get_string("role"):
-        raise CommandError("No -role specified. Name the role of the ssh engine that lets you log in.", 1)
+        raise CommandError("No -role specified. Specify the role of the SSH secrets engine to log in with.", 1)
     match run.flags.get_string("mode"):
         case "ca":
             return _connect_with_certificate(run, user)
@@ -91,7 +91,7 @@ def _connect_with_otp(run: Invocation, user: str, host: str) -> int:
     password = _require_field(secret, "key")
     if sshpass := shutil.which("sshpass"):
         return _run_ssh(run, options, [sshpass, "-e"], {"SSHPASS": password})
-    terminal.error("Enter this password when SSH asks for it. With sshpass installed, this is done for you.")
+    terminal.error("Enter this password at the SSH prompt. If sshpass is installed, it is entered automatically.")
     print(f"OTP for the session is: {password}", flush=True)
     return _run_ssh(run, options)
 
@@ -144,33 +144,55 @@ def _require_field(secret: Secret, name: str) -> str:
     """Return a field of the response data as a string. Raises CommandError if it is missing."""
     data: dict[str, Any] = secret.get("data") or {}
     if name not in data:
-        raise CommandError(f"the server's answer has no {name}")
+        raise CommandError(f"the server's response contains no {name}")
     return str(data[name])
 
 
 SSH = Command(
-    "ssh", ssh,
-    "Logs in to a machine with SSH. An ssh engine signs your key for this (-mode=ca), or\n"
-    "creates a one-time password (-mode=otp). Arguments after the machine are for SSH.\n\n"
+    "ssh",
+    ssh,
+    "Connects to a host over SSH, with a certificate (-mode=ca) or a one-time password (-mode=otp)\n"
+    "from the SSH secrets engine. Arguments after the host are passed to ssh.\n\n"
     "    $ caveau ssh -mode=ca -role=admins ann@web.example.com",
-    usage="[options] username@ip [ssh options]", arity=Arity(1, None, "1-n"), formats=True, field=True,
+    usage="[options] username@ip [ssh options]",
+    arity=Arity(1, None, "1-n"),
+    formats=True,
+    field=True,
     forwards_args=True,
     flags=(
         Flag("mode", "string", "How to log in: ca or otp."),
         Flag("mount-point", "string", "Path of the ssh engine. The default is ssh/.", "ssh/"),
         Flag("no-exec", "bool", "Print the certificate or the password, and do not log in."),
         Flag("role", "string", "Role of the ssh engine."),
-        Flag("strict-host-key-checking", "string", "SSH's option StrictHostKeyChecking. The default is ask.", "ask",
-             env="SSH_STRICT_HOST_KEY_CHECKING"),
+        Flag(
+            "strict-host-key-checking",
+            "string",
+            "SSH's option StrictHostKeyChecking. The default is ask.",
+            "ask",
+            env="SSH_STRICT_HOST_KEY_CHECKING",
+        ),
         Flag("user-known-hosts-file", "string", "SSH's option UserKnownHostsFile.", env="SSH_USER_KNOWN_HOSTS_FILE"),
-        Flag("host-key-hostnames", "string", "ca: hosts for which -host-key-mount-point counts, separated by commas. "
-             "The default is all.", "*", env="SSH_HOST_KEY_HOSTNAMES"),
-        Flag("host-key-mount-point", "string", "ca: path of the ssh engine that signs the keys of hosts. Only hosts "
-             "with its certificate are then trusted.", env="SSH_HOST_KEY_MOUNT_POINT"),
-        Flag("private-key-path", "string", "ca: file with your private key. The default is a key in ~/.ssh."),
-        Flag("public-key-path", "string", "ca: file with your public key, which is signed."),
-        Flag("ssh-executable", "string", "The SSH program. The default is ssh.", "ssh", env="SSH_EXECUTABLE"),
-        Flag("valid-principals", "string", "ca: users in the certificate, separated by commas. The default is the user "
-             "who logs in."),
+        Flag(
+            "host-key-hostnames",
+            "string",
+            "In CA mode: hosts to which -host-key-mount-point applies, separated by commas. The default is all.",
+            "*",
+            env="SSH_HOST_KEY_HOSTNAMES",
+        ),
+        Flag(
+            "host-key-mount-point",
+            "string",
+            "In CA mode: path of the SSH engine that signs host keys. If set, only hosts with a certificate "
+            "from it are trusted.",
+            env="SSH_HOST_KEY_MOUNT_POINT",
+        ),
+        Flag("private-key-path", "string", "In CA mode: path of your private key. The default is a key in ~/.ssh."),
+        Flag("public-key-path", "string", "In CA mode: path of the public key to sign."),
+        Flag("ssh-executable", "string", "The SSH executable. The default is ssh.", "ssh", env="SSH_EXECUTABLE"),
+        Flag(
+            "valid-principals",
+            "string",
+            "In CA mode: principals of the certificate, separated by commas. The default is the user who logs in.",
+        ),
     ),
-)  # fmt: skip
+)

@@ -154,7 +154,8 @@ def version_history(run: Invocation) -> int:
 STATUS = Command(
     "status", status,
     "Shows the server's seal status, its version, and its role in the cluster.\n"
-    "Exit code 0: unsealed; 2: sealed; 1: the server did not answer.\n\n    $ caveau status",
+    "Exit code 0: unsealed; 2: sealed; 1: the request failed.\n\n"
+    "    $ caveau status",
     formats=True, field=True,
 )  # fmt: skip
 

@@ -149,64 +149,101 @@ def capabilities(run: Invocation) -> int:
 
 TOKEN = Group(
     "token",
-    "Works with tokens. To log in, use \"caveau login\".",
+    'Manages tokens. To log in, use "caveau login".',
     (
         Command(
-            "capabilities", capabilities,
+            "capabilities",
+            capabilities,
             "Shows the capabilities of the current token, or of TOKEN, at a path.\n\n"
             "    $ caveau token capabilities secret/data/db",
-            summary="Show a token's capabilities at a path", usage="[options] [TOKEN | ACCESSOR] PATH",
-            arity=Arity(1, 2), flags=(ACCESSOR,), formats=True,
+            summary="Show a token's capabilities at a path",
+            usage="[options] [TOKEN | ACCESSOR] PATH",
+            arity=Arity(1, 2),
+            flags=(ACCESSOR,),
+            formats=True,
         ),
         Command(
-            "create", create,
+            "create",
+            create,
             "Creates a child of the current token. Without -policy, it has the same policies.\n\n"
             "    $ caveau token create -policy=app -ttl=1h",
-            summary="Create a token", formats=True, field=True,
+            summary="Create a token",
+            formats=True,
+            field=True,
             flags=(
                 Flag("display-name", "string", "Name of the token in logs; not a secret."),
                 Flag("entity-alias", "string", "Entity alias to use; requires a -role that allows it."),
                 Flag("explicit-max-ttl", "duration", "Maximum lifetime, including renewals."),
-                Flag("id", "string", "A chosen token instead of a random one; requires sudo."),
-                Flag("metadata", "key=value", "Shown in the audit log when the token is used; may be repeated."),
+                Flag("id", "string", "Token value to use instead of a random one. Requires sudo."),
+                Flag(
+                    "metadata",
+                    "key=value",
+                    "Metadata that appears in the audit log when the token is used; may be repeated.",
+                ),
                 Flag("no-default-policy", "bool", "Do not attach the default policy."),
-                Flag("orphan", "bool", "No parent: the token outlives the current one. Requires root or sudo."),
-                Flag("period", "duration", "Lifetime after each renewal, without a maximum. Requires sudo."),
+                Flag(
+                    "orphan",
+                    "bool",
+                    "Create the token without a parent, so that it is not revoked with the current token. "
+                    "Requires root or sudo.",
+                ),
+                Flag(
+                    "period",
+                    "duration",
+                    "Create a periodic token, which gets this TTL at each renewal and has no maximum TTL. "
+                    "Requires sudo.",
+                ),
                 Flag("policy", "strings", "Policy of the token; may be repeated."),
                 Flag("renewable", "bool", "Whether the token can be renewed. The default is true.", default=True),
                 Flag("role", "string", "Token role to use. It can override other flags."),
-                Flag("ttl", "duration", "Lifetime of the token (\"30s\", \"5m\") until its next renewal."),
-                Flag("type", "string", "\"service\" or \"batch\". The default is service.", default="service"),
-                Flag("use-limit", "int", "How often the token can be used. The default is no limit."),
+                Flag("ttl", "duration", 'Initial TTL of the token, such as "30s" or "5m".'),
+                Flag("type", "string", 'Token type: "service" or "batch". The default is service.', default="service"),
+                Flag("use-limit", "int", "Number of times the token can be used. The default is no limit."),
             ),
         ),
         Command(
-            "lookup", lookup,
+            "lookup",
+            lookup,
             "Shows the policies and lifetime of the current token, or of TOKEN.\n\n    $ caveau token lookup",
-            summary="Show a token", usage="[options] [TOKEN | ACCESSOR]", arity=Arity(0, 1), flags=(ACCESSOR,),
-            formats=True, field=True,
+            summary="Show a token",
+            usage="[options] [TOKEN | ACCESSOR]",
+            arity=Arity(0, 1),
+            flags=(ACCESSOR,),
+            formats=True,
+            field=True,
         ),
         Command(
-            "renew", renew,
+            "renew",
+            renew,
             "Renews the current token, or TOKEN.\n\n    $ caveau token renew -increment=1h",
-            summary="Renew a token", usage="[options] [TOKEN]", arity=Arity(0, 1, "1"), formats=True,
+            summary="Renew a token",
+            usage="[options] [TOKEN]",
+            arity=Arity(0, 1, "1"),
+            formats=True,
             flags=(
                 ACCESSOR,
                 Flag("fail-if-not-fulfilled", "bool", "Exit with 1 if the server grants less than -increment."),
-                Flag("increment", "duration", "Requested lifetime from now; the server may grant less.",
-                     aliases=("i",)),
+                Flag(
+                    "increment", "duration", "Requested lifetime from now; the server may grant less.", aliases=("i",)
+                ),
             ),
         ),
         Command(
-            "revoke", revoke,
+            "revoke",
+            revoke,
             "Revokes a token and its children.\n\n    $ caveau token revoke -self",
-            summary="Revoke a token", usage="[options] [TOKEN | ACCESSOR]", arity=None,
+            summary="Revoke a token",
+            usage="[options] [TOKEN | ACCESSOR]",
+            arity=None,
             flags=(
                 ACCESSOR,
-                Flag("mode", "string", "\"orphan\" keeps the children; \"path\" revokes all tokens that were created "
-                     "at a path."),
+                Flag(
+                    "mode",
+                    "string",
+                    '"orphan" keeps the children; "path" revokes all tokens that were created at a path.',
+                ),
                 Flag("self", "bool", "Revoke the current token."),
             ),
         ),
     ),
-)  # fmt: skip
+)

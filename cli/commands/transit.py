@@ -104,15 +104,15 @@ def _handle_errors(prefix: str) -> Iterator[None]:
 
 
 _KEY_HELP = (
-    "KEY is a symmetric key, or a private key as PKCS #8 in DER, in base64.\n"
-    "@FILE reads the key from a file, so that it is not in the process list.\n"
-    "If a device can wrap keys itself (CKM_RSA_AES_KEY_WRAP in PKCS #11), use that\n"
+    "KEY is a base64-encoded symmetric key, or a base64-encoded PKCS #8 DER private key.\n"
+    "Use @FILE to read the key from a file, which keeps it out of the process list.\n"
+    "If your HSM can wrap keys (CKM_RSA_AES_KEY_WRAP in PKCS #11), use that\n"
     "instead."
 )
 
 TRANSIT = Group(
     "transit",
-    "Works with the transit engine: imports keys that were created elsewhere.",
+    "Imports externally generated keys into the transit secrets engine.",
     (
         Command(
             "import", import_key,

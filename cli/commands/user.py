@@ -65,7 +65,7 @@ def change_password(run: Invocation) -> int:
         ]
         mount, separator, username = login_path.rpartition("/login/")
         if not separator:
-            raise CommandError("This token is not from a login with a user name and a password.", 1)
+            raise CommandError("This token was not issued by a userpass login.", 1)
         body = {
             "password": _read_password(run, "Current password"),
             "new_password": _read_new_password(run, "New password"),
@@ -167,7 +167,9 @@ def _client_without_wrapping(run: Invocation) -> Client:
 def _lookup_id(run: Invocation, kind: str, name: str) -> str:
     """Return the ID of the entity or group with this name."""
     if (response := _client_without_wrapping(run).read(f"identity/{kind}/name/{name}", preflight=True)) is None:
-        raise CommandError(f'There is no {kind} called "{name}". List them with: caveau list identity/{kind}/name')
+        raise CommandError(
+            f'The {kind} "{name}" does not exist. To list the names, run: caveau list identity/{kind}/name'
+        )
     return str(_extract_data(run, response)["id"])
 
 
@@ -200,18 +202,18 @@ def _login_fields(run: Invocation) -> dict[str, Any]:
 def _read_password(run: Invocation, label: str) -> str:
     """Prompt for a password, or read a line if standard input is not a terminal."""
     if sys.stdin.isatty():
-        password = run.prompt(f"{label} (will be hidden): ", lambda reason: f"Cannot ask for the password: {reason}")
+        password = run.prompt(f"{label} (will be hidden): ", lambda reason: f"Cannot prompt for the password: {reason}")
     else:
         password = sys.stdin.readline().removesuffix("\n").removesuffix("\r")
     if not password:
-        raise CommandError(f"{label}: it must not be empty.", 1)
+        raise CommandError(f"{label} must not be empty.", 1)
     return password
 
 
 def _read_new_password(run: Invocation, label: str) -> str:
     """Read a new password. On a terminal, it must be entered twice."""
     password = _read_password(run, label)
-    if sys.stdin.isatty() and _read_password(run, "Repeat it") != password:
+    if sys.stdin.isatty() and _read_password(run, "Confirm password") != password:
         raise CommandError("The passwords do not match.", 1)
     return password
 

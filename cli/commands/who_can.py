@@ -10,7 +10,7 @@ from ..invocation import Invocation
 def who_can(run: Invocation) -> int:
     """Print the entities, roles, users and tokens that may perform ``-operation`` on a path."""
     path = run.args[0]
-    with run.on_error(f"Error asking who can access {path}"):
+    with run.on_error(f"Error checking who can access {path}"):
         response = run.client.read(
             "sys/internal/acl/who-can", {"path": path, "operation": run.flags.get_string("operation")}
         )
@@ -19,7 +19,7 @@ def who_can(run: Invocation) -> int:
     if not run.is_table:
         return run.print_data(result)
     if not result["holders"]:
-        return run.echo(f"Nobody's policies allow to {result['operation']} {result['path']}")
+        return run.echo(f"No policy allows anyone to {result['operation']} {result['path']}")
     rows = [
         (holder["namespace"] + holder["kind"], holder["name"], ", ".join(holder["policies"]))
         for holder in result["holders"]
@@ -28,11 +28,23 @@ def who_can(run: Invocation) -> int:
 
 
 WHO_CAN = Command(
-    "who-can", who_can,
-    "Shows who may read a path, and by which policies: entities, roles and users of auth methods, and tokens that no\n"
-    "login has issued. This needs sudo for sys/internal/acl/who-can.\n\n"
+    "who-can",
+    who_can,
+    "Lists who can access a path, and through which policies: entities, roles and users of auth methods, "
+    "and tokens\n"
+    "that were not issued by a login. Requires sudo on sys/internal/acl/who-can.\n\n"
     "    $ caveau who-can secret/app\n"
     "    $ caveau who-can -operation=update secret/app",
-    summary="Show who may read or change something", usage="[options] PATH", arity=ONE, formats=True,
-    flags=(Flag("operation", "string", "create, read, update, patch, delete, list or scan.", default="read"),),
-)  # fmt: skip
+    summary="Show who can access a path",
+    usage="[options] PATH",
+    arity=ONE,
+    formats=True,
+    flags=(
+        Flag(
+            "operation",
+            "string",
+            "Operation to check: create, read, update, patch, delete, list or scan.",
+            default="read",
+        ),
+    ),
+)

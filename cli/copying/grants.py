@@ -66,7 +66,7 @@ async def _copy_holder_grants(
     ``restrictions`` is the result of ``_restricting_rules``.
     """
     if servers.missing_denials:
-        raise NotCopied(f"its grants could allow more without {servers.missing_denials[0]}")
+        raise NotCopied(f"its grants could allow more access, because {servers.missing_denials[0]} was not copied")
     levels: dict[str, str] = (await servers.old.read(path) or {}).get("grants") or {}
     grants = [
         KvGrant(mount.path, full_path[len(mount.path) + 1 :], level)

@@ -28,12 +28,12 @@ async def copy_transit_key(servers: ServerPair, mount: Mount, path: str) -> None
     old, new = await servers.read_source(path), await servers.read_target(path)
     versions = new.get("keys", {}).keys() & old.get("keys", {}).keys()  # HMAC keys do not list their versions
     if any(_version_fingerprint(old, version) != _version_fingerprint(new, version) for version in versions):
-        raise NotCopied("the key has other versions on the new server")
+        raise NotCopied("the key has different versions on the new server")
     if not new or new["latest_version"] < old["latest_version"]:
         if not (backup := await _backup_from_storage(servers, mount, name)):
             if not (old["exportable"] and old["allow_plaintext_backup"]):
                 if servers.may_export is not None and not await servers.may_export(f"{servers.namespace}{path}"):
-                    raise NotCopied("it would have to become exportable on the old server")
+                    raise NotCopied("copying it requires making it exportable on the old server")
                 await servers.old.write(f"{path}/config", {"exportable": True, "allow_plaintext_backup": True})
             backup = (await servers.old.read(f"{mount.path}/backup/{name}") or {})["backup"]
         export_settings = {setting: (new or old)[setting] for setting in ("exportable", "allow_plaintext_backup")}
@@ -155,7 +155,7 @@ async def check_ssh_ca(servers: ServerPair, mount: Mount, path: str) -> None:
         and not await servers.read_target(path)
         and await servers.read_source(path)
     ):
-        raise NotCopied("Vault does not show this key. Import it, or create a new one")
+        raise NotCopied("Vault does not allow reading this key. Import it, or create a new one")
 
 
 async def copy_ssh_default_issuer(servers: ServerPair, mount: Mount, path: str) -> None:
@@ -176,7 +176,7 @@ async def _import_ssh_key(servers: ServerPair, mount: Mount, issuer: Mapping[str
         if not error.is_unsupported:
             raise
     if not default:
-        raise NotCopied("Vault has only one key for each mount")
+        raise NotCopied("Vault supports only one key per mount")
     existing_key = (await servers.read_target(f"{mount.path}/config/ca")).get("public_key") or ""
     if existing_key.strip() != key["public_key"].strip():
         await servers.send(f"{mount.path}/config/ca", key)

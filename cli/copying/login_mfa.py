@@ -25,7 +25,7 @@ _WRITE_ONLY_FIELDS = {
 }
 """Credentials that cannot be read, by method type. While they are placeholders, the provider approves no login."""
 _CAVEAU_ONLY_FIELDS = {
-    "with_key_only": "it also applies to people without a key",
+    "with_key_only": "it also applies to users without a TOTP key",
     "self_enrollment": "users without a key cannot set one up during their login",
 }
 """The enforcement fields that only Caveau has, with the consequence on a server that lacks them."""
@@ -51,7 +51,7 @@ async def copy_login_mfa(servers: ServerPair, auth_types: Collection[str]) -> No
             with _block_auth_on_failure(servers, f"{_ENFORCEMENTS_PATH}/{name}"):
                 await _copy_enforcement(servers, name, auth_types)
         if any(method["type"] == "totp" for method in methods.values()):
-            with servers.record_errors("keys of authenticator apps"):
+            with servers.record_errors("TOTP keys"):
                 await _copy_totp_keys(servers)
 
 
@@ -108,9 +108,8 @@ async def _copy_method(servers: ServerPair, old_id: str, method: Data, new_id: s
     servers.ids.add(old_id, created_id)
     if write_only:
         raise NotCopied(
-            f"servers do not show its {' and '.join(write_only)}. Write {_METHODS_PATH}/{kind}/{created_id} again with "
-            "them. Until"
-            " then, logins that need it are refused"
+            f"the API does not return its {' and '.join(write_only)}. Write {_METHODS_PATH}/{kind}/{created_id} "
+            "again with these values. Until then, logins that require this method are denied"
         )
 
 
@@ -137,7 +136,7 @@ async def _copy_enforcement(servers: ServerPair, name: str, auth_types: Collecti
         "identity_entity_ids": await _map_member_ids(servers, "entity", old["identity_entity_ids"] or ()),
     }
     if not rule["mfa_method_ids"]:
-        raise NotCopied("the new server has none of its methods")
+        raise NotCopied("none of its MFA methods exist on the new server")
     if not any(value for name, value in rule.items() if name != "mfa_method_ids"):
         return  # the enforcement applies to no login on the new server
     for field, consequence in _CAVEAU_ONLY_FIELDS.items():
@@ -180,7 +179,7 @@ async def _copy_totp_keys(servers: ServerPair) -> None:
         and "key" not in servers.target_description.fields(_ADMIN_GENERATE_PATH)
     ):
         raise NotCopied(
-            f"the new server takes no keys from others. Create new ones for {len(users)} people with "
+            f"the new server cannot import TOTP keys. Create new ones for {len(users)} users with "
             f"{_ADMIN_GENERATE_PATH}"
         )
     for method, entity in users:

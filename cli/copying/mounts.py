@@ -28,7 +28,7 @@ _SUPPORTED_TYPES: Final = frozenset((
 async def copy_mount(servers: ServerPair, mount: Mount) -> None:
     """Copy all objects in a mount. Raises NotCopied if its type is not supported."""
     if mount.kind not in _SUPPORTED_TYPES:
-        raise NotCopied(f"this command does not know what is in mounts of type {mount.kind.removeprefix('auth/')}")
+        raise NotCopied(f"copying mounts of type {mount.kind.removeprefix('auth/')} is not supported")
     if mount.kind == "kv":
         await copy_kv(servers, mount.path, mount.version)
         return
@@ -58,7 +58,7 @@ async def _copy_object(servers: ServerPair, mount: Mount, template: str, path: s
     """
     if reason := _SKIP_REASONS.get(template):
         if not await servers.read_target(path):
-            raise NotCopied(f"{reason}. Create it when you switch")
+            raise NotCopied(f"{reason}. Create it when you switch to the new server")
     elif copy := _CUSTOM_COPIERS.get(template):
         await copy(servers, mount, path)
     elif hidden := _WRITE_ONLY_FIELDS.get(template):
@@ -174,7 +174,7 @@ def _drop_fields(*names: str) -> RequestConverter:
 def _convert_azure_role(data: Data) -> Data:
     """Return an Azure role unchanged. Raises NotCopied for ``persist_app``, which would create another application."""
     if data.get("persist_app"):
-        raise NotCopied("creating it creates another application. Create it when you switch")
+        raise NotCopied("copying it would create a second application. Create it when you switch to the new server")
     return data
 
 
@@ -251,7 +251,7 @@ async def _copy_crl(servers: ServerPair, mount: Mount, path: str) -> None:
         if url != ((await servers.read_target(path)).get("cdp") or {}).get("url"):
             await servers.send(path, {"url": url})
     elif not await servers.read_target(path):
-        raise NotCopied("servers do not show such lists. Upload it again, or revoked certificates can log in")
+        raise NotCopied("the API does not return uploaded CRLs. Upload it again, or revoked certificates can log in")
 
 
 _CUSTOM_COPIERS: Final[dict[str, Copy]] = {

@@ -54,7 +54,7 @@ async def copy_namespace(servers: ServerPair, only: Collection[str] = ()) -> Non
             enabled = [_to_mount(path, mount) for path, mount in mounts.items() if mount["accessor"] in servers.ids]
             await copy_grants(servers, enabled)
     if not only or any(path.startswith("auth/") for path in only):
-        with servers.step("second factors"):  # before any user exists, who could otherwise log in without MFA
+        with servers.step("login MFA"):  # before any user exists, who could otherwise log in without MFA
             await copy_login_mfa(
                 servers, {_mount_type(mount) for path, mount in target_mounts.items() if path.startswith("auth/")}
             )
@@ -62,9 +62,13 @@ async def copy_namespace(servers: ServerPair, only: Collection[str] = ()) -> Non
         if mounts[path]["accessor"] in servers.ids:
             with servers.step(path):
                 if path.startswith("auth/") and servers.missing_enforcements:
-                    raise NotCopied(f"its logins could lack a second factor without {servers.missing_enforcements[0]}")
+                    raise NotCopied(
+                        f"its logins could bypass MFA, because {servers.missing_enforcements[0]} was not copied"
+                    )
                 if path.startswith("auth/") and servers.missing_denials:
-                    raise NotCopied(f"its logins could gain access without {servers.missing_denials[0]}")
+                    raise NotCopied(
+                        f"its logins could gain access, because {servers.missing_denials[0]} was not copied"
+                    )
                 await copy_mount(servers, _to_mount(path, mounts[path]))
     with servers.step("other settings"):
         copied = [path for path, mount in mounts.items() if mount["accessor"] in servers.ids]
@@ -139,7 +143,7 @@ async def _copy_shared(servers: ServerPair) -> None:
             await servers.copy_each(partial(_copy_policy, servers), servers.walk_source(f"sys/policies/{kind}"))
     with servers.step("OpenID provider"):
         await copy_oidc(servers)
-    with servers.step("roles of tokens"):
+    with servers.step("token roles"):
         await servers.copy_each(servers.copy, servers.walk_source("auth/token/roles"))
 
 
@@ -157,7 +161,7 @@ async def _copy_policy(servers: ServerPair, path: str) -> None:
         if _CONTROL_GROUP.search(rules) and not await _enforces_control_groups(servers.new):
             if not servers.allow_lost_restrictions:
                 raise RestrictionLost(["control_group"])
-            servers.report(path, "it allows more than before, without control_group")
+            servers.report(path, "it is more permissive on the new server, which does not enforce control_group")
         await servers.write_verified(path, policy, write_only=cas)
     except (RestrictionLost, ApiError):
         # Omitting the policy would also widen access, for tokens whose other policies allow what it restricts.

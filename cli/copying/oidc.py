@@ -48,4 +48,4 @@ async def _copy_client(servers: ServerPair, path: str) -> None:
     old = await servers.old.read(path) or {}
     servers.ids.add(old["client_id"], (await servers.read_target(path))["client_id"])
     if is_new:
-        raise NotCopied("the new server has given it another client_id and client_secret: tell the application")
+        raise NotCopied("the new server assigned a new client_id and client_secret: update the application")

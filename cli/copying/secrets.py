@@ -71,7 +71,7 @@ async def _copy_versions(servers: ServerPair, mount: str, path: str, existing: C
         return  # deleted since it was listed
     copied, latest = new.get("current_version", 0), old["current_version"]
     if copied > latest or (copied and await _was_recreated(servers, mount, name, str(copied), old, new)):
-        raise NotCopied("it has other versions on the new server. Delete it there, and copy again")
+        raise NotCopied("it has different versions on the new server. Delete it there, and copy again")
     settings = {key: old.get(key) for key in _DEFAULT_METADATA}
     if copied < latest:
         new = await _sync_metadata(servers, target_path, settings | _NO_AUTO_DELETE, new)

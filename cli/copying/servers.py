@@ -37,8 +37,8 @@ class RestrictionLost(NotCopied):
 
     def __init__(self, fields: Collection[str]) -> None:
         super().__init__(
-            f"it would allow more on the new server, which does not keep {', '.join(sorted(fields))}. To copy it "
-            "anyway, use -allow-lost-restrictions"
+            "it would be more permissive on the new server, which does not keep "
+            f"{', '.join(sorted(fields))}. To copy it anyway, use -allow-lost-restrictions"
         )
 
 
@@ -224,7 +224,9 @@ class ServerPair:
             else:
                 raise RestrictionLost(restrictions)
         if restrictions:
-            self.report(path, f"it allows more than before, without {', '.join(sorted(restrictions))}{note}")
+            self.report(
+                path, f"it is more permissive on the new server, which dropped {', '.join(sorted(restrictions))}{note}"
+            )
         if others := lost - restrictions:
             self.report(path, f"the new server dropped {', '.join(sorted(others))}")
 
@@ -303,7 +305,7 @@ class ServerPair:
                 raise
             self.report(path, str(e))
         except KeyError as e:  # e.g. the object was deleted after it was listed
-            self.report(path, f"the answer of the server lacks {e}")
+            self.report(path, f"the server's response lacks {e}")
 
     @contextmanager
     def step(self, label: str) -> Iterator[None]:

@@ -23,19 +23,39 @@ from .undo import undo
 
 _FLAGS = (
     Flag("delete-data", "bool", "With -undo: also delete all secrets, snapshots and keys."),
-    Flag("dry-run", "bool", "Only show what would be done."),
-    Flag("name", "strings", "A name or an address by which other machines reach this one. May be repeated. The default "
-         "is what this machine knows of itself."),
-    Flag("new-password", "bool", "Give the user admin a new password, remove their authenticator and revoke their "
-         "sessions, if nobody can log in any more."),
+    Flag("dry-run", "bool", "Show what would be done, without changing anything."),
+    Flag(
+        "name",
+        "strings",
+        "Host name or IP address at which clients reach this machine. May be repeated. Defaults to the "
+        "machine's host names and IP addresses.",
+    ),
+    Flag(
+        "new-password",
+        "bool",
+        "Reset the password of the admin user, remove their authenticator and revoke their sessions. Use "
+        "this if nobody can log in.",
+    ),
     Flag("port", "int", "The port of the server. The default is 8200.", default=8200),
-    Flag("restore", "string", "Begin with this snapshot of a lost server. Asks for its unseal key.",
-         placeholder="file"),
-    Flag("save", "string", "Write the password and the keys to this file, which only you can read, instead of showing "
-         "them.", placeholder="file"),
-    Flag("undo", "bool", "Remove the service and the program, but keep the data, its configuration and its key."),
-    Flag("yes", "bool", "Do not ask."),
-)  # fmt: skip
+    Flag(
+        "restore",
+        "string",
+        "Restore the server from this snapshot. Prompts for the snapshot's unseal key.",
+        placeholder="file",
+    ),
+    Flag(
+        "save",
+        "string",
+        "Write the password and the keys to this file, which only you can read, instead of showing them.",
+        placeholder="file",
+    ),
+    Flag(
+        "undo",
+        "bool",
+        "Remove the service and the installed copy of Caveau, but keep the data, its configuration and its key.",
+    ),
+    Flag("yes", "bool", "Do not prompt for confirmation."),
+)
 
 
 def setup(run: Invocation) -> int:
@@ -58,8 +78,8 @@ def confirm_plan(run: Invocation) -> bool:
     if run.flags.get_bool("yes"):
         return True
     if not sys.stdin.isatty():
-        raise CommandError("Nobody can answer, because standard input is not a terminal: use -yes", 1)
-    return terminal.confirm("\nGo on?")
+        raise CommandError("Cannot prompt for confirmation, because standard input is not a terminal: use -yes", 1)
+    return terminal.confirm("\nContinue?")
 
 
 def _setup(run: Invocation, site: Site) -> int:
@@ -75,17 +95,19 @@ def _setup(run: Invocation, site: Site) -> int:
     complete = configuration.is_generated(site) and not site.password_file.exists()
     data_lost = complete and not (site.data.exists() and any(site.data.iterdir()))
     if data_lost and not snapshot:
-        raise CommandError(f"The data of the server is not in {site.data}: put it back, or begin with a snapshot, with "
+        raise CommandError(f"The server's data is missing from {site.data}: move it back, or restore a snapshot with "
                            "-restore=FILE", 1)  # fmt: skip
     if complete and snapshot and not data_lost:
-        raise CommandError("There is a server already. Log in, and restore with: caveau operator raft snapshot restore "
-                           "-force FILE\nIf nobody can log in: caveau setup -new-password", 1)  # fmt: skip
+        raise CommandError("Caveau is already set up on this machine. Log in, and restore with: caveau operator raft "
+                           "snapshot restore -force FILE\n"
+                           "If nobody can log in, run: caveau setup -new-password", 1)  # fmt: skip
     if snapshot and not snapshot.is_file():
-        raise CommandError(f"-restore: there is no file {snapshot}", 1)
+        raise CommandError(f"-restore: file not found: {snapshot}", 1)
     # flush so that the plan precedes messages on standard error
     print(plan.describe(site, runner, snapshot), flush=True)
     if run.flags.get_bool("new-password"):
-        print("\nThe user admin gets a new password. Their authenticator is removed, and their sessions are revoked.",
+        print("\nThis resets the password of the admin user, removes their authenticator, and revokes their "
+              "sessions.",
               flush=True)  # fmt: skip
     if run.flags.get_bool("dry-run") or not confirm_plan(run):
         return 0
@@ -100,7 +122,7 @@ def _setup(run: Invocation, site: Site) -> int:
     if run.flags.get_bool("new-password"):
         configuration.write_secret(site, site.password_file, configuration.generate_password())
     local_server = LocalServer(site)
-    print("\nThe server starts ...", file=sys.stderr)
+    print("\nStarting the server ...", file=sys.stderr)
     runner.start(restart=changed or data_lost)
     try:
         local_server.wait_until_ready(runner)
@@ -130,7 +152,7 @@ def _ask_unseal_key(run: Invocation, site: Site) -> None:
     key = key.strip()
     if len(key) != 64 or not all(char in "0123456789abcdefABCDEF" for char in key):
         raise CommandError(
-            f"{site.unseal_key} is missing: give the setup the unseal key, with 64 digits and letters from a to f",
+            f"{site.unseal_key} is missing: enter the unseal key (64 hexadecimal digits)",
             1,
         )
     configuration.write_secret(site, site.unseal_key, key)
@@ -155,7 +177,7 @@ def _verify_unseal_key(site: Site, snapshot: Path) -> None:
     except CaveauError as error:
         if not site.data.exists():
             site.unseal_key.unlink()  # the next setup asks for it again
-        raise CommandError(f"{snapshot} cannot be opened with this unseal key: {error}", 1) from None
+        raise CommandError(f"{snapshot} cannot be decrypted with this unseal key: {error}", 1) from None
 
 
 def _first_login(
@@ -173,7 +195,7 @@ def _first_login(
             local_server.restore(snapshot)
             runner.start(restart=True)  # restart to get a certificate from the restored CA immediately
             local_server.wait_until_ready(runner)
-        print("\nThe server has the contents of the snapshot. Passwords and recovery keys are those of that time.")
+        print("\nThe snapshot was restored. Use the passwords and recovery keys that were valid when it was taken.")
     elif logged_in:
         local_server.create_recovery_key(
             lambda key: report.deliver_credentials(run, site, local_server, password, key, [])
@@ -197,15 +219,16 @@ def _recover_admin(run: Invocation, site: Site, local_server: LocalServer, runne
         )
     print("\nThe sessions of admin were revoked, and any previous authenticator and recovery codes no longer work.")
     if totp_urls:
-        print("A login enforcement requires a second factor: add the new authenticator key to your app.")
+        print("A login enforcement requires MFA: add the new authenticator key to your app.")
 
 
 SETUP = Command(
     "setup", setup,
-    "Sets up a server on this machine: it starts after every boot, unseals itself, issues its own\n"
-    "certificate, and saves a snapshot every day. Shows what it will do, and asks before it begins.\n"
-    "Run it again after an interruption, or to upgrade the server to the program that runs it.\n\n"
+    "Sets up a server on this machine that starts at boot, with auto-unseal, a self-issued TLS "
+    "certificate\nand daily snapshots. The command shows its plan and prompts for confirmation first. "
+    "Run it again to\n"
+    "resume an interrupted setup, or to upgrade the server to the version of this CLI.\n\n"
     "    $ sudo $(which caveau) setup\n\n"
-    "Without root, the server becomes a service of your user.",
+    "Without root, the server is installed as a user service.",
     summary="Set up a server on this machine", flags=_FLAGS, http=False,
 )  # fmt: skip

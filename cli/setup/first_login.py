@@ -60,7 +60,7 @@ class LocalServer:
                 except ClientError as error:
                     problem = str(error)
             if not service.is_running() or time.monotonic() > deadline:
-                raise CommandError(f"The server does not work: {problem}\n{service.diagnostics()}")
+                raise CommandError(f"The server did not become ready: {problem}\n{service.diagnostics()}")
             time.sleep(0.2)
 
     def version(self) -> str:

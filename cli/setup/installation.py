@@ -46,7 +46,9 @@ def install() -> bool:
     Raises CommandError if another binary is in the way, and OSError if a file operation fails.
     """
     if LINK_PATH.exists() and not LINK_PATH.is_symlink() and executable_path() != LINK_PATH:
-        raise CommandError(f"{LINK_PATH} is another program: move it away first")
+        raise CommandError(
+            f"{LINK_PATH} already exists and does not belong to this installation: move or remove it first"
+        )
     target = executable_path() if is_usable() else _copy_installation()
     if target == LINK_PATH or (LINK_PATH.is_symlink() and LINK_PATH.readlink() == target):
         return False

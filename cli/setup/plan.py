@@ -20,21 +20,21 @@ def check_preconditions(site: Site) -> None:
         return
     if site.config_file.exists():
         raise CommandError(
-            f"{site.config_file} is from a server that was set up by hand: look after it as before, or move "
-            "the file away",
+            f"{site.config_file} belongs to a server that was set up manually: continue to manage it "
+            "manually, or move the file elsewhere",
             1,
         )
     if site.data.exists() and any(site.data.iterdir()):
         raise CommandError(
-            f"{site.data} has the data of a server, but its configuration {site.config_file} is missing: put "
-            "it back, with its key, or move the data away",
+            f"{site.data} contains server data, but its configuration {site.config_file} is missing: "
+            "restore the configuration and its key, or move the data elsewhere",
             1,
         )
     for port in (site.port, site.port + 1):  # the second is the cluster port
         if is_port_in_use(port):
             raise CommandError(
-                f"Port {port} is in use by {_describe_listener(port)}: stop that, or choose another port, such as "
-                "-port=8300",
+                f"Port {port} is in use by {_describe_listener(port)}: stop it, or choose another port, "
+                "such as -port=8300",
                 1,
             )
 
@@ -52,17 +52,17 @@ def _describe_listener(port: int) -> str:
                 and connection.pid
             ):
                 return f"{psutil.Process(connection.pid).name()} (process {connection.pid})"
-    return "another program"
+    return "another process"
 
 
 def describe(site: Site, runner: Service, snapshot: Path | None) -> str:
     """Return the summary of what the setup will install, which is shown before the confirmation."""
     rows = [
         ("Configuration", f"{site.config_file}"),
-        ("Unseal key", f"{site.unseal_key}, with which the server unseals itself"),
-        ("Data", f"{site.state}, with a snapshot every day" + (f"; begins with {snapshot}" if snapshot else "")),
+        ("Unseal key", f"{site.unseal_key}, used for auto-unseal"),
+        ("Data", f"{site.state}, with daily snapshots" + (f"; restored from {snapshot}" if snapshot else "")),
         ("Service", runner.description),
-        ("Address", f"{site.address}, with a certificate of its own"),
+        ("Address", f"{site.address}, with a self-issued certificate"),
         ("Administrator", "admin, with a password that is shown at the end" if not snapshot else "as in the snapshot"),
     ]
     if site.system:
@@ -72,7 +72,7 @@ def describe(site: Site, runner: Service, snapshot: Path | None) -> str:
         rows.insert(0, ("Program", f"{installation.LINK_PATH}{copied}"))
     if configuration.is_generated(site):
         rows[-2:] = []
-        heading = "There is a server of this command already. What is missing will be added, and nothing is deleted:"
+        heading = "Caveau is already set up on this machine. Missing parts will be added, and nothing will be deleted:"
     else:
         heading = "This sets up a server:"
     return f"{heading}\n\n" + "\n".join(f"  {name:<15}{description}" for name, description in rows)

@@ -50,27 +50,25 @@ def shell_exports(site: Site, local_server: LocalServer) -> str:
 
 def next_steps(site: Site, local_server: LocalServer, runner: Service) -> str:
     """Return the closing message: how to log in, trust the CA, and back up the snapshots."""
-    trust_advice = f"Other machines have to trust {site.ca_file}."
+    trust_advice = f"Other machines must trust the CA certificate {site.ca_file}."
     if site.ca_file.read_bytes():
-        trust_advice += f""" Phones find the steps here, after a
-warning, because they do not know the server yet:
-
-{_url_with_qr_code(f"{local_server.address}/ui/#/trust/pki")}"""
+        trust_advice += (
+            " On a phone, open this link for instructions.\n"
+            "Expect a certificate warning, because the phone does not trust the CA yet:\n\n"
+            f"{_url_with_qr_code(f'{local_server.address}/ui/#/trust/pki')}"
+        )
     caveau = "caveau" if site.system or shutil.which("caveau") else shlex.quote(str(installation.executable_path()))
-    return f"""{runner.status_message()}
-
-Log in and save a secret, here or at {local_server.address}/ui/:
-
-  {shell_exports(site, local_server)}
-  {caveau} login -method=userpass username=admin
-  {caveau} kv put -mount=secret wifi password=hunter2
-
-Then turn on two-factor authentication for admin: in the web UI, or with "{caveau} mfa enable".
-
-{trust_advice}
-
-Copy {site.snapshots} to another machine regularly, and keep the unseal key elsewhere:
-whoever has both can read every secret, and nobody can open a snapshot without the key."""
+    return (
+        f"{runner.status_message()}\n\n"
+        f"Log in and save a secret, with the CLI or at {local_server.address}/ui/:\n\n"
+        f"  {shell_exports(site, local_server)}\n"
+        f"  {caveau} login -method=userpass username=admin\n"
+        f"  {caveau} kv put -mount=secret wifi password=hunter2\n\n"
+        f'Then enable two-factor authentication for admin: in the web UI, or with "{caveau} mfa enable".\n\n'
+        f"{trust_advice}\n\n"
+        f"Copy {site.snapshots} to another machine regularly, and store the unseal key separately.\n"
+        "Anyone who has both can read every secret. Without the key, a snapshot cannot be restored."
+    )
 
 
 def _url_with_qr_code(address: str) -> str:

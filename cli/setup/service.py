@@ -77,10 +77,10 @@ class SystemdService:
         self._systemctl = site.systemctl.split()
         if site.system:
             self._unit_directory = Path("/etc/systemd/system")
-            self.description = f"caveau.service, which starts now and after every boot, as the user {SERVICE_USER}"
+            self.description = f"caveau.service, started now and at boot, as the user {SERVICE_USER}"
         else:
             self._unit_directory = Path(os.environ.get("XDG_CONFIG_HOME") or Path.home() / ".config", "systemd", "user")
-            self.description = "caveau.service of this user, which starts now and after every boot"
+            self.description = "caveau.service (user service), started now and at boot"
         self._unit = self._unit_directory / "caveau.service"
         self._time_sync_drop_in = self._unit_directory / "caveau.service.d" / "clock.conf"
         self._timeout_drop_in = self._unit_directory / "systemd-time-wait-sync.service.d" / "caveau.conf"
@@ -108,7 +108,7 @@ class SystemdService:
         try:
             run_tool(*self._systemctl, "restart" if restart else "start", "caveau")
         except CommandError:
-            raise CommandError(f"The service does not start.\n{self.diagnostics()}") from None
+            raise CommandError(f"The service failed to start.\n{self.diagnostics()}") from None
 
     def stop(self) -> None:
         run_tool(*self._systemctl, "stop", "caveau")
@@ -121,16 +121,16 @@ class SystemdService:
         command = [*journal, "--lines=30", "--output=cat", "--no-pager"]
         # ours
         result = subprocess.run(command, capture_output=True, text=True, errors="replace", check=False)  # noqa: S603
-        return f"{_format_log(result.stdout)}\nAll of it: {' '.join(journal)}"
+        return f"{_format_log(result.stdout)}\nFor the full log, run: {' '.join(journal)}"
 
     def finish(self) -> None:
         pass
 
     def status_message(self) -> str:
         if self._site.system or self._linger_file.exists():
-            return "The server runs, and starts again after every boot."
+            return "The server is running, and starts automatically at boot."
         command = f"sudo loginctl enable-linger {self._linger_file.name}"
-        return f"The server runs while you are logged in. Let it start with the machine: {command}"
+        return f"The server runs only while you are logged in. To start it at boot, run: {command}"
 
     def remove(self) -> None:
         if self._unit.exists():
@@ -152,7 +152,7 @@ class ChildProcessService:
         if site.system:
             self._command[:0] = ["runuser", "-u", SERVICE_USER, "--"]
         self.description = (
-            "none: no systemd runs for this user. You start the server, with the command shown at the end"
+            "none (systemd is not running for this user). Start the server with the command shown at the end"
         )
         self._process: subprocess.Popen[bytes] | None = None
         self._log = tempfile.TemporaryFile()  # noqa: SIM115  # as long as the process
@@ -216,7 +216,7 @@ def select_service(site: Site) -> Service:
 
 def _format_log(log: str) -> str:
     """Format a server log for an error message, without the INFO lines that a failing server may repeat."""
-    return "Its log says:\n" + "\n".join(line for line in log.splitlines() if " [INFO] " not in line)
+    return "Server log:\n" + "\n".join(line for line in log.splitlines() if " [INFO] " not in line)
 
 
 def _server_command(site: Site) -> list[str]:

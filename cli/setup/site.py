@@ -38,7 +38,9 @@ class Site(NamedTuple):
         names = flags.get_strings("name")
         for name in names:
             if not _NAME.fullmatch(name):
-                raise CommandError(f"-name must be a name or an address, such as vault.home or 192.168.1.5: {name}", 1)
+                raise CommandError(
+                    f"-name must be a host name or an IP address, such as vault.home or 192.168.1.5: {name}", 1
+                )
         port = flags.get_int("port") or 8200
         if not 1024 <= port < 65535:
             raise CommandError("-port must be from 1024 to 65534", 1)

@@ -19,12 +19,12 @@ def undo(run: Invocation, site: Site, confirm: Callable[[Invocation], bool]) -> 
     Raises CommandError if the server was not installed by ``caveau setup``, and OSError if a file cannot be removed.
     """
     if not configuration.is_generated(site):
-        raise CommandError(f"There is nothing to undo: {site.config_file} is not from this command", 1)
+        raise CommandError(f"There is nothing to undo: {site.config_file} was not created by caveau setup", 1)
     runner, delete_data = select_service(site), run.flags.get_bool("delete-data")
     kept = f"{site.state} and {site.config}"
-    removed = ["the service"] + ["the program"] * site.system
+    removed = ["the service"] + ["the installed copy of Caveau"] * site.system
     run.echo(f"This stops the server, and removes {' and '.join(removed)}.")
-    run.echo(f"It DELETES ALL SECRETS, snapshots and keys in {kept}." if delete_data else f"{kept} stay as they are.")
+    run.echo(f"It DELETES ALL SECRETS, snapshots and keys in {kept}." if delete_data else f"{kept} are kept.")
     if run.flags.get_bool("dry-run") or not confirm(run):
         return 0
     runner.remove()
@@ -34,7 +34,7 @@ def undo(run: Invocation, site: Site, confirm: Callable[[Invocation], bool]) -> 
         _delete_data(site)
     if site.system:
         installation.remove()
-    return run.echo("Done." if delete_data else "Done. To go on with the same data, run caveau setup again.")
+    return run.echo("Done." if delete_data else "Done. To start again with the same data, run caveau setup.")
 
 
 def _delete_data(site: Site) -> None:

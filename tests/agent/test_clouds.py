@@ -206,7 +206,7 @@ def test_a_pod_logs_in_to_azure_with_its_federated_token(
 
 
 def test_the_error_for_a_missing_identity_includes_the_reason(metadata: Metadata) -> None:
-    with pytest.raises(NoCredentials, match=r"refused an identity with status 400: .*invalid_request"):
+    with pytest.raises(NoCredentials, match=r"rejected the identity request with status 400: .*invalid_request"):
         make_method("azure", metadata, resource="x").login(None)
     metadata.responses["/metadata/identity/oauth2/token"] = ({}, ["nothing"])
     with pytest.raises(NoCredentials, match="has no access_token"):

@@ -70,7 +70,7 @@ def test_the_child_is_not_restarted_if_restarts_are_disabled(
     with home.agent(text):
         until(lambda: home.read("begun") == "first\n")
         caveau.seed({"secret/app": {"password": "second"}})
-        until(lambda: "the program is not restarted" in caplog.text)
+        until(lambda: "the child process is not restarted" in caplog.text)
         assert home.read("begun") == "first\n"
 
 
@@ -115,7 +115,7 @@ def test_updates_that_arrive_while_the_child_exits_apply_before_the_restart(
         else:
             until(lambda: home.read("begun") == "first\nthird\n")
             supervisor.stop()
-    assert caplog.text.count("started the program") == (1 if stops else 2)
+    assert caplog.text.count("started the child process") == (1 if stops else 2)
 
 
 def run_agent(command: list[str], folder: Path) -> subprocess.CompletedProcess[str]:
@@ -193,7 +193,7 @@ def test_a_generated_configuration_passes_on_all_values_below_a_path(caveau: Ser
         [*command, "generate-config", f"-address={caveau.address}", *options], cwd=home.directory, env=environment,
         check=True, capture_output=True, text=True,
     )  # fmt: skip
-    assert result.stderr.startswith("Left out of secret/shop/ld: 'LD_PRELOAD' (obeyed by the loader).")
+    assert result.stderr.startswith("Skipped fields of secret/shop/ld: 'LD_PRELOAD' (affects the dynamic loader).")
     variables = run_agent([sys.executable, "-m", "caveau"], home.directory).stdout.splitlines()
     assert {"DB_USER=ann", "DB_PASS_WORD=x", "SECRET_SHOP_EU_DB_USER=eva"} <= set(variables)
     assert "LD_PRELOAD=/tmp/x.so" not in variables

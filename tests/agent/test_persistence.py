@@ -101,12 +101,12 @@ def test_an_unreadable_cache_file_is_replaced_unless_exit_on_err_is_set(home: Ho
         open_cache_file(home, exit_on_err=True)
     assert open_cache_file(home).restored == {}
     home.write(FILE, "nonsense" * 200)
-    with pytest.raises(ConfigError, match="cannot be restored: it has another format"):
+    with pytest.raises(ConfigError, match="cannot be restored: unknown file format"):
         open_cache_file(home, exit_on_err=True)
     save(open_cache_file(home), "d")
     assert open_cache_file(home).restored == {"a": {"b": "d"}}
     (home.directory / "account").unlink()
-    with pytest.raises(ConfigError, match="there is no service account token in"):
+    with pytest.raises(ConfigError, match="no service account token found in"):
         open_cache_file(home)
 
 

@@ -62,8 +62,9 @@ def test_a_secret_cannot_inject_code_into_the_child(caveau: Server) -> None:
     result = run_command(caveau, "-secret=secret/app", *program)
     assert (result.returncode, result.stdout.splitlines()[0]) == (0, "ann")
     assert "owned" not in result.stdout + result.stderr
-    left_out = "'BASH_ENV' (obeyed by shells), 'BASH_FUNC_echo%%' (no ordinary name), 'a=b' (no ordinary name)"
-    assert result.stderr == f"Left out of secret/app: {left_out}. To set one, name it: -env=NAME=secret/app#FIELD\n"
+    left_out = "'BASH_ENV' (affects shells), 'BASH_FUNC_echo%%' (invalid variable name), 'a=b' (invalid variable name)"
+    remedy = "To set one anyway, use -env=NAME=secret/app#FIELD"
+    assert result.stderr == f"Skipped fields of secret/app: {left_out}. {remedy}\n"
     chosen = run_command(caveau, "-env=BASH_ENV=secret/app#BASH_ENV", *program)
     assert "owned" in chosen.stderr
 

@@ -234,7 +234,7 @@ def test_a_changed_template_is_rendered_after_a_signal(
         until(lambda: home.read("app") == "first")
         home.write("app.ctmpl", "{{ nonsense }}")
         agent.renderer.reload()
-        until(lambda: "the template is not reloaded" in caplog.text and "nonsense" in caplog.text)
+        until(lambda: "failed to reload the template" in caplog.text and "nonsense" in caplog.text)
         home.write("app.ctmpl", f"new {PASSWORD}")
         agent.renderer.reload()
         until(lambda: home.read("app") == "new first")
@@ -250,7 +250,7 @@ def test_write_to_file_works_unless_it_is_on_the_denylist(caveau: Server, home: 
         assert (home.read("tls/key"), home.read("log")) == ("key", "ba")
         assert stat.S_IMODE((home.directory / "tls/key").stat().st_mode) == 0o600
     denied = make_config(caveau, home, template + 'function_denylist = ["writeToFile"]')
-    with pytest.raises(ConfigError, match="function_denylist forbids it"), home.agent(denied):
+    with pytest.raises(ConfigError, match="disabled by function_denylist"), home.agent(denied):
         pass
 
 
@@ -268,7 +268,7 @@ def test_a_command_that_times_out_is_killed_with_its_children(
     # Open without waiting for a writer: on a busy machine, the command may be killed before it opens the FIFO.
     with open(home.directory / "lives", "rb", opener=lambda path, flags: os.open(path, flags | os.O_NONBLOCK)) as lives:
         with home.agent(make_config(caveau, home, template)):
-            until(lambda: "the command took more than 1 seconds" in caplog.text)
+            until(lambda: "the command timed out after 1 seconds" in caplog.text)
         os.set_blocking(lives.fileno(), True)
         assert lives.read() == b""  # returns when no process has the file open any more
 
@@ -309,7 +309,7 @@ def test_a_file_with_the_same_content_gets_its_owner(home: Home) -> None:
 
 def test_a_missing_command_is_reported(caveau: Server, home: Home, caplog: pytest.LogCaptureFixture) -> None:
     with home.agent(make_config(caveau, home, 'contents = "a"\ndestination = "$HOME/a"\ncommand = "/no/such"')):
-        until(lambda: "the command has failed: /no/such: No such file or directory" in caplog.text)
+        until(lambda: "the command failed: /no/such: No such file or directory" in caplog.text)
 
 
 def test_a_command_of_several_templates_runs_once_after_all_of_them(caveau: Server, home: Home) -> None:

@@ -33,7 +33,7 @@ def test_ordinary_names_are_set(name: str) -> None:
 
 @pytest.mark.parametrize("name", DANGEROUS.split())
 def test_dangerous_names_are_skipped(name: str) -> None:
-    assert rejection_reason(name).startswith("obeyed by ")
+    assert rejection_reason(name).startswith("affects ")
 
 
 @pytest.mark.parametrize("name", [
@@ -41,7 +41,7 @@ def test_dangerous_names_are_skipped(name: str) -> None:
     "a" * 201,
 ])  # fmt: skip
 def test_invalid_names_are_skipped(name: str) -> None:
-    assert rejection_reason(name) == "no ordinary name"
+    assert rejection_reason(name) == "invalid variable name"
 
 
 def test_a_file_variable_is_checked_with_its_suffix() -> None:
@@ -55,7 +55,7 @@ def test_a_file_variable_is_checked_with_its_suffix() -> None:
 
 def test_the_warning_is_truncated_and_has_no_control_characters() -> None:
     text = format_skipped_fields(
-        "secret/a", {f"\x1b]0;{number}": "no ordinary name" for number in range(1000)}, "Name it."
+        "secret/a", {f"\x1b]0;{number}": "invalid variable name" for number in range(1000)}, "Name it."
     )
     assert text.isprintable()
     assert len(text) < 1000

@@ -492,7 +492,7 @@ async def test_the_command_line_signs_too(server, amazon):
     await server.call("update", MOUNT + "config/client", {"iam_server_id_header_value": "vault"})
     params = {"aws_access_key_id": amazon.ann.access_key, "aws_secret_access_key": amazon.ann.secret_key}
     await login(server, aws_login.build_login_body({**params, "header_value": "vault", "region": REGION}, time.time()))
-    with pytest.raises(ValueError, match="there are no AWS credentials"):
+    with pytest.raises(ValueError, match="no AWS credentials found"):
         aws_login.build_login_body({}, time.time())
 
 

@@ -66,7 +66,7 @@ def test_a_wrapped_response_is_not_treated_as_empty(
         monkeypatch.setenv("VAULT_WRAP_TTL", "1m")
         result = caveau(*words)
     assert (result.code, result.out) == (2, "")
-    assert "the answer is wrapped" in result.err
+    assert "the response is wrapped" in result.err
 
 
 def test_a_wrapped_unlock_key_is_not_lost(caveau: Runner, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -156,7 +156,7 @@ def test_a_404_of_another_web_server_does_not_mean_that_there_is_nothing(
         monkeypatch.setenv("VAULT_ADDR", stub.address)
         result = caveau(*words)
     assert (result.code, result.out) == (2, "")
-    assert f"There is no Vault server at {stub.address}. Check VAULT_ADDR." in result.err
+    assert f"No Vault server found at {stub.address}. Check VAULT_ADDR." in result.err
 
 
 @pytest.mark.parametrize("words", REQUEST_COMMANDS, ids=" ".join)
@@ -166,13 +166,13 @@ def test_an_address_that_ends_with_v1_is_explained(
     monkeypatch.setenv("VAULT_ADDR", f"{at_server.address}/v1")
     result = caveau(*words)
     assert (result.code, result.out) == (2, "")
-    assert f"no Vault server at {at_server.address}/v1, but perhaps at {at_server.address}. Check" in result.err
+    assert f"No Vault server found at {at_server.address}/v1; try {at_server.address}. Check" in result.err
 
 
 def test_a_404_without_a_body_can_be_of_a_vault_server(caveau: Runner, at_server: Server) -> None:
     result = caveau("kv", "metadata", "patch", "-max-versions=2", "secret/none")
     assert result.code == 2
-    assert "no Vault server" not in result.err
+    assert "No Vault server" not in result.err
 
 
 def test_a_404_behind_a_path_prefix_still_returns_none() -> None:
@@ -297,7 +297,10 @@ def test_the_temporary_certificate_of_a_new_server_is_explained(tmp_path: Path) 
     load_or_create_pair(ListenerConfig(tls_cert_file=both, tls_acme_domains=("127.0.0.1",)))
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(both)
-    with serving(StubResponse(200, {}), tls=context) as stub, pytest.raises(ClientError, match="only a temporary one"):
+    with (
+        serving(StubResponse(200, {}), tls=context) as stub,
+        pytest.raises(ClientError, match="only a temporary certificate"),
+    ):
         client(stub).read("x")
 
 
@@ -362,7 +365,7 @@ def test_a_token_that_would_break_the_header_is_rejected(monkeypatch: pytest.Mon
 
 @pytest.mark.parametrize(
     ("argv", "message"),
-    [(["-address=127.0.0.1:8200"], "an address starts with"),
+    [(["-address=127.0.0.1:8200"], "the address must start with"),
      (["-address=ftp://x"], 'unsupported protocol scheme "ftp"'),
      (["-address=http://"], "no host"), (["-address=http://x:zz"], "parse"),
      (["-header=x-vault-token=t"], "start with X-Vault-")],
@@ -396,7 +399,7 @@ def test_a_silent_server_times_out() -> None:
         mute.bind(("127.0.0.1", 0))
         mute.listen()
         address = transport.parse_address(f"http://127.0.0.1:{mute.getsockname()[1]}")
-        with pytest.raises(transport.TransportError, match=r"no answer within 0\.05 seconds"):
+        with pytest.raises(transport.TransportError, match=r"no response within 0\.05 seconds"):
             transport.exchange(address, transport.TLS(), "GET", "/", {}, None, 0.05)
 
 
@@ -444,4 +447,4 @@ def test_an_unknown_namespace_is_an_error() -> None:
 def test_a_name_that_the_server_cannot_have_is_explained(name: str, has_hint: bool) -> None:
     with serving(StubResponse(404, {"errors": ["unsupported path"]})) as stub, pytest.raises(APIError) as caught:
         client(stub).write(f"auth/userpass/users/{name}", {})
-    assert ("Most names can only have the letters a to z" in str(caught.value)) == has_hint
+    assert ("Most names can only contain the letters a to z" in str(caught.value)) == has_hint

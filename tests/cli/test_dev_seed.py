@@ -30,12 +30,12 @@ def test_json_as_windows_saves_it(tmp_path, encoding):
 @pytest.mark.parametrize(
     ("text", "problem"),
     [
-        ("a: {b: !!binary aGk=}", "a secret cannot have: Object of type bytes"),
+        ("a: {b: !!binary aGk=}", "cannot be stored in a secret: Object of type bytes"),
         ("a: {b: !!timestamp 2024-02-31}", "neither JSON nor YAML"),
         ("a: {[1]: b}", "neither JSON nor YAML"),
         ("a:\n\tb: c", "neither JSON nor YAML"),
-        ("", "must contain paths"),
-        ("a: b", "must contain paths"),
+        ("", "must map each secret path"),
+        ("a: b", "must map each secret path"),
         ("secret:\n  shop: {password: x}", "secret is not the path of a secret, such as"),
     ],
 )

@@ -29,7 +29,7 @@ def test_similar_commands_are_suggested(typed: str, commands: list[str]) -> None
 def test_a_mistyped_command_gets_a_suggestion(caveau: Runner) -> None:
     result = caveau("kv", "gte", "secret/a")
     assert (result.code, result.out) == (1, "")
-    assert result.err.endswith("\n\nThere is no command: caveau kv gte\nDid you mean: caveau kv get\n")
+    assert result.err.endswith("\n\nUnknown command: caveau kv gte\nDid you mean: caveau kv get\n")
 
 
 @pytest.mark.parametrize(
@@ -37,7 +37,7 @@ def test_a_mistyped_command_gets_a_suggestion(caveau: Runner) -> None:
     [
         ({"initialized": False, "sealed": True}, "run: caveau operator init"),
         ({"initialized": True, "sealed": True}, "run: caveau operator unseal"),
-        ({"initialized": True, "sealed": True, "recovery_seal": True}, "unseals itself"),
+        ({"initialized": True, "sealed": True, "recovery_seal": True}, "uses auto-unseal"),
     ],
 )
 def test_a_sealed_server_needs_a_next_step(caveau: Runner, status: dict[str, bool], step: str) -> None:
@@ -57,7 +57,7 @@ def test_other_failures_send_no_extra_request(caveau: Runner) -> None:
 
 @pytest.mark.usefixtures("at_server")
 def test_paths_of_the_api_are_explained(caveau: Runner) -> None:
-    hint = "caveau kv adds data/ and metadata/ itself. For {0} of the API, give it secret/hinted"
+    hint = "caveau kv adds data/ and metadata/ automatically. For the API path {0}, use secret/hinted"
     for command in ("get", "list", "delete", "metadata get", "metadata delete"):
         result = caveau("kv", *command.split(), "secret/data/hinted")
         assert hint.format("secret/data/hinted") in result.err, command

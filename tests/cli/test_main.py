@@ -31,9 +31,9 @@ def test_no_such_command_shows_the_commands_and_is_127(caveau: Runner, argv: lis
 
 
 def test_an_unknown_command_is_named_below_the_others(caveau: Runner) -> None:
-    assert caveau("zz").err.endswith("\n\nThere is no command: caveau zz\n")
-    assert caveau("kv", "zz", "secret/a").err.endswith("\n\nThere is no command: caveau kv zz\n")
-    assert "There is no" not in caveau("kv").err
+    assert caveau("zz").err.endswith("\n\nUnknown command: caveau zz\n")
+    assert caveau("kv", "zz", "secret/a").err.endswith("\n\nUnknown command: caveau kv zz\n")
+    assert "Unknown command" not in caveau("kv").err
 
 
 @pytest.mark.parametrize("flag", ["-h", "-help", "--help"])

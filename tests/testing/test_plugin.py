@@ -59,7 +59,7 @@ def test_secrets_for_any_mount(caveau, client, mount, version):
 
 
 def test_secrets_for_a_mount_that_is_missing(caveau):
-    with pytest.raises(RuntimeError, match="there is no mount for shop/db: enable it first"):
+    with pytest.raises(RuntimeError, match="no mount found for shop/db: enable it first"):
         caveau.seed({"shop/db": SECRET})
 
 
@@ -228,7 +228,7 @@ def test_the_list_of_processes_does_not_show_the_token(caveau):
 
 def test_a_path_of_the_api_causes_a_warning(caveau):
     """Otherwise the application under test would not find the secret, with no hint as to why."""
-    with pytest.warns(UserWarning, match="For secret/data/shop/db of the API, give it secret/shop/db"):
+    with pytest.warns(UserWarning, match="For the API path secret/data/shop/db, use secret/shop/db"):
         caveau.seed({"secret/data/shop/db": {"password": "hunter2"}})
 
 

@@ -92,7 +92,9 @@ def test_deletions_need_confirmation_at_a_terminal(caveau, at_server, tmp_path):
     (tmp_path / "a.yaml").write_text("owns: [old]\nold/new: {a: b}")
     rejected = caveau("apply", str(tmp_path), typed="\n")
     assert (rejected.code, rejected.err) == (1, "Nothing was changed.\n")
-    assert rejected.out.startswith("- old/db\nNo file describes this object. Delete it, with everything inside? [y/N] ")
+    assert rejected.out.startswith(
+        "- old/db\nThe configuration does not contain this object. Delete it, including all data? [y/N] "
+    )
     assert caveau("kv", "get", "old/new").code == 2
     agreed = caveau("apply", str(tmp_path), typed="y\n")
     assert (agreed.code, agreed.out.splitlines()[-1]) == (0, "1 created, 1 deleted. 0 unchanged."), agreed.err
@@ -128,7 +130,7 @@ def test_an_export_omits_secrets_by_default(caveau, at_server, config_dir, tmp_p
     assert "hunter2" not in "".join(path.read_text() for path in (tmp_path / "plain").rglob("*.yaml"))
     assert caveau("plan", str(tmp_path / "plain")).out.startswith("No changes.")
     again = caveau("export", str(tmp_path / "plain"))
-    assert (again.code, "already has files" in again.err) == (1, True)
+    assert (again.code, "is not an empty directory" in again.err) == (1, True)
 
     assert caveau("export", "-secrets", str(tmp_path / "secret")).code == 0
     file = tmp_path / "secret" / "secrets" / "shop.yaml"

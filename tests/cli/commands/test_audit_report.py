@@ -23,9 +23,11 @@ def test_the_readers_of_a_secret_are_listed(caveau, tmp_path):
 
 def test_a_report_without_readers_states_when_the_log_starts(caveau):
     """The log may have been enabled only recently, and a path without its mount matches nothing."""
-    for path, suffix in {"secret/y": "begin.", "y": "begin. The path of a secret begins with its mount"}.items():
+    for path, suffix in {"secret/y": "", "y": " The path of a secret begins with its mount"}.items():
         result = caveau("audit", "report", f"-path={path}", "-", stdin=line(START + 60) + line())
-        assert result.out.startswith(f"Nobody has read {path} since 2025-06-15T15:06:40Z, when these files {suffix}")
+        assert result.out.startswith(
+            f"Nobody has read {path} since the start of the log (2025-06-15T15:06:40Z).{suffix}"
+        )
 
 
 def test_unusual_requests_are_listed(caveau):
@@ -38,11 +40,11 @@ def test_unusual_requests_are_listed(caveau):
     findings = json.loads(caveau("audit", "report", "-format=json", "-", stdin=log).out)["findings"]
     assert [(finding["kind"], finding["identity"]) for finding in findings] == [("path", "userpass-alice")]
     result = caveau("audit", "report", "-learning-period=100h", "-", stdin=log)
-    assert result.out == "Nothing was unusual in 241 entries.\n"
+    assert result.out == "No anomalies found in 241 entries.\n"
 
 
 @pytest.mark.parametrize("content", [b"", b"not a log\n"])
 def test_input_that_is_not_an_audit_log_is_reported(caveau, content):
     result = caveau("audit", "report", "-", stdin=content)
     assert result.code == 1
-    assert "There are no audit entries." in result.err
+    assert "No audit entries found." in result.err

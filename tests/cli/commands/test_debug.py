@@ -67,13 +67,13 @@ def test_failed_requests_are_reported(caveau, tmp_path):
         result = caveau(
             "debug", f"-address={stub.address}", f"-output={output}", "-compress=false", "-target=host", *SHORT
         )
-    assert (result.code, "1 answers are missing" in result.out) == (0, True)
+    assert (result.code, "1 requests failed" in result.out) == (0, True)
     (error,) = json.loads((output / "index.json").read_text())["errors"]
     assert "permission denied" in error["error"]
 
 
 @pytest.mark.parametrize(
-    ("argument", "message"), [("-target=nope", "-target names nothing to collect"), ("-output=.", ". already exists")]
+    ("argument", "message"), [("-target=nope", "-target contains no valid targets"), ("-output=.", ". already exists")]
 )
 def test_usage_errors(caveau, argument, message):
     result = caveau("debug", argument, "-compress=false", *SHORT)
@@ -93,7 +93,7 @@ def test_targets_can_be_comma_separated(caveau, tmp_path):
 def test_short_intervals_are_raised_to_the_minimum(caveau, monkeypatch):
     monkeypatch.undo()
     result = caveau("debug", f"-address=http://{REFUSING_ADDRESS}", "-interval=1s")
-    assert "-interval is raised to its minimum, 5s" in result.err
+    assert "-interval was raised to the minimum of 5s" in result.err
     assert "-duration" not in result.err
 
 

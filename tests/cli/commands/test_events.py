@@ -12,7 +12,7 @@ def test_events_are_printed_until_the_server_ends_the_subscription(caveau):
         result = caveau("events", "subscribe", f"-address={stub.address}", "-namespaces=a", "-namespaces=b/*",
                      "-filter=operation != write", "kv*")  # fmt: skip
     assert (result.code, result.out) == (1, LINES.decode())
-    assert result.err == "The server has ended the subscription: its log says why.\n"
+    assert result.err == "The server closed the subscription. See the server log for the reason.\n"
     assert stub.requests[0].path == (
         "/v1/sys/events/subscribe/kv%2A?filter=operation+%21%3D+write&json=true&namespaces=a&namespaces=b%2F%2A"
     )

@@ -31,7 +31,7 @@ def test_grants_are_added_listed_and_removed(caveau, source, monkeypatch):
         "secret/home/taxes/", "reader", "group", "family",
     ]  # fmt: skip
     assert "group family" in caveau("kv", "move", "secret/home/wifi", "secret/wifi").err
-    assert "There is no grant" in caveau("grant", "remove", "-group=family", "secret/home").err
+    assert "No grant exists" in caveau("grant", "remove", "-group=family", "secret/home").err
     assert caveau("grant", "convert", "-group=family").code == 0
     for path in ("secret/home/", "secret/home/taxes/"):
         assert caveau("grant", "remove", "-group=family", path).code == 0

@@ -110,7 +110,7 @@ def test_a_wrapped_secret_is_shown_as_such(caveau: Runner) -> None:
 def test_a_secret_that_waits_for_an_approval_is_not_called_missing(caveau: Runner) -> None:
     waiting = StubResponse(200, {"wrap_info": {"token": "hvs.w", "ttl": 60, "creation_path": "secret/data/db"}})
     with serving(MOUNT, waiting) as stub:
-        assert "the answer is wrapped" in run(caveau, stub, "kv", "get", "-field=user", "secret/db")[2]
+        assert "the response is wrapped" in run(caveau, stub, "kv", "get", "-field=user", "secret/db")[2]
     with serving(MOUNT, StubResponse(403, {"errors": ["no"]}), waiting) as stub:
         assert "needs an approval" in run(caveau, stub, "kv", "patch", "secret/db", "a=b")[2]
     with serving(MOUNT, waiting) as stub:
@@ -157,4 +157,4 @@ def test_a_mistyped_mount_lists_the_kv_mounts_at_a_terminal(caveau: Runner, monk
         assert "secret/" not in run(caveau, stub, "kv", "get", "-mount=secrets", "app")[2]
         at_terminal(monkeypatch)
         stub.responses.insert(0, denied)
-        assert run(caveau, stub, "kv", "get", "-mount=secrets", "app")[2].endswith("You can use: secret/\n")
+        assert run(caveau, stub, "kv", "get", "-mount=secrets", "app")[2].endswith("Available mounts: secret/\n")

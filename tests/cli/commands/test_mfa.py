@@ -60,7 +60,7 @@ def enroll_user(caveau, root, name):
     root.auth.userpass.create_or_update_user(name, password="p")
     login = "-method=userpass", f"username={name}", "password=p"
     assert caveau("login", *login).code == 0
-    assert "is off. Turn it on with" in caveau("mfa", "status").out
+    assert "is off. Enable it with" in caveau("mfa", "status").out
     result = caveau("mfa", "enable", typed="")
     assert f"Add the account {name} to" in result.err
     return login, re.findall(RECOVERY_CODE, result.out)

@@ -56,7 +56,7 @@ def test_a_mistyped_key_is_prompted_for_again(caveau, command, old, monkeypatch)
     result = caveau(*flags, snapshot, typed="")
     assert result.code == 0
     message = " ".join(result.err.split())
-    for problem in ("an unseal key is not complete", "You have entered this key already", "One of these keys is wrong"):
+    for problem in ("an unseal key is not complete", "You have already entered this key", "One of these keys is wrong"):
         assert problem in message
     assert next(typed, None) is None
 
@@ -80,7 +80,7 @@ def test_nothing_remains_when_the_terminal_is_closed(caveau, command, monkeypatc
     finally:
         signal.signal(signal.SIGHUP, before)
     assert result.code == 1
-    assert "Nothing was taken over: the command was interrupted." in result.err
+    assert "Nothing was migrated: the command was interrupted." in result.err
     assert not list(copies.iterdir())
 
 
@@ -95,9 +95,7 @@ def test_the_report(caveau, command, old, tmp_path):
     assert ["secrets", "engines", "2", "1"] in map(str.split, result.out.splitlines())  # one is kept for later
     assert ["empty/", "empty"] in map(str.split, result.out.splitlines())
     message = " ".join(result.out.split())
-    assert (
-        "last written on 2025-06-15 at 15:06:40 UTC. If the old server was used after that, this is an old" in message
-    )
+    assert "last written on 2025-06-15 at 15:06:40 UTC. If the old server was used after that, the source is" in message
     assert "opens by itself, with seal static. The unseal keys of the old one are its recovery keys." in message
 
 
@@ -112,4 +110,4 @@ def test_errors(caveau, command, old, tmp_path):
         result = caveau(*flags, source, stdin=keys)
         assert result.code == 1
         assert message in " ".join(result.err.split())
-        assert "Nothing was taken over" in result.err
+        assert "Nothing was migrated" in result.err

@@ -223,7 +223,7 @@ def test_a_recreated_secret_is_reported_as_a_conflict(copy, servers):
     old.write("kv/data/x", {"data": {"password": "second-password"}})
     again = copy()
     assert again.code == 2
-    assert "/kv/metadata/x: it has other versions on the new server" in again.err
+    assert "/kv/metadata/x: it has different versions on the new server" in again.err
     assert "password" not in again.out + again.err
     new.delete("kv/metadata/x")
     assert copy().code == 0
@@ -287,7 +287,7 @@ def test_manual_steps_are_reported_after_an_interruption(copy, servers, monkeypa
     monkeypatch.setattr("caveau.cli.copying.namespaces.copy_remaining", gone)
     result = copy()
     assert result.code == 2
-    assert "identity/oidc/client/app: the new server has given it another client_id" in result.err
+    assert "identity/oidc/client/app: the new server assigned a new client_id" in result.err
     assert result.err.endswith("Error copying: the server has gone\n")
 
 
@@ -408,7 +408,7 @@ def test_ids_are_replaced_wherever_they_are():
         ((), "Set the address of the old server with -from."),
         (("-from=http://127.0.0.1:1",), "Set the token for the old server with VAULT_FROM_TOKEN or -from-token-file."),
         (("-from=https://127.0.0.1:8200", "-from-token-file=-"),
-         "-from is the address of the new server too. Set VAULT_ADDR to the new server."),
+         "-from is the same as the address of the new server. Set VAULT_ADDR to the new server."),
     ],
 )  # fmt: skip
 def test_wrong_usage(caveau, arguments, message):

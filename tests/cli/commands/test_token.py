@@ -41,4 +41,4 @@ def test_a_renewal_for_less_than_requested_can_count_as_failure(caveau: Runner, 
 def test_a_wrapped_renewal_cannot_be_checked_for_fulfillment(caveau: Runner, token: dict[str, str]) -> None:
     result = caveau("token", "renew", "-fail-if-not-fulfilled", "-wrap-ttl=1m", token["client_token"])
     assert (result.code, result.out) == (2, "")
-    assert "the answer is wrapped" in result.err
+    assert "the response is wrapped" in result.err

@@ -54,7 +54,7 @@ def test_nothing_is_widened_or_made_exportable_without_consent(caveau, monkeypat
         first = copy(typed="n\n")
         assert first.code == 2
         for path, (field, _) in RESTRICTED.items():
-            assert f"{path}: it would allow more on the new server, which does not keep {field}." in first.err
+            assert f"{path}: it would be more permissive on the new server, which does not keep {field}." in first.err
             assert new.read(path) is None
         assert "sys/policies/acl/guarded: the new server dropped cas_required\n" in first.err
         assert new.read("sys/policies/acl/guarded")
@@ -65,7 +65,9 @@ def test_nothing_is_widened_or_made_exportable_without_consent(caveau, monkeypat
         old.write("sys/policies/acl/banned", {"policy": 'path "secret/a" { capabilities = ["deny"] }', "ttl": "1h"})
         old.write("auth/approle/role/web", {"token_policies": "guarded,banned"})
         second = copy()
-        assert "auth/approle: its logins could gain access without sys/policies/acl/banned" in second.err
+        assert (
+            "auth/approle: its logins could gain access, because sys/policies/acl/banned was not copied" in second.err
+        )
         assert new.read("auth/approle/role/web") is None
         assert "copying transit/keys/app makes it exportable" in second.err
         assert not response_data(new.read("transit/keys/app"))["exportable"]
@@ -74,13 +76,21 @@ def test_nothing_is_widened_or_made_exportable_without_consent(caveau, monkeypat
         old.delete("sys/policies/acl/banned")
         old.write("sys/policies/acl/approved", {"policy": READ % ("a", APPROVAL)})
         third = copy()
-        assert "acl/approved: it would allow more on the new server, which does not keep control_group." in third.err
-        assert "auth/approle: its logins could gain access without sys/policies/acl/approved" in third.err
+        assert (
+            "acl/approved: it would be more permissive on the new server, which does not keep control_group."
+            in third.err
+        )
+        assert (
+            "auth/approle: its logins could gain access, because sys/policies/acl/approved was not copied" in third.err
+        )
         assert new.read("sys/policies/acl/approved") is None
         assert new.read("auth/approle/role/web") is None
 
         forced = copy("-allow-lost-restrictions")
-        assert "sys/policies/acl/approved: it allows more than before, without control_group\n" in forced.err
+        assert (
+            "sys/policies/acl/approved: it is more permissive on the new server, which does not enforce control_group\n"
+            in forced.err
+        )
         for path, (field, _) in RESTRICTED.items():
-            assert f"{path}: it allows more than before, without {field}\n" in forced.err
+            assert f"{path}: it is more permissive on the new server, which dropped {field}\n" in forced.err
             assert new.read(path)

@@ -52,7 +52,7 @@ def test_a_role_that_allows_more_than_before_is_reported():
     role = {"allowed_days": ["monday"], "bound_to": "", "bound_cidrs": ["::1"], "color": "red"}
     asyncio.run(servers.write_verified("auth/approle/role/web", role))
     assert servers.problems == [
-        "auth/approle/role/web: it allows more than before, without allowed_days",
+        "auth/approle/role/web: it is more permissive on the new server, which dropped allowed_days",
         "auth/approle/role/web: the new server dropped color",
     ]
 

@@ -74,7 +74,7 @@ def test_users_log_in_with_their_existing_authenticator(
         result = caveau("operator", "copy", f"-from={old_server.address}")
         assert result.code == 2
         (problem,) = result.err.splitlines()[2:]
-        assert "servers do not show its integration_key and secret_key" in problem
+        assert "the API does not return its integration_key and secret_key" in problem
 
         login = new.write("auth/userpass/login/ann", {"password": "pw"})
         assert login is not None
@@ -101,7 +101,7 @@ def test_an_auth_method_is_not_copied_without_its_login_enforcement(
         result = caveau("operator", "copy", f"-from={old_server.address}", "auth/userpass")
         assert result.code == 2
         assert "the new server lacks the group admins" in result.err
-        assert f"auth/userpass: its logins could lack a second factor without {RULES}/admins" in result.err
+        assert f"auth/userpass: its logins could bypass MFA, because {RULES}/admins was not copied" in result.err
         assert new.read("auth/userpass/users/ann") is None
 
         everything = 'path "*" { capabilities = ["create", "read", "update", "list", "sudo"] }'
@@ -110,7 +110,7 @@ def test_an_auth_method_is_not_copied_without_its_login_enforcement(
         assert response is not None
         monkeypatch.setenv("VAULT_FROM_TOKEN", response["auth"]["client_token"])
         result = caveau("operator", "copy", f"-from={old_server.address}")
-        assert "auth/userpass: its logins could lack a second factor without identity/mfa\n" in result.err
+        assert "auth/userpass: its logins could bypass MFA, because identity/mfa was not copied\n" in result.err
         assert new.read("auth/userpass/users/ann") is None
 
 
@@ -121,7 +121,7 @@ def test_a_target_that_cannot_import_totp_keys_needs_new_ones(
         old, new = connect(old_server, new_server)
         set_up_mfa(old)
         result = caveau("operator", "copy", f"-from={old_server.address}")
-        assert "Create new ones for 1 people with identity/mfa/method/totp/admin-generate" in result.err
+        assert "Create new ones for 1 users with identity/mfa/method/totp/admin-generate" in result.err
         login = new.write("auth/userpass/login/ann", {"password": "pw"})
         assert login is not None
         assert login["auth"]["mfa_requirement"]

@@ -244,8 +244,8 @@ def test_a_port_in_use_is_reported_with_its_process(manual_setup, home):
 
 
 @pytest.mark.parametrize(("existing", "message"), [
-    (".config/caveau/caveau.hcl", "set up by hand"),
-    (".local/share/caveau/data/node-id", "put it back"),
+    (".config/caveau/caveau.hcl", "set up manually"),
+    (".local/share/caveau/data/node-id", "restore the configuration"),
 ])  # fmt: skip
 def test_another_server_is_left_alone(manual_setup, home, existing, message):
     (home / existing).parent.mkdir(parents=True)
@@ -262,7 +262,7 @@ def test_another_server_is_left_alone(manual_setup, home, existing, message):
     (["-name=a b"], "-name must be"),
     (["-port=80"], "-port must be"),
     (["-delete-data"], "needs -undo"),
-    (["-restore=none.snap"], "there is no file"),
+    (["-restore=none.snap"], "file not found"),
 ])  # fmt: skip
 def test_usage_errors_are_reported_before_anything_is_written(manual_setup, home, arguments, message):
     rejected = manual_setup("-yes", *arguments)
