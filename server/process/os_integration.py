@@ -40,7 +40,9 @@ def set_process_title() -> None:
     """
     name = Path(sys.argv[0]).name
     title = os.fsencode("\0".join([name if name != "__main__.py" else "caveau", *sys.argv[1:], ""]))
-    with contextlib.suppress(OSError, ValueError):  # the title is not essential
+    # The title is not essential, so it stays unchanged where the kernel does not report the location of the arguments.
+    # Under qemu-user, and before Linux 3.5, /proc/self/stat ends before these two fields (IndexError).
+    with contextlib.suppress(OSError, ValueError, IndexError):
         stat_fields = Path("/proc/self/stat").read_bytes().rpartition(b")")[2].split()
         begin, end = int(stat_fields[45]), int(stat_fields[46])  # arg_start and arg_end in proc_pid_stat(5)
         if begin and len(title) <= end - begin:
