@@ -90,7 +90,7 @@ async def adopt_members(
         name = key.removeprefix(f"{kind}/")
         with skip_on_error(new, f"{kind}s/{name}"):
             if normalize(name) in seen:
-                raise InvalidRequest("another name differs from it only in upper and lower case")
+                raise InvalidRequest("another name differs from it only in case")
             seen.add(normalize(name))
             stored = old.json(key)
             extra_fields: dict[str, Any] = {"groups": sorted(set(stored.get("Groups") or ()))} if groups else {}
@@ -103,7 +103,7 @@ async def report_validation_errors(new: NewMount, path: str, record: Settings) -
     try:
         await asyncio.to_thread(record.check)  # Some checks read files.
     except CaveauError as error:
-        new.retire(path, f"it is taken over, but must be corrected: {error}")
+        new.retire(path, f"it was migrated, but must be corrected: {error}")
 
 
 def token_settings(old: Mapping[str, Any]) -> TokenSettings:

@@ -74,7 +74,7 @@ class Config(StoredRole):
     """The stored configuration."""
 
     organization: Annotated[str, Field("Name of the organization that users must belong to.")] = ""
-    organization_id: Annotated[int, Field("Its id. If it is missing, GitHub is asked for it.")] = 0
+    organization_id: Annotated[int, Field("ID of the organization. If omitted, it is looked up in GitHub.")] = 0
     base_url: Annotated[str, Field("URL of the API of a GitHub Enterprise Server.")] = ""
 
     def check(self) -> None:
@@ -234,10 +234,10 @@ class Github(ReadableConfig[Config]):
         except TransportError as error:
             raise ServiceUnreachable("GitHub", f"GitHub cannot be reached: {error}") from None
         except orjson.JSONDecodeError:
-            raise ServiceUnreachable("GitHub", "GitHub did not answer with JSON") from None
+            raise ServiceUnreachable("GitHub", "GitHub did not respond with JSON") from None
         if response.status != 200:
             reason = body.get("message") if isinstance(body, dict) else ""
-            problem = f"GitHub answered {response.status}: {reason or 'no reason given'}"
+            problem = f"GitHub returned {response.status}: {reason or 'no reason given'}"
             if response.status >= 500 or _Retries(0).is_temporary(response.status, response.body):
                 raise ServiceUnreachable("GitHub", problem)
             raise LoginRefused(problem)
@@ -250,7 +250,7 @@ def _reject_malformed_response() -> Iterator[None]:
     try:
         yield
     except (KeyError, TypeError, ValueError):
-        raise LoginRefused("the answer is not one of GitHub's API: check base_url") from None
+        raise LoginRefused("unexpected response from the GitHub API: check base_url") from None
 
 
 def _map_prefix(kind: str) -> str:

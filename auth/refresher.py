@@ -58,6 +58,6 @@ class Refresher:
                 await fetch()
         except (CaveauError, TimeoutError) as error:
             self._last_attempt, self._slow = self._clock.time(), True
-            return str(error) or "no answer in time"
+            return str(error) or "timed out"
         self._slow = False
         return ""

@@ -46,8 +46,6 @@ class Sweeper:
         try:
             removed = await work()
         except Exception:
-            _log.exception(
-                "some %s of %s could not be tidied; the server will try again", self._description, mount_point
-            )
+            _log.exception("failed to tidy some %s of %s; the server will retry", self._description, mount_point)
         else:
             _log.info("tidied %d %s of %s", removed, self._description, mount_point)

@@ -46,7 +46,7 @@ class NewPassword(Password):
         str, Field("bcrypt hash of the password, to import a user from another system.", sensitive=True)
     ] = ""
     must_change_password: Annotated[bool, Field(
-        "Whether the web page asks for another password at the next login. Other logins are not affected."
+        "If true, the UI prompts for a new password at the next login. Other clients are not affected."
     )] = False  # fmt: skip
 
 
@@ -119,9 +119,9 @@ class Userpass(Engine):
 
         The user's other sessions are revoked, unless keep_sessions is set.
         """
-        user = await self._authenticate(req, p, "the present password is wrong")
+        user = await self._authenticate(req, p, "the current password is wrong")
         if user.must_change and _strip_newline(p.new_password) == _strip_newline(p.password):
-            raise InvalidRequest("this is the password that has to be changed: choose another one")
+            raise InvalidRequest("the new password must differ from the current one: choose another one")
         self._store_user(req, p, await _with_password(user, NewPassword(username=p.username, password=p.new_password)))
         if not p.keep_sessions and self.context.system is not None:
             await self.context.system.revoke_other_sessions(req, p.username)
@@ -223,7 +223,7 @@ async def resolve_password_hash(p: NewPassword) -> str:
     if not secret:
         raise InvalidRequest("must provide either password or password_hash")
     if len(secret) > _MAX_PASSWORD_BYTES:
-        raise InvalidRequest(f"the password has more than {_MAX_PASSWORD_BYTES} bytes, and bcrypt takes no more")
+        raise InvalidRequest(f"the password has more than {_MAX_PASSWORD_BYTES} bytes, which is the limit of bcrypt")
     new_hash = await asyncio.get_running_loop().run_in_executor(
         _bcrypt_executor(), lambda: bcrypt.hashpw(secret, bcrypt.gensalt(_BCRYPT_COST))
     )

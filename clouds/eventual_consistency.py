@@ -59,11 +59,11 @@ class EventuallyConsistent(Engine):
         except CaveauError as error:
             if self.clock.time() < intent.time + _MAX_RETRY_SECONDS:
                 _log.warning(
-                    "%s cannot look yet for what an interrupted request has left: %s", self.context.mount_point, error
+                    "%s failed to clean up after an interrupted request and will retry: %s",
+                    self.context.mount_point,
+                    error,
                 )
                 self.system.schedule(storage, self.clock.time() + _RETRY_INTERVAL_SECONDS, id)
                 return
-            _log.error(
-                "%s gives up looking for what an interrupted request has left: %s", self.context.mount_point, error
-            )
+            _log.error("%s gave up cleaning up after an interrupted request: %s", self.context.mount_point, error)
         storage.delete(id)

@@ -67,7 +67,9 @@ class RotatedSecret(StoredConfig[S]):
     async def check_no_rotation(self, storage: ReadView) -> None:
         """Raise InvalidRequest if a rotation is still pending."""
         if await storage.get(_PENDING_KEY) is not None:
-            raise InvalidRequest("the last rotation waits until the cloud accepts the new secret: try again later")
+            raise InvalidRequest(
+                "the previous rotation is pending until the cloud provider accepts the new secret: try again later"
+            )
 
     async def store_pending(self, old: S, pending: Mapping[str, Any], intent: Intent) -> None:
         """Store a newly created secret as pending, settle ``intent``, and schedule the switch to the new secret.
@@ -109,7 +111,7 @@ class RotatedSecret(StoredConfig[S]):
             if await self.system.transact(self._is_due):
                 await self.rotate_secret()
         except CaveauError as error:
-            _log.warning("%s could not rotate its secret for the cloud: %s", self.context.mount_point, error)
+            _log.warning("%s could not rotate its root credentials: %s", self.context.mount_point, error)
             self.system.schedule(storage, self.clock.time() + _RETRY_SECONDS, _ROTATION_TIMER)
 
     async def _is_due(self, view: View) -> bool:
@@ -120,7 +122,7 @@ class RotatedSecret(StoredConfig[S]):
         if config is None or not config.due or config.due > now:
             return False
         if config.missed_window(config.due, now):
-            _log.warning("%s missed the window to rotate its secret for the cloud", self.context.mount_point)
+            _log.warning("%s missed the window to rotate its root credentials", self.context.mount_point)
             self.store_config(view, config, self._advance_schedule(config))
             return False
         return True
@@ -139,7 +141,7 @@ class RotatedSecret(StoredConfig[S]):
             try:
                 await self.delete_old_secret(changed, pending)
             except InvalidRequest as error:
-                _log.warning("%s still uses its old secret for the cloud: %s", self.context.mount_point, error)
+                _log.warning("%s still uses its old root credentials: %s", self.context.mount_point, error)
                 self.system.schedule(storage, self.clock.time() + _RETRY_SECONDS, id)
                 return
             storage.put(KEY, changed.dump())

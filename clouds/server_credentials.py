@@ -35,14 +35,14 @@ def check_recipients(cloud: str, *urls: str, allowed: Permission) -> None:
         return
     if not allowed:
         raise InvalidRequest(
-            f"outside the root namespace, credentials for {cloud} must be set in this configuration. The server's own"
-            f" are only used if its operator allows it: {NAMESPACES_SETTING}"
+            f"outside the root namespace, credentials for {cloud} must be set in this configuration. The "
+            f"server's own credentials are used only if the operator allows it with {NAMESPACES_SETTING}"
         )
     for url in urls:
         if not _URL_CHECKS[cloud](url):
             raise InvalidRequest(
-                f"the server's own credentials for {cloud} are not sent to {url[:256]}, which is not an address of"
-                f" {cloud}: set others in this configuration"
+                f"the server's own credentials for {cloud} are not sent to {url[:256]}, which is not an "
+                f"address of {cloud}: set explicit credentials in this configuration"
             )
 
 

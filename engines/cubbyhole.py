@@ -18,12 +18,13 @@ from .kv import paths
 from .kv.serialization import serialize_data
 
 _LEGACY_UNWRAP_WARNINGS = (
-    "Reading cubbyhole/response is an old way to a wrapped answer: sys/wrapping/unwrap tells more when it fails.",
+    "Reading cubbyhole/response is a deprecated way to unwrap a response. Use sys/wrapping/unwrap, which "
+    "returns more detailed errors.",
 )
 
 
 class EntryPath(Params):
-    path: Annotated[str, Field("Where the secret is kept.")]
+    path: Annotated[str, Field("Path of the secret.")]
 
 
 class EntryData(EntryPath):

@@ -34,9 +34,9 @@ _SYNTAX_MESSAGES = {
     SyntaxProblem.MISSING_COMMAND_AFTER_PIPE: "a function is missing",
     SyntaxProblem.MISSING_END: "an if has no end",
     SyntaxProblem.PARENTHESES_TOO_DEEP: "too many parentheses",
-    SyntaxProblem.UNCLOSED_ACTION: "every {{{{ needs its }}}}",
+    SyntaxProblem.UNCLOSED_ACTION: "every {{{{ needs a closing }}}}",
     SyntaxProblem.UNCLOSED_PARENTHESIS: "a ) is missing",
-    SyntaxProblem.UNEXPECTED_TOKEN: "{excerpt!r} is not expected",
+    SyntaxProblem.UNEXPECTED_TOKEN: "unexpected {excerpt!r}",
 }
 
 _Value: TypeAlias = str | int | bool
@@ -54,7 +54,7 @@ def render(template: str, fields: Mapping[str, str], now: float) -> str:
     if "{{" in name or not name or len(name) > _MAX_NAME_LENGTH or not name.isprintable():
         raise InvalidRequest(
             "unable to initialize username template: the result must be one line of at most "
-            f"{_MAX_NAME_LENGTH} characters, and every {{{{ needs its }}}}"
+            f"{_MAX_NAME_LENGTH} characters, and every {{{{ needs a closing }}}}"
         )
     return name
 
@@ -143,7 +143,7 @@ class _Evaluator:
             case nodes.FieldChain(names=(name,)):
                 if name not in self._fields:
                     known_fields = ", ".join(f".{field}" for field in self._fields)
-                    raise InvalidRequest(f"there is no .{name}; use one of: {known_fields}")
+                    raise InvalidRequest(f"unknown field .{name}; use one of: {known_fields}")
                 return self._fields[name]
             case nodes.Function():
                 return self._call(operand.name, [])
@@ -221,7 +221,7 @@ def _truncate_sha256(length: int, text: str) -> str:
 def _printf(format_string: Any = None, *values: _Value) -> str:
     """Format ``values`` with the verbs ``%s``, ``%d``, ``%v`` and ``%q``. Widths and flags are not supported."""
     if not isinstance(format_string, str):
-        raise InvalidRequest("printf takes a text and its values")
+        raise InvalidRequest("printf requires a format string and its arguments")
     remaining = list(reversed(values))
 
     def format_verb(verb: re.Match[str]) -> str:
@@ -235,5 +235,5 @@ def _printf(format_string: Any = None, *values: _Value) -> str:
 
     text = re.sub(r"%(.|$)", format_verb, format_string, flags=re.DOTALL)
     if remaining:
-        raise InvalidRequest("printf has more values than its text uses")
+        raise InvalidRequest("printf has more arguments than its format string uses")
     return text

@@ -38,7 +38,7 @@ class StoredRoles(Generic[R], Engine):
         """Return the role of a lease that is being renewed. Raises InvalidRequest if the role was deleted."""
         role = await self.role(storage, name)
         if role is None:
-            raise InvalidRequest(f"the role {name!r} does not exist any more")
+            raise InvalidRequest(f"the role {name!r} no longer exists")
         return role
 
     async def role_exists(self, req: Request, p: RoleName) -> bool:

@@ -49,8 +49,10 @@ class KeyParams(KeyName):
         ),
     ] = ""
     key: Annotated[str, Field("An existing key, in base32.", sensitive=True)] = ""
-    issuer: Annotated[str, Field("Name of the service that asks for the codes. A new key needs it.")] = ""
-    account_name: Annotated[str, Field("Name of the account at that service. A new key needs it.")] = ""
+    issuer: Annotated[str, Field("Name of the key's issuing organization. Required if generate is true.")] = ""
+    account_name: Annotated[
+        str, Field("Name of the account associated with the key. Required if generate is true.")
+    ] = ""
     period: Annotated[int, Field("How long a code is valid.", SECONDS)] = 30
     algorithm: Annotated[str, Field("SHA1, SHA256 or SHA512.")] = "SHA1"
     digits: Annotated[int, Field("Digits of a code: 6 or 8.")] = 6

@@ -130,7 +130,7 @@ def skip_on_error(report: Report, path: str) -> Iterator[None]:
     except InvalidRequest as problem:
         report.retire(path, str(problem))
     except (ValueError, TypeError, LookupError, AttributeError, ArithmeticError):  # the message may quote a secret
-        report.retire(path, "its data has an unknown form")
+        report.retire(path, "its data has an unknown format")
 
 
 def is_restriction(setting: str) -> bool:
@@ -145,9 +145,12 @@ def report_unknown(report: Report, path: str, stored: Mapping[str, Any], known: 
     """
     unknown = sorted(name for name, value in stored.items() if value and name not in known)
     if any(map(is_restriction, unknown)):
-        raise InvalidRequest(f"it would allow more than before: this server does not know {', '.join(unknown)}")
+        raise InvalidRequest(
+            "migrating it would grant more access than before, because this server does not support "
+            f"{', '.join(unknown)}"
+        )
     if unknown:
-        report.retire(path, f"it has settings that this server does not know: {', '.join(unknown)}")
+        report.retire(path, f"it has settings that this server does not support: {', '.join(unknown)}")
 
 
 def seconds(nanoseconds: int | None) -> int:

@@ -411,4 +411,4 @@ def _reject_duplicate_routes(cls: type, routes: list[Route]) -> None:
         for path in route.shapes():
             other = seen.setdefault((route.op, path), route.handler)
             if other != route.handler:
-                raise TypeError(f"{cls.__name__}: {route.handler} and {other} both answer {route.op} {path}")
+                raise TypeError(f"{cls.__name__}: {route.handler} and {other} both handle {route.op} {path}")

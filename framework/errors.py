@@ -75,7 +75,7 @@ class ServiceUnreachable(ServiceFailed):
     """
 
     def __init__(self, service: str, reason: str) -> None:
-        super().__init__(f"{service} cannot be reached; the server's log says why", temporary=True)
+        super().__init__(f"{service} cannot be reached; see the server log for details", temporary=True)
         self.reason = reason
 
 
@@ -155,7 +155,7 @@ class Sealed(Unavailable):
 
 
 class NotActive(Unavailable):
-    def __init__(self, message: str = "this node does not lead the cluster any more; try again") -> None:
+    def __init__(self, message: str = "this node is no longer the cluster leader; try again") -> None:
         super().__init__(message)
 
 
@@ -189,7 +189,7 @@ class OutcomeUnknown(StoreError):
 
     def __init__(self, cause: str) -> None:
         self.cause = cause
-        super().__init__(f"{cause}: whether this was stored is not known; read it again")
+        super().__init__(f"{cause}: the write may or may not have been stored; read the data again to check")
 
 
 class StoredByNewer(StoreError):
@@ -201,8 +201,8 @@ class StoredByNewer(StoreError):
 
     def __init__(self, fields: Collection[str]) -> None:
         super().__init__(
-            f"a newer version of Caveau has stored this, with settings that this one does not know "
-            f"({', '.join(fields)}): upgrade this server"
+            "this entry was stored by a newer version of Caveau, with settings that this version does "
+            f"not support ({', '.join(fields)}): upgrade this server"
         )
 
 

@@ -165,7 +165,9 @@ class _Parser:
     def expected_error(self, description: str) -> HclError:
         next_char = self.peek()
         return self.error(
-            f"expected {description}, found {next_char!r}" if next_char else f"expected {description}, found the end"
+            f"expected {description}, found {next_char!r}"
+            if next_char
+            else f"expected {description}, found the end of the input"
         )
 
     def accept(self, char: str) -> bool:

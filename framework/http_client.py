@@ -204,7 +204,7 @@ async def read_body(response: ClientResponse, max_bytes: int) -> bytes:
 def describe_error(error: Exception) -> str:
     """Return the reason for a network or TLS error, without the URL or anything that the server has sent."""
     if isinstance(error, TimeoutError):
-        return "no answer in time"
+        return "timed out"
     inner = getattr(error, "os_error", None) or getattr(error, "certificate_error", None) or error
     return getattr(inner, "verify_message", None) or getattr(inner, "strerror", None) or type(error).__name__
 

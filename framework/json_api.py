@@ -20,7 +20,7 @@ from .storage import View
 T = TypeVar("T")
 
 _JSON = "application/json"
-_NOT_JSON = "no JSON object"
+_NOT_JSON = "the body is not a JSON object"
 _MAX_REASON_LENGTH = 1000  # Kubernetes lists all missing permissions
 _MAX_DETAILS_LENGTH = 500
 
@@ -83,12 +83,12 @@ async def request_json(
     payload = parse_object(response.body) if response.body else {}
     if response.status < 300:
         if payload is None:  # quoting it would let anyone who configures the URL read from the server's network
-            raise ApiError(f"{service} answered {response.status}: {_NOT_JSON}", response.status, _NOT_JSON)
+            raise ApiError(f"{service} returned {response.status}: {_NOT_JSON}", response.status, _NOT_JSON)
         return payload
     code = _error_reason(response.body, payload)[:_MAX_REASON_LENGTH]
     details = _error_details(payload)
     reason = f"{code}: {details}" if explains and details else code
-    raise ApiError(f"{service} answered {response.status}: {reason}", response.status, code, details)
+    raise ApiError(f"{service} returned {response.status}: {reason}", response.status, code, details)
 
 
 async def settle_if_rejected(system: System, intent: Intent, request: Awaitable[T]) -> T:
@@ -140,5 +140,5 @@ def access_token(cloud: str, payload: Mapping[str, Any]) -> tuple[str, int]:
     """
     token, lifetime = payload.get("access_token"), str(payload.get("expires_in"))
     if not isinstance(token, str) or not (lifetime.isascii() and lifetime.isdigit()):
-        raise InvalidRequest(f"{cloud} has answered without a token")
+        raise InvalidRequest(f"{cloud} responded without a token")
     return token, int(lifetime)

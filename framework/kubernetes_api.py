@@ -32,10 +32,14 @@ class Cluster(Settings):
 
     kubernetes_host: Annotated[str, Field("URL of the API server, or its host and port.")] = ""
     kubernetes_ca_cert: Annotated[
-        str, Field("CA certificates of the API server, in PEM. If they are missing, those of this server's pod.")
+        str, Field("PEM-encoded CA certificates of the API server. Defaults to those of this server's pod.")
     ] = ""
     disable_local_ca_jwt: Annotated[
-        bool, Field("Do not use the token and the CA of this server's pod, but the system's CAs if no other is given.")
+        bool,
+        Field(
+            "If true, do not use the token and CA certificate of this server's pod. The system CAs are used "
+            "unless another CA is given."
+        ),
     ] = False
 
     @property
@@ -80,7 +84,9 @@ class ApiServer:
         client = await self._current_client()
         token = self._configured_token or self._pod_token or other_token
         if not token:
-            raise ApiError("there is no token for the API server: this server has none of a pod, so configure one", 401)
+            raise ApiError(
+                "no token for the API server is available: this server has no pod token, so configure one", 401
+            )
         url = self.cluster.url + path
         async with self._semaphore:
             return await json_api.request_json(
@@ -126,7 +132,7 @@ def path_of(base: str, *names: str) -> str:
     """
     for name in names:
         if name in ("", ".", ".."):
-            raise ApiError(f"there is no object with the name {name!r}", 404)
+            raise ApiError(f"invalid object name {name!r}", 404)
     return "/".join([base, *(quote(name, safe="") for name in names)])
 
 
@@ -144,12 +150,14 @@ def parse_selector(text: str) -> Mapping[str, Any]:
     new. Raises ValueError."""
     selector = loads(text)
     if not isinstance(selector, dict) or selector.keys() - {"matchLabels", "matchExpressions"}:
-        raise ValueError("a selector has only matchLabels and matchExpressions")
+        raise ValueError("a selector may contain only matchLabels and matchExpressions")
     labels, expressions = selector.get("matchLabels") or {}, selector.get("matchExpressions") or []
     if not isinstance(labels, dict) or not _is_string_list([*labels, *labels.values()]):
-        raise ValueError('matchLabels has names and texts, such as {"team": "shop"}')
+        raise ValueError('matchLabels must be a map of strings, such as {"team": "shop"}')
     if not isinstance(expressions, list) or not all(map(_is_expression, expressions)):
-        raise ValueError(f"each of matchExpressions has a key, an operator ({', '.join(_OPERATORS)}) and values")
+        raise ValueError(
+            f"each entry of matchExpressions must have a key, an operator ({', '.join(_OPERATORS)}) and values"
+        )
     return {"matchLabels": labels, "matchExpressions": expressions} if labels or expressions else {}
 
 

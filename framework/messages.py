@@ -143,7 +143,7 @@ class Request:
         A route must use it to read or change data at those paths. Raises TypeError if there is no server, as in an
         engine's unit tests.
         """
-        raise TypeError("only a server can make further requests")
+        raise TypeError("only a server can make subrequests")
 
     async def once(self, work: Callable[[], Awaitable[T]]) -> T:
         """Return the result of ``work``, which is not repeated if the handler is retried after a conflict.

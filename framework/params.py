@@ -289,7 +289,7 @@ class PageParams(Params):
     """Parameters of a list that can be read in pages."""
 
     after: Annotated[str, Field("List only names that sort after this one.")] = ""
-    limit: Annotated[int, Field("List at most this many names; 0: all.")] = 0
+    limit: Annotated[int, Field("Maximum number of entries to list. 0 lists all.")] = 0
 
 
 class NoParams(Params):

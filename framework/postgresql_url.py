@@ -149,7 +149,9 @@ class Url:
         except ssl.SSLError:  # may also be a ValueError, although nothing is wrong with the URL
             raise
         except asyncpg.TargetServerAttributeNotMatched:
-            raise asyncpg.InterfaceError("the database accepts no writes: is it a replica, or read-only?") from None
+            raise asyncpg.InterfaceError(
+                "the database does not accept writes: is it a replica, or read-only?"
+            ) from None
         except (ValueError, OverflowError) as error:  # asyncpg's ClientConfigurationError, or a port beyond 65535
             raise _invalid_url(str(error)) from None
 

@@ -17,13 +17,11 @@ from .wire import SECONDS
 _MIN_PERIOD_SECONDS = 5
 _MIN_WINDOW_SECONDS = 3600
 
-Period = Annotated[int, Field("Change the password this often.", SECONDS)]
+Period = Annotated[int, Field("Interval between automatic rotations.", SECONDS)]
 Expression = Annotated[
-    str, Field("Change the password at these times: a cron expression, in UTC unless it starts with CRON_TZ=ZONE.")
+    str, Field("Rotation schedule, as a cron expression. It is in UTC unless it starts with CRON_TZ=ZONE.")
 ]
-Window = Annotated[
-    int, Field("How long after a time of the schedule the password may be changed; 0: any time.", SECONDS)
-]
+Window = Annotated[int, Field("How long after a scheduled time the rotation may still run. 0 means no limit.", SECONDS)]
 
 
 @dataclass(frozen=True, slots=True)

@@ -94,8 +94,9 @@ def unusable_file_error(settings: str, error: Exception) -> InvalidRequest:
     """
     _log.warning("%s cannot be used: %s", settings, error)
     return InvalidRequest(
-        f"{settings}: must be the text itself, such as PEM, or the path of a readable file with it. Outside the root "
-        "namespace, only files below the server's namespace_files_directory can be used"
+        f"{settings}: must be the content itself, such as PEM data, or the path of a readable file that "
+        "contains it. Outside the root namespace, only files under the server's "
+        "namespace_files_directory can be used"
     )
 
 

@@ -180,7 +180,7 @@ def _transport_error(error: Exception) -> TransportError:
             return TransportError(str(error.reason))
         error = error.reason
     if isinstance(error, IncompleteRead) and error.expected:
-        return TransportError(f"the answer was cut short ({error.expected} more expected)", error)
+        return TransportError(f"the response was truncated ({error.expected} more bytes expected)", error)
     if isinstance(error, BadStatusLine | UnknownProtocol) and not isinstance(error, RemoteDisconnected):
         return TransportError("the response is not HTTP")  # the exception quotes what another kind of service has sent
     if isinstance(error, _InvalidHeader):

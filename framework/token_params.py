@@ -41,24 +41,25 @@ class TokenSettings:
     token_explicit_max_ttl: Annotated[
         int,
         Field(
-            "Longest lifetime of a token, including renewals. Later changes of the settings do not extend it.", SECONDS
+            "Hard limit on the lifetime of tokens, including renewals. Later configuration changes do not extend it.",
+            SECONDS,
         ),
     ] = 0
-    token_max_ttl: Annotated[int, Field("Longest lifetime of a token, including renewals.", SECONDS)] = 0
+    token_max_ttl: Annotated[int, Field("Maximum TTL of tokens, including renewals.", SECONDS)] = 0
     token_no_default_policy: Annotated[bool, Field("Do not add the default policy.")] = False
-    token_num_uses: Annotated[int, Field("Number of requests that a token can make; 0: no limit.")] = 0
+    token_num_uses: Annotated[int, Field("Maximum number of times a token can be used. 0 means unlimited.")] = 0
     token_period: Annotated[int, Field("Make tokens periodic: each renewal extends them by this time.", SECONDS)] = 0
     token_policies: Annotated[tuple[str, ...], Field("Policies of the tokens.")] = ()
     token_strictly_bind_ip: Annotated[bool, Field("Allow a token to be used only from the address of its login.")] = (
         False
     )
-    token_ttl: Annotated[int, Field("Initial lifetime of a token.", SECONDS)] = 0
+    token_ttl: Annotated[int, Field("Initial TTL of tokens.", SECONDS)] = 0
     token_type: Annotated[
         str, Field("Type of the tokens: service, batch, or default for the type that the mount is tuned to.")
     ] = "default"
     old_names: tuple[str, ...] = ()  # settings that were given without their prefix
     alias_metadata: Annotated[Mapping[str, str], Field(
-        "Custom metadata for the aliases that logins create. Templates of policies can use it.", PAIRS,
+        "Custom metadata for the entity aliases that logins create. Templated policies can use it.", PAIRS,
     )] = later_field(NOTHING)  # fmt: skip
 
     @classmethod

@@ -27,16 +27,16 @@ SOURCES = ("platform", "seal", "all")
 
 
 class HashParams(Params):
-    input: Annotated[str, Field("What to hash, in base64.", sensitive=True)] = ""
+    input: Annotated[str, Field("Base64-encoded data to hash.", sensitive=True)] = ""
     algorithm: Annotated[str, Field("The hash function.")] = "sha2-256"
     urlalgorithm: Annotated[str, Field("The hash function, as part of the path.", path=True)] = ""
-    format: Annotated[str, Field("Encoding of the answer: hex or base64.")] = "hex"
+    format: Annotated[str, Field("Output encoding: hex or base64.")] = "hex"
 
 
 class RandomParams(Params):
     bytes: Annotated[int, Field("Number of bytes.")] = 32
     urlbytes: Annotated[str, Field("Number of bytes, as part of the path.", NUMBER_OR_WORD, path=True)] = ""
-    format: Annotated[str, Field("Encoding of the answer: base64 or hex.")] = "base64"
+    format: Annotated[str, Field("Output encoding: base64 or hex.")] = "base64"
     source: Annotated[
         str, Field("Source of entropy: platform, seal or all. If the seal has none, the platform's is used.")
     ] = "platform"

@@ -165,7 +165,7 @@ def _parse_single_account_export(data: str) -> dict[str, str]:
     except ValueError:
         raise ValueError("the export is damaged") from None
     if len(accounts) != 1:
-        raise ValueError(f"it has {len(accounts)} accounts: export a single one")
+        raise ValueError(f"it has {len(accounts)} accounts: export only one")
     account = accounts[0]
     if account.type not in _TIME_BASED:
         raise ValueError("its codes depend on a counter, not on the time")

@@ -8,7 +8,7 @@ def decode_varint(data: bytes, offset: int) -> tuple[int, int]:
     number = shift = 0
     while True:
         if offset >= len(data) or shift > 63:
-            raise ValueError("a number is not complete")
+            raise ValueError("a varint is truncated or too long")
         byte = data[offset]
         offset += 1
         number |= (byte & 127) << shift

@@ -123,7 +123,7 @@ _MAX_NAME_LENGTH = 255
 def _parse_lower_name(raw: Any) -> str:
     name = _parse_string(raw).lower()
     if len(name) > _MAX_NAME_LENGTH:
-        raise ValueError(f"a name has at most {_MAX_NAME_LENGTH} characters")
+        raise ValueError(f"a name must have at most {_MAX_NAME_LENGTH} characters")
     return name
 
 
@@ -183,7 +183,7 @@ def _parse_restrictions(raw: Any) -> list[str]:
     """Parse a list of restrictions. Rejects one with only empty items, which would silently allow everything."""
     items = _parse_comma_strings(raw)
     if not items and raw not in ("", []):
-        raise ValueError("it has only empty items, and an empty list allows everything; for that, send []")
+        raise ValueError("it has only empty items, and an empty list allows everything; send [] if that is intended")
     return items
 
 

@@ -220,7 +220,7 @@ class PluginEngine(HostedEngine):
             await self._instance.start()
         except CaveauError as error:
             if str(error) != self._start_error:
-                _log.error("the mount %s does not work: %s", self.context.mount_point, error)
+                _log.error("the mount %s failed to start: %s", self.context.mount_point, error)
             self._start_error = str(error)
             self._start_attempted.set()
             await asyncio.sleep(_RESTART_DELAY_SECONDS)  # no other attempt starts while this task runs
@@ -234,7 +234,7 @@ class PluginEngine(HostedEngine):
         if error := (await instance.call_running(backend.SETUP, setup)).err:
             raise Unavailable(f"the plugin {spec.name} cannot be set up: {error}")
         if (kind := await backend_kind(instance)) not in (spec.kind, None):
-            raise InvalidRequest(f"the plugin {spec.name} is of the type {kind}, not {spec.kind}")
+            raise InvalidRequest(f"the plugin {spec.name} is of type {kind}, not {spec.kind}")
         self._special_paths = SpecialPaths((await instance.call_running(backend.SPECIAL_PATHS, Empty())).paths)
         await self._initialize()
         if self._has_run:  # the previous process has exited, so every WAL entry belongs to an interrupted request
@@ -283,7 +283,7 @@ class PluginEngine(HostedEngine):
         except UnsupportedOperation:  # the plugin has no write-ahead log
             pass
         except CaveauError as error:
-            _log.warning("the plugin at %s could not tidy: %s", self.context.mount_point, error)
+            _log.warning("the plugin at %s failed to roll back unfinished work: %s", self.context.mount_point, error)
 
     async def _stop_instance(self) -> None:
         await self._instance.drain(_CLEANUP_TIMEOUT_SECONDS)  # after a reload, requests may still be using this engine

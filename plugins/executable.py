@@ -87,9 +87,9 @@ def _copy_and_verify(spec: PluginSpec, destination: int) -> None:
                 while chunk:
                     chunk = chunk[os.write(destination, chunk) :]
     except OSError as error:
-        raise InvalidRequest(f"the program of the plugin {spec.name} cannot be read: {error.strerror}") from None
+        raise InvalidRequest(f"the binary of the plugin {spec.name} cannot be read: {error.strerror}") from None
     if digest.hexdigest() != spec.sha256.lower():
         raise InvalidRequest(
-            f"the program of the plugin {spec.name} has another checksum than the registered one, and is not"
-            f" started: its SHA-256 is {digest.hexdigest()}"
+            f"the binary of the plugin {spec.name} does not match the registered checksum, and was not "
+            f"started: its SHA-256 is {digest.hexdigest()}"
         )

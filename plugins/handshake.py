@@ -91,13 +91,14 @@ class Handshake:
         """Parse ``1|VERSION|NETWORK|ADDRESS|PROTOCOL|CERTIFICATE``. Raises PluginNotStarted."""
         parts = line.decode(errors="replace").strip().split("|")
         if len(parts) < 4 or parts[0] != "1":
-            raise PluginNotStarted(f"the program of the plugin {spec.name} does not answer as a plugin does")
+            raise PluginNotStarted(f"the plugin {spec.name} did not send a valid plugin handshake")
         version, network, address = parts[1:4]
         protocol = parts[4] if len(parts) > 4 else "netrpc"  # the first versions of go-plugin had no other
         if protocol != "grpc" or version not in _PROTOCOL_VERSIONS[spec.kind].split(","):
             raise PluginNotStarted(
-                f"the plugin {spec.name} is of another kind than {spec.kind}, or was built for a version of Vault"
-                f" that is too old: it speaks version {version[:20]} of the protocol {protocol[:20]}. {REBUILD_ADVICE}"
+                f"the plugin {spec.name} is not of type {spec.kind}, or was built for a version of Vault "
+                f"that is too old: it speaks version {version[:20]} of the protocol {protocol[:20]}. "
+                f"{REBUILD_ADVICE}"
             )
         try:
             certificate = base64.b64decode(parts[5] + "=" * (-len(parts[5]) % 4), validate=True)

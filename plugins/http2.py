@@ -204,7 +204,7 @@ class Connection(asyncio.Protocol):
             received_events = self._h2.receive_data(data)
         except (ProtocolError, ValueError) as error:
             self._flush()  # h2 has queued a GOAWAY frame with the error code
-            self.close(f"the other side does not speak HTTP/2: {error}")
+            self.close(f"the peer does not speak HTTP/2: {error}")
             return
         if output := self._h2.data_to_send():
             # Go estimates the bandwidth with a PING after every call, unless one is outstanding. Acknowledging it late
@@ -251,7 +251,7 @@ class Connection(asyncio.Protocol):
     def _handle_goaway(self, event: events.ConnectionTerminated) -> None:
         """Stop opening streams, and fail those that the peer will not process. The others may still finish."""
         details = (event.additional_data or b"")[:200].decode(errors="replace")
-        self._close_reason = details or "the other side has closed the connection"
+        self._close_reason = details or "the peer closed the connection"
         if self._handler is None:
             for stream in self._streams.values():
                 if stream.id > (event.last_stream_id or 0):

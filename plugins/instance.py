@@ -78,14 +78,14 @@ class PluginInstance:
             )
         except rpc.RpcError as error:
             if error.code == rpc.Status.UNAVAILABLE:
-                raise Unavailable(f"the program of the plugin {name} has ended before it answered: {error}") from None
+                raise Unavailable(f"the plugin {name} exited before it responded: {error}") from None
             if error.code == rpc.Status.DEADLINE_EXCEEDED:
-                raise Unavailable(f"the plugin {name} does not answer: {error}") from None
+                raise Unavailable(f"the plugin {name} is not responding: {error}") from None
             if error.code == rpc.Status.UNIMPLEMENTED:
                 raise MethodNotImplemented(f"the plugin {name} has no method {method.path}") from None
             raise PluginFailed(f"the plugin {name} has failed: {error}") from None
         except ValueError:
-            raise PluginFailed(f"the plugin {name} has sent an answer that cannot be read") from None
+            raise PluginFailed(f"the plugin {name} sent a response that cannot be read") from None
         finally:
             self._calls_in_flight -= 1
             if not self._calls_in_flight:

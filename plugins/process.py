@@ -58,7 +58,7 @@ class PluginProcess:
             directory = await asyncio.to_thread(_create_socket_directory)
         except OSError as error:
             reason = error.strerror or error
-            raise PluginNotStarted(f"the sockets of plugins need a temporary folder: {reason}") from None
+            raise PluginNotStarted(f"failed to create a temporary directory for plugin sockets: {reason}") from None
         credentials = Credentials.generate()
         try:
             process = cls(spec, directory, await _spawn(spec, directory, credentials))
@@ -70,15 +70,15 @@ class PluginProcess:
                 await process._connect(await process._read_handshake(), credentials)
         except TimeoutError:
             await process._kill()
-            problem = f"has not answered within {START_TIMEOUT_SECONDS:g} seconds"
-            raise PluginNotStarted(f"the program of the plugin {spec.name} {problem}") from None
+            problem = f"did not respond within {START_TIMEOUT_SECONDS:g} seconds"
+            raise PluginNotStarted(f"the plugin {spec.name} {problem}") from None
         except (OSError, ValueError, rpc.RpcError) as error:
             await process._kill()
-            raise PluginNotStarted(f"the program of the plugin {spec.name} does not start: {error}") from error
+            raise PluginNotStarted(f"the plugin {spec.name} failed to start: {error}") from error
         except BaseException:
             await process._kill()
             raise
-        process._log.info("the program has started, with the process id %d", process.pid)
+        process._log.info("the plugin has started, with the process id %d", process.pid)
         return process
 
     @property
@@ -151,7 +151,7 @@ class PluginProcess:
                 f"the plugin {name} was built for a version of Vault that is too old: it does not support automatic "
                 f"mutual TLS. {REBUILD_ADVICE}"
             )
-        raise PluginNotStarted(f"the program of the plugin {name} has ended at once; the server's log has its messages")
+        raise PluginNotStarted(f"the plugin {name} exited immediately; see the server log for its output")
 
     async def _connect(self, handshake: Handshake, credentials: Credentials) -> None:
         """Connect to the plugin, check its health, and open the broker and stdio streams."""
@@ -168,7 +168,7 @@ class PluginProcess:
         health_check = go_plugin.HealthCheckRequest(service="plugin")
         health = await rpc.call(connection, go_plugin.HEALTH_CHECK, health_check, START_TIMEOUT_SECONDS)
         if health.status != go_plugin.SERVING:
-            raise PluginNotStarted(f"the plugin {name} says that it is not ready")
+            raise PluginNotStarted(f"the plugin {name} reports that it is not ready")
         self._broker = await rpc.start_streaming_call(connection, go_plugin.START_BROKER_STREAM)
         stdio = await rpc.start_streaming_call(connection, go_plugin.STREAM_STDIO)
         await rpc.send_message(stdio, Empty(), end_stream=True)

@@ -80,15 +80,15 @@ async def call(
             finally:
                 stream.close()
     except TimeoutError:
-        raise RpcError(Status.DEADLINE_EXCEEDED, f"no answer within {timeout_seconds:g} seconds") from None
+        raise RpcError(Status.DEADLINE_EXCEEDED, f"no response within {timeout_seconds:g} seconds") from None
     except ConnectionError as error:
         raise RpcError(Status.UNAVAILABLE, str(error)) from None
     status = stream.headers.get(b"grpc-status")
     if status is None:
-        raise RpcError(Status.INTERNAL, "the answer has no status")
+        raise RpcError(Status.INTERNAL, "the response has no status")
     if status != b"0" or response is None:
         details = unquote(stream.headers.get(b"grpc-message", b"").decode(errors="replace"))
-        raise RpcError(int(status) if status.isdigit() else Status.UNKNOWN, details or "the answer is empty")
+        raise RpcError(int(status) if status.isdigit() else Status.UNKNOWN, details or "the response is empty")
     return method.response.decode(response)
 
 
@@ -112,7 +112,7 @@ async def receive_messages(stream: Stream) -> AsyncIterator[bytes]:
             if buffer[0]:
                 raise RpcError(Status.INTERNAL, "a message is compressed")
             if size > MAX_MESSAGE_BYTES:
-                raise RpcError(Status.RESOURCE_EXHAUSTED, f"an answer has more than {MAX_MESSAGE_BYTES >> 20} MiB")
+                raise RpcError(Status.RESOURCE_EXHAUSTED, f"a message is larger than {MAX_MESSAGE_BYTES >> 20} MiB")
             if len(buffer) < _PREFIX_BYTES + size:
                 break
             message = bytes(memoryview(buffer)[_PREFIX_BYTES : _PREFIX_BYTES + size])

@@ -143,5 +143,5 @@ async def _no_op(request: Empty) -> Empty:
 
 async def _reject_enterprise_feature(request: Empty) -> Empty:
     raise RpcError(
-        Status.INTERNAL, "only Vault Enterprise signs the identity of plugins, and rotates their credentials"
+        Status.INTERNAL, "plugin identity tokens and the rotation manager are available only in Vault Enterprise"
     )

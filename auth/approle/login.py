@@ -20,8 +20,8 @@ _SWEEP_BATCH_SIZE = 200
 
 
 class LoginParams(Params):
-    role_id: Annotated[str, Field("Id of the role.")] = ""
-    secret_id: Annotated[str, Field("A secret id of the role.", sensitive=True)] = ""
+    role_id: Annotated[str, Field("ID of the role.")] = ""
+    secret_id: Annotated[str, Field("Secret ID of the role.", sensitive=True)] = ""
 
 
 class AppRole(RoleSettings, SecretIds):

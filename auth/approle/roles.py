@@ -48,15 +48,17 @@ class Role(StoredRole):
     name: str = ""
     role_id: str = ""
     uid: str = ""
-    bind_secret_id: Annotated[bool, Field("Whether logins need a secret id.")] = True
+    bind_secret_id: Annotated[bool, Field("If true, logins require a secret ID.")] = True
     secret_id_bound_cidrs: Annotated[
         tuple[str, ...] | None,
         Field("Addresses from which logins are allowed.", LIMITS, aliases=("bound_cidr_list",)),
     ] = None
-    secret_id_num_uses: Annotated[int, Field("Number of logins with a secret id; 0: no limit.")] = 0
-    secret_id_ttl: Annotated[int, Field("Lifetime of a secret id; 0: no limit.", SECONDS)] = 0
+    secret_id_num_uses: Annotated[
+        int, Field("Number of times a secret ID can be used to log in. 0 means unlimited.")
+    ] = 0
+    secret_id_ttl: Annotated[int, Field("TTL of secret IDs. 0 means that they do not expire.", SECONDS)] = 0
     local_secret_ids: Annotated[
-        bool, Field("Whether secret ids stay in this cluster. Can be set only at creation.")
+        bool, Field("If true, secret IDs are local to this cluster. Can be set only at creation.")
     ] = False
     hmac_key: str = field(default="", repr=False)
 
@@ -70,7 +72,7 @@ class Role(StoredRole):
 
 
 class RoleIdParams(RoleName):
-    role_id: Annotated[str, Field("Id of the role, instead of a random one.")] = ""
+    role_id: Annotated[str, Field("Custom role ID to use instead of a random one.")] = ""
 
 
 class RoleParams(RoleIdParams, TokenParams, fields_of=Role, old=("period", "policies")):

@@ -33,26 +33,29 @@ _ZERO_TIME = "0001-01-01T00:00:00Z"
 
 class NewSecretId(RoleName):
     metadata: Annotated[
-        dict[str, str], Field("Metadata for its tokens: pairs of text, as the JSON text of an object.", _METADATA)
+        dict[str, str], Field("Metadata for the issued tokens, as a JSON-encoded object of string values.", _METADATA)
     ] = field(default_factory=dict)
-    cidr_list: Annotated[list[str], Field("Addresses from which it can be used.", LIMITS)] = field(default_factory=list)
+    cidr_list: Annotated[list[str], Field("CIDR blocks from which the secret ID can be used.", LIMITS)] = field(
+        default_factory=list
+    )
     token_bound_cidrs: Annotated[
-        list[str], Field("Addresses from which its tokens can be used, if not from all that the role allows.", LIMITS)
+        list[str],
+        Field("CIDR blocks from which the issued tokens can be used. Defaults to all that the role allows.", LIMITS),
     ] = field(default_factory=list)
-    num_uses: Annotated[int, Field("Number of logins with it; 0: no limit.")] = 0
-    ttl: Annotated[int, Field("Lifetime; 0: no limit.", SECONDS)] = 0
+    num_uses: Annotated[int, Field("Number of times the secret ID can be used. 0 means unlimited.")] = 0
+    ttl: Annotated[int, Field("TTL of the secret ID. 0 means no limit.", SECONDS)] = 0
 
 
 class CustomSecretId(NewSecretId):
-    secret_id: Annotated[str, Field("The secret id, chosen by the caller.", LINE, sensitive=True)] = ""
+    secret_id: Annotated[str, Field("Custom secret ID.", LINE, sensitive=True)] = ""
 
 
 class SecretIdParams(RoleName):
-    secret_id: Annotated[str, Field("The secret id.", sensitive=True)] = ""
+    secret_id: Annotated[str, Field("The secret ID.", sensitive=True)] = ""
 
 
 class AccessorParams(RoleName):
-    secret_id_accessor: Annotated[str, Field("Accessor of the secret id.")] = ""
+    secret_id_accessor: Annotated[str, Field("Accessor of the secret ID.")] = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -116,7 +116,7 @@ def _build_handlers(setting: Setting) -> dict[str, Callable[..., Any]]:
 
     show.__doc__ = f"Show the {label} of a role."
     write.__doc__ = f"Change the {label} of a role."
-    restore.__doc__ = f"Put the {label} of a role back to the default."
+    restore.__doc__ = f"Reset the {label} of a role to the default."
     write.__annotations__["p"] = RoleParams.only("role_name", setting.name)
     name = setting.path.replace("-", "_")
     return {

@@ -34,12 +34,12 @@ class Account:
 
 
 class AccountId(Params):
-    account_id: Annotated[str, Field("Id of the AWS account.")]
+    account_id: Annotated[str, Field("ID of the AWS account.")]
 
 
 class AccountParams(AccountId):
     sts_role: Annotated[str, Field("ARN of the role to assume for requests about this account.")] = ""
-    external_id: Annotated[str, Field("External id that the role requires.")] = ""
+    external_id: Annotated[str, Field("External ID that the role requires.")] = ""
 
 
 class Accounts(Engine):

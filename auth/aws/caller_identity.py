@@ -80,7 +80,7 @@ def parse(method: str, url: str, body: str, headers: Any, config: Client) -> Sig
         raise InvalidRequest("the header Host is not the host of iam_request_url")
     authorization = _AUTHORIZATION.fullmatch(client_headers.get("authorization", ""))
     if authorization is None:
-        raise InvalidRequest("missing Authorization header with a signature of version 4 for STS")
+        raise InvalidRequest("missing Authorization header with a Signature Version 4 signature for STS")
     signed_headers = authorization["signed"].split(";")
     allowed = _DEFAULT_ALLOWED_HEADERS | {name.lower() for name in config.allowed_sts_header_values}
     for name in client_headers:

@@ -31,7 +31,7 @@ def _parse_public_key(pem: str) -> Key:
     try:
         key = x509.load_pem_x509_certificate(pem.strip().encode()).public_key()
     except ValueError:
-        raise InvalidRequest("invalid aws_public_cert: it is not one certificate in PEM") from None
+        raise InvalidRequest("invalid aws_public_cert: expected a single PEM-encoded certificate") from None
     if not isinstance(key, Key):
         raise InvalidRequest("invalid aws_public_cert: its key is neither DSA nor RSA")
     return key
@@ -56,9 +56,9 @@ class CertificateName(Params):
 
 
 class CertificateParams(CertificateName):
-    aws_public_cert: Annotated[str, Field("The certificate in PEM, which can be encoded in base64.")] = ""
+    aws_public_cert: Annotated[str, Field("PEM-encoded certificate, optionally base64-encoded.")] = ""
     type: Annotated[
-        str, Field("What it verifies: pkcs7 for the documents pkcs7 and rsa2048, identity for signature.")
+        str, Field("Certificate type: pkcs7 verifies the pkcs7 and rsa2048 documents, and identity verifies signature.")
     ] = "pkcs7"
 
 

@@ -17,7 +17,7 @@ from ...framework.stored_config import KEY
 class Client(AwsConfig):
     """The stored client configuration."""
 
-    endpoint: Annotated[str, Field("URL of EC2, instead of Amazon's.")] = ""
+    endpoint: Annotated[str, Field("Custom URL of the EC2 API.")] = ""
     use_sts_region_from_client: Annotated[
         bool, Field("Verify logins at Amazon's STS in the region for which the client has signed its request.")
     ] = False
@@ -25,7 +25,7 @@ class Client(AwsConfig):
         str, Field("Value that the signed header X-Vault-AWS-IAM-Server-ID must have in logins.")
     ] = ""
     allowed_sts_header_values: Annotated[
-        tuple[str, ...], Field("Further X-Amz-* headers that signed requests may have.")
+        tuple[str, ...], Field("Additional X-Amz-* headers that are allowed in signed requests.")
     ] = ()
 
     def endpoints(self) -> Sequence[tuple[str, str]]:

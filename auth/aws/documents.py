@@ -49,7 +49,7 @@ class Document:
                 raise ValueError
             return cls(instance, ami, account, region, parse_rfc3339(fields["pendingTime"]))
         except (ValueError, KeyError, TypeError, AttributeError):
-            raise InvalidRequest("the signed text is not the identity document of an instance") from None
+            raise InvalidRequest("the signed data is not an instance identity document") from None
 
 
 def verify_detached(identity: str, signature: str, keys: Sequence[Key]) -> Document:

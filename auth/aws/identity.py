@@ -31,15 +31,15 @@ class Identity(Settings):
     iam_alias: Annotated[
         str,
         Field(
-            "What identifies an IAM principal: role_id for the role here, unique_id, full_arn, or canonical_arn, which"
-            " all sessions of an IAM role have in common."
+            "Entity alias of IAM principals: role_id (of the Caveau role), unique_id, full_arn, or "
+            "canonical_arn, which is the same for all sessions of an IAM role."
         ),
     ] = "role_id"
     iam_metadata: Annotated[
         tuple[str, ...], Field("Metadata of iam logins; default: account_id and auth_type.", _IAM_METADATA.wire)
     ] = _IAM_METADATA.default_fields
     ec2_alias: Annotated[
-        str, Field("What identifies an instance: role_id for the role here, instance_id, or image_id.")
+        str, Field("Entity alias of instances: role_id (of the Caveau role), instance_id, or image_id.")
     ] = "role_id"
     ec2_metadata: Annotated[
         tuple[str, ...], Field("Metadata of ec2 logins; default: account_id and auth_type.", _EC2_METADATA.wire)

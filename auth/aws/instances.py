@@ -42,7 +42,7 @@ class Instances(Roles):
                     item.findtext(name, "") for name in ("imageId", "vpcId", "subnetId", "iamInstanceProfile/arn")
                 )
                 return Instance(id, account, region, ami, vpc, subnet, profile, tags)
-        raise InvalidRequest(f"there is no such instance in the account {account}")
+        raise InvalidRequest(f"the instance does not exist in account {account}")
 
     async def check_instance(self, storage: ReadView, name: str, role: Role, instance: Instance) -> None:
         """Raise InvalidRequest unless the role ``name`` allows the instance."""
@@ -78,7 +78,7 @@ class Instances(Roles):
         )
         element = response.find("InstanceProfile")
         if element is None or element.findtext("Arn") != instance.profile:
-            raise InvalidRequest("IAM does not know the instance profile of the instance")
+            raise InvalidRequest("the instance profile of the instance was not found in IAM")
         return element.findtext("Roles/member/Arn", "")
 
 

@@ -20,17 +20,20 @@ class LoginParams(Params):
         str, Field("Name of the role. The default is the name of the IAM user or role, or the image (AMI).", LOWER_NAME)
     ] = ""
     iam_http_request_method: Annotated[str, Field("Method of the signed request: POST.")] = ""
-    iam_request_url: Annotated[str, Field("Its URL, in base64.")] = ""
-    iam_request_body: Annotated[str, Field("Its body, in base64.")] = ""
+    iam_request_url: Annotated[str, Field("Base64-encoded URL of the signed request.")] = ""
+    iam_request_body: Annotated[str, Field("Base64-encoded body of the signed request.")] = ""
     iam_request_headers: Annotated[
-        Any, Field("Its headers, as a JSON object, or as JSON in base64.", ANY, sensitive=True)
+        Any, Field("Headers of the signed request, as a JSON object or base64-encoded JSON.", ANY, sensitive=True)
     ] = None
     identity: Annotated[str, Field("Identity document of the instance, in base64.")] = ""
     signature: Annotated[str, Field("RSA signature of the document, in base64.", sensitive=True)] = ""
     pkcs7: Annotated[str, Field("PKCS #7 message with the document, in base64.", sensitive=True)] = ""
     nonce: Annotated[
         str,
-        Field("What an instance must show at further logins; empty: it cannot log in again.", sensitive=True),
+        Field(
+            "Nonce that the instance must present at later logins. An empty nonce disables reauthentication.",
+            sensitive=True,
+        ),
     ] = ""
 
 

@@ -31,12 +31,14 @@ _MAX_TAG_LENGTH = 255  # EC2's limit for a tag value, in characters.
 
 
 class TagParams(RoleName):
-    policies: Annotated[list[str], Field("Policies for the instance, which the role must have; default: all.")] = field(
-        default_factory=list
-    )
-    max_ttl: Annotated[int, Field("Longest lifetime of its tokens.", SECONDS)] = 0
+    policies: Annotated[
+        list[str], Field("Policies for the instance: a subset of the role's policies. Defaults to all of them.")
+    ] = field(default_factory=list)
+    max_ttl: Annotated[int, Field("Maximum TTL of the instance's tokens.", SECONDS)] = 0
     instance_id: Annotated[str, Field("The only instance that can use the tag.")] = ""
-    allow_instance_migration: Annotated[bool, Field("Accepted for older clients: the role decides.")] = False
+    allow_instance_migration: Annotated[
+        bool, Field("Accepted for older clients and ignored. The role's setting applies.")
+    ] = False
     disallow_reauthentication: Annotated[bool, Field("Allow the instance to log in only once.")] = False
 
 
@@ -73,7 +75,7 @@ class RoleTags(Roles, AccessLists):
             if not _has_policies(role, policies):
                 warnings.append("The role does not have all these policies, so logins with this tag will fail.")
             if any(":" in policy for policy in policies):
-                raise InvalidRequest("the name of a policy in a tag cannot contain a colon")
+                raise InvalidRequest("policy names in a role tag cannot contain a colon")
             parts.append(f"p={','.join(policies)}")
         if p.instance_id:
             parts.append(f"i={p.instance_id.lower()}")

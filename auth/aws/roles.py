@@ -36,39 +36,50 @@ class Role(StoredRole):
 
     role_id: str = ""
     tag_key: str = field(default="", repr=False)
-    auth_type: Annotated[str, Field("How to log in: iam or ec2. It cannot be changed.")] = "iam"
+    auth_type: Annotated[str, Field("Auth type: iam or ec2. It cannot be changed.")] = "iam"
     bound_iam_principal_arn: Annotated[
-        tuple[str, ...], Field("ARNs of IAM users and roles that may log in; * at the end stands for any text.", LIMITS)
+        tuple[str, ...], Field("ARNs of the IAM users and roles that may log in. A trailing * is a wildcard.", LIMITS)
     ] = ()
     bound_iam_principal_id: tuple[str, ...] = ()
     resolve_aws_unique_ids: Annotated[
-        bool, Field("Bind the unique ids of these users and roles. New ones of the same name then cannot log in.")
+        bool,
+        Field(
+            "If true, bind to the unique IDs of the principals, so that one recreated with the same name cannot log in."
+        ),
     ] = True
     inferred_entity_type: Annotated[
-        str, Field("ec2_instance: only instances may log in; their id is the session name of an iam login.")
+        str,
+        Field(
+            "If set to ec2_instance, only instances may log in. The session name of the iam login is used as "
+            "the instance ID."
+        ),
     ] = ""
-    inferred_aws_region: Annotated[str, Field("Region of these instances.")] = ""
+    inferred_aws_region: Annotated[str, Field("Region in which to look up inferred instances.")] = ""
     bound_account_id: Annotated[
-        tuple[str, ...], Field("AWS accounts, one of which the instance must belong to.", LIMITS)
+        tuple[str, ...], Field("If set, the instance must belong to one of these AWS accounts.", LIMITS)
     ] = ()
-    bound_ami_id: Annotated[tuple[str, ...], Field("Images (AMI), one of which the instance must use.", LIMITS)] = ()
-    bound_region: Annotated[tuple[str, ...], Field("Regions, one of which the instance must be in.", LIMITS)] = ()
-    bound_vpc_id: Annotated[tuple[str, ...], Field("VPCs, one of which the instance must be in.", LIMITS)] = ()
-    bound_subnet_id: Annotated[tuple[str, ...], Field("Subnets, one of which the instance must be in.", LIMITS)] = ()
+    bound_ami_id: Annotated[tuple[str, ...], Field("If set, the instance must use one of these AMIs.", LIMITS)] = ()
+    bound_region: Annotated[
+        tuple[str, ...], Field("If set, the instance must be in one of these regions.", LIMITS)
+    ] = ()
+    bound_vpc_id: Annotated[tuple[str, ...], Field("If set, the instance must be in one of these VPCs.", LIMITS)] = ()
+    bound_subnet_id: Annotated[
+        tuple[str, ...], Field("If set, the instance must be in one of these subnets.", LIMITS)
+    ] = ()
     bound_iam_role_arn: Annotated[
         tuple[str, ...],
-        Field("ARNs of IAM roles, one of which the instance must have; * at the end stands for any text.", LIMITS),
+        Field("If set, the instance must have one of these IAM role ARNs. A trailing * is a wildcard.", LIMITS),
     ] = ()
     bound_iam_instance_profile_arn: Annotated[
         tuple[str, ...],
-        Field("ARNs of instance profiles, one of which it must have; * at the end stands for any text.", LIMITS),
+        Field("If set, the instance must have one of these instance profile ARNs. A trailing * is a wildcard.", LIMITS),
     ] = ()
     bound_ec2_instance_id: Annotated[tuple[str, ...], Field("Instances that may log in.", LIMITS)] = ()
     role_tag: Annotated[
         str, Field("Key of the instance tag that restricts tokens further. role/NAME/tag creates its value.")
     ] = ""
     allow_instance_migration: Annotated[
-        bool, Field("Accept another nonce from an instance that has been started again.")
+        bool, Field("If true, accept a new nonce from an instance that was stopped and started again.")
     ] = False
     disallow_reauthentication: Annotated[
         bool, Field("Allow an instance to log in only once, until its entry in identity-accesslist is deleted.")

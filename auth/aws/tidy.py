@@ -30,7 +30,7 @@ _LIST_PREFIXES = {
 }  # fmt: skip
 """The storage prefix of each list, by its current name and by its name before Vault 1.7."""
 _BATCH_SIZE = 200
-_SafetyBuffer = Annotated[int, Field("Time for which expired entries are kept.", SECONDS)]
+_SafetyBuffer = Annotated[int, Field("How long to keep entries after they expire.", SECONDS)]
 _DEFAULT_SAFETY_BUFFER_SECONDS = 72 * 3600
 _TIME_FIELDS = ("creation_time", "last_updated_time", "expiration_time", "pending_time")
 
@@ -44,7 +44,7 @@ class TidyParams(ListName):
 
 
 class InstanceId(Params):
-    instance_id: Annotated[str, Field("Id of the EC2 instance.")]
+    instance_id: Annotated[str, Field("ID of the EC2 instance.")]
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +64,7 @@ class AccessLists(Engine):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self.sweeper = Sweeper(context, "entries of EC2 logins")
+        self.sweeper = Sweeper(context, "EC2 login entries")
 
     @update("tidy/{list}", writes=False, node="active")
     async def tidy(self, req: Request, p: TidyParams) -> Response:

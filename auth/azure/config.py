@@ -23,16 +23,18 @@ _NANOSECOND_FIELDS = ("retry_delay", "max_retry_delay")
 class Config(AzureAccess):
     """The stored configuration. ``with_defaults`` fills in missing settings from the environment."""
 
-    resource: Annotated[str, Field("The resource for which clients request their tokens: the claim aud.")] = ""
-    max_retries: Annotated[int, Field("How often a failed request to Azure is repeated, if there is time.")] = 3
+    resource: Annotated[str, Field("Resource for which clients request their tokens (the aud claim).")] = ""
+    max_retries: Annotated[
+        int, Field("Maximum number of retries of a failed request to Azure, within the request timeout.")
+    ] = 3
     retry_delay: Annotated[
         int,
         Field(
-            "Time before the first repetition, unless Azure names one. Each further one waits twice as long.",
+            "Delay before the first retry, unless Azure specifies one. It doubles with each retry.",
             SIGNED_SECONDS,
         ),
     ] = 4
-    max_retry_delay: Annotated[int, Field("Longest time between two attempts.", SIGNED_SECONDS)] = 60
+    max_retry_delay: Annotated[int, Field("Maximum delay between retries.", SIGNED_SECONDS)] = 60
 
     def with_defaults(self) -> Config:
         completed = AzureAccess.with_defaults(self)

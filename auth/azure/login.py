@@ -24,8 +24,10 @@ class LoginParams(Params):
     subscription_id: Annotated[str, Field("Subscription of the machine.")] = ""
     resource_group_name: Annotated[str, Field("Resource group of the machine.")] = ""
     vm_name: Annotated[str, Field("Name of the virtual machine.")] = ""
-    vmss_name: Annotated[str, Field("Name of its scale set, instead of vm_name.")] = ""
-    resource_id: Annotated[str, Field("Id of another resource, such as a function, instead of both.")] = ""
+    vmss_name: Annotated[str, Field("Name of the virtual machine scale set. Use it instead of vm_name.")] = ""
+    resource_id: Annotated[
+        str, Field("ID of another resource, such as a function. Use it instead of vm_name and vmss_name.")
+    ] = ""
 
 
 class AzureLogins(Roles):

@@ -40,7 +40,7 @@ class Resources:
         """
         match = _RESOURCE_ID.fullmatch(id)
         if match is None:
-            raise InvalidRequest("resource_id is not the id of an Azure resource")
+            raise InvalidRequest("resource_id is not a valid Azure resource ID")
         if (match[1].lower(), match[2].lower()) != (subscription.lower(), group.lower()):
             raise InvalidRequest("resource_id is not in subscription_id and resource_group_name")
         return await self._fetch_resource(id, await self._api_version(subscription, match[3], match[4]))

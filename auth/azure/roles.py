@@ -18,19 +18,24 @@ class Role(StoredRole):
     """A stored role."""
 
     bound_service_principal_ids: Annotated[
-        tuple[str, ...], Field("Object ids of service principals and managed identities; * for all.", LIMITS)
+        tuple[str, ...],
+        Field("Object IDs of the service principals and managed identities that may log in. * allows all.", LIMITS),
     ] = ()
     bound_group_ids: Annotated[
-        tuple[str, ...], Field("Groups, one of which the identity must be in; * for all.", LIMITS)
+        tuple[str, ...], Field("The identity must be in one of these groups. * allows all.", LIMITS)
     ] = ()
     bound_subscription_ids: Annotated[
-        tuple[str, ...], Field("Subscriptions, one of which its machine is in.", LIMITS)
+        tuple[str, ...], Field("If set, the machine must be in one of these subscriptions.", LIMITS)
     ] = ()
     bound_resource_groups: Annotated[
-        tuple[str, ...], Field("Resource groups, one of which its machine is in.", LIMITS)
+        tuple[str, ...], Field("If set, the machine must be in one of these resource groups.", LIMITS)
     ] = ()
-    bound_locations: Annotated[tuple[str, ...], Field("Locations, one of which its machine is at.", LIMITS)] = ()
-    bound_scale_sets: Annotated[tuple[str, ...], Field("Scale sets, one of which its machine belongs to.", LIMITS)] = ()
+    bound_locations: Annotated[
+        tuple[str, ...], Field("If set, the machine must be in one of these locations.", LIMITS)
+    ] = ()
+    bound_scale_sets: Annotated[
+        tuple[str, ...], Field("If set, the machine must belong to one of these scale sets.", LIMITS)
+    ] = ()
 
     @property
     def has_machine_bindings(self) -> bool:

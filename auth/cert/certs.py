@@ -52,7 +52,7 @@ def trust_anchors(text: str) -> tuple[x509.Certificate, ...]:
 
 
 class EntryName(Params):
-    name: Annotated[str, Field("Name of the entry; not case-sensitive.", LOWER_NAME)]
+    name: Annotated[str, Field("Name of the certificate role; not case-sensitive.", LOWER_NAME)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,36 +61,42 @@ class Entry(StoredRole):
 
     certificate: Annotated[
         str,
-        Field("CA certificates, in PEM, also intermediate ones; or those of clients, after which CAs do not count."),
+        Field(
+            "PEM-encoded CA certificates, which may be intermediates, or client certificates. CA "
+            "certificates that follow a client certificate are ignored."
+        ),
     ] = ""
     allowed_names: Annotated[
         tuple[str, ...],
-        Field("Common names, DNS names or e-mail addresses, one of which the certificate must have.", LIMITS),
+        Field("If set, the certificate must have one of these common names, DNS names or email addresses.", LIMITS),
     ] = ()
-    allowed_common_names: Annotated[
-        tuple[str, ...], Field("Common names; * stands for any text, also below.", LIMITS)
+    allowed_common_names: Annotated[tuple[str, ...], Field("Allowed common names. Supports * wildcards.", LIMITS)] = ()
+    allowed_dns_sans: Annotated[tuple[str, ...], Field("Allowed DNS SANs. Supports * wildcards.", LIMITS)] = ()
+    allowed_email_sans: Annotated[tuple[str, ...], Field("Allowed email SANs. Supports * wildcards.", LIMITS)] = ()
+    allowed_uri_sans: Annotated[tuple[str, ...], Field("Allowed URI SANs. Supports * wildcards.", LIMITS)] = ()
+    allowed_organizational_units: Annotated[
+        tuple[str, ...], Field("Allowed organizational units (OU). Supports * wildcards.", LIMITS)
     ] = ()
-    allowed_dns_sans: Annotated[tuple[str, ...], Field("DNS names among the alternative names.", LIMITS)] = ()
-    allowed_email_sans: Annotated[tuple[str, ...], Field("E-mail addresses among them.", LIMITS)] = ()
-    allowed_uri_sans: Annotated[tuple[str, ...], Field("URIs among them.", LIMITS)] = ()
-    allowed_organizational_units: Annotated[tuple[str, ...], Field("Organizational units (OU).", LIMITS)] = ()
     allowed_organizations: Annotated[tuple[str, ...], Field("Organizations (O).", LIMITS)] = later_field(())
     required_extensions: Annotated[
-        tuple[str, ...], Field("Extensions that it must have: OID:TEXT, or hex:OID:VALUE. * as above.", LIMITS)
+        tuple[str, ...],
+        Field("Extensions that the certificate must have, as OID:TEXT or hex:OID:VALUE. Supports * wildcards.", LIMITS),
     ] = ()
     allowed_metadata_extensions: Annotated[
         tuple[str, ...], Field("Extensions, by OID, whose values become metadata of the token.")
     ] = ()
-    display_name: Annotated[str, Field("Name of the tokens, instead of the entry's.")] = ""
-    ocsp_enabled: Annotated[bool, Field("Ask an OCSP server whether the certificate was revoked.")] = False
+    display_name: Annotated[str, Field("Display name of the tokens. Defaults to the name of the role.")] = ""
+    ocsp_enabled: Annotated[bool, Field("If true, check the revocation status of certificates with OCSP.")] = False
     ocsp_ca_certificates: Annotated[
-        str, Field("Further certificates that sign OCSP answers, in PEM, which can be encoded in base64.")
+        str, Field("Additional PEM-encoded certificates that sign OCSP responses, optionally base64-encoded.")
     ] = ""
     ocsp_servers_override: Annotated[tuple[str, ...], Field("OCSP servers, instead of those in the certificate.")] = ()
-    ocsp_fail_open: Annotated[bool, Field("Allow the login if no server answers.")] = False
-    ocsp_query_all_servers: Annotated[bool, Field("Ask every server; one that says revoked is enough.")] = False
+    ocsp_fail_open: Annotated[bool, Field("If true, allow the login when no OCSP server responds.")] = False
+    ocsp_query_all_servers: Annotated[
+        bool, Field("If true, query all OCSP servers, and deny the login if any reports the certificate as revoked.")
+    ] = False
     ocsp_this_update_max_age: Annotated[
-        int, Field("Longest time since an OCSP answer was made; 0: until it expires.", SECONDS)
+        int, Field("Maximum age of an OCSP response. 0 accepts a response until it expires.", SECONDS)
     ] = 0
     ocsp_max_retries: Annotated[int, Field("Retries if an OCSP server does not respond; at most 100 are made.")] = (
         later_field(4, ignorable=True)
@@ -115,7 +121,7 @@ class Entry(StoredRole):
 
 
 class EntryParams(EntryName, TokenParams, fields_of=Entry, old=("bound_cidrs", "max_ttl", "period", "policies", "ttl")):
-    token_ttl: Annotated[int, Field("Initial lifetime of a token.", SECONDS, aliases=("lease",))] = 0
+    token_ttl: Annotated[int, Field("Initial TTL of tokens.", SECONDS, aliases=("lease",))] = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,12 +131,12 @@ class Config(Settings):
     disable_binding: Annotated[
         bool, Field("Whether a token can be renewed without the certificate that was used to log in.")
     ] = False
-    enable_identity_alias_metadata: Annotated[
-        bool, Field("Whether the metadata of a login is also that of the alias.")
-    ] = False
-    ocsp_cache_size: Annotated[int, Field("Number of OCSP answers to remember.")] = 100
+    enable_identity_alias_metadata: Annotated[bool, Field("If true, copy the login metadata to the entity alias.")] = (
+        False
+    )
+    ocsp_cache_size: Annotated[int, Field("Number of OCSP responses to cache.")] = 100
     enable_metadata_on_failures: Annotated[
-        bool, Field("Accepted for Vault's clients; ignored. The server's log says why a login has failed.")
+        bool, Field("Accepted for Vault compatibility and ignored. The reason for a failed login is in the server log.")
     ] = later_field(False, ignorable=True)
     role_cache_size: Annotated[
         int, Field("Accepted for Vault's clients; ignored. Entries are always kept in memory.")

@@ -78,13 +78,13 @@ def _check_client_usage(policy: Policy, certificate: x509.Certificate, usage: x5
     The extended key usage of a CA also restricts the certificates that it issues.
     """
     if usage is not None and _CLIENT_USAGES.isdisjoint(usage):
-        raise ValueError("not for clients")
+        raise ValueError("not valid for client authentication")
 
 
 def _check_issuer_usage(policy: Policy, certificate: x509.Certificate, usage: x509.KeyUsage | None) -> None:
     """Raise ValueError if the key usage of a CA excludes signing certificates."""
     if usage is not None and not usage.key_cert_sign:
-        raise ValueError("not for signing certificates")
+        raise ValueError("not valid for signing certificates")
 
 
 def _build_fallback_chain(

@@ -33,8 +33,8 @@ class CrlName(Params):
 
 
 class CrlParams(CrlName):
-    crl: Annotated[str, Field("The list, in PEM or DER. PEM can contain several.")] = ""
-    url: Annotated[str, Field("Where to fetch it.")] = ""
+    crl: Annotated[str, Field("The CRL, in PEM or DER format. PEM data can contain several CRLs.")] = ""
+    url: Annotated[str, Field("URL from which to fetch the CRL.")] = ""
 
 
 @dataclass(frozen=True, slots=True)

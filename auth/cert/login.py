@@ -26,7 +26,9 @@ _NO_MATCH_MESSAGE = "no chain matching all constraints could be found for this l
 
 
 class LoginParams(Params):
-    name: Annotated[str, Field("Name of the only entry to try.", LOWER_NAME)] = ""
+    name: Annotated[
+        str, Field("Name of the certificate role to authenticate against. Defaults to trying all roles.", LOWER_NAME)
+    ] = ""
 
 
 class CertLogins(Crls):
@@ -71,11 +73,13 @@ class CertLogins(Crls):
         if not (await self.get_config(req.storage)).disable_binding:
             certificates = _client_certificates(req)
             if not _is_login_certificate(certificates[0], auth.internal):
-                raise InvalidRequest("the token belongs to another certificate than the one of this connection")
+                raise InvalidRequest(
+                    "the token was issued for a different certificate from the one presented on this connection"
+                )
             await self._find_matching_entry(req, certificates, auth.internal["name"])
         entry = await self.get_entry(req.storage, auth.internal["name"])
         if entry is None:
-            raise InvalidRequest("the entry of this token has been deleted; it cannot be renewed")
+            raise InvalidRequest("the certificate role of this token has been deleted; it cannot be renewed")
         return entry.settings.renewed(auth)
 
     def adopted_login(self, internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:

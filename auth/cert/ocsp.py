@@ -52,7 +52,7 @@ class OcspChecker:
             if not results:
                 if entry.ocsp_fail_open:
                     return
-                raise InvalidRequest("no OCSP server says whether the certificate was revoked")
+                raise InvalidRequest("no OCSP server returned the revocation status of the certificate")
             valid_until, revoked = min(value for value, _ in results), any(value for _, value in results)
             self._cache[key] = valid_until, revoked
             while len(self._cache) > max(cache_size, 1):

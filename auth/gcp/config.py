@@ -26,13 +26,13 @@ SERVICES = ("api", "iam", "crm", "compute")
 class Config(GoogleConfig):
     """The stored configuration."""
 
-    iam_alias: Annotated[str, Field("What identifies a service account: role_id for the role here, or unique_id.")] = (
+    iam_alias: Annotated[str, Field("Entity alias of service accounts: role_id (of the Caveau role) or unique_id.")] = (
         "role_id"
     )
     iam_metadata: Annotated[
         tuple[str, ...], Field("Metadata of logins with roles of the type iam; default: all.", _IAM_METADATA.wire)
     ] = _IAM_METADATA.default_fields
-    gce_alias: Annotated[str, Field("What identifies an instance: role_id for the role here, or instance_id.")] = (
+    gce_alias: Annotated[str, Field("Entity alias of instances: role_id (of the Caveau role) or instance_id.")] = (
         "role_id"
     )
     gce_metadata: Annotated[
@@ -45,7 +45,7 @@ class Config(GoogleConfig):
             if (value := getattr(self, name)) not in allowed:
                 raise InvalidRequest(f'invalid {name} "{value[:64]}": must be one of {", ".join(allowed)}')
         if not self.custom_endpoint.keys() <= {*SERVICES}:
-            raise InvalidRequest(f"custom_endpoint has only {', '.join(SERVICES)}")
+            raise InvalidRequest(f"custom_endpoint supports only {', '.join(SERVICES)}")
         GoogleConfig.check(self)
 
 

@@ -35,8 +35,8 @@ _LABELS = Wire("slice", LIMITS.schema, _parse_labels, list)
 
 
 class EditParams(RoleName):
-    add: Annotated[list[str], Field("What to add.")] = field(default_factory=list)
-    remove: Annotated[list[str], Field("What to remove; of labels, the keys.")] = field(default_factory=list)
+    add: Annotated[list[str], Field("Values to add.")] = field(default_factory=list)
+    remove: Annotated[list[str], Field("Values to remove. For labels, specify the keys.")] = field(default_factory=list)
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,27 +47,43 @@ class Role(StoredRole):
     type: Annotated[str, Field("iam for service accounts, gce for instances. It cannot be changed.")] = ""
     bound_service_accounts: Annotated[
         tuple[str, ...],
-        Field("E-mail addresses or ids of service accounts; * for all.", LIMITS, aliases=("service_accounts",)),
+        Field(
+            "Email addresses or IDs of the service accounts that may log in. * allows all.",
+            LIMITS,
+            aliases=("service_accounts",),
+        ),
     ] = ()
     bound_projects: Annotated[
         tuple[str, ...],
-        Field("Projects, one of which the account or instance must belong to.", LIMITS, aliases=("project_id",)),
+        Field(
+            "If set, the service account or instance must belong to one of these projects.",
+            LIMITS,
+            aliases=("project_id",),
+        ),
     ] = ()
     add_group_aliases: Annotated[
-        bool, Field("Give the entity the groups project-ID, folder-ID and organization-ID of its project.")
+        bool,
+        Field("If true, add the group aliases project-ID, folder-ID and organization-ID for the entity's project."),
     ] = False
-    max_jwt_exp: Annotated[int, Field("Longest time until a token expires that the account has signed.", SECONDS)] = 900
+    max_jwt_exp: Annotated[
+        int, Field("Maximum remaining lifetime of a JWT that a service account has signed.", SECONDS)
+    ] = 900
     allow_gce_inference: Annotated[bool, Field("Let instances log in as their service account.")] = True
     bound_zones: Annotated[
-        tuple[str, ...], Field("Zones, one of which the instance must be in.", LIMITS, aliases=("bound_zone",))
+        tuple[str, ...], Field("If set, the instance must be in one of these zones.", LIMITS, aliases=("bound_zone",))
     ] = ()
     bound_regions: Annotated[
-        tuple[str, ...], Field("Regions instead of zones.", LIMITS, aliases=("bound_region",))
+        tuple[str, ...],
+        Field(
+            "If set, the instance must be in one of these regions. Use it instead of bound_zones.",
+            LIMITS,
+            aliases=("bound_region",),
+        ),
     ] = ()
     bound_instance_groups: Annotated[
         tuple[str, ...],
         Field(
-            "Instance groups in these zones or regions, one of which it must be in.",
+            "If set, the instance must be in one of these instance groups in the bound zones or regions.",
             LIMITS,
             aliases=("bound_instance_group",),
         ),

@@ -49,20 +49,27 @@ class CelRoleName(Params):
 
 class CelRole(CelRoleName, ProgramParams):
     message: Annotated[str, Field("Error message if the program returns false.")] = ""
-    bound_audiences: Annotated[list[str], Field("Audiences (aud), one of which the token must have.", LIMITS)] = field(
-        default_factory=list
-    )
-    clock_skew_leeway: Annotated[int, Field("Seconds by which clocks may differ; below zero: none.", SIGNED_SECONDS)
-                                 ] = 60  # fmt: skip
-    expiration_leeway: Annotated[int, Field("Lifetime of tokens without exp; below zero: none.", SIGNED_SECONDS)] = 150
+    bound_audiences: Annotated[
+        list[str], Field("If set, the JWT's aud claim must contain one of these audiences.", LIMITS)
+    ] = field(default_factory=list)
+    clock_skew_leeway: Annotated[
+        int, Field("Allowed clock skew, in seconds. A negative value disables it.", SIGNED_SECONDS)
+    ] = 60
+    expiration_leeway: Annotated[
+        int, Field("Assumed lifetime of JWTs without an exp claim. A negative value disables it.", SIGNED_SECONDS)
+    ] = 150
     not_before_leeway: Annotated[
-        int, Field("Time before exp when tokens without nbf and iat begin; below zero: none.", SIGNED_SECONDS)
+        int,
+        Field(
+            "How long before exp a JWT without nbf and iat claims becomes valid. A negative value disables it.",
+            SIGNED_SECONDS,
+        ),
     ] = 150
 
 
 class CelLoginParams(Params):
     role: Annotated[str, Field("Name of the role.", LOWER_NAME)] = ""
-    jwt: Annotated[str, Field("The token.", sensitive=True)] = ""
+    jwt: Annotated[str, Field("The signed JWT.", sensitive=True)] = ""
 
 
 class CelLogins(CelEngine, OidcLogins):
@@ -120,7 +127,7 @@ class CelLogins(CelEngine, OidcLogins):
             reason = role["message"] or f"CEL role '{name}' blocked authorization with boolean false return"
             raise InvalidRequest(_ERROR_PREFIX + reason)
         if not isinstance(result, Message) or result.name != "Auth":
-            raise InvalidRequest(f"{_ERROR_PREFIX}CEL program '{name}' must return a pb.Auth, a text or false")
+            raise InvalidRequest(f"{_ERROR_PREFIX}CEL program '{name}' must return a pb.Auth, a string or false")
         return Response(auth=_build_auth(result.value, name))
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:

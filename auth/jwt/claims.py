@@ -49,7 +49,7 @@ def check_login_time(claims: Claims, now: float, max_age: int) -> None:
     """
     auth_time = claims.get("auth_time")
     if max_age and not (isinstance(auth_time, int | float) and now - max_age - _DEFAULT_SKEW_SECONDS <= auth_time):
-        raise invalid_token("the user has logged in too long ago")
+        raise invalid_token("the user logged in too long ago")
 
 
 def check_audience(claims: Claims, expected: Sequence[str]) -> None:
@@ -117,8 +117,8 @@ def get_groups(claims: Claims, name: str) -> list[str] | None:
     if value is _MISSING:
         if omits_groups(claims, name):
             raise InvalidRequest(
-                "failed to fetch groups: the user is in too many for the token. With Azure AD, set provider_config to"
-                ' {"provider": "azure"}'
+                "failed to fetch groups: the user is in too many groups to list in the token. With Azure "
+                'AD, set provider_config to {"provider": "azure"}'
             )
         return None
     values = value if isinstance(value, list) else [value]
@@ -149,7 +149,7 @@ def render_template(template: str, claims: Claims) -> str:
         name = _FIELD.fullmatch(expression[1])
         claim = None if name is None else find_claim(claims, name[1].replace(".", "/"))
         if not isinstance(claim, str):
-            raise InvalidRequest(f"{expression[0][:64]} in a policy's name is not a claim of the token that is a text")
+            raise InvalidRequest(f"{expression[0][:64]} in a policy name does not refer to a string claim of the token")
         return claim
 
     return _EXPRESSION.sub(value, template)
@@ -190,7 +190,7 @@ def _time_claim(claims: Claims, name: str) -> float:
     """Return a timestamp claim, or 0 if it is absent. Raises InvalidRequest if it is not a number."""
     value = claims.get(name) or 0
     if not isinstance(value, int | float) or isinstance(value, bool):
-        raise invalid_token(f"the claim {name} is not a time")
+        raise invalid_token(f"the claim {name} is not a timestamp")
     return value
 
 

@@ -23,35 +23,40 @@ _JWKS_PAIR_FIELDS = {"jwks_url", "jwks_ca_pem"}
 class Config(Settings):
     """The stored configuration."""
 
-    oidc_discovery_url: Annotated[str, Field("URL of the issuer, below which its discovery document is.")] = ""
-    oidc_discovery_ca_pem: Annotated[str, Field("CA certificates for it, in PEM, instead of the system's.")] = ""
+    oidc_discovery_url: Annotated[str, Field("OIDC discovery URL of the issuer, without the .well-known part.")] = ""
+    oidc_discovery_ca_pem: Annotated[
+        str, Field("PEM-encoded CA certificates for the discovery URL. Defaults to the system CAs.")
+    ] = ""
     jwks_url: Annotated[str, Field("URL of a JSON Web Key Set.")] = ""
-    jwks_ca_pem: Annotated[str, Field("CA certificates for it, in PEM, instead of the system's.")] = ""
+    jwks_ca_pem: Annotated[str, Field("PEM-encoded CA certificates for the JWKS URL. Defaults to the system CAs.")] = ""
     jwks_pairs: Annotated[
-        tuple[Mapping[str, str], ...], Field("Several key sets: objects with jwks_url, and perhaps jwks_ca_pem.", LIST)
+        tuple[Mapping[str, str], ...],
+        Field("List of JSON Web Key Sets: objects with jwks_url and, optionally, jwks_ca_pem.", LIST),
     ] = ()
     jwt_validation_pubkeys: Annotated[tuple[str, ...], Field("Public keys or certificates, in PEM.")] = ()
     bound_issuer: Annotated[str, Field("The issuer that tokens must have.")] = ""
     jwt_supported_algs: Annotated[
         tuple[str, ...], Field("Signature algorithms that are accepted; by default all.", LIMITS)
     ] = ()
-    default_role: Annotated[str, Field("Role of logins that name none.", LOWER_NAME)] = ""
+    default_role: Annotated[str, Field("Role to use if a login does not specify one.", LOWER_NAME)] = ""
     override_allowed_server_names: Annotated[
-        tuple[str, ...], Field("Name that the certificate of the key server has, if it is not the host of the URL.")
+        tuple[str, ...],
+        Field("Name to expect in the key server's TLS certificate, if it differs from the host in the URL."),
     ] = ()
-    oidc_client_id: Annotated[str, Field("Id of this server at the OpenID provider.")] = ""
-    oidc_client_secret: Annotated[str, Field("Its secret there; a public client has none.", LINE, sensitive=True)] = (
-        field(default="", repr=False)
-    )
-    oidc_response_mode: Annotated[str, Field("How the provider returns the browser: query or form_post.")] = ""
+    oidc_client_id: Annotated[str, Field("OAuth client ID at the OIDC provider.")] = ""
+    oidc_client_secret: Annotated[
+        str, Field("OAuth client secret. Omit it for a public client.", LINE, sensitive=True)
+    ] = field(default="", repr=False)
+    oidc_response_mode: Annotated[str, Field("OAuth response mode: query or form_post.")] = ""
     oidc_response_types: Annotated[
-        tuple[str, ...], Field("What the provider returns: code, or id_token with form_post.")
+        tuple[str, ...], Field("OAuth response types: code, or id_token, which requires form_post.")
     ] = ()
     namespace_in_state: Annotated[
-        bool, Field("Accepted for older clients. The path of a callback has its namespace.", deprecated=True)
+        bool,
+        Field("Accepted for older clients and ignored. The namespace is part of the callback path.", deprecated=True),
     ] = True
     provider_config: Annotated[
-        Mapping[str, Any], Field("For some products: provider is its name, the rest its settings.", OBJECT)
+        Mapping[str, Any], Field("Provider-specific settings. The provider key names the provider.", OBJECT)
     ] = field(default_factory=dict, repr=False)
 
     def wire(self) -> dict[str, Any]:
@@ -72,7 +77,7 @@ class Config(Settings):
         for pair in self.jwks_pairs:
             all_strings = isinstance(pair, dict) and all(isinstance(value, str) for value in pair.values())
             if not (all_strings and pair.keys() <= _JWKS_PAIR_FIELDS and pair.get("jwks_url")):
-                raise InvalidRequest("jwks_pairs must be a list of objects with jwks_url, and perhaps jwks_ca_pem")
+                raise InvalidRequest("jwks_pairs must be a list of objects with jwks_url and, optionally, jwks_ca_pem")
         cas = [pair.get("jwks_ca_pem") for pair in self.jwks_pairs]
         cas += [
             self.jwks_ca_pem if self.jwks_url else "",
@@ -91,7 +96,7 @@ class Config(Settings):
         if "id_token" in self.oidc_response_types and self.oidc_response_mode != "form_post":
             raise InvalidRequest("a 'response_type' of 'id_token' needs a 'response_mode' of 'form_post'")
         if len(self.override_allowed_server_names) > 1:
-            raise InvalidRequest("override_allowed_server_names takes one name")
+            raise InvalidRequest("override_allowed_server_names accepts only one name")
 
 
 class ConfigParams(Params, fields_of=Config):
@@ -110,7 +115,7 @@ class ConfigRoutes(ReadableConfig[Config]):
         warnings = []
         if ignored := unsupported_settings(config.provider_config):
             provider = config.provider_config["provider"]
-            warnings.append(f"provider_config has settings without effect for {provider}: {', '.join(ignored)[:200]}")
+            warnings.append(f"provider_config has settings that are ignored for {provider}: {', '.join(ignored)[:200]}")
         keys = KeySet(config, self.clock, server_credentials=self.context.server_credentials, files=self.context.files)
         try:
             keys.product.check_new_config()

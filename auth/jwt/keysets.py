@@ -150,7 +150,7 @@ class KeySet:
             issuer, url = document.get("issuer"), document.get("jwks_uri") or ""
             issuer_mismatch = self._match_issuer and str(issuer).rstrip("/") != base
             if not isinstance(url, str) or not isinstance(issuer, str) or issuer_mismatch:
-                raise KeyFetchError("the discovery document is of another issuer, or names no jwks_uri")
+                raise KeyFetchError("the discovery document belongs to another issuer, or has no jwks_uri")
             self.document, self.issuer = document, config.bound_issuer or issuer
         return url
 
@@ -158,7 +158,7 @@ class KeySet:
         """Fetch one JWKS, and replace the signing keys cached for the source at ``index``."""
         jwks = (await self._get_json(url, client)).get("keys")
         if not isinstance(jwks, list):
-            raise KeyFetchError("the answer is not a key set")
+            raise KeyFetchError("the response is not a key set")
         keys = []
         for jwk in jwks:
             try:

@@ -15,9 +15,9 @@ from .oidc import CallbackParams, PollParams
 
 class LoginParams(Params):
     role: Annotated[str, Field("Name of the role.", LOWER_NAME)] = ""
-    jwt: Annotated[str, Field("The token.", sensitive=True)] = ""
+    jwt: Annotated[str, Field("The signed JWT.", sensitive=True)] = ""
     distributed_claim_access_token: Annotated[
-        str, Field("Access token of the user, to fetch groups that the token does not have.", sensitive=True)
+        str, Field("The user's access token, used to fetch groups that are not in the JWT.", sensitive=True)
     ] = ""
 
 

@@ -92,7 +92,7 @@ class LoginBase(Roles):
             groups = claims.get_groups(payload, role.groups_claim)
             if groups is None:
                 warnings.append(
-                    f'the token has no claim "{role.groups_claim}", so the user counts as a member of no group'
+                    f'the token has no claim "{role.groups_claim}", so the user is not a member of any group'
                 )
             auth = dataclasses.replace(auth, group_aliases=groups or [])
         return Response(auth=auth, warnings=warnings)

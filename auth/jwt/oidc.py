@@ -37,24 +37,26 @@ _PENDING_ERRORS = ("authorization_pending", "slow_down")
 
 class BeginParams(Params):
     role: Annotated[str, Field("Name of the role.", LOWER_NAME)] = ""
-    redirect_uri: Annotated[str, Field("Where the provider sends the browser; one that the role allows.")] = ""
-    client_nonce: Annotated[str, Field("A secret of the client, which it has to repeat.", sensitive=True)] = ""
+    redirect_uri: Annotated[str, Field("URI to which the provider redirects the browser. The role must allow it.")] = ""
+    client_nonce: Annotated[
+        str, Field("Client-generated nonce, which the client must send again to complete the login.", sensitive=True)
+    ] = ""
 
 
 class CallbackParams(Params):
     state: Annotated[str, Field("State of the login, as the provider returned it.")] = ""
     code: Annotated[str, Field("Authorization code of the provider.", sensitive=True)] = ""
     id_token: Annotated[str, Field("ID token, if the provider returns it instead of a code.", sensitive=True)] = ""
-    client_nonce: Annotated[str, Field("The secret with which the client began the login.", sensitive=True)] = ""
-    confirmation: Annotated[str, Field("Shows that the user has confirmed the login.", sensitive=True)] = ""
-    error: Annotated[str, Field("Error of the provider.")] = ""
-    error_description: Annotated[str, Field("Its description.")] = ""
-    error_uri: Annotated[str, Field("A page about it.")] = ""
+    client_nonce: Annotated[str, Field("The nonce with which the client started the login.", sensitive=True)] = ""
+    confirmation: Annotated[str, Field("Proof that the user confirmed the login.", sensitive=True)] = ""
+    error: Annotated[str, Field("Error code returned by the provider.")] = ""
+    error_description: Annotated[str, Field("Description of the provider's error.")] = ""
+    error_uri: Annotated[str, Field("URL of a page that describes the provider's error.")] = ""
 
 
 class PollParams(Params):
     state: Annotated[str, Field("State of the login.")] = ""
-    client_nonce: Annotated[str, Field("The secret with which the client began the login.", sensitive=True)] = ""
+    client_nonce: Annotated[str, Field("The nonce with which the client started the login.", sensitive=True)] = ""
 
 
 class OidcLogins(LoginBase):

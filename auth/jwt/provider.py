@@ -27,7 +27,7 @@ class ProviderError(InvalidRequest):
     """The provider returned an error. ``code`` is an error code from RFC 6749 section 5.2."""
 
     def __init__(self, code: str, description: str) -> None:
-        super().__init__(f"Vault login failed. The provider answered {code}: {description or 'no reason given'}")
+        super().__init__(f"Vault login failed. The provider returned {code}: {description or 'no reason given'}")
         self.code = code
 
 
@@ -82,7 +82,7 @@ class Provider:
         """
         id_token = tokens.get("id_token")
         if not isinstance(id_token, str):
-            raise claims.invalid_token("the provider gave no ID token")
+            raise claims.invalid_token("the provider did not return an ID token")
         payload = dict(await self._keys.verify(id_token))
         if payload.get("iss") != self._keys.issuer:
             raise claims.invalid_token("invalid issuer (iss) claim")
@@ -91,7 +91,7 @@ class Provider:
         if audiences:
             claims.check_audience(payload, audiences)
         if nonce and payload.get("nonce") != nonce:
-            raise claims.invalid_token("the ID token is of another login")
+            raise claims.invalid_token("the ID token belongs to another login")
         now = self._clock.time()
         claims.check_times(payload, now, 0, 0, 0)
         claims.check_login_time(payload, now, max_age)
@@ -107,10 +107,10 @@ class Provider:
         try:
             userinfo = await self._request_json("GET", url, {"Authorization": f"Bearer {token}"})
         except InvalidRequest as error:  # Some providers reject access tokens issued for another API.
-            _log.warning("The userinfo endpoint of %s is not used: %.200r", self._keys.issuer, str(error))
+            _log.warning("ignoring the userinfo endpoint of %s: %.200r", self._keys.issuer, str(error))
             return {}
         if userinfo.get("sub") != subject:
-            raise claims.invalid_token("the provider describes another user")
+            raise claims.invalid_token("the userinfo response is for a different user")
         return {name: value for name, value in userinfo.items() if name not in id_claims}
 
     async def _post(self, endpoint: str, fields: Mapping[str, str]) -> Mapping[str, Any]:

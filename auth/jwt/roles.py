@@ -26,45 +26,66 @@ class Role(StoredRole):
 
     never_empty = ("role_type",)
     role_type: Annotated[
-        str, Field("jwt: the client brings a token; oidc: the user logs in at an OpenID provider.")
+        str, Field("Role type: jwt (the client presents a token) or oidc (the user logs in at an OIDC provider).")
     ] = "oidc"
-    allowed_redirect_uris: Annotated[tuple[str, ...], Field("Where the provider may send the browser.")] = ()
+    allowed_redirect_uris: Annotated[tuple[str, ...], Field("Allowed values of redirect_uri for OIDC logins.")] = ()
     callback_mode: Annotated[
-        str, Field("client: the browser returns to the client; direct: to the server; device: the user types a code.")
+        str,
+        Field(
+            "Callback mode: client (redirect to the client), direct (redirect to the server) or device (the "
+            "user enters a code)."
+        ),
     ] = "client"
-    poll_interval: Annotated[int, Field("Seconds between questions of the client, for direct and device.")] = 0
-    oidc_scopes: Annotated[tuple[str, ...], Field("Scopes to ask for, besides openid.")] = ()
-    max_age: Annotated[int, Field("Seconds since the user's last login at the provider; 0: any.", SECONDS)] = 0
+    poll_interval: Annotated[
+        int, Field("Polling interval of the client, in seconds, in the direct and device modes.")
+    ] = 0
+    oidc_scopes: Annotated[tuple[str, ...], Field("OIDC scopes to request in addition to openid.")] = ()
+    max_age: Annotated[
+        int,
+        Field("Maximum time since the user last authenticated at the provider, in seconds. 0 means no limit.", SECONDS),
+    ] = 0
     oidc_disable_confirmation: Annotated[
-        bool, Field("With direct: do not ask the user whether they have begun the login.")
+        bool, Field("If true, do not prompt the user to confirm the login in direct mode.")
     ] = False
     oauth2_metadata: Annotated[
-        tuple[str, ...], Field("Tokens of the provider for the metadata: access_token, refresh_token, id_token.")
+        tuple[str, ...], Field("Provider tokens to include in the metadata: access_token, refresh_token, id_token.")
     ] = ()
-    verbose_oidc_logging: Annotated[bool, Field("Accepted; claims are never logged.", deprecated=True)] = False
+    verbose_oidc_logging: Annotated[bool, Field("Accepted and ignored. Claims are never logged.", deprecated=True)] = (
+        False
+    )
     user_claim: Annotated[str, Field("Claim that identifies the user.")] = ""
     user_claim_json_pointer: Annotated[bool, Field("Whether user_claim is a JSON pointer.")] = False
     bound_audiences: Annotated[
-        tuple[str, ...], Field("Audiences (aud), one of which the token must have.", LIMITS)
+        tuple[str, ...], Field("If set, the JWT's aud claim must contain one of these audiences.", LIMITS)
     ] = ()
     bound_subject: Annotated[str, Field("Subject (sub) that the token must have.")] = ""
     bound_claims: Annotated[
         Mapping[str, Any],
-        Field("Further claims that the token must have: a value for each, or a list of values.", OBJECT),
+        Field("Additional claims that the JWT must have, each with a value or a list of allowed values.", OBJECT),
     ] = field(default_factory=dict)
-    bound_claims_type: Annotated[str, Field("string, or glob: then * stands for any text in bound_claims.")] = "string"
-    claim_mappings: Annotated[Mapping[str, str], Field("Names of metadata, by the claims they come from.", PAIRS)] = (
-        field(default_factory=dict)
-    )
+    bound_claims_type: Annotated[
+        str, Field("How bound_claims are matched: string (exactly) or glob (* is a wildcard).")
+    ] = "string"
+    claim_mappings: Annotated[
+        Mapping[str, str], Field("Map of claims to the metadata keys that they are copied to.", PAIRS)
+    ] = field(default_factory=dict)
     groups_claim: Annotated[str, Field("Claim with the groups of the user.")] = ""
     clock_skew_leeway: Annotated[
-        int, Field("Seconds by which clocks may differ; 0: 60, below zero: none.", SIGNED_SECONDS)
+        int,
+        Field("Allowed clock skew, in seconds. 0 means 60 seconds, and a negative value disables it.", SIGNED_SECONDS),
     ] = 0
     expiration_leeway: Annotated[
-        int, Field("Lifetime of tokens without exp; 0: 150 seconds, below zero: none.", SIGNED_SECONDS)
+        int,
+        Field(
+            "Assumed lifetime of JWTs without an exp claim. 0 means 150 seconds, and a negative value disables it.",
+            SIGNED_SECONDS,
+        ),
     ] = 0
     not_before_leeway: Annotated[
-        int, Field("Time before exp when tokens without nbf and iat begin; 0: 150 seconds.", SIGNED_SECONDS)
+        int,
+        Field(
+            "How long before exp a JWT without nbf and iat claims becomes valid. 0 means 150 seconds.", SIGNED_SECONDS
+        ),
     ] = 0
     token_policies_template_claims: Annotated[
         bool, Field("Whether {{ .claim }} in token_policies is replaced by the value of the claim.")
@@ -113,7 +134,7 @@ class Role(StoredRole):
 class RoleParams(
     RoleName, TokenParams, fields_of=Role, old=("bound_cidrs", "max_ttl", "num_uses", "period", "policies", "ttl")
 ):
-    refused: ClassVar[Mapping[str, str]] = {"cel_program": "roles with a program are at cel/role/NAME"}
+    refused: ClassVar[Mapping[str, str]] = {"cel_program": "write CEL roles to cel/role/NAME"}
 
 
 class Roles(StoredRoles[Role], ConfigRoutes):

@@ -12,7 +12,7 @@ from ...framework.kubernetes_api import ApiServer, path_of
 from .config import Config
 from .tokens import ServiceAccount
 
-_SERVICE = "the API server of Kubernetes"
+_SERVICE = "the Kubernetes API server"
 
 
 class TokenReviewer(ApiServer):
@@ -35,11 +35,11 @@ class TokenReviewer(ApiServer):
             raise LoginRefused(f"the API server does not accept the token: {reason or 'no reason given'}")
         user = status.get("user") or {}
         if user.get("username") != f"system:serviceaccount:{account.namespace}:{account.name}":
-            raise LoginRefused("the API server says that the token is of somebody else")
+            raise LoginRefused("the API server reports that the token belongs to a different user")
         if user.get("uid") != account.uid:
             raise LoginRefused("the service account was replaced by another one of the same name")
         if audience and audience not in (status.get("audiences") or [audience]):
-            raise LoginRefused(f"the API server does not know the audience {audience!r}")
+            raise LoginRefused(f"the API server did not confirm the audience {audience!r}")
 
     async def labels(self, namespace: str, token: str) -> Mapping[str, str]:
         """Fetch the labels of a namespace. Raises LoginRefused if the request is rejected."""
@@ -73,5 +73,8 @@ class TokenReviewer(ApiServer):
                 raise ServiceUnreachable(_SERVICE, str(error)) from None
             hint = ""
             if error.upstream_status == 401 and not self.has_token:
-                hint = "; set token_reviewer_jwt, because clients can ask it only with tokens for itself"
+                hint = (
+                    "; set token_reviewer_jwt, because a client's token can call the API server only if that "
+                    "is its audience"
+                )
             raise LoginRefused(f"{error}{hint}") from None

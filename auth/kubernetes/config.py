@@ -24,14 +24,14 @@ class Config(Cluster):
     token_reviewer_jwt: Annotated[
         str,
         Field(
-            "Service account token for the TokenReview API. If it is missing, the token of this server's pod is used,"
-            " and outside a cluster the token of the client.",
+            "Service account token for the TokenReview API. Defaults to the token of this server's pod "
+            "or, outside a cluster, the client's token.",
             sensitive=True,
         ),
     ] = field(default="", repr=False)
     pem_keys: Annotated[
         tuple[str, ...],
-        Field("Public keys or certificates, in PEM, that verify the tokens before the API server is asked."),
+        Field("PEM-encoded public keys or certificates that verify tokens before the API server is called."),
     ] = ()
     issuer: Annotated[str, Field("The issuer that tokens must have.", deprecated=True)] = ""
     disable_iss_validation: Annotated[bool, Field("Do not check the issuer of tokens.", deprecated=True)] = True
@@ -68,7 +68,7 @@ class ConfigRoutes(ReadableConfig[Config]):
         config = Config.given(p)
         if not (config.kubernetes_ca_cert or config.disable_local_ca_jwt or await pod_file("ca.crt")):
             raise InvalidRequest(
-                f"kubernetes_ca_cert must be given outside a pod: there is no {SERVICE_ACCOUNT_DIRECTORY}/ca.crt"
+                f"kubernetes_ca_cert must be given outside a pod: {SERVICE_ACCOUNT_DIRECTORY}/ca.crt does not exist"
             )
         req.storage.put(KEY, config.dump())
         warnings = [_ISSUER_WARNING] if config.issuer and config.disable_iss_validation else []

@@ -26,20 +26,20 @@ class Role(StoredRole):
 
     never_empty = ("alias_name_source",)
     bound_service_account_names: Annotated[
-        tuple[str, ...], Field("Service accounts that may log in; * stands for any text.")
+        tuple[str, ...], Field("Names of the service accounts that may log in. Supports * wildcards.")
     ] = ()
     bound_service_account_namespaces: Annotated[
-        tuple[str, ...], Field("Their Kubernetes namespaces; * stands for any text.")
+        tuple[str, ...], Field("Kubernetes namespaces of the service accounts that may log in. Supports * wildcards.")
     ] = ()
     bound_service_account_namespace_selector: Annotated[
-        str, Field("Label selector for further namespaces, as JSON or YAML.")
+        str, Field("Label selector for additional namespaces, as JSON or YAML.")
     ] = ""
     audience: Annotated[str, Field("Audience that tokens must have.")] = ""
     alias_name_source: Annotated[
         str,
         Field(
-            "What identifies a service account: serviceaccount_uid, or serviceaccount_name for namespace and name,"
-            " which a new account with this name has too."
+            "Source of the entity alias: serviceaccount_uid, or serviceaccount_name (namespace and name, "
+            "which a recreated account shares)."
         ),
     ] = "serviceaccount_uid"
 

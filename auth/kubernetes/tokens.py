@@ -35,19 +35,19 @@ def parse(token: str, config: Config, audience: str, now: float) -> ServiceAccou
     claims = _parse_claims(token, config)
     for name in ("exp", "nbf"):
         if not isinstance(claims.get(name, 0), int | float):
-            raise LoginRefused(f"the claim {name} is not a time")
+            raise LoginRefused(f"the claim {name} is not a timestamp")
     if "exp" in claims and claims["exp"] <= now:
         raise LoginRefused("the token has expired")
     if claims.get("nbf", 0) > now + _CLOCK_SKEW_SECONDS:
         raise LoginRefused("the token is not valid yet")
     if config.issuer and not config.disable_iss_validation and claims.get("iss") != config.issuer:
-        raise LoginRefused("the token has another issuer")
+        raise LoginRefused("the token has an unexpected issuer")
     audiences = claims.get("aud", [])
     audiences = [audiences] if isinstance(audiences, str) else audiences
     if not isinstance(audiences, list):
         raise LoginRefused("the claim aud is not a list")
     if audience and audience not in audiences:
-        raise LoginRefused(f"the token is for another audience than {audience!r}")
+        raise LoginRefused(f"the token's audience does not include {audience!r}")
     return _account_from_claims(claims, [str(value) for value in audiences])
 
 
@@ -56,11 +56,11 @@ def _parse_claims(token: str, config: Config) -> Mapping[str, Any]:
     try:
         parsed = WebToken.parse(token)
     except ValueError as error:
-        raise LoginRefused(f"this is not a token of the cluster: {error}") from None
+        raise LoginRefused(f"invalid service account token: {error}") from None
     if config.pem_keys:  # Otherwise only the API server verifies the signature.
         keys = (key for pem in config.pem_keys for key in _parsed_keys(pem))
         if not any(parsed.jws.is_signed_with(key, _ALGORITHMS) for key in keys):
-            raise LoginRefused("no key in pem_keys has signed it")
+            raise LoginRefused("the token is not signed by any key in pem_keys")
     return parsed.claims
 
 

@@ -36,21 +36,23 @@ class Config(StoredRole, DirectorySettings):
 
     never_empty = ("userattr", "userfilter", "groupattr")
     url: shared.Url = shared.DEFAULT_URL
-    userdn: Annotated[str, Field("DN below which the users are.")] = ""
-    userattr: Annotated[str, Field("Attribute that has the name of a user.")] = "cn"
+    userdn: Annotated[str, Field("Base DN under which to search for users.")] = ""
+    userattr: Annotated[str, Field("Attribute that contains the username.")] = "cn"
     userfilter: Annotated[str, Field("Filter that finds a user; can contain {{.UserAttr}} and {{.Username}}.")] = (
         USER_FILTER
     )
-    groupdn: Annotated[str, Field("DN below which the groups are.")] = ""
+    groupdn: Annotated[str, Field("Base DN under which to search for groups.")] = ""
     groupfilter: Annotated[
         str, Field("Filter that finds the groups of a user; can contain {{.Username}} and {{.UserDN}}.")
     ] = _GROUP_FILTER
-    groupattr: Annotated[str, Field("Attribute of what groupfilter finds that has the name or DN of a group.")] = "cn"
+    groupattr: Annotated[
+        str, Field("Attribute of the groupfilter results that contains the name or DN of a group.")
+    ] = "cn"
     binddn: Annotated[str, Field("DN of the account that searches for users and groups.")] = ""
     bindpass: shared.BindPassword = field(default="", repr=False)
     discoverdn: Annotated[bool, Field("Search for users anonymously, if there is no binddn.")] = False
     deny_null_bind: Annotated[
-        bool, Field("Accepted for older clients: an empty password is always refused.", deprecated=True)
+        bool, Field("Accepted for older clients and ignored. An empty password is always rejected.", deprecated=True)
     ] = True
     upndomain: Annotated[str, Field("Log in to Active Directory as USERNAME@UPNDOMAIN.")] = ""
     enable_samaccountname_login: Annotated[
@@ -64,28 +66,28 @@ class Config(StoredRole, DirectorySettings):
     client_tls_cert: shared.ClientCertificate = ""
     client_tls_key: shared.ClientKey = field(default="", repr=False)
     anonymous_group_search: Annotated[bool, Field("Search for groups anonymously.")] = False
-    case_sensitive_names: Annotated[bool, Field("Distinguish upper and lower case in users/ and groups/.")] = False
+    case_sensitive_names: Annotated[bool, Field("If true, names in users/ and groups/ are case-sensitive.")] = False
     use_token_groups: Annotated[
-        bool, Field("Read the groups, with nested ones, from the attribute tokenGroups of Active Directory.")
+        bool, Field("If true, read groups, including nested ones, from the Active Directory tokenGroups attribute.")
     ] = False
     request_timeout: shared.RequestTimeout = shared.REQUEST_SECONDS
     connection_timeout: shared.ConnectionTimeout = shared.CONNECTION_SECONDS
     username_as_alias: Annotated[bool, Field("Identify users by the name with which they log in.")] = False
-    dereference_aliases: Annotated[
-        str, Field("When searches follow aliases in the directory.", choices=_DEREFERENCING)
-    ] = "never"
+    dereference_aliases: Annotated[str, Field("When to dereference aliases in searches.", choices=_DEREFERENCING)] = (
+        "never"
+    )
     max_page_size: Annotated[
-        int, Field("Read the results of searches in pages of this size; 0 or -1, which Terraform sends: at once.")
+        int, Field("Page size of search results. 0 or -1 (which Terraform sends) disables paging.")
     ] = 0
     schema: Annotated[
-        str, Field("How bindpass is changed: openldap, or ad for Active Directory.", choices=_SCHEMAS)
+        str, Field("Directory schema for rotating bindpass: openldap, or ad for Active Directory.", choices=_SCHEMAS)
     ] = "openldap"
-    password_policy: Annotated[str, Field("Password policy for new passwords of bindpass.")] = later_field("")
-    rotation_url: Annotated[str, Field("URL of the server where bindpass is changed, if url is read-only.")] = ""
+    password_policy: Annotated[str, Field("Password policy to use when rotating bindpass.")] = later_field("")
+    rotation_url: Annotated[str, Field("URL of the server on which to rotate bindpass, if url is read-only.")] = ""
     rotation_period: Period = 0
     rotation_schedule: Expression = ""
     rotation_window: Window = 0
-    disable_automated_rotation: Annotated[bool, Field("Pause the changes of bindpass.")] = False
+    disable_automated_rotation: Annotated[bool, Field("If true, pause the automatic rotation of bindpass.")] = False
     due: float = 0.0  # Unix time of the next bindpass rotation, or 0 if none is scheduled.
     next_bindpass: str = field(default="", repr=False)  # Set during a rotation, and after an interrupted one.
     previous_bindpass: str = field(default="", repr=False)

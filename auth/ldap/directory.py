@@ -211,7 +211,7 @@ class Directory(DirectoryConnection):
             return "", config.stored_name(name)
         entries = self.search(config.userdn, self._user_filter(USER_FILTER, username), ["userPrincipalName"])
         if len(entries) != 1:
-            raise DirectoryError(f"{len(entries)} entries below userdn have the userPrincipalName {name!r}")
+            raise DirectoryError(f"{len(entries)} entries under userdn have the userPrincipalName {name!r}")
         dn, attributes = entries[0]
         names = attributes.get("userprincipalname") or [dn.encode()]
         return dn, names[0].decode("utf-8", "replace")

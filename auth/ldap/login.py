@@ -102,7 +102,7 @@ class LoginRoutes(Members):
         try:
             return await self._threads.run(Directory(config.effective_at(self.clock.time())), work)
         except (DirectoryError, TimeoutError) as error:
-            _log.warning("%s: %s", self.context.mount_point, str(error) or "the directory did not answer in time")
+            _log.warning("%s: %s", self.context.mount_point, str(error) or "the directory did not respond in time")
             raise ServiceFailed(
-                "ldap operation failed: the directory cannot be reached; the server's log says why", temporary=True
+                "ldap operation failed: the directory cannot be reached; see the server log for details", temporary=True
             ) from None

@@ -37,9 +37,9 @@ class LdapLogins(LoginRoutes):
         try:
             if await self.system.transact(self._is_due):
                 await self._rotate()
-                _log.info("%s: bindpass was changed on schedule", self.context.mount_point)
+                _log.info("%s: bindpass was rotated on schedule", self.context.mount_point)
         except CaveauError as error:
-            _log.warning("%s: changing bindpass failed and will be retried: %s", self.context.mount_point, error)
+            _log.warning("%s: rotating bindpass failed and will be retried: %s", self.context.mount_point, error)
             self.system.schedule(storage, self.clock.time() + _RETRY_INTERVAL_SECONDS, ROTATION_TASK_ID)
 
     async def _is_due(self, storage: View) -> bool:
@@ -50,7 +50,7 @@ class LdapLogins(LoginRoutes):
         if config is None or not config.due or config.due > now:
             return False
         if config.schedule.missed_window(config.due, now):
-            _log.warning("%s: the window to change bindpass was missed", self.context.mount_point)
+            _log.warning("%s: the rotation window for bindpass was missed", self.context.mount_point)
             self.store_config(storage, config, replace(config, due=config.schedule.next_rotation(now)))
             return False
         return True
@@ -107,7 +107,7 @@ class LdapLogins(LoginRoutes):
         config, now = await self.config(storage), self.clock.time()
         if config is None or (config.binddn, config.bindpass) != (old.binddn, old.bindpass):
             # settle_rotation finds out which password is valid.
-            raise Unavailable("another request has changed bindpass too")
+            raise Unavailable("bindpass was changed by a concurrent request")
         due = config.schedule.next_rotation(now) if config.due else 0.0
         changed = replace(config, bindpass=password, next_bindpass="", previous_bindpass=config.bindpass)
         self.store_config(storage, config, replace(changed, due=due, rotated=now))

@@ -88,7 +88,7 @@ class Okta:
             try:
                 names += [str(group["profile"]["name"]) for group in page]
             except (KeyError, TypeError):
-                raise ApiError("Okta's answer about groups cannot be read") from None
+                raise ApiError("Okta's groups response cannot be read") from None
             if "next" not in links:
                 break
             url = links["next"]
@@ -118,7 +118,7 @@ class Okta:
                 number=None if number is None else int(number),
             )
         except (AttributeError, KeyError, TypeError, ValueError):
-            raise ApiError("Okta's answer cannot be read: check org_name and base_url") from None
+            raise ApiError("Okta's response cannot be read: check org_name and base_url") from None
 
     async def _request_json(
         self,
@@ -144,7 +144,7 @@ class Okta:
         except TransportError as error:
             raise ApiError(f"Okta cannot be reached: {error}") from None
         except orjson.JSONDecodeError:
-            raise ApiError("Okta did not answer with JSON: check org_name and base_url") from None
+            raise ApiError("Okta did not respond with JSON: check org_name and base_url") from None
         except ValueError:
             raise ApiError("Okta's response has a malformed Link header") from None
         if response.status == 200:
@@ -156,4 +156,4 @@ class Okta:
         )
         if response.status in (401, 403) and code not in _API_TOKEN_ERROR_CODES:
             raise CredentialsRejected(f"{summary} (code={code})")
-        raise ApiError(f"Okta answered {response.status}: {summary or 'no reason given'} {code}".rstrip())
+        raise ApiError(f"Okta returned {response.status}: {summary or 'no reason given'} {code}".rstrip())

@@ -31,7 +31,7 @@ class Config(StoredRole):
         str, Field("API token of Okta, to read the groups of users.", LINE, sensitive=True, aliases=("token",))
     ] = field(default="", repr=False)
     base_url: Annotated[str, Field("Domain of Okta, if it is not okta.com.")] = ""
-    bypass_okta_mfa: Annotated[bool, Field("Do not ask for Okta's second factor.")] = False
+    bypass_okta_mfa: Annotated[bool, Field("If true, skip Okta MFA.")] = False
 
     @property
     def url(self) -> str:
@@ -56,10 +56,7 @@ class Config(StoredRole):
     def warnings(self) -> list[str]:
         if not self.bypass_okta_mfa:
             return []
-        return [
-            "bypass_okta_mfa is set: Okta's second factor is not asked for, and users whose password has expired may "
-            "still log in"
-        ]
+        return ["bypass_okta_mfa is set: Okta MFA is skipped, and users whose password has expired may still log in"]
 
 
 class ConfigParams(TokenParams, fields_of=Config, old=("max_ttl", "ttl")):

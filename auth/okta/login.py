@@ -31,10 +31,8 @@ class LoginParams(Params):
     username: Annotated[str, Field("Name of the user at Okta.", ANY_CASE)]
     password: Annotated[str, Field("Password of the user.", LINE, sensitive=True)] = ""
     totp: Annotated[str, Field("Passcode of Okta Verify or Google Authenticator.", LINE, sensitive=True)] = ""
-    provider: Annotated[str, Field("Whose second factor to use, if there are several: okta or google.")] = ""
-    nonce: Annotated[
-        str, Field("Random text of the client, with which it gets the number that the user has to choose.")
-    ] = ""
+    provider: Annotated[str, Field("MFA provider to use if the user has several: okta or google.")] = ""
+    nonce: Annotated[str, Field("Client-generated nonce, used to retrieve the answer to a number challenge.")] = ""
 
 
 class NonceParams(Params):

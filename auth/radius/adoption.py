@@ -12,8 +12,8 @@ async def adopt(engine: Engine, old: OldMount, new: NewMount) -> None:
     if old.get("config") is not None:
         new.retire(
             "config",
-            "answers without a Message-Authenticator are accepted as before, although they can be forged: set"
-            " require_message_authenticator if the RADIUS server sends it",
+            "responses without a Message-Authenticator are accepted as before, although they can be "
+            "forged: set require_message_authenticator if the RADIUS server sends it",
         )
     await adopt_entry(old, new, "config", Config, convert=lambda _: {"require_message_authenticator": False})
     await adopt_members(old, new, "user")

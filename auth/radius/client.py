@@ -59,7 +59,7 @@ async def verify_password(config: Config, username: str, password: str) -> bool:
         reason = (
             exchange.discard_reason
             or str(error)
-            or "no answer in time: does the server know this client and its secret?"
+            or "timed out: check that the RADIUS server is configured with this client and its secret"
         )
         raise NoResponse(f"{config.host}:{config.port}: {reason}") from None
     finally:
@@ -83,16 +83,16 @@ class _Exchange(asyncio.DatagramProtocol):
         try:
             reply = self._request.CreateReply(packet=data)
             if not self._request.VerifyReply(reply, data):
-                self.discard_reason = "its answer has a wrong signature: is the secret correct?"
+                self.discard_reason = "its response has a wrong signature: is the secret correct?"
             elif self._config.require_message_authenticator and not reply.message_authenticator:
                 self.discard_reason = (
-                    "its answer has no Message-Authenticator, so it could be forged: update the server, or unset "
-                    "require_message_authenticator"
+                    "its response has no Message-Authenticator, so it could be forged: update the "
+                    "server, or unset require_message_authenticator"
                 )
             else:
                 self.response.set_result(reply)
         except (PacketError, ValueError):
-            self.discard_reason = "its answer is not a RADIUS packet"
+            self.discard_reason = "its response is not a RADIUS packet"
 
     def error_received(self, error: Exception) -> None:
         if not self.response.done():

@@ -25,17 +25,15 @@ class Config(StoredRole):
     """The stored configuration."""
 
     host: Annotated[str, Field("Name or address of the RADIUS server.")] = ""
-    port: Annotated[int, Field("Its UDP port.")] = 1812
-    secret: Annotated[str, Field("Secret that it shares with this server.", LINE, sensitive=True)] = field(
-        default="", repr=False
-    )
+    port: Annotated[int, Field("UDP port of the RADIUS server.")] = 1812
+    secret: Annotated[str, Field("RADIUS shared secret.", LINE, sensitive=True)] = field(default="", repr=False)
     unregistered_user_policies: Annotated[tuple[str, ...], Field("Policies of users that have none of their own.")] = ()
-    dial_timeout: Annotated[int, Field("Time for looking up the host; 0: 10 seconds.", SECONDS)] = 10
-    read_timeout: Annotated[int, Field("Time for an answer; 0: 10 seconds.", SECONDS)] = 10
+    dial_timeout: Annotated[int, Field("Timeout for resolving the host. 0 means 10 seconds.", SECONDS)] = 10
+    read_timeout: Annotated[int, Field("Timeout for a response. 0 means 10 seconds.", SECONDS)] = 10
     nas_port: Annotated[int, Field("Attribute NAS-Port of the requests.")] = 10
     nas_identifier: Annotated[str, Field("Attribute NAS-Identifier of the requests.")] = ""
     require_message_authenticator: Annotated[
-        bool, Field("Refuse answers without a Message-Authenticator, which others can forge (CVE-2024-3596).")
+        bool, Field("If true, reject responses without a Message-Authenticator, which can be forged (CVE-2024-3596).")
     ] = True
 
     def check(self) -> None:

@@ -102,7 +102,8 @@ class RadiusLogins(Users, ConfigRoutes):
             raise ServiceUnreachable("the RADIUS server", str(error)) from None
         except ChallengeRequired as challenge:  # Not counted as a failed login, since the password may be correct.
             raise InvalidRequest(
-                f"the RADIUS server asks for more than this password: {str(challenge)[:_MAX_CHALLENGE_LENGTH]!r}. Many"
-                " servers take a code together with the password"
+                "the RADIUS server requires an additional challenge response: "
+                f"{str(challenge)[:_MAX_CHALLENGE_LENGTH]!r}. Many servers accept a code together with "
+                "the password"
             ) from None
         raise InvalidCredentials(_DENIED_MESSAGE, known=True)

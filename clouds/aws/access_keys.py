@@ -20,7 +20,7 @@ async def create_access_key(api: AwsApi[C], user: str, role: AssumedRole | None 
     result = await api.iam("CreateAccessKey", role, UserName=user)
     key, secret = (result.findtext(f"AccessKey/{name}", "") for name in ("AccessKeyId", "SecretAccessKey"))
     if not (key and secret):
-        raise AwsError("AWS has created no access key")
+        raise AwsError("AWS did not return an access key")
     return Credentials(key, secret)
 
 

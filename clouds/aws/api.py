@@ -195,7 +195,7 @@ class AwsApi(Generic[C]):
         response = await self._call("sts", address, region, credentials, action, parameters)
         result = response.find(f"{action}Result")
         if result is None:
-            raise AwsError(f"AWS has answered {action} without a result")
+            raise AwsError(f"the AWS response to {action} contains no result")
         return result
 
     async def _call(
@@ -230,7 +230,7 @@ async def get_ambient_credentials(
     except ValueError as error:
         raise AwsError(str(error)) from None
     if credentials is None:
-        raise InvalidRequest("there are no credentials for AWS: set access_key and secret_key in its configuration")
+        raise InvalidRequest("no AWS credentials are available: set access_key and secret_key in the configuration")
     check_recipients("AWS", *urls, allowed=allowed)
     return credentials
 
@@ -241,7 +241,7 @@ def parse_sts_credentials(result: Element) -> Credentials:
         result.findtext(f"Credentials/{name}", "") for name in ("AccessKeyId", "SecretAccessKey", "SessionToken")
     )
     if not (key and secret and token):
-        raise AwsError("AWS has answered without credentials")
+        raise AwsError("the AWS response contains no credentials")
     return Credentials(key, secret, token)
 
 
@@ -260,6 +260,6 @@ def _parse_error(response: Element | None) -> tuple[str, str]:
     """Return the error code and message of an error response."""
     error = None if response is None else response.find(".//Error")
     if error is None:
-        return "", "the answer is not XML that AWS documents"
+        return "", "the response is not in the expected XML format"
     code = error.findtext("Code", "")
     return code, f"{code}: {error.findtext('Message', '')}"[:500]

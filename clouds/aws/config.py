@@ -19,15 +19,17 @@ from .signature import Credentials
 class AwsConfig(AutomatedRotation):
     """The stored AWS connection settings."""
 
-    access_key: Annotated[
-        str, Field("Access key for requests to AWS. If it is missing, the server's own credentials are used.")
-    ] = ""
-    secret_key: Annotated[str, Field("Its secret key.", LINE, sensitive=True)] = field(default="", repr=False)
-    iam_endpoint: Annotated[str, Field("URL of IAM, instead of Amazon's.")] = ""
-    sts_endpoint: Annotated[str, Field("URL of STS, instead of Amazon's.")] = ""
+    access_key: Annotated[str, Field("AWS access key ID. If omitted, the server's own credentials are used.")] = ""
+    secret_key: Annotated[str, Field("AWS secret access key.", LINE, sensitive=True)] = field(default="", repr=False)
+    iam_endpoint: Annotated[str, Field("Custom URL of the IAM API.")] = ""
+    sts_endpoint: Annotated[str, Field("Custom URL of the STS API.")] = ""
     sts_region: Annotated[str, Field("Region of sts_endpoint.")] = ""
     max_retries: Annotated[
-        int, Field("How often a failed request to AWS is repeated, if there is time; -1: the default, 3.")
+        int,
+        Field(
+            "Maximum number of retries of a failed request to AWS, within the request timeout. -1 means the "
+            "default of 3."
+        ),
     ] = -1
 
     @property

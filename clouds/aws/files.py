@@ -36,7 +36,7 @@ def load_profile(name: str = "", file: str = "") -> Mapping[str, str]:
             raise ValueError(f"{path} cannot be read") from None
         settings |= parser[section] if parser.has_section(section) else {}
     if not settings and name != "default":
-        raise ValueError(f"there is no profile {name} in {config} or {file}")
+        raise ValueError(f"profile {name} not found in {config} or {file}")
     return settings
 
 
@@ -70,5 +70,5 @@ def _credentials_from_botocore(name: str, file: str) -> Credentials | None:
         resolved = session.get_credentials()
         frozen = resolved and resolved.get_frozen_credentials()
     except (BotoCoreError, ClientError) as error:
-        raise ValueError(f"AWS has given no credentials: {error}") from None
+        raise ValueError(f"failed to get AWS credentials: {error}") from None
     return Credentials(frozen.access_key, frozen.secret_key, frozen.token or "") if frozen else None

@@ -125,11 +125,11 @@ async def _request_text(
     except TransportError as error:
         if optional:
             return ""
-        raise ValueError(f"{url} cannot be asked for credentials: {error}") from None
+        raise ValueError(f"failed to request credentials from {url}: {error}") from None
     text = response.body.decode(errors="replace")
     if response.status == 200 or optional:
         return text if response.status == 200 else ""
-    raise ValueError(f"{url} refused credentials with status {response.status}: {text[:300]}")
+    raise ValueError(f"{url} rejected the credentials request with status {response.status}: {text[:300]}")
 
 
 async def _assume_web_identity(
@@ -193,4 +193,4 @@ def _parse_credentials(response: str, *path: str) -> ExpiringCredentials:
             parse_rfc3339(expires) if isinstance(expires, str) else float(expires)
         ) - _EXPIRY_MARGIN_SECONDS
     except (ValueError, KeyError, TypeError, AttributeError):
-        raise ValueError("the answer of AWS has no credentials") from None
+        raise ValueError("the AWS response contains no credentials") from None

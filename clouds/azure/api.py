@@ -55,7 +55,7 @@ class AzureClient:
         """
         parts = path.strip("/").split("/")
         if not all(part.strip(".") and part.isprintable() and len(part) <= _MAX_NAME_LENGTH for part in parts):
-            raise InvalidRequest("a name of an Azure resource has other characters")
+            raise InvalidRequest("an Azure resource name contains invalid characters")
         url = f"{api}{quote(path, safe='/$')}" + (f"?{urlencode(query)}" if query else "")
         retries["temporary"] = (_CONCURRENCY_ERROR, *retries.get("temporary", ()))
         token = await self._get_token(api, audience or api)
@@ -105,7 +105,7 @@ class AzureClient:
         metadata, uses_host_identity = env_metadata or self._metadata, not (env_metadata or is_application)
         needs_library = uses_host_identity and await asyncio.to_thread(identity.needs_msal, metadata)
         if not (is_application or metadata or needs_library):
-            raise InvalidRequest("there are no credentials for Azure: set client_id and client_secret in config")
+            raise InvalidRequest("no Azure credentials are available: set client_id and client_secret in config")
         check_recipients("Azure", access.login_endpoint, api, allowed=self._ambient_permission)
         if is_application:
             credential = {"client_secret": secret} if secret else await asyncio.to_thread(identity.client_assertion)

@@ -71,7 +71,7 @@ class Applications:
             repeatable=False, temporary=(RESOURCE_NOT_FOUND,),
         )  # fmt: skip
         if not (response.get("secretText") and response.get("keyId")):
-            raise ApiError("Azure has created no secret")
+            raise ApiError("Azure did not return a secret")
         return Secret(response["keyId"], response["secretText"])
 
     async def remove_secret(self, id: str, key_id: str) -> None:

@@ -31,16 +31,18 @@ DEFAULT_SECRET_TTL_SECONDS = 4380 * 3600
 class AzureAccess(AutomatedRotation):
     """The stored Azure connection settings. ``with_defaults`` fills in the missing ones."""
 
-    tenant_id: Annotated[str, Field("Id of the tenant (directory).")] = ""
+    tenant_id: Annotated[str, Field("ID of the tenant (directory).")] = ""
     environment: Annotated[str, Field("AzurePublicCloud (default), AzureUSGovernmentCloud or AzureChinaCloud.")] = ""
-    client_id: Annotated[str, Field("Id of the application as which this server asks Azure.")] = ""
-    client_secret: Annotated[str, Field("Its secret.", LINE, sensitive=True)] = field(default="", repr=False)
+    client_id: Annotated[str, Field("Client ID of the application with which this server authenticates to Azure.")] = ""
+    client_secret: Annotated[str, Field("Client secret of the application.", LINE, sensitive=True)] = field(
+        default="", repr=False
+    )
     root_password_ttl: Annotated[
-        int, Field("Lifetime of the secrets that rotate-root creates; 0: half a year, the default.", SECONDS)
+        int, Field("Lifetime of the secrets that rotate-root creates. 0 means the default of six months.", SECONDS)
     ] = DEFAULT_SECRET_TTL_SECONDS
-    login_endpoint: Annotated[str, Field("URL of Microsoft's identity platform, instead of that of the cloud.")] = ""
-    management_endpoint: Annotated[str, Field("URL of the Resource Manager, instead of that of the cloud.")] = ""
-    graph_endpoint: Annotated[str, Field("URL of Microsoft Graph, instead of that of the cloud.")] = ""
+    login_endpoint: Annotated[str, Field("Custom URL of the Microsoft identity platform.")] = ""
+    management_endpoint: Annotated[str, Field("Custom URL of Azure Resource Manager.")] = ""
+    graph_endpoint: Annotated[str, Field("Custom URL of Microsoft Graph.")] = ""
     client_secret_key_id: str = ""  # Azure's ID of the secret, known after a rotation.
     client_secret_ends: float = 0.0  # Unix time at which the secret expires, or 0 if unknown.
 

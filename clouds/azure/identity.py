@@ -26,7 +26,7 @@ def client_assertion() -> dict[str, str]:
     try:
         token = Path(os.environ.get("AZURE_FEDERATED_TOKEN_FILE", "")).read_text()
     except (OSError, UnicodeDecodeError):
-        raise InvalidRequest("AZURE_FEDERATED_TOKEN_FILE names no file with the token of this pod") from None
+        raise InvalidRequest("AZURE_FEDERATED_TOKEN_FILE does not point to a file with the token of this pod") from None
     return {
         "client_assertion_type": "urn:ietf:params:oauth:client-assertion-type:jwt-bearer",
         "client_assertion": token.strip(),

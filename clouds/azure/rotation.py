@@ -22,8 +22,8 @@ from .config import DEFAULT_SECRET_TTL_SECONDS, AzureAccess
 A = TypeVar("A", bound=AzureAccess)
 
 _AMBIGUOUS_SECRET_WARNING = (
-    "The old secret stays valid, because the application has several that begin like it. Delete it yourself in a few"
-    " minutes, when the new one is in use."
+    "The old secret stays valid, because the application has several secrets with the same prefix. "
+    "Delete it manually in a few minutes, when the new one is in use."
 )
 
 
@@ -104,7 +104,7 @@ async def _configured_application(applications: Applications, config: AzureAcces
     """Look up the application with the configured ``client_id``. Raises InvalidRequest if it does not exist."""
     application = await applications.find_by("appId", config.client_id)
     if application is None:
-        raise InvalidRequest("Azure does not know the application in client_id")
+        raise InvalidRequest("the application in client_id was not found in Azure")
     return application
 
 

@@ -156,7 +156,7 @@ class GoogleClient:
             file = await asyncio.to_thread(_gcloud_credentials_file)
         metadata = env_metadata or metadata
         if not (file or metadata):
-            raise InvalidRequest("there are no credentials for Google Cloud: set credentials in config")
+            raise InvalidRequest("no Google Cloud credentials are available: set credentials in config")
         check_recipients("Google Cloud", *self.config.recipients, allowed=self._ambient_permission)
         if not file:  # cloud.google.com/compute/docs/metadata/overview
             url = f"http://{metadata}/computeMetadata/v1/instance/service-accounts/default/token"

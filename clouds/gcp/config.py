@@ -36,13 +36,14 @@ class GoogleConfig(AutomatedRotation):
     credentials: Annotated[
         str,
         Field(
-            "JSON key of the service account that asks Google. If it is missing, that of the file in"
-            " GOOGLE_APPLICATION_CREDENTIALS is used.",
+            "JSON key of the service account that calls Google Cloud. Defaults to the file in "
+            "GOOGLE_APPLICATION_CREDENTIALS.",
             sensitive=True,
         ),
     ] = field(default="", repr=False)
     custom_endpoint: Annotated[
-        dict[str, str], Field("Other URLs of Google's services, by their names, such as api, iam, crm, compute.", PAIRS)
+        dict[str, str],
+        Field("Custom URLs of Google Cloud APIs, by service name, such as api, iam, crm or compute.", PAIRS),
     ] = field(default_factory=dict)
 
     def check(self) -> None:
@@ -51,7 +52,9 @@ class GoogleConfig(AutomatedRotation):
             parse_key(self.credentials)
         for service in self.custom_endpoint:
             if not _SERVICE.fullmatch(service):
-                raise InvalidRequest(f"custom_endpoint has names of services, such as iam, not {service[:64]!r}")
+                raise InvalidRequest(
+                    f"the keys of custom_endpoint must be service names, such as iam, not {service[:64]!r}"
+                )
             check_url(f"custom_endpoint {service}", self.url(service))
         AutomatedRotation.check(self)
         if (self.rotation_period or self.rotation_schedule) and not self.credentials:

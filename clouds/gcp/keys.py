@@ -36,8 +36,8 @@ async def list_keys_before_create(google: GoogleClient, account: str) -> list[st
     key_ids = [*await list_keys(google, account)]
     if len(key_ids) >= _MAX_KEYS:
         raise InvalidRequest(
-            f"the service account has {_MAX_KEYS} keys already, and Google allows no more: revoke leases that are not"
-            " needed any more, or delete other keys"
+            f"the service account has {_MAX_KEYS} keys already, which is Google's limit: revoke unused "
+            "leases, or delete other keys"
         )
     return key_ids
 
@@ -57,7 +57,7 @@ async def create_key(
     body = {"keyAlgorithm": algorithm, "privateKeyType": type}
     response = await google.request("POST", "iam", f"{account}/keys", body=body, repeatable=False, fresh=fresh)
     if not (isinstance(response.get("name"), str) and isinstance(response.get("privateKeyData"), str)):
-        raise InvalidRequest("Google has created no key")
+        raise InvalidRequest("Google did not return a key")
     return response
 
 

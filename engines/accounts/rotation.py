@@ -67,7 +67,7 @@ class AccountEngine(Engine):
         try:
             await self.rotators[kind].rotate_if_due(name)
         except CaveauError as error:
-            _log.warning("changing the %s password of %s failed and will be retried: %s", kind, name, error)
+            _log.warning("rotating the %s password of %s failed and will be retried: %s", kind, name, error)
             self.system.schedule(storage, self.clock.time() + _RETRY_INTERVAL_SECONDS, id)
 
 
@@ -202,7 +202,7 @@ class PasswordRotator(ABC, Generic[R]):
             if record is None or is_not_due(record):
                 return False
             if record.missed_window(record.due, now):
-                _log.warning("the window to change the %s password of %s was missed", self.kind, name)
+                _log.warning("the window to rotate the %s password of %s was missed", self.kind, name)
                 self.store_and_schedule(view, name, record, replace(record, due=record.next_rotation(now)))
                 return False
             return True
@@ -210,7 +210,7 @@ class PasswordRotator(ABC, Generic[R]):
         if await self.engine.system.transact(check_schedule):
             await self._retry_pending(name)
             await self.rotate(name, unless=is_not_due)  # A request may have rotated it in the meantime.
-            _log.info("the %s password of %s was changed on schedule", self.kind, name)
+            _log.info("the %s password of %s was rotated on schedule", self.kind, name)
 
     async def _retry_pending(self, name: str) -> None:
         """Retry the last pending rotation if the account does not accept its password.
@@ -294,7 +294,7 @@ class PasswordRotator(ABC, Generic[R]):
             return None
         if self.get_password(record) != self.get_password(old):
             # Recovery finds out which password is valid.
-            raise Unavailable("another request has changed the password too")
+            raise Unavailable("the password was changed by a concurrent request")
         stored = self.with_password(record, password, self.engine.clock.time())
         self.store_and_schedule(view, name, record, stored)
         await self.pending.remove(view, name, password)

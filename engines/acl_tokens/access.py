@@ -30,10 +30,12 @@ class Access(Settings):
     address: Annotated[str, Field("URL of the server, or its host and port.", LINE)] = ""
     token: Annotated[
         str,
-        Field("Token that may create others. Without one, the ACL system is bootstrapped.", LINE, sensitive=True),
+        Field(
+            "Token with permission to create tokens. If omitted, the ACL system is bootstrapped.", LINE, sensitive=True
+        ),
     ] = field(default="", repr=False)
     ca_cert: Annotated[str, Field("CA certificates of the server, in PEM. Default: those of the system.")] = ""
-    client_cert: Annotated[str, Field("Certificate that is shown to the server, in PEM.")] = ""
+    client_cert: Annotated[str, Field("PEM-encoded client certificate for TLS.")] = ""
     client_key: Annotated[str, Field("Private key of client_cert, in PEM.", sensitive=True)] = field(
         default="", repr=False
     )
@@ -84,7 +86,9 @@ class AccessRoutes(StoredConfig[A]):
         """
         access: A | None = await self.system.transact(self.config)
         if access is None:
-            raise InvalidRequest(f"there is no {self.service} server yet: write its address and token to config/access")
+            raise InvalidRequest(
+                f"no {self.service} server is configured: write its address and token to config/access"
+            )
         async with self._client_lock:
             if self._cached_client is None or self._cached_client[0] != access:
                 old, self._cached_client = self._cached_client, (access, await self._create_client(access))

@@ -44,7 +44,7 @@ class AclApi:
         """Create a token and return it with its ``AccessorID`` and ``SecretID``. Raises ApiError."""
         created = await self.request("PUT", "acl/token", token)
         if not isinstance(created, dict) or not created.get("SecretID"):
-            raise ApiError(f"{self._service} has answered without a token")
+            raise ApiError(f"{self._service} responded without a token")
         return created
 
     async def delete_token(self, accessor: str, scope: Mapping[str, str] = NOTHING) -> None:
@@ -110,13 +110,11 @@ class AclApi:
         if response.status >= 300:
             reason = " ".join(response.body.decode(errors="replace").split())[:_MAX_REASON_LENGTH]
             error_type = RequestRejected if response.status < 500 else ApiError
-            raise error_type(f"{self._service} answered {response.status}: {reason}", response.status)
+            raise error_type(f"{self._service} returned {response.status}: {reason}", response.status)
         try:
             return orjson.loads(response.body) if response.body else None
         except ValueError:
-            raise ApiError(
-                f"{self._service} has answered without JSON: is the address right?", response.status
-            ) from None
+            raise ApiError(f"{self._service} did not respond with JSON: check the address", response.status) from None
 
     async def close(self) -> None:
         await self._client.close()

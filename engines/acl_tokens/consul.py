@@ -48,23 +48,23 @@ class Role(Settings):
     service_identities: Annotated[
         tuple[str, ...],
         Field(
-            "Services as which the tokens may act, such as web or web:dc1,dc2. Several are separated by semicolons.",
+            "Service identities of the tokens, such as web or web:dc1,dc2, separated by semicolons.",
             Wire(STRINGS.name, STRINGS.schema, _parse_identities, list),
         ),
     ] = ()
     node_identities: Annotated[
-        tuple[str, ...], Field("Nodes as which the tokens may act, each with its datacenter, such as node1:dc1.")
+        tuple[str, ...], Field("Node identities of the tokens, each with its datacenter, such as node1:dc1.")
     ] = ()
     consul_namespace: Annotated[str, Field("Namespace of the tokens, in Consul Enterprise.")] = ""
     partition: Annotated[str, Field("Admin partition of the tokens, in Consul Enterprise.")] = ""
-    local: Annotated[bool, Field("The tokens are valid only in the datacenter of the server.")] = False
-    ttl: Annotated[int, Field("Lifetime of a token; 0: that of the mount.", SECONDS, aliases=("lease",))] = 0
-    max_ttl: Annotated[int, Field("Maximum lifetime of a token; 0: that of the mount.", SECONDS)] = 0
+    local: Annotated[bool, Field("If true, tokens are valid only in the server's datacenter.")] = False
+    ttl: Annotated[int, Field("TTL of tokens. 0 uses the mount's setting.", SECONDS, aliases=("lease",))] = 0
+    max_ttl: Annotated[int, Field("Maximum TTL of tokens. 0 uses the mount's setting.", SECONDS)] = 0
     policy: Annotated[
         str, Field("Rules of the tokens as base64, for Consul 1.10 and earlier.", deprecated=True)
     ] = ""  # fmt: skip
     token_type: Annotated[
-        str, Field("client; or management for tokens that may do everything.", deprecated=True)
+        str, Field("Token type: client, or management for unrestricted access.", deprecated=True)
     ] = "client"  # fmt: skip
 
     def check(self) -> None:
@@ -74,13 +74,14 @@ class Role(Settings):
         allowed = (self.consul_policies, self.consul_roles, self.service_identities, self.node_identities, self.policy)
         if self.token_type == "client" and not any(allowed):
             raise InvalidRequest(
-                "the tokens could do nothing: set consul_policies, consul_roles, service_identities or node_identities"
+                "the tokens would have no permissions: set consul_policies, consul_roles, "
+                "service_identities or node_identities"
             )
 
     def warnings(self) -> list[str]:
         """Return warnings about management tokens and legacy policies."""
         if self.token_type == "management":
-            return ["the tokens may do everything: token_type=management is the policy global-management"]
+            return ["the tokens have unrestricted access: token_type=management attaches the global-management policy"]
         if self.policy:
             return ["Consul 1.11 and later do not accept policy: create it in Consul, and name it in consul_policies"]
         return []
@@ -156,7 +157,7 @@ class Consul(TokenRoutes[ConsulAccess, Role]):
         """Read the Consul connection settings, without secrets."""
         access = await self.config(req.storage)
         if access is None:  # Terraform's provider crashes on an empty response.
-            raise InvalidRequest("there is no Consul server yet: write its address and token to config/access")
+            raise InvalidRequest("no Consul server is configured: write its address and token to config/access")
         return access.wire()
 
     @update("config/access", external=True)

@@ -40,7 +40,7 @@ _MAX_TOKEN_NAME_LENGTH = 256  # in Nomad 0.8.4 and later
 
 @dataclass(frozen=True, slots=True)
 class NomadAccess(Access):
-    max_token_name_length: Annotated[int, Field("The longest name of a token; 0: 256 bytes.")] = 0
+    max_token_name_length: Annotated[int, Field("Maximum length of token names. 0 means 256 bytes.")] = 0
 
     @property
     def url(self) -> str:
@@ -55,8 +55,8 @@ class AccessParams(Params, fields_of=NomadAccess):
 class LeaseConfig(Settings):
     """The stored lease settings (``config/lease``), which apply to all tokens."""
 
-    ttl: Annotated[int, Field("Lifetime of a token; 0: that of the mount.", SECONDS)] = 0
-    max_ttl: Annotated[int, Field("Maximum lifetime of a token; 0: that of the mount.", SECONDS)] = 0
+    ttl: Annotated[int, Field("TTL of tokens. 0 uses the mount's setting.", SECONDS)] = 0
+    max_ttl: Annotated[int, Field("Maximum TTL of tokens. 0 uses the mount's setting.", SECONDS)] = 0
 
 
 class LeaseConfigParams(Params, fields_of=LeaseConfig):
@@ -68,7 +68,7 @@ class Role(Settings):
     """A stored Nomad role."""
 
     policies: Annotated[tuple[str, ...], Field("Policies of the tokens.")] = ()
-    global_: Annotated[bool, Field("The tokens are valid in all regions.")] = False
+    global_: Annotated[bool, Field("If true, tokens are valid in all regions.")] = False
     type: str = "client"
 
     def check(self) -> None:
@@ -77,14 +77,16 @@ class Role(Settings):
         if self.type == "client" and not self.policies:
             raise InvalidRequest("policies cannot be empty when using client tokens")
         if self.type == "management" and self.policies:
-            raise InvalidRequest("policies should be empty when using management tokens, which may do everything")
+            raise InvalidRequest(
+                "policies should be empty when using management tokens, which have unrestricted access"
+            )
 
     def wire(self) -> dict[str, Any]:
         return {"policies": self.policies, "global": self.global_, "type": self.type}
 
 
 class RoleParams(RoleName, fields_of=Role):
-    type: Annotated[str, Field("client; or management for tokens that may do everything.")] = "client"
+    type: Annotated[str, Field("Token type: client, or management for unrestricted access.")] = "client"
 
 
 class Nomad(TokenRoutes[NomadAccess, Role]):

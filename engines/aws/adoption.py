@@ -71,7 +71,7 @@ def _convert_settings(settings_class: type[S], stored: Mapping[str, Any], **extr
 
 def _convert_role(stored: Mapping[str, Any]) -> Role:
     if stored.get("invalid_data"):
-        raise InvalidRequest("it was invalid on the old server, too")
+        raise InvalidRequest("it was already invalid on the old server")
     legacy = bool(stored.get("prohibit_flexible_cred_path"))
     return _convert_settings(Role, stored, credential_types=tuple(stored["credential_types"]), legacy=legacy)
 

@@ -35,19 +35,21 @@ LEASE_CONFIG_KEY = "lease"
 class RootConfig(AwsConfig):
     """The configuration as stored."""
 
-    region: Annotated[
-        str, Field("Region of AWS. Default: that of the server's environment (AWS_REGION), or us-east-1.")
-    ] = ""
+    region: Annotated[str, Field("AWS region. Defaults to the server's AWS_REGION, or us-east-1.")] = ""
     sts_fallback_endpoints: Annotated[
         tuple[str, ...], Field("URLs of STS that are tried in this order if sts_endpoint cannot be reached.")
     ] = ()
-    sts_fallback_regions: Annotated[tuple[str, ...], Field("The region of each of these URLs.")] = ()
+    sts_fallback_regions: Annotated[tuple[str, ...], Field("Region of each URL in sts_fallback_endpoints.")] = ()
     username_template: Annotated[str, Field("Template for the names of users and sessions.")] = (
         DEFAULT_USERNAME_TEMPLATE
     )
-    role_arn: Annotated[str, Field("Accepted, but without effect: a role for workload identity federation.")] = ""
-    identity_token_audience: Annotated[str, Field("Accepted, but without effect, like role_arn.")] = ""
-    identity_token_ttl: Annotated[int, Field("Accepted, but without effect, like role_arn.", SECONDS)] = 0
+    role_arn: Annotated[str, Field("Accepted and ignored. Workload identity federation is not supported.")] = ""
+    identity_token_audience: Annotated[
+        str, Field("Accepted and ignored. Workload identity federation is not supported.")
+    ] = ""
+    identity_token_ttl: Annotated[
+        int, Field("Accepted and ignored. Workload identity federation is not supported.", SECONDS)
+    ] = 0
 
     @property
     def home_region(self) -> str:
@@ -95,9 +97,11 @@ def generate_username(template: str, kind: str, display_name: str, role: str, no
 class LeaseConfig(Settings):
     """``config/lease`` as stored."""
 
-    lease: Annotated[int, Field("Lifetime of IAM users; 0: that of the mount.", SECONDS, answered="string")] = 0
+    lease: Annotated[
+        int, Field("Lease duration of IAM users. 0 uses the mount's setting.", SECONDS, answered="string")
+    ] = 0
     lease_max: Annotated[
-        int, Field("Maximum lifetime of IAM users; 0: that of the mount.", SECONDS, answered="string")
+        int, Field("Maximum lease duration of IAM users. 0 uses the mount's setting.", SECONDS, answered="string")
     ] = 0
 
 

@@ -26,10 +26,10 @@ _CREATION_WINDOW_SECONDS = 600  # allows for request duration and clock skew
 
 
 class CredentialParams(RoleName):
-    role_arn: Annotated[str, Field("Role of AWS to assume, if the role here allows several.")] = ""
-    role_session_name: Annotated[str, Field("Name of its session. Default: a new name.")] = ""
+    role_arn: Annotated[str, Field("ARN of the AWS role to assume, if the Caveau role allows several.")] = ""
+    role_session_name: Annotated[str, Field("Session name of the assumed role. Defaults to a generated name.")] = ""
     ttl: Annotated[int, Field("Lifetime of temporary credentials. Default: default_sts_ttl, or one hour.", SECONDS)] = 0
-    mfa_code: Annotated[str, Field("Code of the device in mfa_serial_number.", sensitive=True)] = ""
+    mfa_code: Annotated[str, Field("Code from the MFA device in mfa_serial_number.", sensitive=True)] = ""
 
 
 class CredentialRoutes(EventuallyConsistent, ConfigRoutes, AwsRoles):
@@ -90,7 +90,7 @@ class CredentialRoutes(EventuallyConsistent, ConfigRoutes, AwsRoles):
         """Create the IAM user ``user`` for the role ``name``, and return its access key with a lease."""
         if len(user) > _MAX_NAME_LENGTH:
             raise InvalidRequest(
-                f"username_template makes a name with more than {_MAX_NAME_LENGTH} characters: use truncate"
+                f"username_template produces a name with more than {_MAX_NAME_LENGTH} characters: use truncate"
             )
         await req.intend("creds", {"username": user})
         try:
@@ -100,7 +100,7 @@ class CredentialRoutes(EventuallyConsistent, ConfigRoutes, AwsRoles):
                 self._rejected_users.add(user)
             if error.code == "EntityAlreadyExists":
                 raise InvalidRequest(
-                    f"the user {user} exists already: add {{{{random 20}}}} to username_template"
+                    f"the user {user} already exists: add {{{{random 20}}}} to username_template"
                 ) from None
             raise
         key = await users.provision(api, user, role, name)

@@ -31,7 +31,7 @@ _ALLOWED_TYPES_BY_SETTING = {
 }
 """The credential types for which each setting is allowed."""
 _LEGACY_WARNING = (
-    "policy and arn are old parameters: use policy_document, policy_arns or role_arns, with a credential_type"
+    "policy and arn are deprecated parameters: use policy_document, policy_arns or role_arns, with a credential_type"
 )
 
 
@@ -42,12 +42,13 @@ class Role(Settings):
     """
 
     credential_types: tuple[str, ...] = ()
-    role_arns: Annotated[tuple[str, ...], Field("Roles of AWS that may be assumed.")] = ()
+    role_arns: Annotated[tuple[str, ...], Field("ARNs of the AWS roles that may be assumed.")] = ()
     policy_arns: Annotated[
-        tuple[str, ...], Field("Managed policies: those of a new user, or a limit for temporary credentials.", LIMITS)
+        tuple[str, ...],
+        Field("ARNs of managed policies. They are attached to new users, or restrict temporary credentials.", LIMITS),
     ] = ()
     policy_document: Annotated[
-        str, Field("A policy (JSON): that of a new user, or a limit for temporary credentials.")
+        str, Field("JSON policy document. It is attached to new users, or restricts temporary credentials.")
     ] = ""
     iam_groups: Annotated[
         tuple[str, ...], Field("Groups of new users. Temporary credentials are limited to their policies.", LIMITS)
@@ -56,14 +57,14 @@ class Role(Settings):
     session_tags: Annotated[dict[str, str], Field("Tags of the sessions of assumed roles.", PAIRS)] = field(
         default_factory=dict
     )
-    external_id: Annotated[str, Field("External id that the assumed role requires.")] = ""
-    default_sts_ttl: Annotated[int, Field("Lifetime of temporary credentials; 0: one hour.", SECONDS)] = 0
-    max_sts_ttl: Annotated[int, Field("Their maximum lifetime; 0: that of the mount.", SECONDS)] = 0
+    external_id: Annotated[str, Field("External ID that the assumed role requires.")] = ""
+    default_sts_ttl: Annotated[int, Field("Default TTL of temporary credentials. 0 means one hour.", SECONDS)] = 0
+    max_sts_ttl: Annotated[int, Field("Maximum TTL of temporary credentials. 0 uses the mount's setting.", SECONDS)] = 0
     user_path: Annotated[str, Field("Path of new users, such as /apps/.")] = ""
     permissions_boundary_arn: Annotated[str, Field("Policy that limits the permissions of new users.")] = ""
     mfa_serial_number: Annotated[
         str,
-        Field("ARN or number of the device whose codes session_token needs, if access_key belongs to a user with one."),
+        Field("ARN or serial number of the MFA device for session_token, if the user of access_key has one."),
     ] = ""
     legacy: bool = False
 
@@ -97,11 +98,11 @@ class Role(Settings):
         if self.legacy:
             warnings.append(_LEGACY_WARNING)
         elif self.credential_types == (ASSUMED,) and not self.role_arns:
-            warnings.append("role_arns is missing: until it is set, nobody gets credentials.")
+            warnings.append("role_arns is missing: no credentials can be issued until it is set.")
         elif self.credential_types == (USER,) and not (self.policy_document or self.policy_arns or self.iam_groups):
             warnings.append("New users have no permissions: set policy_arns, policy_document or iam_groups.")
         if self.mfa_serial_number and SESSION not in self.credential_types:
-            warnings.append("mfa_serial_number has no effect: only a session_token needs codes of this device.")
+            warnings.append("mfa_serial_number has no effect: it applies only to session_token.")
         return warnings
 
     def wire(self) -> dict[str, Any]:
@@ -109,7 +110,7 @@ class Role(Settings):
 
 
 class RoleParams(RoleName, fields_of=Role):
-    credential_type: Annotated[str, Field("What clients get.", choices=TYPES)] = ""
+    credential_type: Annotated[str, Field("Type of credentials to issue.", choices=TYPES)] = ""
     policy: Annotated[str, Field("Use policy_document.", deprecated=True)] = ""
     arn: Annotated[str, Field("Use role_arns or policy_arns.", deprecated=True)] = ""
 

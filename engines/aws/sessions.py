@@ -38,7 +38,8 @@ async def get_federation_token(api: AwsApi[RootConfig], role: Role, name: str, t
     """
     if len(name) > _MAX_NAME_LENGTH:
         raise InvalidRequest(
-            f"username_template makes a name with more than {_MAX_NAME_LENGTH} characters for .Type STS: use truncate"
+            f"username_template produces a name with more than {_MAX_NAME_LENGTH} characters for .Type "
+            "STS: use truncate"
         )
     limits = await _session_policy_params(api, role)
     if not limits:  # the credentials would have all permissions of the configured user

@@ -40,10 +40,10 @@ class StaticRole(Schedule):
     """
 
     username: Annotated[str, Field("An existing IAM user.")] = ""
-    assume_role_arn: Annotated[str, Field("Role to assume in the account of the user, if that is another one.")] = ""
-    assume_role_session_name: Annotated[str, Field("Name of the session of this role.")] = ""
-    external_id: Annotated[str, Field("External id that this role requires.")] = ""
-    metadata: Annotated[dict[str, str], Field("Notes of your own.", PAIRS)] = field(default_factory=dict)
+    assume_role_arn: Annotated[str, Field("ARN of the role to assume if the user is in another account.")] = ""
+    assume_role_session_name: Annotated[str, Field("Session name of the assumed role.")] = ""
+    external_id: Annotated[str, Field("External ID that the assumed role requires.")] = ""
+    metadata: Annotated[dict[str, str], Field("Custom metadata.", PAIRS)] = field(default_factory=dict)
     id: str = ""
     access_key: str = ""
     secret_key: str = field(default="", repr=False)
@@ -115,7 +115,7 @@ class StaticRoleRoutes(ConfigRoutes):
         if (role.username, role.assumed) != (old.username, old.assumed):
             id = await _user_id(await self.system.transact(self.api), role)
             if id != old.id:
-                raise InvalidRequest("username is another user now: create another static role for it")
+                raise InvalidRequest("username now refers to a different IAM user: create another static role for it")
         if "rotation_period" in changes or "rotation_schedule" in changes:
             role = replace(role, due=role.next_rotation(self.clock.time()))
         await self.system.transact(partial(self.store_static_role, name=p.name, old=old, new=role))
@@ -161,7 +161,7 @@ class StaticRoleRoutes(ConfigRoutes):
                 if role is not None:
                     await self._rotate_key(name, role)
         except CaveauError as error:
-            _log.warning("the access key of the static role %s was not replaced: %s", name, error)
+            _log.warning("failed to rotate the access key of the static role %s: %s", name, error)
             self.system.schedule(storage, self.clock.time() + _RETRY_INTERVAL_SECONDS, id)
 
     async def _due_role(self, view: View, name: str) -> StaticRole | None:
@@ -172,7 +172,7 @@ class StaticRoleRoutes(ConfigRoutes):
         if role is None or role.due > now:
             return None
         if role.missed_window(role.due, now):
-            _log.warning("the window to replace the access key of the static role %s was missed", name)
+            _log.warning("the window to rotate the access key of the static role %s was missed", name)
             await self.store_static_role(view, name, role, replace(role, due=role.next_rotation(now)))
             return None
         return role
@@ -186,7 +186,9 @@ class StaticRoleRoutes(ConfigRoutes):
             api = await self.system.transact(self.api)
             id = await _user_id(api, role)
             if role.id not in ("", id):
-                raise InvalidRequest(f"{role.username} is another user now: create another static role for it")
+                raise InvalidRequest(
+                    f"{role.username} now refers to a different IAM user: create another static role for it"
+                )
             keys = await list_access_keys(api, role.username, role.assumed)
             details = {"name": name, "username": role.username, "role": role.assumed, "others": [*keys]}
             async with self.system.intend("static", details) as intent:

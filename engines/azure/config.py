@@ -25,11 +25,15 @@ _NO_FEDERATION_WARNING = (
 class Config(AzureAccess):
     """The configuration as stored."""
 
-    subscription_id: Annotated[str, Field("Accepted, but without effect: each role names its own scopes.")] = ""
-    identity_token_audience: Annotated[str, Field("Accepted, but without effect.")] = ""
-    identity_token_ttl: Annotated[int, Field("Accepted, but without effect.", SECONDS)] = 0
+    subscription_id: Annotated[str, Field("Accepted and ignored. Each role specifies its own scopes.")] = ""
+    identity_token_audience: Annotated[str, Field("Accepted and ignored.")] = ""
+    identity_token_ttl: Annotated[int, Field("Accepted and ignored.", SECONDS)] = 0
     seamless_rotation: Annotated[
-        bool, Field("Whether new static roles replace their secret in time, and two are valid for a while.")
+        bool,
+        Field(
+            "If true, new static roles rotate their secret before it expires, and both secrets are valid for "
+            "a grace period."
+        ),
     ] = True
 
     def check(self) -> None:

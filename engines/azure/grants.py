@@ -28,7 +28,7 @@ def _parse_grants(raw: Any) -> list[dict[str, Any]]:
     if not all(isinstance(item, dict) for item in items):
         raise ValueError("expected a JSON list of objects")
     if len(items) > _MAX_GRANTS:
-        raise ValueError(f"there are more than {_MAX_GRANTS}")
+        raise ValueError(f"there are more than {_MAX_GRANTS} entries")
     return [{key: str(value or "") for key, value in item.items()} for item in items]
 
 
@@ -67,7 +67,7 @@ def assignment_id(name: str, role: Grant) -> str:
 async def _resolve_role(azure: AzureClient, role: Grant) -> Grant:
     id, name, scope = role.get("role_id", ""), role.get("role_name", ""), role.get("scope", "")
     if not scope or not (id or name):
-        raise InvalidRequest("each of azure_roles needs a scope, and role_name or role_id")
+        raise InvalidRequest("each entry of azure_roles needs a scope, and role_name or role_id")
     api = azure.access.management_endpoint
     definition: Mapping[str, Any]
     if id:
@@ -89,7 +89,7 @@ async def _resolve_role(azure: AzureClient, role: Grant) -> Grant:
 async def _resolve_group(azure: AzureClient, group: Grant) -> Grant:
     id, name = group.get("object_id", ""), group.get("group_name", "")
     if not (id or name):
-        raise InvalidRequest("each of azure_groups needs group_name or object_id")
+        raise InvalidRequest("each entry of azure_groups needs group_name or object_id")
     api = azure.access.graph_endpoint
     match: Mapping[str, Any]
     if id:

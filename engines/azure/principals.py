@@ -41,7 +41,7 @@ class Principals:
         body = {"displayName": name, "signInAudience": audience or "AzureADMyOrg", "tags": list(tags)}
         created = await self._azure.request("POST", self._graph, "/v1.0/applications", body=body, repeatable=False)
         if not (created.get("id") and created.get("appId")):
-            raise ApiError("Azure has created no application")
+            raise ApiError("Azure did not return an application")
         return created
 
     async def create(self, client_id: str) -> str:
@@ -90,7 +90,7 @@ class Principals:
         except ApiError as error:
             if error.upstream_status not in (401, 403) and error.code != "ScopeLocked":
                 raise
-            _log.warning("Azure keeps a role assignment of a deleted service principal, %s: %s", assignment, error)
+            _log.warning("failed to remove a role assignment of a deleted service principal, %s: %s", assignment, error)
 
     async def _remove(self, kind: str, id: str, *, permanently: bool) -> None:
         """Soft-delete a directory object and, if ``permanently`` is set, purge it from the deleted items."""
@@ -102,7 +102,7 @@ class Principals:
             removed = await self._delete(self._graph, f"/v1.0/directory/deletedItems/{id}", **retries)
             if deleted and not removed:
                 raise InvalidRequest(
-                    "Azure has deleted the service principal, but not for ever yet: this is tried again"
+                    "Azure has deleted the service principal, but not yet permanently: this will be retried"
                 )
 
     async def _assign(self, assignment: str, role: Grant, id: str) -> None:

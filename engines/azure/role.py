@@ -17,7 +17,7 @@ AUDIENCES = (
     "", "AzureADMyOrg", "AzureADMultipleOrgs", "AzureADandPersonalMicrosoftAccount", "PersonalMicrosoftAccount",
 )  # fmt: skip
 _MAX_TAG_LENGTH = 256
-Metadata = Annotated[Mapping[str, str], Field("Pairs of text that are shown together with credentials.", PAIRS)]
+Metadata = Annotated[Mapping[str, str], Field("Key-value pairs that are returned with the credentials.", PAIRS)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,15 +35,21 @@ class Role(Settings):
         tuple[Grant, ...], Field("Groups to join: a JSON list of objects with group_name or object_id.", GRANTS)
     ] = ()
     application_object_id: Annotated[
-        str, Field("Object id of an existing application, which gets a new secret for each client.")
+        str, Field("Object ID of an existing application, for which each request creates a new secret.")
     ] = ""
     persist_app: Annotated[bool, Field("Keep one service principal as long as the role exists.")] = False
-    permanently_delete: Annotated[bool, Field("Delete service principals so that nobody can restore them.")] = False
-    sign_in_audience: Annotated[str, Field("Whose accounts can sign in to the application.", choices=AUDIENCES)] = ""
+    permanently_delete: Annotated[
+        bool, Field("If true, delete service principals permanently, so that they cannot be restored.")
+    ] = False
+    sign_in_audience: Annotated[str, Field("Account types that can sign in to the application.", choices=AUDIENCES)] = (
+        ""
+    )
     tags: Annotated[tuple[str, ...], Field("Tags of the application.")] = ()
-    ttl: Annotated[int, Field("Lifetime of credentials; 0: that of the mount.", SECONDS)] = 0
-    max_ttl: Annotated[int, Field("Maximum lifetime of credentials; 0: that of the mount.", SECONDS)] = 0
-    explicit_max_ttl: Annotated[int, Field("The same, also for credentials that exist already.", SECONDS)] = 0
+    ttl: Annotated[int, Field("TTL of credentials. 0 uses the mount's setting.", SECONDS)] = 0
+    max_ttl: Annotated[int, Field("Maximum TTL of credentials. 0 uses the mount's setting.", SECONDS)] = 0
+    explicit_max_ttl: Annotated[
+        int, Field("Explicit maximum TTL, which also applies to existing credentials.", SECONDS)
+    ] = 0
     metadata: Metadata = field(default_factory=dict)
     client_id: str = ""
     persistent: Mapping[str, Any] = field(default_factory=dict)
@@ -54,7 +60,7 @@ class Role(Settings):
             if 0 < limits[longer] < limits[shorter]:
                 raise InvalidRequest(f"{shorter} cannot be greater than {longer}")
         if any(" " in tag or len(tag) > _MAX_TAG_LENGTH for tag in self.tags):
-            raise InvalidRequest(f"each of tags has at most {_MAX_TAG_LENGTH} characters, and no spaces")
+            raise InvalidRequest(f"each tag must have at most {_MAX_TAG_LENGTH} characters, and no spaces")
         if self.application_object_id:
             if self.permanently_delete:
                 raise InvalidRequest("permanently_delete must be false if application_object_id is provided")

@@ -96,7 +96,8 @@ class AzureRoles(PrincipalLifecycle, StoredRoles[Role]):
         details = await (await self.principals()).applications.get(application)
         if details is None:
             raise InvalidRequest(
-                f"Azure knows no application with the object id {application[:64]!r}. Its client id is another one"
+                f"no application with the object ID {application[:64]!r} was found in Azure. Note that "
+                "the object ID is not the client ID"
             )
         client_id = str(details["appId"])
         await self.reject_root_application(client_id)

@@ -20,7 +20,7 @@ class StaticCredentialParams(StaticRoleName):
 
 
 class TokenParams(StaticRoleName):
-    scope: Annotated[str, Field("What the token is for, such as https://graph.microsoft.com/.default.")] = ""
+    scope: Annotated[str, Field("Scope of the token, such as https://graph.microsoft.com/.default.")] = ""
 
 
 class StaticCredentialRoutes(StaticRoleRoutes):

@@ -29,16 +29,25 @@ class StaticRole(Settings):
     there is none.
     """
 
-    application_object_id: Annotated[str, Field("Object id of an existing application.")] = ""
+    application_object_id: Annotated[str, Field("Object ID of an existing application.")] = ""
     rotation_period: Annotated[
-        int, Field("How long a secret is valid; 0: two years, the default.", SECONDS, aliases=("ttl",))
+        int, Field("How long a secret is valid. 0 means the default of two years.", SECONDS, aliases=("ttl",))
     ] = _TWO_YEARS
     metadata: Metadata = field(default_factory=dict)
     seamless_rotation: Annotated[
-        bool, Field("Replace the secret in time by one that Azure knows already. Default: as in config.")
+        bool,
+        Field(
+            "If true, rotate the secret before it expires, to one that has already propagated in Azure. "
+            "Defaults to the setting in config."
+        ),
     ] = True
     rotation_grace_period: Annotated[
-        int, Field("How long both are valid then; 0: 5 minutes, the default; -1: not at all.", SIGNED_SECONDS)
+        int,
+        Field(
+            "How long both secrets are valid after a seamless rotation. 0 means the default of 5 minutes, "
+            "and -1 disables the overlap.",
+            SIGNED_SECONDS,
+        ),
     ] = 300
     client_id: str = ""
     secrets: tuple[StaticSecret, ...] = field(default=(), repr=False)

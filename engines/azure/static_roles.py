@@ -34,9 +34,9 @@ class StaticRoleName(Params):
 
 
 class StaticRoleParams(StaticRoleName, fields_of=StaticRole):
-    secret_id: Annotated[str, Field("Azure's id of a secret that the application has already.")] = ""
-    client_secret: Annotated[str, Field("This secret itself.", LINE, sensitive=True)] = ""
-    expiration: Annotated[str, Field("Accepted, but Azure is asked when the secret ends.")] = ""
+    secret_id: Annotated[str, Field("Azure ID of an existing secret of the application.")] = ""
+    client_secret: Annotated[str, Field("Value of the existing secret.", LINE, sensitive=True)] = ""
+    expiration: Annotated[str, Field("Accepted and ignored. The expiration time is read from Azure.")] = ""
     defer_initial_creds: Annotated[
         bool,
         Field(
@@ -215,7 +215,7 @@ class StaticRoleRoutes(CredentialRoutes):
                     self._notify_rotation(name)
                 await self._reconcile_secrets(name, role)
         except CaveauError as error:
-            _log.warning("the secret of the static role %s was not replaced: %s", name, error)
+            _log.warning("failed to rotate the secret of the static role %s: %s", name, error)
             self.system.schedule(storage, self.clock.time() + _RETRY_INTERVAL_SECONDS, id)
 
 

@@ -37,15 +37,17 @@ _PLACEHOLDERS = ("{{password}}", "'{{password}}'")
 class Connection(AutomatedRotation):
     """A stored connection. ``details`` are the plugin's settings. The rotation schedule applies to the root user."""
 
-    plugin_name: Annotated[str, Field("Kind of database, such as postgresql-database-plugin.")] = ""
-    plugin_version: Annotated[str, Field("Version of a registered plugin. Others have one version.")] = ""
-    allowed_roles: Annotated[tuple[str, ...], Field("Roles that may use the connection; * stands for any text.")] = ()
+    plugin_name: Annotated[str, Field("Name of the database plugin, such as postgresql-database-plugin.")] = ""
+    plugin_version: Annotated[str, Field("Version of a registered plugin. Built-in plugins have only one version.")] = (
+        ""
+    )
+    allowed_roles: Annotated[tuple[str, ...], Field("Roles that may use the connection. Supports * wildcards.")] = ()
     root_rotation_statements: Annotated[
-        tuple[str, ...], Field("Statements that change the password of the root user.", STRINGS)
+        tuple[str, ...], Field("Statements that rotate the password of the root user.", STRINGS)
     ] = ()
     password_policy: Annotated[str, Field("Password policy for new passwords.")] = ""
     skip_static_role_import_rotation: Annotated[
-        bool, Field("Leave the passwords of users as they are when their static roles are created.")
+        bool, Field("If true, do not rotate a user's password when its static role is created.")
     ] = False
     details: Mapping[str, Any] = field(default_factory=dict, repr=False)
     # Whether to verify the connection before changes are stored.
@@ -176,6 +178,6 @@ def connection_warnings(details: Mapping[str, Any], updates: Mapping[str, Any]) 
         )
     if updates.get("tls_certificate_key"):
         warnings.append(
-            "tls_certificate_key contains a private key, and everybody who may read this connection can see it."
+            "tls_certificate_key contains a private key, which is visible to anyone who can read this connection."
         )
     return warnings

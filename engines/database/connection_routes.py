@@ -51,7 +51,8 @@ class ConnectionParams(ConnectionName, fields_of=Connection):
     open = True
 
     verify_connection: Annotated[
-        bool, Field("Log in to the database before the settings are stored. The default for changes is the last value.")
+        bool,
+        Field("If true, verify the connection before storing the settings. Updates default to the previous value."),
     ] = True
 
 

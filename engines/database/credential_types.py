@@ -57,7 +57,9 @@ def config_warnings(kind: str, config: Mapping[str, str]) -> list[str]:
     ignored, supported = sorted(config.keys() - _SETTINGS_BY_TYPE[kind]), ", ".join(sorted(_SETTINGS_BY_TYPE[kind]))
     names = ", ".join(name[:64] for name in ignored)
     return (
-        [f"credential_config ignored these unrecognized settings: [{names}]; {kind} has {supported}"] if names else []
+        [f"credential_config ignored these unrecognized settings: [{names}]; {kind} supports {supported}"]
+        if names
+        else []
     )
 
 
@@ -65,7 +67,7 @@ def check_support(server: DatabaseServer, kind: str) -> None:
     """Raise InvalidRequest if the database does not support the credential type ``kind``."""
     if kind not in server.credential_types:
         raise InvalidRequest(
-            f"unsupported credential_type {kind!r}: this database has {', '.join(sorted(server.credential_types))}"
+            f"unsupported credential_type {kind!r}: this database supports {', '.join(sorted(server.credential_types))}"
         )
 
 

@@ -20,7 +20,7 @@ from .roles import DatabaseRoles, Role
 from .servers import Credential, DatabaseServer, PluginRolledBack, Refused
 
 _log = logging.getLogger(__name__)
-_TRUNCATED_WARNING = "the name of the user was shortened to {longest} bytes: use truncate in its template"
+_TRUNCATED_WARNING = "the username was shortened to {longest} bytes: use truncate in its template"
 _EXPIRATION_MARGIN_SECONDS = 5  # A user expires in the database this long after its lease.
 
 
@@ -77,12 +77,12 @@ class CredentialRoutes(ConnectionRoutes, DatabaseRoles):
             # user may not check, continue only if the template generates random names.
             try:
                 if await server.exists(username):
-                    raise InvalidRequest(f"the user {username!r} exists already: add {{{{random 20}}}} to its template")
+                    raise InvalidRequest(f"the user {username!r} already exists: add {{{{random 20}}}} to its template")
             except Refused:
                 if render(template, fields, now) == full_username:
                     raise InvalidRequest(
-                        f"the root user may not look whether the user {username!r} exists: add {{{{random 20}}}} to "
-                        "its template"
+                        f"the root user lacks permission to check whether the user {username!r} exists: "
+                        "add {{random 20}} to its template"
                     ) from None
             await req.intend("creds", internal)
             await server.create(statements, username, credential, expiration)
@@ -116,8 +116,8 @@ class CredentialRoutes(ConnectionRoutes, DatabaseRoles):
     async def warn_about_orphaned_user(self, req: Request, intent: Intent) -> None:
         """Log a warning that an interrupted request may have left a user whose name and password are both unknown."""
         _log.warning(
-            "the database %s may have a user of the role %s that nobody needs, created at %s: the plugin has not "
-            "answered",
+            "the database %s may have an orphaned user of the role %s, created at %s: the plugin did not "
+            "respond",
             intent.details["db_name"], intent.details["role"], rfc3339(intent.time),
         )  # fmt: skip
 

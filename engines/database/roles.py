@@ -15,7 +15,7 @@ from ..stored_roles import RoleName, RoleRoutes
 from .credential_types import CREDENTIAL_TYPES, SECRET_SETTINGS, check_config, config_warnings
 
 DbName = Annotated[str, Field("Name of the connection.")]
-CredentialType = Annotated[str, Field("What users log in with.", choices=CREDENTIAL_TYPES)]
+CredentialType = Annotated[str, Field("Type of credential to generate.", choices=CREDENTIAL_TYPES)]
 CredentialConfig = Annotated[
     dict[str, Any], Field("Settings of the credential type, such as password_policy or key_bits.", PAIRS)
 ]
@@ -38,17 +38,17 @@ class Role(Settings):
     credential_config: CredentialConfig = field(default_factory=dict)
     creation_statements: Annotated[tuple[str, ...], Field("Statements that create a user.", STRINGS)] = ()
     revocation_statements: Annotated[
-        tuple[str, ...], Field("Statements that remove a user. Default: those of the database.", STRINGS)
+        tuple[str, ...], Field("Statements that remove a user. Defaults to the plugin's statements.", STRINGS)
     ] = ()
     rollback_statements: Annotated[
         tuple[str, ...], Field("Statements that remove a user whose creation has failed.", STRINGS)
     ] = ()
     renew_statements: Annotated[
         tuple[str, ...],
-        Field("Statements that extend the validity of a user. Default: those of the database.", STRINGS),
+        Field("Statements that extend the validity of a user. Defaults to the plugin's statements.", STRINGS),
     ] = ()
-    default_ttl: Annotated[int, Field("Lifetime of a user; 0: that of the mount.", SECONDS)] = 0
-    max_ttl: Annotated[int, Field("Maximum lifetime of a user; 0: that of the mount.", SECONDS)] = 0
+    default_ttl: Annotated[int, Field("Default TTL of credentials. 0 uses the mount's setting.", SECONDS)] = 0
+    max_ttl: Annotated[int, Field("Maximum TTL of credentials. 0 uses the mount's setting.", SECONDS)] = 0
 
     def wire(self) -> dict[str, Any]:
         data = Settings.wire(self)

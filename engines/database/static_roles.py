@@ -26,8 +26,8 @@ from .roles import CredentialConfig, CredentialParams, CredentialType, DbName, r
 from .servers import DatabaseServer, Refused
 
 _UNKNOWN_PASSWORD_MESSAGE = (
-    "the password is unknown until its first change: write it to static-roles/{name} as password, or change it with "
-    "rotate-role/{name}"
+    "the password is unknown until its first rotation: write it to static-roles/{name} as password, or "
+    "rotate it with rotate-role/{name}"
 )
 
 
@@ -44,13 +44,17 @@ class StaticRole(AutomatedRotation):
     credential_type: CredentialType = "password"
     credential_config: CredentialConfig = field(default_factory=dict)
     rotation_statements: Annotated[
-        tuple[str, ...], Field("Statements that change the password. Default: those of the database.", STRINGS)
+        tuple[str, ...], Field("Statements that rotate the password. Defaults to the plugin's statements.", STRINGS)
     ] = ()
     skip_import_rotation: Annotated[
-        bool, Field("Leave the user's password as it is until the first change that is due. Default: the connection's.")
+        bool,
+        Field(
+            "If true, keep the user's password until the first scheduled rotation. Defaults to the "
+            "connection's setting."
+        ),
     ] = False
     password: Annotated[
-        str, Field("The password that the user has already.", LINE, sensitive=True, aliases=("self_managed_password",))
+        str, Field("Current password of the user.", LINE, sensitive=True, aliases=("self_managed_password",))
     ] = field(default="", repr=False)
     rotated: float = 0.0
 
@@ -61,7 +65,9 @@ class StaticRole(AutomatedRotation):
         if not self.username:
             raise InvalidRequest("username is a required field to create a static account")
         if self.credential_type == "client_certificate":
-            raise InvalidRequest("static roles have no client certificates: use a role, which issues one for each user")
+            raise InvalidRequest(
+                "static roles do not support client certificates: use a dynamic role, which issues one for each user"
+            )
         AutomatedRotation.check(self)
         if not (self.rotation_period or self.rotation_schedule):
             raise InvalidRequest("rotation_period is required to create static accounts")

@@ -26,8 +26,8 @@ Scopes = Annotated[tuple[str, ...], Field("OAuth scopes of access tokens.")]
 class AccountParams(Name):
     """The parameters that rolesets and static accounts have in common."""
 
-    secret_type: Annotated[str, Field("What clients get.", choices=(TOKEN, KEY))] = TOKEN
-    bindings: Annotated[str, Field("Roles by resource, in HCL or JSON, perhaps in base64.", BINDINGS)] = ""
+    secret_type: Annotated[str, Field("Type of secret to generate.", choices=(TOKEN, KEY))] = TOKEN
+    bindings: Annotated[str, Field("IAM roles by resource, in HCL or JSON, optionally base64-encoded.", BINDINGS)] = ""
     token_scopes: Scopes = ()
 
 

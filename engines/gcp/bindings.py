@@ -49,7 +49,7 @@ def parse_bindings(text: str) -> dict[str, list[str]]:
         document = parse_hcl(decode_text(text))
         for item in document.items:
             if item.key != "resource":
-                raise HclError(f"there is only resource, not {item.key[:64]!r}", item.line)
+                raise HclError(f"expected a resource block, not {item.key[:64]!r}", item.line)
         for (name,), block, line in document.blocks("resource", 1):
             resources.parse(name)
             bindings[name] = [*dict.fromkeys([*bindings.get(name, ()), *_parse_roles(block, line)])]
@@ -65,7 +65,7 @@ def _parse_roles(block: Block, line: int) -> list[str]:
     roles = []
     for item in block.items:
         if item.key != "roles" or not isinstance(item.value, list):
-            raise HclError("a resource has only roles, which are a list", item.line)
+            raise HclError("a resource block may contain only a list of roles", item.line)
         for role in item.value:
             if not isinstance(role, str) or not _ROLE.fullmatch(role):
                 raise HclError(

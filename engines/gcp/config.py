@@ -18,8 +18,8 @@ _NO_FEDERATION_WARNING = (
     "server's own are used."
 )
 _REPEATING_NAMES_WARNING = (
-    "username_template has neither random nor unix_time, but a service account needs another id than the one before: a "
-    "roleset cannot get new bindings, and cannot be rotated"
+    "username_template uses neither random nor unix_time, but each service account needs a different ID "
+    "from the one before: rolesets cannot get new bindings or be rotated"
 )
 _ACCOUNT_ID = re.compile(r"(?=.{6,30}$)[a-z][-a-z0-9]*[a-z0-9]")
 _MAX_ID_LENGTH = 30
@@ -29,16 +29,24 @@ _MAX_ID_LENGTH = 30
 class Config(GoogleConfig):
     """The configuration as stored."""
 
-    ttl: Annotated[int, Field("Lifetime of service account keys; 0: that of the mount.", SECONDS)] = 0
-    max_ttl: Annotated[int, Field("Maximum lifetime of service account keys; 0: that of the mount.", SECONDS)] = 0
+    ttl: Annotated[int, Field("TTL of service account keys. 0 uses the mount's setting.", SECONDS)] = 0
+    max_ttl: Annotated[int, Field("Maximum TTL of service account keys. 0 uses the mount's setting.", SECONDS)] = 0
     username_template: Annotated[
-        str, Field("Template for the ids of new service accounts. Default: vault, the roleset and the time.")
+        str,
+        Field(
+            "Template for the IDs of new service accounts. By default, they consist of vault, the roleset "
+            "name and the time."
+        ),
     ] = ""
     service_account_email: Annotated[
-        str, Field("Accepted, but without effect: an account for workload identity federation.")
+        str, Field("Accepted and ignored. Workload identity federation is not supported.")
     ] = ""
-    identity_token_audience: Annotated[str, Field("Accepted, but without effect, like service_account_email.")] = ""
-    identity_token_ttl: Annotated[int, Field("Accepted, but without effect, like service_account_email.", SECONDS)] = 0
+    identity_token_audience: Annotated[
+        str, Field("Accepted and ignored. Workload identity federation is not supported.")
+    ] = ""
+    identity_token_ttl: Annotated[
+        int, Field("Accepted and ignored. Workload identity federation is not supported.", SECONDS)
+    ] = 0
 
     def check(self) -> None:
         GoogleConfig.check(self)

@@ -28,7 +28,7 @@ class ImpersonatedAccount(Settings):
 
     service_account_email: Annotated[str, Field("E-mail address of the service account.")] = ""
     token_scopes: Scopes = ()
-    ttl: Annotated[int, Field("Lifetime of access tokens; 0: that in config, and at most an hour.", SECONDS)] = 0
+    ttl: Annotated[int, Field("TTL of access tokens. 0 uses the TTL in config, up to one hour.", SECONDS)] = 0
     project: str = ""
 
     def check(self) -> None:

@@ -122,8 +122,11 @@ class Provisioning(KeyRoutes):
         except (CaveauError, TimeoutError) as error:
             if not is_stored:
                 raise
-            reason = str(error) or "Google does not answer"
-            return [f"what {unused['email']} had before could not be removed yet, which will be repeated: {reason}"]
+            reason = str(error) or "Google is not responding"
+            return [
+                f"the previous resources of {unused['email']} could not be removed yet, and this will be "
+                f"retried: {reason}"
+            ]
         return []
 
     @recover("account")

@@ -22,9 +22,11 @@ _CREATE_EVENT = "gcp/key-create"
 
 
 class KeyParams(Name):
-    key_algorithm: Annotated[str, Field("Algorithm of the key, with Google's name.")] = DEFAULT_KEY_ALGORITHM
-    key_type: Annotated[str, Field("Format of the key, with Google's name: also TYPE_PKCS12_FILE.")] = DEFAULT_KEY_TYPE
-    ttl: Annotated[int, Field("Lifetime of the key. Default: that in config.", SECONDS)] = 0
+    key_algorithm: Annotated[str, Field("Key algorithm, as named by Google Cloud.")] = DEFAULT_KEY_ALGORITHM
+    key_type: Annotated[str, Field("Key format, as named by Google Cloud, such as TYPE_PKCS12_FILE.")] = (
+        DEFAULT_KEY_TYPE
+    )
+    ttl: Annotated[int, Field("TTL of the key. Defaults to the TTL in config.", SECONDS)] = 0
 
 
 class SecretRoutes(Provisioning):

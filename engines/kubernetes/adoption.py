@@ -38,7 +38,7 @@ async def adopt(engine: Engine, old: OldMount, new: NewMount) -> None:
                 role.check()
                 await validate_role_syntax(role, time.time())
             except InvalidRequest as error:
-                new.retire(key, f"it is taken over, but must be corrected: {error}")
+                new.retire(key, f"it was migrated, but must be corrected: {error}")
     for key in old.keys("wal/"):
         with skip_on_error(new, "creds"):
             entry = old.json(key)

@@ -38,7 +38,7 @@ class Config(Cluster):
     service_account_jwt: Annotated[
         str,
         Field(
-            "Token of the service account that creates the others. If it is missing, that of this server's pod.",
+            "Token of the service account that manages the others. Defaults to the token of this server's pod.",
             sensitive=True,
         ),
     ] = field(default="", repr=False)
@@ -70,7 +70,7 @@ class Config(Cluster):
             url = ""
             warnings.append(str(error))
         if url.startswith("http://"):
-            warnings.append("kubernetes_host has no TLS: others on the network can read the token")
+            warnings.append("kubernetes_host does not use TLS: others on the network can read the token")
         if self.kubernetes_ca_cert and not certificates_in(self.kubernetes_ca_cert):
             warnings.append("kubernetes_ca_cert contains no certificate in PEM")
         return warnings

@@ -27,9 +27,9 @@ class CredentialParams(RoleName):
         str, Field("Kubernetes namespace of the service account. Default: that of the role, if it has only one.")
     ] = ""
     cluster_role_binding: Annotated[
-        bool, Field("Give the rights of a ClusterRole in the whole cluster, and not only in this namespace.")
+        bool, Field("If true, grant the permissions of a ClusterRole in the whole cluster, not only in this namespace.")
     ] = False
-    ttl: Annotated[int, Field("Lifetime of the token; 0: that of the role.", SECONDS)] = 0
+    ttl: Annotated[int, Field("TTL of the token. 0 uses the role's TTL.", SECONDS)] = 0
     audiences: Annotated[list[str], Field("Audiences of the token. Default: those of the role.")] = field(
         default_factory=list
     )
@@ -92,8 +92,8 @@ class CredentialRoutes(ConfigRoutes, KubernetesRoles):
                 ttl = max_ttl
             if 0 < max_ttl < MIN_TOKEN_TTL_SECONDS and role.service_account_name:  # its token cannot be revoked
                 raise InvalidRequest(
-                    f"Kubernetes creates no tokens for less than 10 minutes, which is more than {limit}"
-                    f" {format_duration(max_ttl)}"
+                    f"Kubernetes requires a token TTL of at least 10 minutes, which is more than {limit} "
+                    f"{format_duration(max_ttl)}"
                 )
         return ttl, warnings
 

@@ -19,7 +19,7 @@ def parse_rules(text: str) -> list[dict[str, list[str]]]:
     """
     document = loads(text)
     if not isinstance(document, dict):
-        raise ValueError('write an object with a list of rules, such as {"rules": [...]}')
+        raise ValueError('expected an object with a list of rules, such as {"rules": [...]}')
     raw_rules = document.get("rules") or []
     if not isinstance(raw_rules, list):
         raise ValueError("rules is not a list")
@@ -29,13 +29,13 @@ def parse_rules(text: str) -> list[dict[str, list[str]]]:
 def _parse_rule(raw_rule: object) -> dict[str, list[str]]:
     """Validate a rule, and drop the fields that Kubernetes does not know."""
     if not isinstance(raw_rule, dict):
-        raise ValueError("a rule has verbs, apiGroups and resources")
+        raise ValueError("a rule must be an object with verbs, apiGroups and resources")
     rule = {}
     for key, values in raw_rule.items():
         name = _FIELDS.get(str(key).lower())
         if name is not None and values is not None:
             if not isinstance(values, list) or not all(isinstance(value, str) for value in values):
-                raise ValueError(f"{name} is not a list of texts")
+                raise ValueError(f"{name} is not a list of strings")
             rule[name] = values
     return rule
 
@@ -43,10 +43,12 @@ def _parse_rule(raw_rule: object) -> dict[str, list[str]]:
 def warnings(rules: Sequence[Mapping[str, list[str]]]) -> list[str]:
     """Return warnings about rules that are empty or that Kubernetes will reject."""
     if not rules:
-        return ["generated_role_rules has no rules, so new service accounts will have no rights"]
+        return ["generated_role_rules has no rules, so new service accounts will have no permissions"]
     messages = []
     for number, rule in enumerate(rules, 1):
         needed = ("verbs",) if rule.get("nonResourceURLs") else ("verbs", "apiGroups", "resources")
         if missing := [name for name in needed if not rule.get(name)]:
-            messages.append(f"rule {number} of generated_role_rules has no {', '.join(missing)}: Kubernetes refuses it")
+            messages.append(
+                f"rule {number} of generated_role_rules has no {', '.join(missing)}: Kubernetes will reject it"
+            )
     return messages[:_MAX_WARNINGS]

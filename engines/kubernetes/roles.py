@@ -42,7 +42,7 @@ class Role(Settings):
         tuple[str, ...], Field("Kubernetes namespaces in which tokens may be created; * allows all.")
     ] = ()
     allowed_kubernetes_namespace_selector: Annotated[
-        str, Field("Label selector for further namespaces, as JSON or YAML.")
+        str, Field("Label selector for additional namespaces, as JSON or YAML.")
     ] = ""
     service_account_name: Annotated[str, Field("Existing service account that gets new tokens.")] = ""
     kubernetes_role_name: Annotated[
@@ -53,16 +53,18 @@ class Role(Settings):
     ] = ""
     kubernetes_role_type: Annotated[str, Field("Kind of the role: Role or ClusterRole.")] = "Role"
     kubernetes_role_ref_type: Annotated[
-        str, Field("Kind of the role that bindings name, if it is not that of kubernetes_role_type.")
+        str, Field("Kind of role that bindings refer to, if it differs from kubernetes_role_type.")
     ] = ""
     name_template: Annotated[str, Field("Template for the names of new objects.")] = ""
-    extra_labels: Annotated[dict[str, str] | None, Field("Further labels of new objects.", PAIRS)] = None
-    extra_annotations: Annotated[dict[str, str] | None, Field("Further annotations of new objects.", PAIRS)] = None
-    token_default_ttl: Annotated[int, Field("Lifetime of tokens; 0: that of the mount.", SECONDS)] = 0
-    token_max_ttl: Annotated[int, Field("Maximum lifetime of tokens; 0: that of the mount.", SECONDS)] = 0
+    extra_labels: Annotated[dict[str, str] | None, Field("Additional labels for new objects.", PAIRS)] = None
+    extra_annotations: Annotated[dict[str, str] | None, Field("Additional annotations for new objects.", PAIRS)] = None
+    token_default_ttl: Annotated[int, Field("Default TTL of tokens. 0 uses the mount's setting.", SECONDS)] = 0
+    token_max_ttl: Annotated[int, Field("Maximum TTL of tokens. 0 uses the mount's setting.", SECONDS)] = 0
     token_default_audiences: Annotated[
         tuple[str, ...] | None,
-        Field("Audiences of tokens, if a request names none. Default: that of the API server.", COMMA_STRINGS),
+        Field(
+            "Audiences of tokens, if a request specifies none. Defaults to the API server's audience.", COMMA_STRINGS
+        ),
     ] = None
     metadata: Annotated[dict[str, str] | None, Field("Notes about the role.", PAIRS)] = None
 
@@ -174,12 +176,12 @@ async def validate_role_syntax(role: Role, now: float) -> list[str]:
         warnings += rbac_rules.warnings(rules)
     object_name(role, "role", "token", now)
     if 0 < role.token_default_ttl < MIN_TOKEN_TTL_SECONDS or 0 < role.token_max_ttl < MIN_TOKEN_TTL_SECONDS:
-        warnings.append("Kubernetes creates no tokens for less than 10 minutes")
+        warnings.append("Kubernetes requires a token TTL of at least 10 minutes")
     limited = "*" not in role.allowed_kubernetes_namespaces and not role.service_account_name
     if limited and role.bound_kind == "ClusterRole":
         warnings.append(
-            "clients can get the rights of the ClusterRole in all namespaces, with cluster_role_binding=true: policies"
-            " can deny this parameter"
+            "clients can get the permissions of the ClusterRole in all namespaces with "
+            "cluster_role_binding=true: policies can deny this parameter"
         )
     return warnings
 

@@ -17,4 +17,4 @@ def factory(context: Context) -> Engine:
         return KvV1(context)
     if version == "2":
         return KvV2(context)
-    raise InvalidRequest(f"no KV version {version[:32]!r}: use 1 or 2")
+    raise InvalidRequest(f"unsupported KV version {version[:32]!r}: use 1 or 2")

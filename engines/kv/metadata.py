@@ -29,7 +29,8 @@ _MAX_KEYS, _MAX_KEY_BYTES, _MAX_VALUE_BYTES = 64, 128, 512
 class SecretSettings(SecretPath, fields_of=Secret):
     null_resets = True
     custom_metadata: Annotated[dict[str, Any] | None, Field(
-        "Up to 64 names and values of your choice. Not for secrets: reads of metadata show them.", NULLABLE_MAP,
+        "Up to 64 custom key-value pairs. Do not store secrets here: anyone who can read the metadata "
+        "sees them.", NULLABLE_MAP,
     )] = None  # fmt: skip
     metadata_cas: Annotated[int, Field(
         "Write only if this is the current version of the metadata; 0 means that none may exist.",

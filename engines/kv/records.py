@@ -42,13 +42,13 @@ class Config(Settings):
     If ``delete_version_after`` is -1, no version is deleted automatically, regardless of the secret's settings.
     """
 
-    cas_required: Annotated[bool, Field("Refuse writes of data without the cas option.")] = False
+    cas_required: Annotated[bool, Field("If true, writes of data require the cas option.")] = False
     delete_version_after: Annotated[int, Field(
-        "Delete versions automatically after this time; 0 never. Negative: never, and ignore the settings "
-        "of secrets.", SIGNED_SECONDS, answered="string",
+        "Delete versions automatically after this time. 0 disables this. A negative value also overrides "
+        "the settings of individual secrets.", SIGNED_SECONDS, answered="string",
     )] = 0  # fmt: skip
     max_versions: Annotated[int, Field("How many versions of a secret to keep; 0 keeps 10.", _UINT32)] = 0
-    metadata_cas_required: Annotated[bool, Field("Refuse writes of metadata without metadata_cas.")] = False
+    metadata_cas_required: Annotated[bool, Field("If true, writes of metadata require metadata_cas.")] = False
 
     def wire(self) -> dict[str, Any]:
         return Settings.wire(self) | {"delete_version_after": format_duration(self.delete_version_after)}
@@ -105,7 +105,7 @@ class Secret:
     The keys of ``versions`` are decimal version numbers, as in JSON.
     """
 
-    cas_required: Annotated[bool, Field("Refuse writes of data without the cas option.")] = False
+    cas_required: Annotated[bool, Field("If true, writes of data require the cas option.")] = False
     created_time: str = ""
     current_metadata_version: int = 0
     current_version: int = 0
@@ -117,7 +117,7 @@ class Secret:
     max_versions: Annotated[int, Field(
         "How many versions to keep; the greater of this and the mount's setting applies.", _UINT32,
     )] = 0  # fmt: skip
-    metadata_cas_required: Annotated[bool, Field("Refuse writes of metadata without metadata_cas.")] = False
+    metadata_cas_required: Annotated[bool, Field("If true, writes of metadata require metadata_cas.")] = False
     oldest_version: int = 0  # 0 until the version limit is reached.
     updated_time: str = ""
     versions: Mapping[str, Version] = field(default_factory=dict)

@@ -23,7 +23,7 @@ def expiry_warnings(secret: Secret) -> list[str]:
     try:
         expiry(secret.custom_metadata or {})
     except ValueError:
-        return [f"{EXPIRES} is not a date such as 2027-01-31, so nobody will be reminded of it"]
+        return [f"{EXPIRES} is not a date such as 2027-01-31, so no reminder will be sent"]
     return []
 
 

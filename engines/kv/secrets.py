@@ -38,11 +38,11 @@ _CACHE_SIZE = 1024  # Decoded metadata records. Decoding takes 1.5 us, and an en
 
 
 class SecretPath(Params):
-    path: Annotated[str, Field("Where the secret is kept.")]
+    path: Annotated[str, Field("Path of the secret.")]
 
 
 class FolderParams(PageParams):
-    path: Annotated[str, Field("The folder; empty for the top.")] = ""
+    path: Annotated[str, Field("Path of the folder. Empty means the top level.")] = ""
 
 
 def metadata_key(path: str) -> str:

@@ -101,7 +101,7 @@ class SecretTransfer(SecretStore):
 
         async def check_absent(req: Request, p: Any) -> None:
             if await self.load_secret(req.storage, name) is not None:
-                raise InvalidRequest(f"there is already a secret at {req.mount_point}{name}")
+                raise InvalidRequest(f"a secret already exists at {req.mount_point}{name}")
 
         async def store(req: Request, p: Any) -> None:
             await check_absent(req, p)

@@ -33,7 +33,7 @@ _DEFAULT_TTL_SECONDS = 2764800  # seconds; 32 days, Vault's own default
 
 
 class SecretPath(Params):
-    path: Annotated[str, Field("Where the secret is kept.")]
+    path: Annotated[str, Field("Path of the secret.")]
 
 
 class SecretData(SecretPath):
@@ -145,11 +145,11 @@ class KvV1(KvBackend):
         history: SecretWithHistory = kept.content
         text = history.data.get(str(history.secret.current_version))
         if text is None or len(history.secret.versions) > 1:
-            raise InvalidRequest("version 1 of the engine keeps only one version of a secret, and no deleted one")
+            raise InvalidRequest("KV version 1 keeps only one version of a secret, and cannot store deleted versions")
 
         async def store(req: Request, p: SecretData) -> None:
             if req.existing:
-                raise InvalidRequest(f"there is already a secret at {req.mount_point}{name}")
+                raise InvalidRequest(f"a secret already exists at {req.mount_point}{name}")
             await self.write_secret(req, p)
 
         await caller.ask("update", name, loads(text), store)
@@ -163,7 +163,7 @@ class KvV1(KvBackend):
 async def _check_not_upgraded(storage: ReadView) -> None:
     """Raise Unavailable if the mount has been upgraded, because version 2 would not see this engine's writes."""
     if await storage.get(UPGRADED) is not None:
-        raise Unavailable("the mount is changing to version 2; send the request again")
+        raise Unavailable("the mount is being upgraded to version 2; send the request again")
 
 
 def encode_entry(data: Mapping[str, Any], text: bytes) -> bytes:

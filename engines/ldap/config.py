@@ -32,19 +32,19 @@ class Config(AutomatedRotation, DirectorySettings):
         str, Field("DN of the account that manages the others; with upndomain, its name without the domain.")
     ] = ""
     bindpass: shared.BindPassword = field(default="", repr=False)
-    userdn: Annotated[str, Field("DN below which the users are.")] = ""
+    userdn: Annotated[str, Field("Base DN under which to search for users.")] = ""
     userattr: Annotated[
-        str, Field("Attribute that has the name of a user. Default: cn, userPrincipalName (ad) or racfid (racf).")
+        str, Field("Attribute that contains the username. Defaults to cn, userPrincipalName (ad) or racfid (racf).")
     ] = ""
     upndomain: Annotated[str, Field("Domain of the accounts in Active Directory: log in as BINDDN@UPNDOMAIN.")] = ""
     schema: Annotated[
         str,
         Field(
-            "Kind of directory: openldap, ad for Active Directory, or racf.", choices=tuple(_USER_ATTRIBUTE_BY_SCHEMA)
+            "Directory schema: openldap, ad for Active Directory, or racf.", choices=tuple(_USER_ATTRIBUTE_BY_SCHEMA)
         ),
     ] = "openldap"
     credential_type: Annotated[
-        str, Field("For racf: change passwords or password phrases.", choices=_CREDENTIAL_TYPES)
+        str, Field("For racf, whether to rotate passwords or password phrases.", choices=_CREDENTIAL_TYPES)
     ] = "password"
     password_policy: Annotated[str, Field("Password policy for new passwords.")] = ""
     length: Annotated[int, Field("Length of new passwords without a policy.", deprecated=True)] = 0
@@ -58,10 +58,10 @@ class Config(AutomatedRotation, DirectorySettings):
     request_timeout: shared.RequestTimeout = shared.REQUEST_SECONDS
     connection_timeout: shared.ConnectionTimeout = shared.CONNECTION_SECONDS
     skip_static_role_import_rotation: Annotated[
-        bool, Field("Leave the passwords of accounts as they are when their static roles are created.")
+        bool, Field("If true, do not rotate an account's password when its static role is created.")
     ] = False
     self_managed: Annotated[
-        bool, Field("Without binddn: each static role changes its password with its own account.")
+        bool, Field("If true, no binddn is used: each static role's account rotates its own password.")
     ] = False
     last_bindpass: str = field(default="", repr=False)
     rotated: float = 0.0  # When last_bindpass was replaced.

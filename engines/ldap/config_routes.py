@@ -136,7 +136,7 @@ class ConfigRoutes(AccountEngine):
         try:
             return await self._threads.run(Directory(config, bind_passwords), operation)
         except (NoResponse, TimeoutError) as error:
-            raise AccountError(f"the directory did not answer: {str(error) or 'it took too long'}") from None
+            raise AccountError(f"the directory did not respond: {str(error) or 'timed out'}") from None
         except DirectoryError as error:
             raise ChangeRejected(str(error)) from None
 

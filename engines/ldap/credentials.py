@@ -34,7 +34,7 @@ class CredentialRoutes(RoleRoutes):
         """Create an account from the role's ``creation_ldif``, and return its credentials with a lease."""
         now, config = self.clock.time(), await self.require_config()
         if config.self_managed:
-            raise InvalidRequest("the mount is self-managed, so it has no account that could create others")
+            raise InvalidRequest("the mount is self-managed, so it has no bind account with which to create accounts")
         # The client controls its display name, which must not affect where in the directory the account is created.
         display_name = _DN_SPECIAL_CHARACTERS.sub("_", req.client.display_name if req.client else "")
         names = {"DisplayName": display_name, "RoleName": name}
@@ -70,7 +70,7 @@ class CredentialRoutes(RoleRoutes):
         added = [change.dn for change in changes if change.kind == "add"]
         if existing_dn := await self.run_in_directory(lambda directory: directory.first_existing_dn(added)):
             raise InvalidRequest(
-                f"the entry {existing_dn!r} exists already: add {{{{random 10}}}} to username_template"
+                f"the entry {existing_dn!r} already exists: add {{{{random 10}}}} to username_template"
             )
         await req.intend("creds", internal)
         await self.run_in_directory(lambda directory: directory.apply(changes))

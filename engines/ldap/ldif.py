@@ -149,7 +149,7 @@ def _parse_modifications(lines: Sequence[_Line]) -> Iterator[tuple[str, str, tup
                 raise line.make_error("a modification begins with add:, delete: or replace:")
             operation, attribute, values = name.lower(), value.template.strip(), []
         elif name.lower() != attribute.lower():
-            raise line.make_error(f"a value of {attribute[:64]} must follow, or a line with only -")
+            raise line.make_error(f"expected a value of {attribute[:64]}, or a line with only -")
         else:
             values.append(value)
     if operation:

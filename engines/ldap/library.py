@@ -28,14 +28,15 @@ class LibrarySet(Settings):
     """A stored library set."""
 
     service_account_names: Annotated[
-        tuple[str, ...], Field("Names of existing accounts, as in the attribute userattr. Each can be in one set.")
+        tuple[str, ...],
+        Field("Names of existing accounts, as in the userattr attribute. An account can belong to only one set."),
     ] = ()
-    ttl: Annotated[int, Field("How long a client can have an account; 0: as leases of the mount.", SECONDS)] = (
-        _DAY_SECONDS
-    )
-    max_ttl: Annotated[int, Field("The same, with renewals; 0: as leases of the mount.", SECONDS)] = _DAY_SECONDS
+    ttl: Annotated[int, Field("Duration of a check-out. 0 uses the mount's setting.", SECONDS)] = _DAY_SECONDS
+    max_ttl: Annotated[
+        int, Field("Maximum duration of a check-out, including renewals. 0 uses the mount's setting.", SECONDS)
+    ] = _DAY_SECONDS
     disable_check_in_enforcement: Annotated[
-        bool, Field("Let everybody check accounts in, and not only who has checked them out.")
+        bool, Field("If true, any client can check in an account, not only the one that checked it out.")
     ] = False
 
     def check(self) -> None:
@@ -85,12 +86,14 @@ class LibraryRoutes(ConfigRoutes):
         """Apply ``updates`` to a set, validate it, and store it while holding the locks of the added accounts."""
         config = await self.require_config()
         if config.self_managed:
-            raise InvalidRequest("the mount is self-managed, so it has no account that could change others")
+            raise InvalidRequest(
+                "the mount is self-managed, so it has no bind account with which to manage other accounts"
+            )
         check_encrypted(config)
         old = await self.system.transact(lambda view: self.load_set(view, name)) or LibrarySet()
         if name.startswith("manage/") and not old.service_account_names:
             raise InvalidRequest(
-                "the name of a set cannot begin with manage/: there, accounts of all sets are checked in"
+                "the name of a set cannot begin with manage/: that path is reserved for forced check-ins"
             )
         new = replace(old, **updates)
         new.check()

@@ -18,7 +18,7 @@ class NestedName(RoleName):
 
 
 class FolderParams(PageParams):
-    path: Annotated[str, Field("Folder, such as team; by default the top.", _FOLDER)] = ""
+    path: Annotated[str, Field("Folder, such as team. Defaults to the top level.", _FOLDER)] = ""
 
 
 async def list_folder(req: Request, prefix: str, p: FolderParams) -> dict[str, Any]:

@@ -35,16 +35,17 @@ class Role(Settings):
     """A stored dynamic role."""
 
     creation_ldif: Annotated[
-        str, Field("Changes that create an account: LDIF with {{.Username}} and {{.Password}}, or its base64.", _LDIF)
+        str,
+        Field("LDIF that creates an account, with {{.Username}} and {{.Password}}, optionally base64-encoded.", _LDIF),
     ] = ""
-    deletion_ldif: Annotated[str, Field("Changes that remove the account.", _LDIF)] = ""
+    deletion_ldif: Annotated[str, Field("LDIF that removes the account.", _LDIF)] = ""
     rollback_ldif: Annotated[
-        str, Field("Changes that remove an account whose creation has failed. Default: deletion_ldif.", _LDIF)
+        str, Field("LDIF that removes an account whose creation failed. Defaults to deletion_ldif.", _LDIF)
     ] = ""
     username_template: Annotated[str, Field("Template for names of accounts.")] = ""
     password_policy: Annotated[str, Field("Password policy for the accounts. Default: that of config.")] = ""
-    default_ttl: Annotated[int, Field("Lifetime of an account; 0: that of the mount.", SECONDS)] = 0
-    max_ttl: Annotated[int, Field("Maximum lifetime of an account; 0: that of the mount.", SECONDS)] = 0
+    default_ttl: Annotated[int, Field("Default TTL of accounts. 0 uses the mount's setting.", SECONDS)] = 0
+    max_ttl: Annotated[int, Field("Maximum TTL of accounts. 0 uses the mount's setting.", SECONDS)] = 0
 
     def check(self) -> None:
         """Check the settings. Raises InvalidRequest."""

@@ -25,12 +25,12 @@ class StaticRole(AutomatedRotation):
     """
 
     username: Annotated[str, Field("Name of an existing account, as in the attribute userattr.")] = ""
-    dn: Annotated[str, Field("DN of the account. Default: it is searched by its name below userdn.")] = ""
+    dn: Annotated[str, Field("DN of the account. By default, the username is searched for under userdn.")] = ""
     password_policy: Annotated[str, Field("Password policy for new passwords. Default: that of config.")] = ""
     skip_import_rotation: Annotated[
-        bool, Field("Leave the password as it is until the first change that is due. Default: as in config.")
+        bool, Field("If true, keep the password until the first scheduled rotation. Defaults to the setting in config.")
     ] = False
-    password: Annotated[str, Field("The password that the account has already.", LINE, sensitive=True)] = field(
+    password: Annotated[str, Field("Current password of the account.", LINE, sensitive=True)] = field(
         default="", repr=False
     )
     last_password: str = field(default="", repr=False)

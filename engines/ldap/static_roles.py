@@ -16,8 +16,8 @@ from .names import FolderParams, NestedName, list_folder
 from .static_accounts import StaticPasswordRotator, StaticRole
 
 _UNKNOWN_PASSWORD_MESSAGE = (
-    "the password is unknown until its first change: write it to static-role/{name} as password, or change it with "
-    "rotate-role/{name}"
+    "the password is unknown until its first rotation: write it to static-role/{name} as password, or "
+    "rotate it with rotate-role/{name}"
 )
 
 
@@ -53,7 +53,7 @@ class StaticRoleRoutes(ConfigRoutes):
         if old is None:
             if not p.given & {"rotation_period", "rotation_schedule"}:
                 raise InvalidRequest(
-                    "rotation_period is required to create static accounts; 0: change it only on request"
+                    "rotation_period is required to create static accounts; use 0 to rotate only on request"
                 )
             dn = await self.static.resolve_dn(role)
             async with self.locks(f"entry/{dn.lower()}"):

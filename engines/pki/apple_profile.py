@@ -28,7 +28,7 @@ def build_profile(chain: Sequence[bytes]) -> bytes:
     return plistlib.dumps(
         {
             **_common_payload_keys("Configuration", first["PayloadDisplayName"], f"profile {first['PayloadUUID']}"),
-            "PayloadDescription": "With this certificate, the device trusts the servers of this authority.",
+            "PayloadDescription": "With this certificate, the device trusts servers certified by this CA.",
             "PayloadContent": payloads,
         }
     )

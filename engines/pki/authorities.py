@@ -258,9 +258,9 @@ class Authorities:
             raise InvalidRequest("this issuer has no private key in this mount: it cannot sign")
         if issuer.expires_at <= now:
             raise InvalidRequest(
-                f"the certificate of the issuer {issuer.name or issuer.id} expired at {rfc3339(issuer.expires_at)}: "
-                "clients"
-                " would refuse what it signs. Renew it, or choose another issuer"
+                f"the certificate of the issuer {issuer.name or issuer.id} expired at "
+                f"{rfc3339(issuer.expires_at)}: clients would reject the certificates it signs. Renew "
+                "it, or choose another issuer"
             )
         return issuer, self.keys[issuer.key_id]
 

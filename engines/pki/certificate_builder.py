@@ -41,7 +41,7 @@ async def sign_certificate(
     """Sign a certificate with ``key``, and return it in DER. Without ``issuer``, it is self-signed. Raises
     InvalidRequest."""
     if template.lifetime.not_after <= template.lifetime.not_before:
-        raise InvalidRequest("a certificate must end after it begins")
+        raise InvalidRequest("the certificate's notAfter must be later than its notBefore")
     identifier = template.key_identifier or x509.SubjectKeyIdentifier.from_public_key(template.public_key).digest
     extensions = [
         (x509.SubjectKeyIdentifier(identifier), False),
@@ -108,7 +108,7 @@ def missing_subject_warnings(template: CertificateTemplate) -> list[str]:
     is_ca = any(isinstance(value, x509.BasicConstraints) and value.ca for value, _ in template.extensions)
     if not is_ca and any(value.oid == x509.SubjectAlternativeName.oid for value, _ in template.extensions):
         return []
-    return ["The certificate has no subject, so strict programs refuse it (RFC 5280): give common_name."]
+    return ["The certificate has no subject, so strict clients will reject it (RFC 5280): set common_name."]
 
 
 def new_serial() -> int:

@@ -48,7 +48,7 @@ def check(certificate: bytes, issuer: Issuer, ancestors: Sequence[Issuer]) -> li
         issuer, [ca for ca in ancestors if ca.id not in problems], ancestors, problems
     ):
         raise InvalidRequest(next(iter(problems.values())))
-    return [f"Some clients will refuse this certificate: {problem}" for problem in problems.values()]
+    return [f"Some clients will reject this certificate: {problem}" for problem in problems.values()]
 
 
 def violations_by_issuer(names: Names, issuers: Iterable[Issuer]) -> dict[str, str]:

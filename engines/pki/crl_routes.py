@@ -24,14 +24,16 @@ _DER, _PEM = "application/pkix-crl", "application/x-pem-file"
 class CrlFields(Params):
     expiry: Annotated[str, Field("How long CRLs are valid.")] = "72h"
     disable: Annotated[bool, Field("Disable CRLs: they are built without entries.")] = False
-    ocsp_disable: Annotated[bool, Field("Refuse OCSP requests.")] = False
+    ocsp_disable: Annotated[bool, Field("If true, disable the OCSP responder.")] = False
     ocsp_expiry: Annotated[str, Field("How long OCSP responses are valid. 0 omits their nextUpdate time.")] = "12h"
     auto_rebuild: Annotated[bool, Field("Rebuild CRLs shortly before they expire, not after each revocation.")] = False
     auto_rebuild_grace_period: Annotated[str, Field("How long before a CRL expires auto_rebuild replaces it.")] = "12h"
     enable_delta: Annotated[bool, Field("Build delta CRLs between complete CRLs. Requires auto_rebuild.")] = False
     delta_rebuild_interval: Annotated[str, Field("How often delta CRLs are rebuilt if anything was revoked.")] = "15m"
     allow_expired_cert_revocation: Annotated[bool, Field("Allow expired certificates to be revoked.")] = False
-    max_crl_entries: Annotated[int, Field("Refuse to build CRLs with more entries. -1 means no limit.")] = -1
+    max_crl_entries: Annotated[
+        int, Field("Maximum number of entries in a CRL. Larger CRLs are not built. -1 means no limit.")
+    ] = -1
 
 
 class CrlRoutes(CrlStore):

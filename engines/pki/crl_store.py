@@ -192,8 +192,9 @@ class CrlStore(IssuanceBase):
             if can_sign_crls(authorities, candidate):
                 return candidate
         raise CannotSign(  # "vault pki health-check" matches the start of this message.
-            f"unable to find CRL for issuer {issuer.id}: it cannot sign any, because it has no key in this mount, or"
-            " not the usage crl-signing, or its certificate lacks the key usage cRLSign"
+            f"unable to find CRL for issuer {issuer.id}: it cannot sign any, because it has no key in "
+            "this mount, its usage does not include crl-signing, or its certificate lacks the key usage "
+            "cRLSign"
         )
 
     async def _list_revocations(self, storage: ReadView, issuer: Issuer) -> Sequence[str]:

@@ -24,7 +24,7 @@ PARSE_ERRORS = (
     ValueError, TypeError, KeyError, UnsupportedAlgorithm, x509.InvalidVersion, x509.DuplicateExtension,
     x509.UnsupportedGeneralNameType,
 )  # fmt: skip
-_MALFORMED_CSR_MESSAGE = "certificate request could not be parsed: it is damaged, or no PKCS #10"
+_MALFORMED_CSR_MESSAGE = "certificate request could not be parsed: it is malformed or not PKCS #10"
 _UTF8_STRING_TAG = b"\x0c"
 _MAX_OTHER_NAME_BYTES = 127
 
@@ -87,7 +87,7 @@ class SigningRequest:
         try:
             return self.csr.extensions
         except ValueError:
-            raise InvalidRequest("certificate request could not be parsed: an extension of it is damaged") from None
+            raise InvalidRequest("certificate request could not be parsed: an extension is malformed") from None
 
     @property
     def copyable_extensions(self) -> Extensions:

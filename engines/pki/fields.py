@@ -85,7 +85,7 @@ class KeyFields(Params):
     ] = 0
     key_name: Annotated[str, Field("Name of a new key.")] = ""
     key_ref: Annotated[str, Field("Name or id of an existing key.")] = DEFAULT
-    external_key_ref: Annotated[str, Field("Key outside the server, as CONFIG:KEY. See sys/external-keys.")] = ""
+    external_key_ref: Annotated[str, Field("External key, as CONFIG:KEY. See sys/external-keys.")] = ""
 
 
 class PathIssuer(Params):

@@ -64,7 +64,7 @@ class ImportRoutes(CaGenerationBase):
         used = {issuer.key_id for issuer in authorities.issuers.values()}
         if bundle.certificates:
             warnings += [
-                f"The key {id_} belongs to none of the issuers. It is the wrong key, or its certificate is missing."
+                (f"The key {id_} does not match any issuer. It is the wrong key, or its certificate is missing.")
                 for id_ in data["imported_keys"] or ()
                 if id_ not in used
             ]
@@ -115,8 +115,9 @@ def _require_ca_der(certificate: x509.Certificate, number: int) -> bytes:
     """Return the bundle's certificate at position ``number`` in DER. Raises InvalidRequest unless it is a CA's."""
     if not pem.is_authority(certificate):
         raise InvalidRequest(
-            f"certificate {number} of the bundle ({certificate.subject.rfc4514_string()[:256]}) is not that of"
-            " an authority: its basic constraints do not allow it to issue certificates. Nothing was imported"
+            f"certificate {number} of the bundle ({certificate.subject.rfc4514_string()[:256]}) is not a "
+            "CA certificate: its basic constraints do not allow it to issue certificates. Nothing was "
+            "imported"
         )
     # Weak keys are allowed: without its private key, it only completes chains.
     check_key(certificate.public_key(), weak=True)

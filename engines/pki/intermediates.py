@@ -33,7 +33,7 @@ class RequestFields(AuthorityFields, KeyFields):
     add_basic_constraints: Annotated[
         bool, Field("Add basic constraints with CA:TRUE to the signing request, as some CAs require.")
     ] = False
-    key_usage: Annotated[list[str], Field("Key usages to ask for in the signing request, such as CertSign.")] = field(
+    key_usage: Annotated[list[str], Field("Key usages to include in the signing request, such as CertSign.")] = field(
         default_factory=list
     )
 
@@ -54,8 +54,8 @@ class SignIntermediateParams(AuthorityFields, ConstraintFields, PathIssuer):
     skid: Annotated[str, Field("Subject key identifier in hexadecimal. By default, it is computed from the key.")] = ""
     issuer_name: Annotated[str, Field("Ignored. Accepted because clients send it.")] = ""
     enforce_leaf_not_after_behavior: Annotated[bool, Field(
-        "Let leaf_not_after_behavior of the issuer decide if the certificate would end after that of the issuer. "
-        "By default, both end at the same time.",
+        "If true, apply the issuer's leaf_not_after_behavior when the certificate would expire after the "
+        "issuer. By default, it is truncated to the issuer's expiration.",
     )] = False  # fmt: skip
 
 
@@ -91,8 +91,8 @@ class IntermediateRoutes(CaGenerationBase):
             validity = limit_to_issuer_expiry(validity, issuer.expires_at, behavior if enforce_behavior else "truncate")
             if not enforce_behavior and behavior != "truncate":
                 warnings.append(
-                    "The certificate ends at the same time as that of its issuer, because clients would refuse it from"
-                    " then on. To decide otherwise, use enforce_leaf_not_after_behavior."
+                    "The certificate expires at the same time as its issuer, because clients would "
+                    "reject it after that. To change this, use enforce_leaf_not_after_behavior."
                 )
             if validity.not_after > issuer.expires_at:
                 warnings.append(
@@ -164,7 +164,9 @@ def subordinate_path_length(issuer: x509.Certificate, requested: int) -> int | N
     """
     allowed = issuer.extensions.get_extension_for_class(x509.BasicConstraints).value.path_length
     if allowed == 0:
-        raise InvalidRequest("the issuer's certificate has a maximum path length of zero: it cannot sign authorities")
+        raise InvalidRequest(
+            "the issuer's certificate has a maximum path length of zero: it cannot sign CA certificates"
+        )
     length = requested if requested >= 0 else None
     if allowed is not None:
         length = allowed - 1 if length is None else length

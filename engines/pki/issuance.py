@@ -89,9 +89,7 @@ class IssuanceBase(Store):
             csr.has_valid_signature() if _verifies_quickly(csr.key) else await run_in_thread(csr.has_valid_signature)
         )
         if not is_signed:
-            raise InvalidRequest(
-                "request signature invalid: the CSR was changed, or signed with another key than its own"
-            )
+            raise InvalidRequest("request signature invalid: the CSR was modified, or was not signed with its own key")
         return csr
 
     async def revoke_serial(self, storage: View, serial: str, reason: int = 0) -> float:

@@ -25,8 +25,8 @@ URL_FIELDS = ("issuing_certificates", "crl_distribution_points", "delta_crl_dist
 class IssuerFields(PathIssuer):
     issuer_name: Annotated[str, Field("Name of the issuer. Empty means no name.")] = ""
     leaf_not_after_behavior: Annotated[str, Field(
-        "What to do if a certificate would expire after the issuer: err (refuse), always_enforce_err (also refuse that "
-        "of an intermediate CA), truncate (shorten) or permit.",
+        "What to do if a certificate would expire after the issuer: err (reject), always_enforce_err "
+        "(also reject intermediate CA certificates), truncate (shorten) or permit.",
     )] = "err"  # fmt: skip
     manual_chain: Annotated[
         list[str], Field("Names or ids of the issuers in the chain, this issuer first. Empty means automatic.")
@@ -159,7 +159,7 @@ def pss_warnings(issuer: Issuer) -> list[str]:
     """Return a warning if the issuer signs CRLs with RSA-PSS."""
     if not issuer.revocation_signature_algorithm.endswith("PSS"):
         return []
-    return ["This issuer signs CRLs with RSA-PSS. Its answers to OCSP requests are signed with PKCS#1 v1.5."]
+    return ["This issuer signs CRLs with RSA-PSS. Its OCSP responses are signed with PKCS#1 v1.5."]
 
 
 def apply_issuer_changes(authorities: Authorities, issuer: Issuer, p: IssuerFields, names: set[str]) -> Issuer:

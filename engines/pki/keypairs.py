@@ -102,7 +102,7 @@ def check_key(key: object, *, weak: bool = False) -> PublicKey:
         if key.key_size < RSA_BITS[0] and not weak:
             raise InvalidRequest(f"RSA keys < 2048 bits are unsafe and not supported: got {key.key_size}")
         if key.key_size > RSA_BITS[-1]:
-            raise InvalidRequest(f"RSA keys have at most {RSA_BITS[-1]} bits: got {key.key_size}")
+            raise InvalidRequest(f"RSA keys must have at most {RSA_BITS[-1]} bits: got {key.key_size}")
         return key
     if isinstance(key, PublicKey):
         return key

@@ -96,8 +96,8 @@ def compute_validity(requested: ValidityRequest, limits: ValidityLimits, mount: 
         not_after = now + ttl
     elif not_after > now + max_ttl:
         warnings.append(
-            f'not_after {rfc3339(not_after)} is later than the maximum TTL "{format_duration(max_ttl)}" permits, so the'
-            " certificate ends earlier"
+            f'not_after {rfc3339(not_after)} is later than the maximum TTL "{format_duration(max_ttl)}" '
+            "permits, so the certificate expires earlier"
         )
         not_after = now + max_ttl
     if limits.not_after_bound not in ("", "permit", "ttl-limited", "forbid"):
@@ -108,7 +108,7 @@ def compute_validity(requested: ValidityRequest, limits: ValidityLimits, mount: 
                 f" notAfter of {rfc3339(not_after)} that is beyond the maximum timestamp of {limits.not_after_bound}"
             )
     if not_after <= now:
-        raise InvalidRequest(f"the certificate would be expired from the beginning: not_after is {rfc3339(not_after)}")
+        raise InvalidRequest(f"the certificate would already be expired: not_after is {rfc3339(not_after)}")
     not_before = _compute_not_before(requested, limits, now)
     if not_before > not_after:
         raise InvalidRequest(
@@ -142,7 +142,7 @@ def limit_to_issuer_expiry(lifetime: Lifetime, issuer_expiry: float, behavior: s
     if behavior == "truncate":
         return Lifetime(lifetime.not_before, issuer_expiry, lifetime.warnings)
     raise InvalidRequest(
-        f"cannot satisfy request, as TTL would result in notAfter of {rfc3339(lifetime.not_after)} that is beyond the"
-        f" expiration of the CA certificate at {rfc3339(issuer_expiry)}: ask for a shorter ttl, or set"
-        " leaf_not_after_behavior=truncate for the issuer"
+        f"cannot satisfy request, as TTL would result in notAfter of {rfc3339(lifetime.not_after)} that "
+        f"is beyond the expiration of the CA certificate at {rfc3339(issuer_expiry)}: request a shorter "
+        "ttl, or set leaf_not_after_behavior=truncate for the issuer"
     )

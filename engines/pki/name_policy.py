@@ -59,7 +59,7 @@ def _is_common_name_allowed(name: str, role: RoleFields, domains: Sequence[str],
     elif "hostname" not in validations:
         return False
     if name.endswith("."):
-        raise InvalidRequest(f"the common name {name[:256]} ends in a dot, which a certificate's names do not")
+        raise InvalidRequest(f"the common name {name[:256]} ends in a dot, which is not allowed in certificates")
     return _is_name_allowed(name, role, domains, display_name)
 
 

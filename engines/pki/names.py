@@ -202,7 +202,7 @@ def parse_other_sans(texts: Iterable[str], label: str = "requested other SAN") -
         elif kind.upper() not in ("UTF8", "UTF-8"):
             problem = f'only utf8 other SANs are supported; found non-supported type in other SAN "{text[:256]}"'
         elif not is_oid(oid):
-            problem = f'"{oid[:128]}" is no object identifier in other SAN "{text[:256]}"'
+            problem = f'"{oid[:128]}" is not a valid object identifier in other SAN "{text[:256]}"'
         if problem:
             raise InvalidRequest(f"could not parse {label}: {problem}")
         parsed.append(OtherName(oid, value))
@@ -225,7 +225,7 @@ def requested_names(p: Any) -> Names:
         raise InvalidRequest("the common name has characters that cannot be printed")
     texts = p.alt_names.split(",")
     if len(texts) + len(p.ip_sans) + len(p.uri_sans) + len(p.other_sans) > MAX_NAMES:
-        raise InvalidRequest(f"a certificate has at most {MAX_NAMES} names")
+        raise InvalidRequest(f"a certificate can have at most {MAX_NAMES} names")
     sans = alternative_names(texts)
     uri_warnings = [f"{uri[:256]!r} has no scheme, such as spiffe://, which URIs in certificates need (RFC 5280)"
                 for uri in p.uri_sans if not _WITH_SCHEME.match(uri)]  # fmt: skip

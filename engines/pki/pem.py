@@ -129,7 +129,7 @@ def revocation_list(text: str) -> x509.CertificateRevocationList:
             try:
                 return x509.load_der_x509_crl(der)
             except PARSE_ERRORS:
-                raise InvalidRequest("CRL could not be parsed: it is damaged") from None
+                raise InvalidRequest("CRL could not be parsed: it is malformed") from None
     raise InvalidRequest("the provided PEM data has no CRL")
 
 
@@ -164,7 +164,7 @@ def _parse_pkcs7(der: bytes, description: str) -> list[x509.Certificate]:
     try:
         certificates = pkcs7.load_der_pkcs7_certificates(der)
     except (ValueError, UnsupportedAlgorithm):
-        raise InvalidRequest(f"{description} cannot be read: it is damaged") from None
+        raise InvalidRequest(f"{description} cannot be read: it is malformed") from None
     return [
         _parse_certificate(parsed.public_bytes(Encoding.DER), f"certificate in the {description}")
         for parsed in certificates
@@ -181,7 +181,7 @@ def _parse_certificate(der: bytes, description: str) -> x509.Certificate:
             len(parsed.extensions)
     except PARSE_ERRORS:
         raise InvalidRequest(
-            f"{description} cannot be read: it is damaged, no X.509, or for an unknown kind of key"
+            f"{description} cannot be read: it is malformed, not X.509, or for an unknown kind of key"
         ) from None
     if negative:
         raise InvalidRequest(f"{description} cannot be read: its serial number is negative")
@@ -190,9 +190,8 @@ def _parse_certificate(der: bytes, description: str) -> x509.Certificate:
             name.public_bytes()
     except PARSE_ERRORS:
         raise InvalidRequest(
-            f"{description} cannot be read: its subject or issuer has text in an unsupported encoding, such as the "
-            "T61String"
-            " of old programs"
+            f"{description} cannot be read: its subject or issuer has text in an unsupported encoding, "
+            "such as the T61String of legacy software"
         ) from None
     return parsed
 
@@ -217,4 +216,4 @@ async def validate_private_key(key: PrivateKey, description: str) -> None:
     Each key is a separate job in the thread pool, so the work stops when the request times out or is cancelled.
     """
     if isinstance(key, RSAPrivateKey) and not await run_keygen(is_consistent, key):
-        raise InvalidRequest(f"{description} is damaged: its numbers do not belong together")
+        raise InvalidRequest(f"{description} is invalid: its RSA parameters are inconsistent")

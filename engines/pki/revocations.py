@@ -50,7 +50,7 @@ class RevocationRoutes(CrlStore):
         private = await run_in_thread(pem.stored_private_key, p.private_key)
         certificate = await self._resolve_certificate(req, p)
         if spki(private.public_key()) != spki(check_key(certificate.public_key())):
-            raise InvalidRequest("the private key is not that of the certificate")
+            raise InvalidRequest("the private key does not match the certificate")
         await pem.validate_private_key(private, "private key")  # last, because it can take a second
         return await self._revoke_and_respond(req, certificate)
 

@@ -35,8 +35,8 @@ class RoleFields(Params):
     """The fields of a role, in requests and in the storage."""
 
     issuer_ref: Annotated[str, Field("Name or id of the issuer that signs the certificates.")] = DEFAULT
-    ttl: Annotated[int, Field("Default lifetime of certificates. 0 means that of the mount.", SECONDS)] = 0
-    max_ttl: Annotated[int, Field("Maximum lifetime of certificates. 0 means that of the mount.", SECONDS)] = 0
+    ttl: Annotated[int, Field("Default TTL of certificates. 0 uses the mount's setting.", SECONDS)] = 0
+    max_ttl: Annotated[int, Field("Maximum TTL of certificates. 0 uses the mount's setting.", SECONDS)] = 0
     allow_localhost: Annotated[bool, Field("Allow the names localhost and localdomain.")] = True
     allowed_domains: Annotated[
         list[str], Field("Domains to which allow_bare_domains, allow_subdomains and allow_glob_domains refer.")
@@ -56,7 +56,7 @@ class RoleFields(Params):
     ] = False
     allow_token_displayname: Annotated[bool, Field("Allow the display name of the client's token as a name.")] = False
     enforce_hostnames: Annotated[
-        bool, Field("Refuse names that are neither host names nor e-mail addresses.", to_allow_all=False)
+        bool, Field("If true, reject names that are neither host names nor email addresses.", to_allow_all=False)
     ] = True
     allow_ip_sans: Annotated[bool, Field("Allow IP addresses as subject alternative names.")] = True
     allowed_ip_sans_cidr: Annotated[
@@ -113,11 +113,13 @@ class RoleFields(Params):
     province: Annotated[list[str], Field("Provinces of the subject.")] = field(default_factory=list)
     street_address: Annotated[list[str], Field("Street addresses of the subject.")] = field(default_factory=list)
     postal_code: Annotated[list[str], Field("Postal codes of the subject.")] = field(default_factory=list)
-    generate_lease: Annotated[bool, Field("Issue certificates with a lease, which revokes them when it ends.")] = False
+    generate_lease: Annotated[
+        bool, Field("If true, issue certificates with a lease. They are revoked when the lease expires or is revoked.")
+    ] = False
     no_store: Annotated[
         bool, Field("Do not store certificates. This is faster, but they cannot be revoked by serial number.")
     ] = False
-    require_cn: Annotated[bool, Field("Refuse requests without a common name.", to_allow_all=False)] = True
+    require_cn: Annotated[bool, Field("If true, reject requests without a common name.", to_allow_all=False)] = True
     cn_validations: Annotated[
         list[str],
         Field("Allowed kinds of common names: email, hostname, or disabled to allow any.", to_allow_all=["disabled"]),
@@ -179,7 +181,7 @@ def validate_and_fill_defaults(fields: dict[str, Any]) -> list[str]:
         *signature_algorithms.signature_warnings(fields),
     ]
     warnings += [
-        f"No name matches {domain[:128]} in allowed_domains: a domain has neither a scheme nor a path."
+        (f"No name matches {domain[:128]} in allowed_domains: a domain must not include a scheme or a path.")
         for domain in fields["allowed_domains"]
         if "/" in domain and not fields["allowed_domains_template"]
     ]

@@ -44,7 +44,7 @@ class Replacement(PathIssuer):
 class SelfIssued(PathIssuer):
     certificate: Annotated[str, Field("Self-signed CA certificate to cross-sign, in PEM.")] = ""
     require_matching_certificate_algorithms: Annotated[
-        bool, Field("Refuse a certificate whose key type differs from the issuer's.")
+        bool, Field("If true, reject a certificate whose key type differs from the issuer's.")
     ] = False
 
 
@@ -62,8 +62,8 @@ class RootRoutes(CaGenerationBase):
         if taken and not p.issuer_name:
             response.warnings = [
                 *response.warnings,
-                "The new issuer has no name, because an older one is called next. Refer to it by its id"
-                f" {response.data['issuer_id']}, also as default in root/replace.",
+                'The new issuer has no name, because an older issuer is already named "next". Refer to '
+                f"it by its id {response.data['issuer_id']}, including as the default in root/replace.",
             ]
         return response
 
@@ -119,7 +119,11 @@ class RootRoutes(CaGenerationBase):
             data={"certificate": responses.format_certificate(der, "pem"), "issuing_ca": issuer.pem},
             warnings=[
                 *warnings,
-                *[f"the certificate expired at {rfc3339(candidate.expires_at)}, and so has the new one"] * expired,
+                *[
+                    f"the certificate expired at {rfc3339(candidate.expires_at)}, so the cross-signed "
+                    "certificate is also expired"
+                ]
+                * expired,
             ],
         )
 

@@ -112,5 +112,5 @@ def subject_warnings(fields: Mapping[str, Any]) -> list[str]:
             if name == "country" and value and len(value) != 2:
                 problem = "must be a two-letter code, such as DE"
             if problem:
-                messages.append(f"Some programs refuse these certificates: {name} {value[:64]!r} {problem} (RFC 5280).")
+                messages.append(f"Some clients reject these certificates: {name} {value[:64]!r} {problem} (RFC 5280).")
     return messages

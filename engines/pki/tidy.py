@@ -60,7 +60,7 @@ class TidyFields(Params):
     ] = 0
     issuer_safety_buffer: Annotated[int, Field("How long to keep issuers after they expire.", SECONDS)] = 31536000
     acme_account_safety_buffer: Annotated[
-        int, Field("How long to keep ACME accounts after their last order or certificate has ended.", SECONDS)
+        int, Field("How long to keep ACME accounts after their last order or certificate has expired.", SECONDS)
     ] = 2592000
     page_size: Annotated[int, Field("Number of certificates to check before each pause.")] = 1000
     pause_duration: Annotated[str, Field("Length of each pause, such as 1s.")] = "0s"
@@ -71,7 +71,8 @@ class AutoTidyFields(TidyFields):
         "If a run was due while the server was down, wait at least this long after the start.", SECONDS,
     )] = 300  # fmt: skip
     max_startup_backoff_duration: Annotated[int, Field(
-        "The longest such wait. Each mount waits for a random time, so that not all tidy at once.", SECONDS,
+        "Maximum delay of an overdue run after startup. Each mount waits a random time, so that mounts "
+        "do not tidy concurrently.", SECONDS,
     )] = 900  # fmt: skip
     enabled: Annotated[bool, Field("Tidy automatically.")] = False
     interval_duration: Annotated[int, Field("Time between automatic runs, at least one minute.", SECONDS)] = 43200
@@ -255,7 +256,7 @@ class TidyRoutes(CrlStore):
             run.state = "Cancelled"
         except Exception as error:
             run.state, run.error = "Error", str(error)
-            _log.exception("%s was not all tidied", self.context.mount_point)
+            _log.exception("failed to complete the tidy of %s", self.context.mount_point)
         run.message, run.finished = None, self.clock.time()
         if auto:
             self._last_auto_tidy_time = run.finished
@@ -318,7 +319,7 @@ class TidyRoutes(CrlStore):
         for issuer in list(authorities.issuers.values()):
             if issuer.expires_at < cutoff and issuer.id != authorities.default_issuer:
                 authorities = authorities.without_issuer(issuer)
-                _log.warning("removed the issuer %s of %s, which has ended:\n%s", issuer.id, self.context.mount_point,
+                _log.warning("removed the issuer %s of %s, which has expired:\n%s", issuer.id, self.context.mount_point,
                              issuer.pem)  # fmt: skip
         if authorities is not before:
             self.save_authorities(storage, authorities)

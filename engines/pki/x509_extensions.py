@@ -124,7 +124,9 @@ def _parse_policy(text: str) -> x509.PolicyInformation:
         stored = orjson.loads(text)
     oid, cps, notice = (stored.get(name) or "" for name in ("oid", "cps", "notice"))
     if not is_oid(str(oid)):
-        raise ValueError(f"policy identifier {text[:128]!r} is neither an object identifier nor JSON with one as oid")
+        raise ValueError(
+            f"policy identifier {text[:128]!r} is neither an object identifier nor a JSON object with a valid oid"
+        )
     if not str(cps).isascii():
         raise ValueError(f"the cps of the policy {oid} must be a URL in ASCII")
     qualifiers: list[str | x509.UserNotice] = [str(cps)] if cps else []

@@ -36,8 +36,8 @@ class ConnectionParams(Params, fields_of=Connection):
 class LeaseConfig(Settings):
     """The stored lease settings (``config/lease``), which apply to all users."""
 
-    ttl: Annotated[int, Field("Lifetime of a user; 0: that of the mount.", SECONDS)] = 0
-    max_ttl: Annotated[int, Field("Maximum lifetime of a user; 0: that of the mount.", SECONDS)] = 0
+    ttl: Annotated[int, Field("TTL of credentials. 0 uses the mount's setting.", SECONDS)] = 0
+    max_ttl: Annotated[int, Field("Maximum TTL of credentials. 0 uses the mount's setting.", SECONDS)] = 0
 
 
 class LeaseConfigParams(Params, fields_of=LeaseConfig):
@@ -63,7 +63,7 @@ class ConfigRoutes(AccountEngine, StoredConfig[Connection]):
         """
         connection = await self.system.transact(self.config)
         if connection is None:
-            raise InvalidRequest("there is no connection to RabbitMQ: write config/connection first")
+            raise InvalidRequest("no RabbitMQ connection is configured: write config/connection first")
         return connection
 
     async def root_credentials(self) -> RootCredentials:

@@ -46,7 +46,7 @@ class CredentialRoutes(ConfigRoutes, RabbitmqRoles):
     async def _check_username_unused(self, username: str) -> None:
         """Raise InvalidRequest if the user exists, because creation would overwrite it and revocation delete it."""
         if await self.run_as_root(lambda root: self.rabbitmq.user_exists(root, username)):
-            raise InvalidRequest(f"the user {username!r} exists already: add {{{{random 20}}}} to username_template")
+            raise InvalidRequest(f"the user {username!r} already exists: add {{{{random 20}}}} to username_template")
 
     @renew("creds")
     async def extend_user(self, req: Request, lease: Lease, increment: int) -> Lease:

@@ -60,7 +60,9 @@ class ManagementClient:
         """Set the root user's password, keeping its tags."""
         user = await self._get_user(login, login.username)
         if user is None:
-            raise InvalidRequest(f"RabbitMQ has no password for {login.username!r}: another service checks it")
+            raise InvalidRequest(
+                f"RabbitMQ has no password for {login.username!r}: the user is authenticated by an external service"
+            )
         path = _path("users", login.username)
         await self._request(login, "PUT", path, {"password": password, "tags": user["tags"]})
 

@@ -30,13 +30,13 @@ _MAP = replace(OBJECT, parse=_parse_map)
 class Role(Settings):
     """A stored role."""
 
-    tags: Annotated[str, Field("Tags of RabbitMQ's management, separated by commas.", COMMA_TEXT)] = ""
+    tags: Annotated[str, Field("Comma-separated RabbitMQ management tags.", COMMA_TEXT)] = ""
     vhosts: Annotated[
-        Mapping[str, Any], Field('The rights in each virtual host: {"/": {"write": ".*", "read": ".*"}}.', _MAP)
+        Mapping[str, Any], Field('Permissions for each virtual host: {"/": {"write": ".*", "read": ".*"}}.', _MAP)
     ] = field(default_factory=dict)
     vhost_topics: Annotated[
         Mapping[str, Any],
-        Field('The rights for topics of exchanges: {"/": {"amq.topic": {"write": ".*", "read": ".*"}}}.', _MAP),
+        Field('Topic permissions for each exchange: {"/": {"amq.topic": {"write": ".*", "read": ".*"}}}.', _MAP),
     ] = field(default_factory=dict)
 
 
@@ -94,5 +94,5 @@ def _normalize_permissions(raw: Any, names: tuple[str, ...]) -> dict[str, str]:
 def _require_mapping(value: Any) -> Mapping[str, Any]:
     """Return ``value`` if it is a mapping, and raise InvalidRequest otherwise."""
     if not isinstance(value, Mapping):
-        raise InvalidRequest(f"expected a map of rights, such as {{'read': '.*'}}, got {str(value)[:64]!r}")
+        raise InvalidRequest(f"expected a map of permissions, such as {{'read': '.*'}}, got {str(value)[:64]!r}")
     return value

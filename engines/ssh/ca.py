@@ -21,7 +21,7 @@ _ALREADY_CONFIGURED_MESSAGE: Final = (
 )
 
 
-_NO_MANAGED_KEYS_MESSAGE: Final = "this engine keeps its keys itself, and not in an HSM"
+_NO_MANAGED_KEYS_MESSAGE: Final = "this engine does not support managed keys in an HSM"
 
 
 class KeyParams(Params):

@@ -21,11 +21,11 @@ from .store import OLD_SALT, PASSWORDS, ROLES, ZERO_ADDRESS, Store
 
 
 class AddressParams(Params):
-    ip: Annotated[str, Field("IP address of the machine.")] = ""
+    ip: Annotated[str, Field("IP address of the remote host.")] = ""
 
 
 class PasswordParams(AddressParams, RoleName):
-    username: Annotated[str, Field("User on the machine. Default: that of the role.")] = ""
+    username: Annotated[str, Field("Username on the remote host. Defaults to the role's default_user.")] = ""
 
 
 class VerifyParams(Params):

@@ -23,14 +23,19 @@ class RoleFields(Params):
 
     key_type: Annotated[str, Field("What the role issues: ca for certificates, otp for one-time passwords.")] = ""
     default_user: Annotated[str, Field(
-        "User for requests that name none. For certificates, allowed_users must contain it too.",
+        "Default username if a request specifies none. For certificates, it must also be in "
+        "allowed_users.",
     )] = ""  # fmt: skip
     allowed_users: Annotated[
-        str, Field("Users that clients may ask for, separated by commas. * allows all.", COMMA_TEXT)
+        str, Field("Comma-separated usernames that clients may request. * allows all.", COMMA_TEXT)
     ] = ""
-    cidr_list: Annotated[str, Field("otp: CIDR blocks of the machines, separated by commas.", COMMA_TEXT)] = ""
-    exclude_cidr_list: Annotated[str, Field("otp: CIDR blocks within cidr_list that are not allowed.", COMMA_TEXT)] = ""
-    port: Annotated[int, Field("otp: port of SSH, which clients are told; 0: 22.")] = _DEFAULT_PORT
+    cidr_list: Annotated[str, Field("For OTP roles, comma-separated CIDR blocks of the allowed hosts.", COMMA_TEXT)] = (
+        ""
+    )
+    exclude_cidr_list: Annotated[
+        str, Field("For OTP roles, CIDR blocks within cidr_list that are not allowed.", COMMA_TEXT)
+    ] = ""
+    port: Annotated[int, Field("For OTP roles, the SSH port that is returned to clients. 0 means 22.")] = _DEFAULT_PORT
     allow_user_certificates: Annotated[bool, Field("Allow certificates for users.")] = False
     allow_host_certificates: Annotated[bool, Field("Allow certificates for hosts.")] = False
     allowed_users_template: Annotated[bool, Field("Fill in identity templates in allowed_users.")] = False
@@ -50,17 +55,17 @@ class RoleFields(Params):
     allow_wildcards_in_identity_templates: Annotated[
         bool, Field("Allow + and * in the values of identity templates.")
     ] = False
-    ttl: Annotated[int, Field("Default lifetime of certificates; 0: that of the mount.", SECONDS)] = 0
-    max_ttl: Annotated[int, Field("Maximum lifetime of certificates; 0: that of the mount.", SECONDS)] = 0
+    ttl: Annotated[int, Field("Default TTL of certificates. 0 uses the mount's setting.", SECONDS)] = 0
+    max_ttl: Annotated[int, Field("Maximum TTL of certificates. 0 uses the mount's setting.", SECONDS)] = 0
     not_before_duration: Annotated[
         int, Field("Start the validity period this long before now, for machines with slow clocks.", SECONDS)
     ] = 30
     allowed_extensions: Annotated[
-        str, Field("Extensions that clients may ask for, separated by commas. * allows all.", COMMA_TEXT)
+        str, Field("Comma-separated extensions that clients may request. * allows all.", COMMA_TEXT)
     ] = ""
-    default_extensions: Annotated[
-        dict[str, str], Field("Extensions of certificates for which the client asks for none.", PAIRS)
-    ] = field(default_factory=dict)
+    default_extensions: Annotated[dict[str, str], Field("Extensions to use if the request specifies none.", PAIRS)] = (
+        field(default_factory=dict)
+    )
     default_extensions_template: Annotated[bool, Field("Fill in identity templates in default_extensions.")] = False
     allowed_critical_options: Annotated[str, Field(
         "Critical options that clients may set, separated by commas. If empty, they may set all but the default ones.",
@@ -69,12 +74,12 @@ class RoleFields(Params):
     default_critical_options: Annotated[dict[str, str], Field("Critical options of every certificate.", PAIRS)] = field(
         default_factory=dict
     )
-    allow_user_key_ids: Annotated[bool, Field("Let clients choose the key id, which machines log.")] = False
+    allow_user_key_ids: Annotated[bool, Field("If true, clients can set the key ID, which SSH servers log.")] = False
     key_id_format: Annotated[str, Field(
-        "Key id, with {{token_display_name}}, {{role_name}} and {{public_key_hash}}.",
+        "Format of the key ID. Supports {{token_display_name}}, {{role_name}} and {{public_key_hash}}.",
     )] = ""  # fmt: skip
     allowed_user_key_lengths: Annotated[dict[str, Any], Field(
-        "Types of keys that are signed, each with its sizes in bits. If empty, all are.", OBJECT,
+        "Allowed key types, each with its allowed sizes in bits. If empty, all are allowed.", OBJECT,
     )] = field(default_factory=dict)  # fmt: skip
     algorithm_signer: Annotated[
         str, Field("Signature algorithm of issuers with an RSA key.", choices=("", DEFAULT, *RSA_ALGORITHMS))

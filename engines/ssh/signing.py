@@ -37,7 +37,7 @@ class CertificateParams(RoleName):
     critical_options: Annotated[dict[str, str], Field("Critical options, in addition to those of the role.", PAIRS)] = (
         field(default_factory=dict)
     )
-    key_id: Annotated[str, Field("Key id, which machines log. Default: as the role says.")] = ""
+    key_id: Annotated[str, Field("Key ID, which SSH servers log. By default, it is determined by the role.")] = ""
 
 
 class SignParams(CertificateParams):
@@ -198,7 +198,7 @@ def _default_host_principals(role: RoleFields, domains: Sequence[str]) -> Sequen
 def _principal_warnings(p: CertificateParams, principals: Sequence[str]) -> list[str]:
     """Return a warning about principals that some versions of OpenSSH do not accept."""
     if not principals:
-        return ["OpenSSH refuses certificates without principals from version 10.3 on: set valid_principals."]
+        return ["OpenSSH 10.3 and later reject certificates without principals: set valid_principals."]
     if p.cert_type == "host" and any("*" in principal for principal in principals):
         return [
             f"The certificate is valid for {','.join(principals)[:256]}. OpenSSH understands such patterns from version"

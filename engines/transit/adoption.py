@@ -73,7 +73,10 @@ async def _convert_key(old: OldMount, new: NewMount, name: str, policy: dict[str
         for entry in outdated:
             entry["convergent_version"] = CONVERGENT
         if outdated:
-            new.retire(f"keys/{name}", "what it encrypts gets other ciphertexts than before; the old ones decrypt")
+            new.retire(
+                f"keys/{name}",
+                "new ciphertexts will differ from those of the old server; old ciphertexts can still be decrypted",
+            )
     key = await backup_format.parse(policy, archived)
     return key.changed(name=name, restore_info=backup_format.parse_info(policy.get("restore_info")))
 

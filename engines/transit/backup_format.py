@@ -106,12 +106,12 @@ async def parse(policy: Mapping[str, Any], archived: Sequence[Mapping[str, Any]]
         key = await run_in_thread(_parse_key, policy, archived)
     # The error could contain a secret.
     except (ValueError, TypeError, LookupError, AttributeError, ArithmeticError, RecursionError):
-        raise InvalidRequest("it is damaged") from None
+        raise InvalidRequest("it is corrupted") from None
     # Each version is a separate job in the thread pool, so the work stops when the request times out or is cancelled.
     for version in key.versions.values():
         private = version.private if version.material and key.type.family == "rsa" else None
         if isinstance(private, rsa.RSAPrivateKey) and not await run_keygen(is_consistent, private):
-            raise InvalidRequest("the halves of a pair do not go together")
+            raise InvalidRequest("the public and private keys do not match")
     return key
 
 
@@ -126,7 +126,7 @@ def _parse_key(policy: Mapping[str, Any], archived: Sequence[Mapping[str, Any]])
         raise InvalidRequest("its minimum versions and its latest version contradict each other")
     derived, convergent = bool(policy.get("derived")), bool(policy.get("convergent_encryption"))
     if (derived and not type_.derives) or (convergent and not (derived and type_.supports_convergent)):
-        raise InvalidRequest(f"keys of type {type_.name} are not derived")
+        raise InvalidRequest(f"keys of type {type_.name} do not support derivation")
     # OpenBao marks imported Ed25519 keys like other imported keys, and then cannot sign with them.
     kdf = COUNTER_HMAC if derived and type_.encrypts and not policy.get("kdf") else HKDF_SHA256
     first = _int_field(policy, "archive_min_version")
@@ -268,7 +268,7 @@ def _load_ed25519(type_: KeyType, entry: Mapping[str, Any]) -> tuple[bytes, Publ
     seed_and_public = decode(entry["key"])
     private = Ed25519PrivateKey.from_private_bytes(seed_and_public[:32])
     if seed_and_public[32:] != private.public_key().public_bytes_raw():
-        raise InvalidRequest("the halves of a pair do not go together")
+        raise InvalidRequest("the public and private keys do not match")
     return pkcs8(private), None
 
 
@@ -314,7 +314,7 @@ def _load_rsa(type_: KeyType, entry: Mapping[str, Any]) -> tuple[bytes, PublicKe
         return b"", key
     d, (p, q) = numbers["D"], numbers["Primes"]
     if p * q != public.n or not 1 < d < public.n:
-        raise InvalidRequest("the halves of a pair do not go together")
+        raise InvalidRequest("the public and private keys do not match")
     crt = rsa.rsa_crt_dmp1(d, p), rsa.rsa_crt_dmq1(d, q), rsa.rsa_crt_iqmp(p, q)
     # ``parse`` validates the key. See ``rsa_keys`` for why that does not happen here.
     private = rsa.RSAPrivateNumbers(p, q, d, *crt, public).private_key(unsafe_skip_rsa_key_validation=True)

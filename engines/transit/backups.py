@@ -60,13 +60,13 @@ class BackupRoutes(KeyStore):
         if "/" in name:
             raise InvalidRequest("key names cannot be paths")
         if not _KEY_NAME_PATTERN.fullmatch(name):
-            raise InvalidRequest("a key name has letters, digits, and _ - . between them")
+            raise InvalidRequest("a key name must consist of letters, digits, and _ - . between them")
         existing_key = await self.find(req.storage, name)
         if existing_key and not p.force:
             raise InvalidRequest(f'key "{name}" already exists')
         restored = backup_format.make_info(self.clock.time(), key.latest_version)
         self.save(req.storage, key.changed(name=name, restore_info=restored))
         if existing_key and (lost := _lost_versions(existing_key, key)):
-            warning = f'the backup lacked versions of the key "{name}" that are gone now: {lost}'
+            warning = f'the backup lacked versions of the key "{name}" that are now lost: {lost}'
             return Response(warnings=[warning])
         return None

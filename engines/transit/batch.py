@@ -25,7 +25,8 @@ _BATCH = Wire("slice", {"type": "array", "items": {"type": "object"}}, LIST.pars
 
 class BatchParams(Params):
     batch_input: Annotated[list[Any] | None, Field(
-        "A list of inputs, each an object with its parameters. Those of the request itself are then ignored.",
+        "List of items to process in one batch, each an object of parameters. If set, the corresponding "
+        "top-level parameters are ignored.",
         _BATCH,
     )] = None  # fmt: skip
 

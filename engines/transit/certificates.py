@@ -116,7 +116,7 @@ def _hash_for_key(key: PrivateKey) -> hashes.SHA256 | hashes.SHA384 | hashes.SHA
 
 def _parse_chain(text: str) -> list[x509.Certificate]:
     if len(text) > MAX_CHAIN_LENGTH:
-        raise InvalidRequest(f"a certificate chain has at most {MAX_CHAIN_LENGTH} characters")
+        raise InvalidRequest(f"the certificate chain must have at most {MAX_CHAIN_LENGTH} characters")
     if not text:
         raise InvalidRequest("provided certificate chain did not contain any valid PEM encoded certificate")
     try:

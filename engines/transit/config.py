@@ -23,7 +23,9 @@ class KeySettings(KeyName, fields_of=Key):
 
 
 class MountSettings(Params):
-    disable_upsert: Annotated[bool, Field("Refuse to encrypt with missing keys, instead of creating them.")] = False
+    disable_upsert: Annotated[
+        bool, Field("If true, encrypting with a key that does not exist fails instead of creating the key.")
+    ] = False
 
 
 class CacheSettings(Params):

@@ -34,11 +34,11 @@ DATA_KEY_BITS = (128, 256, 512)
 _CONTEXT = Field("Context in base64; required for derived keys.")
 _DATA = Field("Additional authenticated data in base64. It is not encrypted, but decryption requires it.")
 _VERSION = Field("Version of the key to encrypt with; 0 is the latest.")
-_PADDING = Field("For RSA keys: oaep, which is the default, or pkcs1v15 for programs that have no other.")
+_PADDING = Field("Padding scheme for RSA keys: oaep (default), or pkcs1v15 for legacy applications.")
 
 
 class Encrypt(KeyName, batch.PartialParams):
-    plaintext: Annotated[str, Field("What to encrypt, in base64.", sensitive=True)] = ""
+    plaintext: Annotated[str, Field("Base64-encoded plaintext to encrypt.", sensitive=True)] = ""
     context: Annotated[str, _CONTEXT] = ""
     associated_data: Annotated[str, _DATA] = ""
     key_version: Annotated[int, _VERSION] = 0
@@ -63,7 +63,12 @@ class Rewrap(KeyName, batch.BatchParams):
 
 
 class DataKey(KeyName):
-    plaintext: Annotated[str, Field("plaintext to also get the key itself, or wrapped.")]
+    plaintext: Annotated[
+        str,
+        Field(
+            "plaintext to return the data key both in plaintext and encrypted, or wrapped to return it only encrypted."
+        ),
+    ]
     bits: Annotated[int, Field("Length of the key: 128, 256 or 512 bits.")] = 256
     context: Annotated[str, _CONTEXT] = ""
     associated_data: Annotated[str, _DATA] = ""

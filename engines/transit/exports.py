@@ -19,13 +19,15 @@ from .store import KeyName, KeyStore
 
 _PUBLIC_EXPORT_TYPES = ("public-key", "certificate-chain")
 _EXPORT_TYPES = ("encryption-key", "signing-key", "hmac-key", "cmac-key", *_PUBLIC_EXPORT_TYPES)
-_VERSION = Field("Which version: a number, or latest; all that can decrypt when it is left out.", NUMBER_OR_WORD)
+_VERSION = Field(
+    "Key version: a number, or latest. If omitted, all versions that can decrypt are exported.", NUMBER_OR_WORD
+)
 
 
 class ExportedKey(KeyName):
     type: Annotated[str, Field(f"What to export: {', '.join(_EXPORT_TYPES)}.")]
     version: Annotated[str, _VERSION] = ""
-    format: Annotated[str, Field("raw, der or pem; what is usual for the kind of key when it is left out.")] = ""
+    format: Annotated[str, Field("Output format: raw, der or pem. Defaults to the usual format for the key type.")] = ""
 
 
 class WrappedKey(Params):

@@ -52,10 +52,11 @@ class ImportedKey(ImportParams):
     allow_plaintext_backup: Annotated[bool, Field("Allow plaintext backups. Cannot be disabled again.")] = False
     allow_rotation: Annotated[bool, Field("Allow the key to be rotated. New versions are generated here.")] = False
     auto_rotate_period: Annotated[int, Field(
-        "Rotate the key this often, at least every hour; 0 never. Needs allow_rotation.", SECONDS,
+        "Automatic rotation period, at least one hour. 0 disables automatic rotation. Requires "
+        "allow_rotation.", SECONDS,
     )] = 0  # fmt: skip
     context: Annotated[str, Field("Accepted for compatibility, but not used.")] = ""
-    convergent_encryption: Annotated[bool, Field("Not possible for imported keys.")] = False
+    convergent_encryption: Annotated[bool, Field("Not supported for imported keys.")] = False
 
 
 class ImportedVersion(ImportParams):

@@ -41,7 +41,7 @@ def private_material(type_: KeyType, raw: bytes) -> bytes:
         raise InvalidRequest("error parsing asymmetric key: it is not a private key in PKCS #8 and DER") from None
     check_public_key_type(type_, key.public_key())
     if isinstance(key, RSAPrivateKey) and not is_consistent(key):
-        raise InvalidRequest("error parsing asymmetric key: its numbers do not belong together")
+        raise InvalidRequest("error parsing asymmetric key: its RSA parameters are inconsistent")
     return pkcs8(cast(PrivateKey, key))
 
 

@@ -41,7 +41,9 @@ class NewKey(ReadKey):
     )] = False  # fmt: skip
     exportable: Annotated[bool, Field("Allow the key to be exported. Cannot be disabled again.")] = False
     allow_plaintext_backup: Annotated[bool, Field("Allow plaintext backups. Cannot be disabled again.")] = False
-    auto_rotate_period: Annotated[int, Field("Rotate the key this often, at least every hour; 0 never.", SECONDS)] = 0
+    auto_rotate_period: Annotated[
+        int, Field("Automatic rotation period, at least one hour. 0 disables automatic rotation.", SECONDS)
+    ] = 0
     external_key_ref: Annotated[str, _EXTERNAL_KEY_REF_FIELD] = ""
 
 
@@ -98,7 +100,7 @@ class KeyRoutes(KeyStore):
             return Response(data=_describe_key(key, p.context))
         requested = {"type": type_, **settings}
         conflicts = [name for name, value in requested.items() if name in p.given and getattr(key, name) != value]
-        warnings = [f"the key exists already, and keeps its {', '.join(conflicts)}"] if conflicts else []
+        warnings = [f"the key already exists, and keeps its {', '.join(conflicts)}"] if conflicts else []
         return Response(data=_describe_key(key, p.context), warnings=warnings)
 
     @update("keys/{name}/rotate")

@@ -190,13 +190,15 @@ class Key:
     type: KeyType
     versions: Mapping[int, Version]
     latest_version: int = 1
-    min_decryption_version: Annotated[int, Field("The oldest version that decrypts and verifies.")] = 1
+    min_decryption_version: Annotated[int, Field("Minimum key version that can be used to decrypt and verify.")] = 1
     min_encryption_version: Annotated[int, Field(
-        "The oldest version that requests may select to encrypt and sign; 0 is always the latest.",
+        "Minimum key version that can be used to encrypt and sign. 0 means the latest version.",
     )] = 0  # fmt: skip
     min_available_version: int = 0
     key_size: int = 0
-    auto_rotate_period: Annotated[int, Field("Rotate the key this often, at least every hour; 0 never.", SECONDS)] = 0
+    auto_rotate_period: Annotated[
+        int, Field("Automatic rotation period, at least one hour. 0 disables automatic rotation.", SECONDS)
+    ] = 0
     derived: bool = False
     convergent_encryption: bool = False
     exportable: Annotated[bool, Field("Allow the key to be exported. Cannot be disabled again.")] = False

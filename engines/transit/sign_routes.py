@@ -44,7 +44,8 @@ class SchemeParams(KeyName, batch.BatchParams):
         "asn1, or jws for the encoding of JSON Web Signatures: base64url, with the two numbers of ECDSA concatenated.",
     )] = "asn1"  # fmt: skip
     salt_length: Annotated[str, Field(
-        "Salt length for PSS: auto (as long as fits; any length in verification), hash (that of the hash), or bytes.",
+        "Salt length for PSS: auto (the maximum when signing, any length when verifying), hash (the "
+        "length of the hash), or a number of bytes.",
     )] = "auto"  # fmt: skip
     prehashed: Annotated[bool, Field("Whether the data is already hashed.")] = False
 

@@ -127,7 +127,7 @@ class Scheme:
     def _sign_with_external_key(self, key: ExternalPrivateKey, data: bytes) -> bytes:
         """Sign with an external key. These support fewer parameters."""
         if self.hash is None:
-            raise InvalidRequest("external keys do not sign without the name of a hash function")
+            raise InvalidRequest("signing with an external key requires a hash algorithm")
         if self.prehashed and len(data) != self.hash.digest_size:
             raise InvalidRequest(f"external keys sign only digests that have the length of {self.hash.name}")
         hashed = data if self.prehashed else digest(data, self.hash)
@@ -139,7 +139,7 @@ class Scheme:
         if self.algorithm != "pss":
             raise InvalidRequest(f"unsupported rsa signature algorithm {self.algorithm[:64]}")
         if self.salt not in (_SALT_LENGTH_AUTO, _SALT_LENGTH_EQUALS_HASH, self.hash.digest_size):
-            raise InvalidRequest("the salt of external keys is as long as the hash: use salt_length=hash")
+            raise InvalidRequest("external keys require a salt as long as the hash: use salt_length=hash")
         return key.sign_digest(hashed, self.hash, "pss")
 
     def _ecdsa_algorithm(self, data: bytes) -> ECDSA:

@@ -100,11 +100,11 @@ class Evaluator:
         except (OverflowError, ValueError):
             raise InvalidRequest("a number is too large for CEL") from None
         if len(raw) > _MAX_TASK_BYTES:
-            raise InvalidRequest(f"a CEL program and its inputs have at most {_MAX_TASK_BYTES >> 10} KiB together")
+            raise InvalidRequest(f"a CEL program and its inputs must be at most {_MAX_TASK_BYTES >> 10} KiB together")
         async with self._queue:
             result = await asyncio.to_thread(self._call_with_retry, raw)
         if result is None:
-            raise InvalidRequest("the CEL program cannot be run: its process does not start")
+            raise InvalidRequest("the CEL program cannot be run: the worker process failed to start")
         if "error" in result:
             raise InvalidRequest(f"CEL program: {result['error']}")
         return result
@@ -167,7 +167,7 @@ def stored_program(program: Mapping[str, Any], reserved: Collection[str]) -> dic
     for number, variable in enumerate(variables):
         name, text = (variable.get("name"), variable.get("expression")) if isinstance(variable, dict) else ("", "")
         if not isinstance(name, str) or not _NAME.fullmatch(name) or name in reserved:
-            raise InvalidRequest(f"variable {number} of cel_program needs a name that is free, such as cert")
+            raise InvalidRequest(f"variable {number} of cel_program needs a valid, unreserved name, such as cert")
         if not text or not isinstance(text, str):
             raise InvalidRequest(f"variable {name[:64]} of cel_program needs an expression")
         stored.append({"name": name, "expression": text})

@@ -98,7 +98,7 @@ def _convert_input(value: Any) -> Any:
     if isinstance(value, list):
         return [_convert_input(item) for item in value]
     if isinstance(value, str) and "\0" in value:
-        raise RuntimeError("a text of the request contains a zero byte")
+        raise RuntimeError("a string in the request contains a zero byte")
     return bytearray(value) if isinstance(value, bytes) else value
 
 

@@ -97,7 +97,7 @@ class Lexer:
         if trims:
             delimiter += 2
         if comment_end < 0 or not source.startswith(self._right, delimiter):
-            raise TemplateSyntaxError(SyntaxProblem.UNCLOSED_ACTION, "a comment has no end", self._line)
+            raise TemplateSyntaxError(SyntaxProblem.UNCLOSED_ACTION, "unclosed comment", self._line)
         self._advance_to(delimiter + len(self._right))
         return trims
 
@@ -115,7 +115,7 @@ class Lexer:
                 self._advance_to(position + len(trimming_delimiter))
                 return tokens, True
             if position == len(source):
-                raise TemplateSyntaxError(SyntaxProblem.UNCLOSED_ACTION, "an action has no end", self._line)
+                raise TemplateSyntaxError(SyntaxProblem.UNCLOSED_ACTION, "unclosed action", self._line)
             match = self._token_pattern.match(source, position)
             if match is None or match.lastgroup is None:
                 message = f"unexpected {source[position]!r} in an action"

@@ -80,7 +80,7 @@ class DirectoryConnection:
         except LDAPException as error:
             raise DirectoryError(f"{type(error).__name__}: {error}") from None
         except PyAsn1Error:
-            raise NoResponse("the directory's answer cannot be read") from None
+            raise NoResponse("the directory's response cannot be read") from None
         finally:
             with suppress(LDAPException, OSError):
                 self.connection.unbind()
@@ -140,7 +140,7 @@ class DirectoryConnection:
                 base, search, paged_size=size, generator=False, **options
             )
         if self.connection.result["result"]:
-            raise DirectoryError(f"a search below {base!r} failed: {self.result}")
+            raise DirectoryError(f"a search under {base!r} failed: {self.result}")
         return [
             (entry["dn"], {name.lower(): values for name, values in entry["raw_attributes"].items()})
             for entry in entries if entry["type"] == "searchResEntry"

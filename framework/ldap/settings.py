@@ -33,17 +33,17 @@ _VERSIONS = {
 """The accepted names. Versions before 1.2 are insecure, so TLS 1.2 is used instead."""
 
 Url = Annotated[str, Field("URLs of the directory, separated by commas. The first that can be reached is used.")]
-BindPassword = Annotated[str, Field("Password of this account.", LINE, sensitive=True)]
+BindPassword = Annotated[str, Field("Password of the bind account.", LINE, sensitive=True)]
 StartTls = Annotated[bool, Field("Encrypt connections to ldap:// URLs with StartTLS.")]
 InsecureTls = Annotated[bool, Field("Do not verify the certificate of the directory. Unsafe.")]
-LowestTls = Annotated[str, Field("Lowest version of TLS; never below tls12.", choices=tuple(_VERSIONS))]
-HighestTls = Annotated[str, Field("Highest version of TLS.", choices=tuple(_VERSIONS))]
+LowestTls = Annotated[str, Field("Minimum TLS version. Versions below tls12 are never used.", choices=tuple(_VERSIONS))]
+HighestTls = Annotated[str, Field("Maximum TLS version.", choices=tuple(_VERSIONS))]
 Certificate = Annotated[str, Field("CA certificates of the directory, in PEM, instead of the system's.")]
 ClientCertificate = Annotated[str, Field("Client certificate for the directory, in PEM.")]
 ClientKey = Annotated[str, Field("Key of the client certificate, in PEM.", sensitive=True)]
-RequestTimeout = Annotated[int, Field("Time for an answer of the directory; 0: 90 seconds.", SECONDS)]
+RequestTimeout = Annotated[int, Field("Timeout for requests to the directory. 0 means 90 seconds.", SECONDS)]
 ConnectionTimeout = Annotated[
-    int, Field("Time for a connection, before the next URL is tried; 0: 30 seconds.", SECONDS)
+    int, Field("Connection timeout, after which the next URL is tried. 0 means 30 seconds.", SECONDS)
 ]
 
 

@@ -425,7 +425,9 @@ async def test_the_access_key_is_rotated_as_soon_as_aws_accepts_the_new_one(serv
     config = {"access_key": keys.access_key, "secret_key": keys.secret_key}
     await server.call("update", MOUNT + "config/client", config)
     new = (await server.call("update", MOUNT + "config/rotate-root")).data["access_key"]
-    with pytest.raises(InvalidRequest, match="the last rotation waits until the cloud accepts the new secret"):
+    with pytest.raises(
+        InvalidRequest, match="the previous rotation is pending until the cloud provider accepts the new secret"
+    ):
         await server.call("update", MOUNT + "config/rotate-root")
     iam_keys = amazon.iam.users["rotated"].access_keys
     unpropagated_key = iam_keys.pop()
@@ -547,7 +549,7 @@ def pod_identity(amazon):
 async def test_the_server_calls_aws_with_the_role_of_its_pod(server, pod_identity, amazon, monkeypatch):
     await server.call("update", MOUNT + "config/client", {"access_key": "", "secret_key": ""})
     arn = f"arn:aws:iam::{ACCOUNT}:user/people/ann"
-    with pytest.raises(InvalidRequest, match="there are no credentials for AWS"):
+    with pytest.raises(InvalidRequest, match="no AWS credentials are available"):
         await write_role(server, "people", bound_iam_principal_arn=arn)
     monkeypatch.setenv("AWS_CONTAINER_CREDENTIALS_FULL_URI", pod_identity)
     monkeypatch.setenv("AWS_ENDPOINT_URL_IAM", amazon.endpoint)

@@ -127,7 +127,7 @@ async def test_a_throttled_login_is_retried(server, microsoft):
     await login(server, microsoft.token(), vm_name="web-1", **SHOP)
     await server.call("update", MOUNT + "config", {"max_retries": 0, "retry_delay": "2s", "max_retry_delay": 10})
     microsoft.busy = 1
-    with pytest.raises(InvalidRequest, match="Azure answered 429: TooManyRequests"):
+    with pytest.raises(InvalidRequest, match="Azure returned 429: TooManyRequests"):
         await login(server, microsoft.token(), vm_name="web-1", **SHOP)
     data = (await server.call("read", MOUNT + "config")).data
     assert (data["max_retries"], data["retry_delay"], data["max_retry_delay"]) == (0, 2 * 10**9, 10 * 10**9)
@@ -146,8 +146,8 @@ async def test_groups(server, microsoft):
     ({"bound_resource_groups": "Shop"}, "oid-1", {"vm_name": "web-1"}, ""),
     ({"bound_resource_groups": "shop"}, "oid-2", {"vm_name": "web-1"}, ""),
     ({"bound_resource_groups": "shop"}, "oid-3", {"vm_name": "web-1"}, "does not match expected identities"),
-    ({"bound_resource_groups": "shop"}, "oid-1", {"vm_name": "web-2"}, "Azure answered 404: ResourceNotFound"),
-    ({"bound_resource_groups": "shop"}, "oid-1", {"vm_name": "../x"}, "has other characters"),
+    ({"bound_resource_groups": "shop"}, "oid-1", {"vm_name": "web-2"}, "Azure returned 404: ResourceNotFound"),
+    ({"bound_resource_groups": "shop"}, "oid-1", {"vm_name": "../x"}, "contains invalid characters"),
     ({"bound_resource_groups": "shop"}, "oid-1", {}, "vm_name, vmss_name or resource_id is required"),
     ({"bound_resource_groups": "other"}, "oid-1", {"vm_name": "web-1"}, "resource group not authorized"),
     ({"bound_subscription_ids": "sub-2"}, "oid-1", {"vm_name": "web-1"}, "subscription not authorized"),

@@ -537,18 +537,18 @@ async def test_ocsp(server, revocation_urls):
     server.clock.advance(1)
     await server.call("update", MOUNT + "certs/web", {"ocsp_servers_override": f"http://{REFUSING_ADDRESS}/"})
     await login(server)  # the cached response is still valid
-    with pytest.raises(InvalidRequest, match="no OCSP server says"):
+    with pytest.raises(InvalidRequest, match="no OCSP server returned"):
         await login(server, Identity("new", CA))
     await server.call("update", MOUNT + "certs/web", {"ocsp_fail_open": True})
     await login(server, Identity("new", CA))
     await server.call("update", MOUNT + "certs/web", {"ocsp_fail_open": False, "ocsp_servers_override": good})
     for age, fresh in (("1h", False), ("90m", True)):
         await server.call("update", MOUNT + "certs/web", {"ocsp_this_update_max_age": age})
-        with contextlib.nullcontext() if fresh else pytest.raises(InvalidRequest, match="no OCSP server says"):
+        with contextlib.nullcontext() if fresh else pytest.raises(InvalidRequest, match="no OCSP server returned"):
             await login(server)
     server.clock.advance(7200)
     await server.call("update", MOUNT + "certs/web", {"ocsp_fail_open": False, "ocsp_servers_override": [good, bad]})
-    with pytest.raises(InvalidRequest, match="no OCSP server says"):  # both responses have expired
+    with pytest.raises(InvalidRequest, match="no OCSP server returned"):  # both responses have expired
         await login(server)
 
 
@@ -560,7 +560,7 @@ async def test_ocsp_for_the_only_certificate_of_an_entry(server, revocation_urls
     with pytest.raises(InvalidRequest, match="add it to ocsp_ca_certificates"):
         await login(server)
     await server.call("update", MOUNT + "certs/web", {"ocsp_ca_certificates": CA.pem})
-    with pytest.raises(InvalidRequest, match="no OCSP server says"):
+    with pytest.raises(InvalidRequest, match="no OCSP server returned"):
         await login(server)
     await server.call("update", MOUNT + "certs/web", {"ocsp_servers_override": good})
     await login(server)
@@ -648,7 +648,7 @@ async def test_a_ca_can_delegate_ocsp_signing(server, delegated_ocsp):
     if is_authorized:
         await login(server)
     else:
-        with pytest.raises(InvalidRequest, match="no OCSP server says"):
+        with pytest.raises(InvalidRequest, match="no OCSP server returned"):
             await login(server)
 
 
@@ -672,10 +672,10 @@ async def test_an_ocsp_response_is_accepted_only_if_its_signer_is_trusted(server
     )
     await login(server)
     await login(server, SECOND)
-    with pytest.raises(InvalidRequest, match="no OCSP server says"):
+    with pytest.raises(InvalidRequest, match="no OCSP server returned"):
         await login(server, Identity("web", CA))
     await server.call("update", MOUNT + "certs/web", {"ocsp_ca_certificates": ""})
-    with pytest.raises(InvalidRequest, match="no OCSP server says"):
+    with pytest.raises(InvalidRequest, match="no OCSP server returned"):
         await login(server)
 
 
@@ -746,7 +746,7 @@ def forged_ocsp(request):
 @pytest.mark.advisory("HCSEC-2024-07", "CVE-2024-2660")
 async def test_a_forged_ocsp_response_is_rejected(server, forged_ocsp):
     await server.call("update", MOUNT + "certs/web", {"ocsp_enabled": True, "ocsp_servers_override": forged_ocsp})
-    with pytest.raises(InvalidRequest, match="no OCSP server says"):
+    with pytest.raises(InvalidRequest, match="no OCSP server returned"):
         await login(server)
 
 
@@ -758,12 +758,15 @@ async def test_a_token_is_renewed_with_the_certificate_it_was_issued_for(server)
 
     token = (await login(server))["client_token"]
     await renew(token, WEB)
-    for client, problem in ((None, "no client certificate"), (Identity("web", CA), "belongs to another certificate")):
+    for client, problem in (
+        (None, "no client certificate"),
+        (Identity("web", CA), "issued for a different certificate"),
+    ):
         with pytest.raises(InvalidRequest, match=problem):
             await renew(token, client)
     await server.call("update", MOUNT + "config", {"disable_binding": True})
     await server.call("update", MOUNT + "config", {"enable_identity_alias_metadata": True})  # the other setting stays
     await renew(token, None)
     await server.call("delete", MOUNT + "certs/web")
-    with pytest.raises(InvalidRequest, match="entry of this token has been deleted"):
+    with pytest.raises(InvalidRequest, match="certificate role of this token has been deleted"):
         await renew(token, WEB)

@@ -62,7 +62,7 @@ async def test_only_the_certificate_of_the_login_renews_a_token(server, key_id):
     server.clock.advance(NOW.timestamp() + 60 - server.clock.time())
     request_fields = {"peer_certificates": (web.public_bytes(DER),)}
     assert (await renew(server, "cert", internal, meta, ["app"], **request_fields)).ttl == 60
-    with pytest.raises(InvalidRequest, match="belongs to another certificate"):
+    with pytest.raises(InvalidRequest, match="issued for a different certificate"):
         await renew(server, "cert", internal, meta, ["app"], peer_certificates=(other.public_bytes(DER),))
 
 

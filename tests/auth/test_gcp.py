@@ -139,7 +139,7 @@ async def test_an_instance_logs_in(server, cloud):
     ({"bound_projects": "other"}, {}, "is not in the bound projects"),
     ({"bound_service_accounts": SERVER}, {}, "is not authorized for role"),
     ({"bound_projects": "shop"}, {"instance_id": "41"}, "replaced by another one of the same name"),
-    ({"bound_projects": "shop"}, {"instance_name": "gone"}, "Google answered 404: NOT_FOUND"),
+    ({"bound_projects": "shop"}, {"instance_name": "gone"}, "Google returned 404: NOT_FOUND"),
 ])  # fmt: skip
 async def test_which_instances_a_role_allows(server, cloud, settings, instance, problem):
     await write_role(server, type="gce", **settings)
@@ -156,7 +156,7 @@ async def test_the_configuration(server, cloud):
     assert not {"credentials", "private_key"} & data.keys()
     for wrong, problem in (
         ({"credentials": "{}"}, "must be the JSON key of a service account"),
-        ({"custom_endpoint": {"sts": "https://x"}}, "custom_endpoint has only api, iam, crm, compute"),
+        ({"custom_endpoint": {"sts": "https://x"}}, "custom_endpoint supports only api, iam, crm, compute"),
         ({"iam_alias": "x"}, "invalid iam_alias"),
     ):
         with pytest.raises(InvalidRequest, match=problem):

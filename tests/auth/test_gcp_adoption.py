@@ -50,7 +50,7 @@ async def test_instances(server, cloud, config):  # noqa: F811
     auth = await login(server, cloud.identity())
     assert auth["metadata"]["instance_id"] == "42"
     await renew(server, "gcp", {}, auth["metadata"], ["q"])
-    with pytest.raises(InvalidRequest, match="Google answered 404"):
+    with pytest.raises(InvalidRequest, match="Google returned 404"):
         await renew(server, "gcp", {}, auth["metadata"] | {"instance_name": "gone"}, ["q"])
     data = (await server.call("read", "auth/gcp/role/r")).data
     assert (data["bound_projects"], data["bound_labels"]) == (("shop",), {"env": "prod"})

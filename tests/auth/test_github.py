@@ -125,7 +125,7 @@ async def test_users_with_many_teams(server):
 
 
 @pytest.mark.parametrize(("token", "reason"), [
-    ("ghp_bob", "bob is not a member of house"), ("ghp_nobody", "GitHub answered 401: Bad credentials"),
+    ("ghp_bob", "bob is not a member of house"), ("ghp_nobody", "GitHub returned 401: Bad credentials"),
 ])  # fmt: skip
 async def test_non_members_and_invalid_tokens_are_denied(server, caplog, token, reason):
     with pytest.raises(PermissionDenied, match=r"^permission denied$"):

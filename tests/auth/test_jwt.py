@@ -173,7 +173,7 @@ async def test_the_algorithms_can_be_restricted(server):
     ({"bound_claims": {"/nested/a/b": "deep", "/nested/a/c~1d/1": "y"}}, ""),
     ({"user_claim": "/nested/a/b", "user_claim_json_pointer": True}, ""),
     ({"user_claim": "n"}, "could not be converted to string"),
-    ({"groups_claim": "many"}, "in too many for the token"),
+    ({"groups_claim": "many"}, "in too many groups to list in the token"),
     ({"bound_audiences": "", "bound_subject": "ann"}, "no audiences bound to the role"),
 ])  # fmt: skip
 async def test_role_constraints(server, role, problem):
@@ -217,7 +217,7 @@ async def test_users_who_are_in_no_group(server):
     await server.call("update", MOUNT + "role/q", ROLE | {"groups_claim": "groups"})
     response = await server.call("update", MOUNT + "login", {"role": "q", "jwt": token(groups=None)}, token="")
     assert response.auth["policies"] == ("default", "p")
-    assert response.warnings == ['the token has no claim "groups", so the user counts as a member of no group']
+    assert response.warnings == ['the token has no claim "groups", so the user is not a member of any group']
     assert not (await server.call("update", MOUNT + "login", {"role": "q", "jwt": token(groups=[])}, token="")).warnings
 
 
@@ -365,7 +365,7 @@ async def test_an_issuer_that_has_moved(server, issuer, redirects):
     await login(server, token(kid="1"))
     fetches = issuer.fetches
     for config, problem in (
-        ({"oidc_discovery_url": plain_url}, "of another issuer"),
+        ({"oidc_discovery_url": plain_url}, "belongs to another issuer"),
         ({"jwks_url": tls_url, "jwks_ca_pem": ca}, "redirects to an address without TLS"),
         ({"jwks_url": tls_url, "oidc_discovery_ca_pem": ca}, "self-signed certificate"),
     ):

@@ -64,9 +64,9 @@ async def test_invalid_entries_are_migrated_and_reported(server):
     report = await adopt_mount(server, "jwt", entries, table="auth", server_version="1.13.2")
     assert [(item.path, item.reason[:34]) for item in report.warnings] == [
         ("auth/jwt/config", "it has settings that this server d"),
-        ("auth/jwt/config", "it is taken over, but must be corr"),
-        ("auth/jwt/role/broken", "its data has an unknown form"),
-        ("auth/jwt/cel/role/ci", "it is taken over, but must be corr"),
+        ("auth/jwt/config", "it was migrated, but must be corre"),
+        ("auth/jwt/role/broken", "its data has an unknown format"),
+        ("auth/jwt/cel/role/ci", "it was migrated, but must be corre"),
     ]
     assert (await server.call("read", "auth/jwt/role/old")).data["role_type"] == "jwt"
     assert (await server.call("read", "auth/jwt/config")).data["default_role"] == "ci"

@@ -18,7 +18,7 @@ from caveau.tests.server.harness import Server
 from .kubernetes_api import REVIEWER, kubernetes_api, self_signed_context
 
 MOUNT = "auth/kubernetes/"
-UNREACHABLE = "the API server of Kubernetes cannot be reached; the server's log says why"
+UNREACHABLE = "the Kubernetes API server cannot be reached; see the server log for details"
 
 
 @pytest.fixture(scope="module")
@@ -71,11 +71,11 @@ async def test_repeated_logins_of_a_pod_map_to_the_same_entity(server, api):
     ("shops", "web", {}, "does not allow the namespace 'shops'"),
     ("shop", "web", {"seconds": -600}, "the token has expired"),
     ("shop", "web", {"nbf": 4_000_000_000}, "the token is not valid yet"),
-    ("shop", "web", {"key": OTHER_RSA}, "the API server answered 401: Unauthorized"),
+    ("shop", "web", {"key": OTHER_RSA}, "the API server returned 401: Unauthorized"),
     ("shop", "web", {"kubernetes.io": {}}, "does not name a service account"),
     ("shop", "web", {"exp": "soon"}, "exp is not a time"),
     ("shop", "web", {"sub": "system:serviceaccount:shop:gone"}, "service account has been deleted"),
-    ("shop", "web", {"sub": REVIEWER}, "the token is of somebody else"),
+    ("shop", "web", {"sub": REVIEWER}, "the token belongs to a different user"),
     ("shop", "web", {"kubernetes.io": {"namespace": "shop", "serviceaccount": {"name": "web", "uid": "old"}}},
      "replaced by another one of the same name"),
 ])  # fmt: skip
@@ -109,7 +109,7 @@ async def test_logins_fail_during_an_api_server_outage_and_then_recover(server, 
     api.down = True
     with pytest.raises(InvalidRequest, match=UNREACHABLE):
         await login(server, token)
-    assert "the API server answered 500: etcdserver: request timed out" in caplog.text
+    assert "the API server returned 500: etcdserver: request timed out" in caplog.text
     api.down = False
     await login(server, token)
     other = {"kubernetes_host": api.address, "kubernetes_ca_cert": (await asyncio.to_thread(self_signed_context))[1]}

@@ -40,7 +40,7 @@ async def test_settings_of_ldap_from_other_versions(server):
     newer = {"rotation_period": HOUR, "groupfilter": "", "password_policy": "strong", "x": 1}
     groups = {"group/Dev": {"Policies": ["dev"]}, "group/dev": {"Policies": None}}
     report = await adopt_mount(server, "ldap", {"config": older | newer, **groups}, table="auth")
-    assert [item.reason for item in report.warnings] == ["it has settings that this server does not know: x"]
+    assert [item.reason for item in report.warnings] == ["it has settings that this server does not support: x"]
     data = (await server.call("read", "auth/ldap/config")).data
     assert (data["case_sensitive_names"], data["groupfilter"], data["rotation_period"]) == (True, "", 3600)
     assert data["password_policy"] == "strong"
@@ -56,7 +56,7 @@ async def test_radius(server, radius):
               "dial_timeout": 10, "read_timeout": 10, "nas_port": 10, "nas_identifier": ""}  # fmt: skip
     entries = {"config": config, "user/ann": {"Policies": ["ops"]}}
     report = await adopt_mount(server, "radius", entries, table="auth")
-    assert [item.reason[:41] for item in report.warnings] == ["answers without a Message-Authenticator a"]
+    assert [item.reason[:41] for item in report.warnings] == ["responses without a Message-Authenticator"]
     assert (await login(server, "radius/login/ann", password=PASSWORD))["policies"] == ("default", "ops")
     assert (await login(server, "radius/login/old", password="x"))["policies"] == ("default", "visitor")
     await renew(server, "radius", {"password": PASSWORD}, {"username": "ann"}, ["default", "ops"])

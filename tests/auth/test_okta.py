@@ -278,7 +278,7 @@ async def test_problems_with_okta_lock_out_nobody(server, okta, caplog):
     await configure(server, api_token="wrong")
     for _ in range(6):
         await assert_rejected(server, "Okta cannot be reached", InvalidRequest)
-    assert "Okta answered 401: Invalid token provided" in caplog.text
+    assert "Okta returned 401: Invalid token provided" in caplog.text
     await configure(server, api_token=API_TOKEN)
     await assert_rejected(server, "Okta cannot be reached", InvalidRequest)
     assert "the next page of groups has another address" in caplog.text

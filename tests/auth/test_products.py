@@ -146,7 +146,7 @@ async def test_groups_and_custom_fields_of_google_workspace(server, google, tmp_
     assert set((await login(server, token()))["identity_policies"]) == {"ops", "all"}
     assert "gsuite_service_account" not in (await server.call("read", MOUNT + "config")).data["provider_config"]
     await configure(server, settings | {"gsuite_service_account": str(tmp_path)})
-    with pytest.raises(InvalidRequest, match="gsuite_service_account: must be the text itself"):
+    with pytest.raises(InvalidRequest, match="gsuite_service_account: must be the content itself"):
         await login(server, token())
 
 
@@ -156,7 +156,7 @@ async def test_a_namespace_cannot_use_the_key_files_of_the_server(server):
     settings = {"provider": "gsuite", "gsuite_admin_impersonate": "a", "gsuite_service_account": "/etc/google.json"}
     config = {"jwt_validation_pubkeys": pem(KEY), "provider_config": settings}
     await server.call("update", MOUNT + "config", config)
-    with pytest.raises(InvalidRequest, match="gsuite_service_account: must be the text itself"):
+    with pytest.raises(InvalidRequest, match="gsuite_service_account: must be the content itself"):
         await server.call("update", MOUNT + "config", config, namespace="team/")
     settings["gsuite_service_account"] = "{}"
     await server.call("update", MOUNT + "config", config, namespace="team/")
@@ -282,7 +282,7 @@ async def test_settings_of_other_providers(server):
         "update", MOUNT + "config", {"jwt_validation_pubkeys": pem(), "provider_config": settings}
     )
     ignored = "api_tokn, groups_recurse_max_depth, gsuite_service_account"
-    assert response.warnings == [f"provider_config has settings without effect for azure: {ignored}"]
+    assert response.warnings == [f"provider_config has settings that are ignored for azure: {ignored}"]
     data = (await server.call("read", MOUNT + "config")).data["provider_config"]
     assert data == {"provider": "azure", "groups_recurse_max_depth": "1"}
 

@@ -81,7 +81,7 @@ async def test_a_challenge_does_not_count_as_a_wrong_password(server):
     """The server sends an Access-Challenge for a code, which must not count toward a lockout."""
     for _ in range(6):
         await assert_rejected(
-            server, "code", "x", "asks for more than this password: 'Enter your code'", InvalidRequest
+            server, "code", "x", "requires an additional challenge response: 'Enter your code'", InvalidRequest
         )
     for _ in range(5):
         await assert_rejected(server, "ann", "wrong")
@@ -108,7 +108,7 @@ async def test_a_server_that_does_not_respond(server, caplog):
     await assert_rejected(server, "silent", "x", UNREACHABLE, InvalidRequest)
     await configure(server, secret="wrong")
     await assert_rejected(server, "ann", "correct-horse", UNREACHABLE, InvalidRequest)
-    assert caplog.text.count("no answer in time") == 2
+    assert caplog.text.count("timed out") == 2
 
 
 @pytest.fixture

@@ -383,7 +383,7 @@ INTENDED = (
         "errors about addresses, passwords, ids and metadata have the same text on all paths",
         request=r"POST auth/(ar|up)-\$n/.*",
         aspect="error",
-        ours=".*(neither an IPv4 or IPv6|bcrypt takes no more|role_id is empty|key=value pairs"
+        ours=".*(neither an IPv4 or IPv6|the limit of bcrypt|role_id is empty|key=value pairs"
         "|cannot be greater than 'token_max_ttl').*",
     ),
     Intended(
@@ -677,7 +677,7 @@ INTENDED = (
     Intended(
         "OpenBao's message does not name the unknown version",
         aspect="error",
-        ours="no KV version .*",
+        ours="unsupported KV version .*",
         theirs="nil backend of type .*",
     ),
     Intended(
@@ -1167,7 +1167,7 @@ INTENDED = (
         "messages contain the status with which the API server has answered",
         request=r"POST \$kubesecrets/creds/.*",
         aspect="error",
-        ours=".*the API server answered 4.*",
+        ours=".*the API server returned 4.*",
     ),
     Intended(
         "the message only says that the namespace is missing",

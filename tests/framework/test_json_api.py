@@ -9,7 +9,7 @@ from caveau.framework.http_client import HttpClient
 from caveau.framework.json_api import ApiError, request_json
 
 
-@pytest.mark.parametrize(("status", "reason"), [(200, "no JSON object"), (403, "some text")])
+@pytest.mark.parametrize(("status", "reason"), [(200, "the body is not a JSON object"), (403, "some text")])
 async def test_only_error_responses_are_quoted(status, reason):
     """Otherwise, the owner of a namespace could read from services that only the server can reach."""
 
@@ -18,6 +18,6 @@ async def test_only_error_responses_are_quoted(status, reason):
 
     client = HttpClient(proxies=False)
     async with RawTestServer(respond) as service:
-        with pytest.raises(ApiError, match=f"^Service answered {status}: {reason}$"):
+        with pytest.raises(ApiError, match=f"^Service returned {status}: {reason}$"):
             await request_json(client, "Service", "GET", str(service.make_url("/")))
     await client.close()

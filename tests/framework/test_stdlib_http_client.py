@@ -102,7 +102,7 @@ def test_errors_and_redirects_are_returned_as_responses():
 
 def test_a_truncated_response_is_an_error():
     with serve_fixed_response(http_response("200 OK", '{"a": ', missing=40)) as address:
-        with pytest.raises(TransportError, match="cut short"):
+        with pytest.raises(TransportError, match="truncated"):
             fetch(StdlibHttpClient(), "GET", f"http://{address}/")
         assert fetch(StdlibHttpClient(), "GET", f"http://{address}/", max_body_bytes=3) == (200, b'{"a')
 

@@ -60,7 +60,9 @@ def test_what_can_be_ignored_is_ignored() -> None:
 
 
 def test_a_record_with_an_unknown_setting_is_rejected() -> None:
-    with pytest.raises(StoredByNewer, match=r"settings that this one does not know \(region\): upgrade this server"):
+    with pytest.raises(
+        StoredByNewer, match=r"settings that this version does not support \(region\): upgrade this server"
+    ):
         reload_as(LaterRole("a", region="eu", created=5.0), Role)
 
 

@@ -72,7 +72,7 @@ async def test_large_requests_and_responses_do_not_block_the_event_loop(server):
         ("operation", 405, "1 error occurred:\n\t* unsupported operation\n\n"),
         ("coded", 418, "1 error occurred:\n\t* no coffee\n\n"),
         ("other", 500, "1 error occurred:\n\t* something broke\n\n"),
-        ("large", 500, "the plugin rooms has failed: an answer has more than 32 MiB"),
+        ("large", 500, "the plugin rooms has failed: a message is larger than 32 MiB"),
     ],
 )
 async def test_errors_match_those_of_vault(server, how, status, message):
@@ -236,7 +236,7 @@ async def test_the_openapi_document_has_the_paths_of_the_plugin(server):
 async def test_the_next_request_restarts_a_plugin_that_has_exited(server):
     before = (await server.call("read", "rooms/request")).data["process"]
     status, message = await error_of(server, "read", "rooms/fail/exit")
-    assert (status, "has ended before it answered" in message) == (503, True)
+    assert (status, "exited before it responded" in message) == (503, True)
     assert (await server.call("read", "rooms/request")).data["process"] != before
     responses = await asyncio.gather(*(server.call("read", "rooms/counts") for _ in range(20)))
     assert {response.data["starts"] for response in responses} == {2}

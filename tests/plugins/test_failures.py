@@ -72,15 +72,15 @@ async def wait_for_exit(pid: int) -> None:
 @pytest.mark.parametrize(
     ("text", "problem"),
     [
-        ("echo hello; sleep 9", "does not answer as a plugin does"),
-        ("exit 3", "has ended at once"),
-        ("sleep 9", "has not answered within 0.2 seconds"),
+        ("echo hello; sleep 9", "did not send a valid plugin handshake"),
+        ("exit 3", "exited immediately"),
+        ("sleep 9", "did not respond within 0.2 seconds"),
         (f"echo '{HANDSHAKE}'; sleep 9", "too old: it has no TLS"),
         (f"echo '{HANDSHAKE.replace('5', '2')}'; sleep 9", "speaks version 2 of the protocol grpc"),
         (f"echo '{HANDSHAKE.replace('grpc', 'netrpc')}'; sleep 9", "of the protocol netrpc"),
         (f"echo '{HANDSHAKE}aGVsbG8'; sleep 9", "a certificate that is not valid"),
         ("echo '1|1|unix|/tmp/plugin'; sleep 9", "too old: it speaks version 1 of the protocol netrpc"),
-        ("head -c 100000 /dev/zero; sleep 9", "does not answer as a plugin does"),
+        ("head -c 100000 /dev/zero; sleep 9", "did not send a valid plugin handshake"),
     ],
 )
 async def test_a_binary_that_is_not_a_usable_plugin_is_reported_and_killed(script, monkeypatch, text, problem):
@@ -93,7 +93,7 @@ async def test_a_binary_that_is_not_a_usable_plugin_is_reported_and_killed(scrip
 
 async def test_a_binary_with_the_wrong_checksum_does_not_start(script, tmp_path):
     spec = replace(await script(f"touch {tmp_path}/started"), sha256="0" * 64)
-    with pytest.raises(InvalidRequest, match="another checksum than the registered one"):
+    with pytest.raises(InvalidRequest, match="does not match the registered checksum"):
         await PluginProcess.start(spec)
     with pytest.raises(InvalidRequest, match="cannot be read: No such file"):
         await PluginProcess.start(replace(spec, path="/nowhere"))
@@ -102,7 +102,9 @@ async def test_a_binary_with_the_wrong_checksum_does_not_start(script, tmp_path)
 
 async def test_a_missing_socket_directory_is_reported(spec, monkeypatch):
     monkeypatch.setattr(tempfile, "tempdir", "/nowhere")
-    with pytest.raises(PluginNotStarted, match="the sockets of plugins need a temporary folder: No such file"):
+    with pytest.raises(
+        PluginNotStarted, match="failed to create a temporary directory for plugin sockets: No such file"
+    ):
         await PluginProcess.start(spec)
 
 
@@ -119,7 +121,7 @@ async def test_a_binary_that_is_replaced_after_the_check_does_not_start(script, 
         return real(*args)
 
     monkeypatch.setattr(process, "plugin_environment", replaced)
-    with pytest.raises(PluginNotStarted, match="does not answer as a plugin does"):
+    with pytest.raises(PluginNotStarted, match="did not send a valid plugin handshake"):
         await PluginProcess.start(spec)
     assert await asyncio.to_thread(os.listdir, tmp_path) == ["program"]
 
@@ -152,7 +154,7 @@ async def test_a_key_whose_response_is_unusable_is_rolled_back(server):
     assert len(keys(await server.plain())) == 2  # the key, and the WAL entry that the plugin asked to delete
     await server.call("read", "rooms/open/door")  # a later request must not commit that deletion
     assert len(keys(await server.plain())) == 2
-    with pytest.raises(CaveauError, match="has ended before it answered"):
+    with pytest.raises(CaveauError, match="exited before it responded"):
         await server.call("read", "rooms/fail/exit")
     await server.call("read", "rooms/open/door")  # the restart rolls back immediately
     assert keys(await server.plain()) == []
@@ -160,7 +162,7 @@ async def test_a_key_whose_response_is_unusable_is_rolled_back(server):
 
 async def test_a_call_that_hangs_times_out_and_does_not_affect_others(server, monkeypatch):
     monkeypatch.setattr(instance, "CALL_TIMEOUT_SECONDS", 0.2)
-    with pytest.raises(CaveauError, match="does not answer: no answer within") as raised:
+    with pytest.raises(CaveauError, match="is not responding: no response within") as raised:
         await server.call("read", "rooms/fail/hang")
     assert raised.value.status == 503
     assert (await server.call("read", "rooms/open/door")).data == {"open": True}
@@ -254,7 +256,7 @@ async def test_a_plugin_that_is_killed_at_any_step_leaves_no_key(server, monkeyp
         context.setattr(PluginStorage, method, handle)
         await enable(server.tenant, MountEntry.new("more/", "rooms"))
     pid = (await server.call("read", "more/request")).data["process"]
-    with pytest.raises(CaveauError, match="has ended before it answered"):
+    with pytest.raises(CaveauError, match="exited before it responded"):
         await server.call("read", "more/key/attic")
     assert keys(await server.plain())
     assert (await server.call("read", "more/open/door")).data == {"open": True}
@@ -276,7 +278,7 @@ async def test_a_secret_is_revoked_later_if_the_plugin_is_killed_meanwhile(serve
         await enable(server.tenant, MountEntry.new("more/", "rooms"))
     lease = (await server.call("read", "more/key/attic")).lease_id
     pid.append((await server.call("read", "more/request")).data["process"])
-    with pytest.raises(CaveauError, match="has ended before it answered"):
+    with pytest.raises(CaveauError, match="exited before it responded"):
         await server.call("update", "sys/leases/revoke", {"lease_id": lease, "sync": True})
     assert keys(await server.plain())
     server.clock.advance(3600)
@@ -326,7 +328,7 @@ async def test_wal_deletions_of_a_request_do_not_wait_for_other_requests(server)
     assert not [key for key in stored if "/wal/" in key]
     assert len([key for key in stored if "/key/attic-" in key]) == 9
     os.kill(pid, signal.SIGKILL)
-    with pytest.raises(CaveauError, match="has ended before it answered"):
+    with pytest.raises(CaveauError, match="exited before it responded"):
         await hanging
 
 

@@ -157,7 +157,7 @@ async def test_a_timeout_cancels_the_handler():
         finally:
             cancelled.set()
 
-    with pytest.raises(RpcError, match="no answer within"):
+    with pytest.raises(RpcError, match="no response within"):
         await call(client_of(hang), METHOD, Payload(), 0.1)
     await cancelled.wait()
 

@@ -282,7 +282,7 @@ async def test_a_commit_with_an_unknown_outcome_raises_an_error(url: str, postgr
         (
             "ALTER DATABASE {} SET default_transaction_read_only = on",
             "BEGIN READ WRITE; ALTER DATABASE {} RESET default_transaction_read_only; COMMIT",
-            "accepts no writes",
+            "does not accept writes",
         ),
     ],
     ids=["empty", "read-only"],

@@ -63,5 +63,5 @@ class Azure(ProviderHandler):
         url = f"https://{host}/v1.0/me/getMemberObjects"
         groups = (await self.request_json("POST", url, access_token, body, "application/json")).get("value")
         if not isinstance(groups, list):
-            raise InvalidRequest("Graph has answered without groups")
+            raise InvalidRequest("the Microsoft Graph response contains no groups")
         return with_groups(claims, role, [str(group) for group in groups])

@@ -25,7 +25,7 @@ _ERROR_PREFIX = "failed to fetch groups or user information"
 
 
 class Settings(Params):
-    provider: Annotated[str, Field("Name of the product.")] = ""
+    provider: Annotated[str, Field("Name of the identity provider.")] = ""
 
 
 class ProviderHandler:

@@ -35,14 +35,16 @@ class GsuiteSettings(Settings):
     gsuite_service_account: Annotated[
         str, Field("Key of a service account, as JSON, or the path of its file on the server.", sensitive=True)
     ] = ""
-    gsuite_admin_impersonate: Annotated[str, Field("E-mail address of an administrator, for whom it asks.")] = ""
+    gsuite_admin_impersonate: Annotated[
+        str, Field("Email address of the administrator that the service account impersonates.")
+    ] = ""
     fetch_groups: Annotated[bool, Field("Whether to fetch the groups of users.")] = False
     fetch_user_info: Annotated[bool, Field("Whether to fetch the custom fields of users.")] = False
-    groups_recurse_max_depth: Annotated[int, Field("How many levels of groups of groups count.")] = 0
+    groups_recurse_max_depth: Annotated[int, Field("Maximum depth of nested groups to fetch.")] = 0
     user_custom_schemas: Annotated[list[str], Field("Names of the schemas of custom fields.")] = field(
         default_factory=list
     )
-    domain: Annotated[str, Field("Only groups in this domain count.")] = ""
+    domain: Annotated[str, Field("If set, fetch only groups in this domain.")] = ""
 
 
 class Gsuite(ProviderHandler):

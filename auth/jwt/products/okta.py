@@ -23,14 +23,16 @@ if TYPE_CHECKING:
 
 
 class OktaSettings(Settings):
-    fetch_groups: Annotated[bool, Field("Whether to get the groups from Okta's API if the token may lack some.")] = (
-        False
-    )
+    fetch_groups: Annotated[
+        bool, Field("If true, fetch the groups from the Okta API when the token's group list may be truncated.")
+    ] = False
     org_url: Annotated[str, Field("URL of the organization, if it is not at the host of oidc_discovery_url.")] = ""
     api_token: Annotated[str, Field("API token of Okta, to read the groups of users.", LINE, sensitive=True)] = ""
-    user_id_claim: Annotated[str, Field("Claim with the user's id or name at Okta, if it is not user_claim.")] = ""
-    groups_cap: Annotated[int, Field("Tokens with at least this number of groups may lack some.")] = 100
-    groups_filter: Annotated[str, Field("Regular expression: only groups whose names match it count.")] = ""
+    user_id_claim: Annotated[str, Field("Claim that contains the user's Okta ID or name. Defaults to user_claim.")] = ""
+    groups_cap: Annotated[int, Field("Number of groups at which a token's group list is assumed to be truncated.")] = (
+        100
+    )
+    groups_filter: Annotated[str, Field("Regular expression that group names must match to be included.")] = ""
 
 
 class Okta(ProviderHandler):

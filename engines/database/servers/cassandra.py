@@ -62,15 +62,15 @@ _DROP = ("DROP USER '{{username}}'",)
 
 class Settings(BundleSettings):
     hosts: Annotated[list[str], Field("Hosts of the cluster.")] = field(default_factory=list)
-    port: Annotated[int, Field("Their port.")] = 9042
+    port: Annotated[int, Field("Port of the hosts.")] = 9042
     username: Annotated[str, Field("The root user.")] = ""
     password: Password = ""
     tls_server_name: Annotated[str, Field("The name in the servers' certificates, if it is not the host.")] = ""
-    skip_verification: Annotated[bool, Field("Only check that the root user can log in.")] = False
-    protocol_version: Annotated[int, Field("Version of the protocol; 0: the newest of the cluster.")] = 0
-    connect_timeout: Annotated[int, Field("How long a connection may take.", SECONDS)] = 5
+    skip_verification: Annotated[bool, Field("If true, verify only that the root user can log in.")] = False
+    protocol_version: Annotated[int, Field("Protocol version. 0 selects the newest that the cluster supports.")] = 0
+    connect_timeout: Annotated[int, Field("Connection timeout.", SECONDS)] = 5
     local_datacenter: Annotated[str, Field("Use the hosts of this data center.")] = ""
-    socket_keep_alive: Annotated[int, Field("Time between keep-alive packets; 0: none.", SECONDS)] = 0
+    socket_keep_alive: Annotated[int, Field("Interval between keep-alive packets. 0 disables them.", SECONDS)] = 0
     consistency: Annotated[str, Field("Consistency level, such as LOCAL_QUORUM.")] = ""
 
 
@@ -272,4 +272,4 @@ class Cassandra(DatabaseServer):
 def _check_name(username: str) -> None:
     """Raise InvalidRequest if the username contains a single quote."""
     if "'" in username:  # Cassandra 5.0 creates such users, but can neither use nor remove them
-        raise InvalidRequest("names of users cannot contain a '")
+        raise InvalidRequest("usernames cannot contain a single quote (')")

@@ -33,12 +33,14 @@ class Settings(Params):
     username: Annotated[str, Field("The root user.")] = ""
     password: Password = ""
     ca_cert: Annotated[str, Field("CA certificates of the server in PEM, or the path of a file with them.")] = ""
-    ca_path: Annotated[str, Field("Path of a directory with such files.")] = ""
+    ca_path: Annotated[str, Field("Path of a directory of CA certificate files.")] = ""
     client_cert: Annotated[str, Field("Certificate of the client in PEM, or the path of its file.")] = ""
-    client_key: Annotated[str, Field("Its private key in PEM, or the path of its file.", sensitive=True)] = ""
+    client_key: Annotated[
+        str, Field("PEM-encoded private key of client_cert, or the path of its file.", sensitive=True)
+    ] = ""
     tls_server_name: Annotated[str, Field("The name in the server's certificate, if it is not the host.")] = ""
-    insecure: Annotated[bool, Field("Accept any certificate.")] = False
-    use_old_xpack: Annotated[bool, Field("For Elasticsearch before version 7.")] = False
+    insecure: Annotated[bool, Field("If true, skip verification of the server's TLS certificate.")] = False
+    use_old_xpack: Annotated[bool, Field("If true, use the X-Pack API of Elasticsearch versions before 7.")] = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,7 +116,7 @@ class Elasticsearch(DatabaseServer):
     async def exists(self, username: str) -> bool:
         """Return whether a user or a role with this name exists, because revocation would delete both."""
         if username in (".", ".."):
-            raise InvalidRequest("the name of a user cannot be . or .., because it is a part of a path")
+            raise InvalidRequest("a username cannot be . or .., because it is used as part of a path")
         paths = await self._security_paths()
         results = [await self._run("GET", path + quote(username, safe="")) for path in (paths.users, paths.roles)]
         return any(results)
@@ -158,7 +160,7 @@ class Elasticsearch(DatabaseServer):
             else:
                 user_exists = await self._run("POST", f"{path}/_password", {"password": password}, password)
             if not user_exists:
-                raise Refused(f"{self._api.name}: there is no user {username[:64]!r}")
+                raise Refused(f"{self._api.name}: user {username[:64]!r} does not exist")
 
     async def close(self) -> None:
         await self._api.close()

@@ -64,7 +64,7 @@ class ExternalPluginServer(DatabaseServer):
         self.details_to_store = await self._test_settings(self._details, verify=True)
 
     async def exists(self, username: str) -> bool:
-        raise Refused(f"the plugin {self._plugin.name} cannot be asked for users")
+        raise Refused(f"the plugin {self._plugin.name} does not support looking up users")
 
     async def can_log_in(self, username: str, secret: str) -> bool:
         """Return whether the root user can log in with ``secret``.
@@ -81,7 +81,7 @@ class ExternalPluginServer(DatabaseServer):
         return True
 
     async def create(self, statements: Sequence[str], username: str, credential: Credential, expiration: float) -> None:
-        raise NotImplementedError("the program names new users itself")
+        raise NotImplementedError("the plugin generates usernames itself")
 
     async def create_with_generated_name(
         self, statements: Sequence[str], display_name: str, role: str, credential: Credential, expiration: float
@@ -96,7 +96,7 @@ class ExternalPluginServer(DatabaseServer):
             subject=credential.subject,
         )
         if not (username := (await self._call(database.NEW_USER, request, credential.password)).username):
-            raise DatabaseFailed(f"the plugin {self._plugin.name} has not told the name of the new user")
+            raise DatabaseFailed(f"the plugin {self._plugin.name} did not return the name of the new user")
         return username
 
     async def extend(self, statements: Sequence[str], username: str, expiration: float) -> None:

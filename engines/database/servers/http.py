@@ -42,7 +42,7 @@ class HttpApi:
         try:
             self._url = str(URL.build(scheme="https" if tls else "http", host=host, port=port, path=path))
         except ValueError:
-            raise InvalidRequest(f"there can be no host {host[:64]!r}") from None
+            raise InvalidRequest(f"invalid host {host[:64]!r}") from None
         self.name = f"{kind} at {host}:{port}"
         self._timeout, self._retries = timeout, retries
         self._client = HttpClient(tls or "", server_name=server_name)
@@ -73,7 +73,9 @@ class HttpApi:
         if not isinstance(payload, dict):
             if response.status >= _FIRST_ERROR_STATUS:
                 return response.status, {}
-            raise DatabaseFailed(f"{self.name}: the answer has the status {response.status}, and is not a JSON object")
+            raise DatabaseFailed(
+                f"{self.name}: the response has the status {response.status}, and is not a JSON object"
+            )
         return response.status, payload
 
     def make_error(self, status: int, payload: Mapping[str, Any], text: str) -> DatabaseFailed:

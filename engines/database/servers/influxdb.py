@@ -28,10 +28,10 @@ _NO_USER = "user not found"
 
 class Settings(BundleSettings):
     host: Annotated[str, Field("Host of the database.")] = ""
-    port: Annotated[int, Field("Its port.")] = 8086
+    port: Annotated[int, Field("Port of the database.")] = 8086
     username: Annotated[str, Field("The root user.")] = ""
     password: Password = ""
-    connect_timeout: Annotated[int, Field("How long a request may take.", DURATION)] = 5
+    connect_timeout: Annotated[int, Field("Request timeout.", DURATION)] = 5
 
 
 class InfluxDb(DatabaseServer):

@@ -142,7 +142,7 @@ class MongoDb(DatabaseServer):
         is_root = username == self._root.name
         database = self._root_database if is_root else await self._auth_database(username)
         if not database:
-            raise Refused(f"{self._name}: there is no user {username[:64]!r}")
+            raise Refused(f"{self._name}: user {username[:64]!r} does not exist")
         command = {"updateUser": username, "pwd": credential.password, **self._write_concern}
         async with self._root.track_rotation(username, credential.password):
             await self._run(database, command, credential.password)
@@ -204,7 +204,7 @@ class MongoDb(DatabaseServer):
         # A write concern error is tolerated only for creation: if a failover loses a new user, the client can request
         # another, but a dropped user must not reappear.
         if (concern_error := result.get("writeConcernError")) and "createUser" not in command:
-            text = concern_error.get("errmsg", "too few members of the replica set have answered")
+            text = concern_error.get("errmsg", "too few members of the replica set responded")
             raise DatabaseFailed(f"{self._name}: {text}")
         return result
 

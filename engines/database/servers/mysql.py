@@ -53,7 +53,7 @@ _DISABLE_BACKSLASH_ESCAPES = "SET SESSION sql_mode = CONCAT_WS(',', @@sql_mode, 
 class Settings(RootSettings):
     connection_url: Annotated[str, Field("Address: {{username}}:{{password}}@tcp(HOST:3306)/")] = ""
     tls_ca: Annotated[str, Field("CA certificates of the server, in PEM.")] = ""
-    tls_skip_verify: Annotated[bool, Field("Accept any certificate.")] = False
+    tls_skip_verify: Annotated[bool, Field("If true, skip verification of the server's TLS certificate.")] = False
     tls_server_name: Annotated[str, Field("The name in the server's certificate, if it is not the host.")] = ""
     tls_certificate_key: Annotated[
         str, Field("Certificate and private key of the root user, in PEM.", sensitive=True)

@@ -96,10 +96,14 @@ class Settings(RootSettings):
     private_key: Annotated[str, Field("The certificate's private key, in PEM.", sensitive=True)] = ""
     auth_type: Annotated[str, Field("Not supported.")] = ""
     self_managed: Annotated[
-        bool, Field("There is no root user: the users of static roles log in, and change their own passwords.")
+        bool, Field("If true, no root user is used: each static role's user logs in and rotates its own password.")
     ] = False
     password_authentication: Annotated[
-        str, Field("scram-sha-256: the database gets hashes.", choices=("password", "scram-sha-256"))
+        str,
+        Field(
+            "If set to scram-sha-256, passwords are hashed before they are sent to the database.",
+            choices=("password", "scram-sha-256"),
+        ),
     ] = "password"
 
 
@@ -122,7 +126,9 @@ class PostgreSql(DatabaseServer):
             raise InvalidRequest(f"auth_type {settings.auth_type[:64]!r} is not supported")
         self._url = Url(settings.connection_url, {"username": settings.username, "password": settings.password}, files)
         if self._url.host == NO_HOST:
-            raise InvalidRequest("connection_url: must contain the host of the database, or the folder of its socket")
+            raise InvalidRequest(
+                "connection_url: must contain the host of the database, or the directory of its socket"
+            )
         user = (self._url.user, self._url.password) if self._url.user else (settings.username, settings.password)
         self._root = RootUser(*user)
         if not self._root.name:
@@ -148,7 +154,7 @@ class PostgreSql(DatabaseServer):
 
     async def exists(self, username: str) -> bool:
         if len(username.encode()) > self.max_username_bytes:  # the database would truncate it, and not find this name
-            raise InvalidRequest(f"PostgreSQL's names have at most {self.max_username_bytes} bytes")
+            raise InvalidRequest(f"PostgreSQL names must be at most {self.max_username_bytes} bytes long")
         async with self._session() as session:
             # "SELECT" and the number of rows
             status: str = await session.execute(fill_placeholders(_EXISTS, {"name": username}))
@@ -250,7 +256,7 @@ class PostgreSql(DatabaseServer):
         state = getattr(error, "sqlstate", None)
         text = str(getattr(error, "message", None) or error).partition("\n")[0] or type(error).__name__
         if isinstance(error, TimeoutError):
-            text = "no answer in time"
+            text = "timed out"
         return f"PostgreSQL at {self._url.host}: {redact_secret(text, secret)}" + (
             f" (SQLSTATE {state})" if state else ""
         )

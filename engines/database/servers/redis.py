@@ -38,12 +38,12 @@ _NO_ACL_FILE = "not configured to use an ACL file"
 
 class Settings(Params):
     host: Annotated[str, Field("Host of the database; with replicas, all hosts, separated by commas.")] = ""
-    port: Annotated[int, Field("Their port, unless a host has its own: HOST:PORT.")] = 6379
+    port: Annotated[int, Field("Port of the hosts, unless a host is given as HOST:PORT.")] = 6379
     username: Annotated[str, Field("The root user.")] = ""
     password: Password = ""
     tls: Annotated[bool, Field("Use TLS. It is also used if ca_cert or insecure_tls is set.")] = False
     ca_cert: Annotated[str, Field("CA certificates of the server, in PEM. Default: those of the system.")] = ""
-    insecure_tls: Annotated[bool, Field("Accept any certificate.")] = False
+    insecure_tls: Annotated[bool, Field("If true, skip verification of the server's TLS certificate.")] = False
 
 
 class _NodeUnreachable(DatabaseFailed):
@@ -120,7 +120,7 @@ class Redis(DatabaseServer):
             replies = []
         for (host, port), (user,) in zip(self._nodes, replies, strict=bool(replies)):
             if user is None:  # ACL SETUSER would create the user.
-                raise Refused(f"Redis at {host}:{port}: there is no user {username[:64]!r}")
+                raise Refused(f"Redis at {host}:{port}: user {username[:64]!r} does not exist")
         async with self._root.track_rotation(username, credential.password):
             await self._run(
                 ("ACL", "SETUSER", username, "resetpass", _password_hash_rule(credential)),

@@ -11,7 +11,7 @@ from ....framework import Field, Params
 from ....framework.wire import LINE
 from . import Credential, DatabaseFailed, DatabaseServer, Refused
 
-Password = Annotated[str, Field("Its password.", LINE, sensitive=True)]
+Password = Annotated[str, Field("Password of the root user.", LINE, sensitive=True)]
 _Result = TypeVar("_Result")
 _ROTATION_WAIT_SECONDS = 5.0
 
@@ -21,10 +21,14 @@ class RootSettings(Params):
 
     username: Annotated[str, Field("The root user.")] = ""
     password: Password = ""
-    max_open_connections: Annotated[int, Field("How many connections there may be; 0: 4.")] = 0
-    max_idle_connections: Annotated[int, Field("How many of them stay open; 0: all.")] = 0
-    max_connection_lifetime: Annotated[str, Field("How long a connection may be used, such as 1h; 0s: forever.")] = ""
-    disable_escaping: Annotated[bool, Field("The password has the escapes that a URL needs, such as %40.")] = False
+    max_open_connections: Annotated[int, Field("Maximum number of open connections. 0 means 4.")] = 0
+    max_idle_connections: Annotated[int, Field("Maximum number of idle connections. 0 keeps all connections open.")] = 0
+    max_connection_lifetime: Annotated[
+        str, Field("Maximum time for which a connection is reused, such as 1h. 0s means no limit.")
+    ] = ""
+    disable_escaping: Annotated[
+        bool, Field("If true, the password is already URL-encoded, with escapes such as %40.")
+    ] = False
 
 
 class RootUser:

@@ -78,7 +78,9 @@ Execute = Callable[[str], list[Any]]
 
 class Settings(RootSettings):
     connection_url: Annotated[str, Field("Address: sqlserver://{{username}}:{{password}}@HOST:1433")] = ""
-    contained_db: Annotated[bool, Field("Users belong to the database, and have no logins.")] = False
+    contained_db: Annotated[bool, Field("If true, create contained database users, which have no server logins.")] = (
+        False
+    )
 
 
 class SqlServer(BlockingServer):
@@ -174,7 +176,7 @@ class SqlServer(BlockingServer):
                 return await loop.run_in_executor(self.threads, _run_blocking, abandoned, *arguments)
         except TimeoutError:
             raise DatabaseFailed(
-                f"SQL Server at {self._address}: no answer in {_OPERATION_TIMEOUT_SECONDS} seconds"
+                f"SQL Server at {self._address}: timed out after {_OPERATION_TIMEOUT_SECONDS} seconds"
             ) from None
         finally:
             abandoned.set()

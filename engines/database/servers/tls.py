@@ -15,12 +15,15 @@ from ...client_tls import tls_context
 class BundleSettings(Params):
     """The settings for TLS that some plugins have in common."""
 
-    tls: Annotated[bool, Field("Use TLS. It is also used if one of the next settings is set.")] = True
-    insecure_tls: Annotated[bool, Field("Accept any certificate.")] = False
+    tls: Annotated[bool, Field("If true, use TLS. It is also enabled by insecure_tls, pem_bundle or pem_json.")] = True
+    insecure_tls: Annotated[bool, Field("If true, skip verification of the server's TLS certificate.")] = False
     pem_bundle: Annotated[
-        str, Field("In PEM: the private key and certificate of the client, CA certificates, or both.", sensitive=True)
+        str,
+        Field("PEM bundle with the client's private key and certificate, CA certificates, or both.", sensitive=True),
     ] = ""
-    pem_json: Annotated[str, Field("The same as JSON, in the form that pki/issue returns.", sensitive=True)] = ""
+    pem_json: Annotated[
+        str, Field("JSON alternative to pem_bundle, in the format that pki/issue returns.", sensitive=True)
+    ] = ""
 
 
 def bundle_warnings(settings: BundleSettings) -> list[str]:
@@ -49,5 +52,5 @@ def _pem_json_to_bundle(text: str) -> str:
         return "\n".join([data.get("private_key", ""), data.get("certificate", ""), *chain]).strip()
     except (ValueError, AttributeError, TypeError):
         raise InvalidRequest(
-            "pem_json must be a JSON object with the texts certificate, private_key and issuing_ca"
+            "pem_json must be a JSON object with the string fields certificate, private_key and issuing_ca"
         ) from None

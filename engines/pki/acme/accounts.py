@@ -27,7 +27,7 @@ _MAX_CONTACTS, _MAX_CONTACT_LENGTH = 10, 320  # The length is in characters.
 
 
 class AccountId(SignedParams):
-    kid: Annotated[str, Field("Id of the account.", path=True)]
+    kid: Annotated[str, Field("ID of the account.", path=True)]
 
 
 class NewAccount(Params):
@@ -58,7 +58,7 @@ class AccountRoutes(AcmeBase):
     async def new_account(self, call: SignedRequest, p: SignedParams) -> Response:
         """Create an account for the key that signs the request, or find its existing account."""
         if call.account is not None:
-            raise Problem("a new account is signed with its key: jwk instead of kid")
+            raise Problem("a new-account request must be signed with jwk instead of kid")
         payload = call.load(NewAccount)
         binding = payload.externalAccountBinding or None
         account = await self.find_account_by_key(call.storage, call.directory, call.jwk)
@@ -70,13 +70,13 @@ class AccountRoutes(AcmeBase):
                 account.save(call.storage)
             return _account_response(call, account, 200)
         if payload.onlyReturnExisting:
-            raise AccountDoesNotExist("the key has no account")
+            raise AccountDoesNotExist("no account exists for this key")
         _check_contacts(payload.contact)
         eab = None
         if binding is not None:
             eab = await self._consume_binding(call, binding)
         elif call.directory.settings.eab_policy != NOT_REQUIRED:
-            raise ExternalAccountRequired("accounts need an external account binding, with a key of acme/new-eab")
+            raise ExternalAccountRequired("an external account binding is required, with a key from acme/new-eab")
         account = Account(
             new_id(),
             dict(call.jwk),
@@ -103,7 +103,7 @@ class AccountRoutes(AcmeBase):
             raise Unauthorized("kid of the external account binding is not an unused key of this directory")
         message.verify_mac(decode(key.secret))
         if url != call.message.protected["url"] or public_jwk(json_object(message.payload)) != call.jwk:
-            raise Problem("the external account binding is for another URL or key than the account")
+            raise Problem("the URL or key in the external account binding does not match the account")
         key.remove(call.storage)
         return key.describe()
 
@@ -133,7 +133,7 @@ class AccountRoutes(AcmeBase):
         if inner.protected.get("url") != call.message.protected["url"]:
             raise Problem("the inner and the outer request are for different URLs")
         if change.account != _account_url(call.directory, account) or public_jwk(change.oldKey) != call.jwk:
-            raise Problem("account and oldKey are not those of the account that signs")
+            raise Problem("account and oldKey are not those of the account that signed the request")
         await self._replace_key(call.storage, call.directory, account, dict(jwk))
         return _account_response(call, account, 200)
 
@@ -141,7 +141,7 @@ class AccountRoutes(AcmeBase):
         """Store ``jwk`` as the account's key and update the key index. Raises KeyInUse if an account already has it."""
         other = await self.find_account_by_key(storage, directory, jwk)
         if other is not None:
-            problem = KeyInUse("another account has the new key")
+            problem = KeyInUse("the new key is already in use by another account")
             problem.headers = {"Location": _account_url(directory, other)}
             raise problem
         storage.delete(account_index_key(directory.path, account.jwk))
@@ -154,7 +154,7 @@ def _require_own_account(call: SignedRequest, p: AccountId) -> Account:
     """Return the account in the path; raises Unauthorized if another account signed the request."""
     account = call.owner
     if account.id != p.kid:
-        raise Unauthorized("this is another account's")
+        raise Unauthorized("the account does not match the signer of the request")
     return account
 
 
@@ -178,7 +178,7 @@ def _account_response(call: SignedRequest, account: Account, status: int) -> Res
 def _check_contacts(contacts: list[str]) -> None:
     """Raise Problem for an invalid contact."""
     if len(contacts) > _MAX_CONTACTS:
-        raise InvalidContact(f"an account has at most {_MAX_CONTACTS} contacts")
+        raise InvalidContact(f"an account can have at most {_MAX_CONTACTS} contacts")
     for contact in contacts:
         scheme, _, address = contact.partition(":")
         if scheme.lower() != "mailto":
@@ -189,4 +189,4 @@ def _check_contacts(contacts: list[str]) -> None:
             or address.count("@") != 1
             or set(address) & set("?, ")
         ):
-            raise InvalidContact("a contact is one e-mail address after mailto:")
+            raise InvalidContact("a contact must be mailto: followed by a single email address")

@@ -34,8 +34,9 @@ async def adopt_acme(engine: OrderRoutes, authorities: Authorities, old: OldMoun
         if settings.challenge_permitted_ip_ranges or settings.challenge_excluded_ip_ranges:
             new.retire(
                 "config/acme",
-                "the addresses in challenge_permitted_ip_ranges and challenge_excluded_ip_ranges are taken over, but "
-                "loopback, link-local and the server's own addresses must also be listed in allowed_addresses",
+                "the addresses in challenge_permitted_ip_ranges and challenge_excluded_ip_ranges were "
+                "migrated, but loopback, link-local and the server's own addresses must also be listed "
+                "in allowed_addresses",
             )
     for storage_key in old.keys(_EAB):
         with skip_on_error(new, f"eab/{storage_key.removeprefix(_EAB)}"):
@@ -64,7 +65,9 @@ async def adopt_acme(engine: OrderRoutes, authorities: Authorities, old: OldMoun
 
                 await new.run(save)
     if unfinished:
-        new.retire("acme/new-order", f"{unfinished} orders without a certificate: their clients order again")
+        new.retire(
+            "acme/new-order", f"{unfinished} orders without a certificate were skipped: their clients must order again"
+        )
 
 
 def _convert_settings(stored: Mapping[str, Any]) -> AcmeSettings:

@@ -34,7 +34,7 @@ class AuthorizationRoutes(Validation):
         authorization = await _require_authorization(call, p)
         if call.message.payload and (status := call.load(AuthorizationChange).status):
             if status != DEACTIVATED or authorization.status not in (PENDING, VALID):
-                raise Problem(f"an authorization that is {PENDING} or {VALID} can be {DEACTIVATED}, and nothing else")
+                raise Problem(f"an authorization can only be changed from {PENDING} or {VALID} to {DEACTIVATED}")
             authorization.status = DEACTIVATED
             authorization.save(call.storage)
         return _add_retry_after(call.json(_authorization_json(call.directory, authorization)), authorization)

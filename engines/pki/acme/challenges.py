@@ -47,9 +47,9 @@ async def http_01(name: str, key_authorization: str, network: Network) -> None:
     else:
         raise ConnectionFailed(f"more than {_MAX_REDIRECTS} redirects")
     if status != 200:
-        raise IncorrectResponse(f"the server of {name} answered with status {status} instead of the key authorization")
+        raise IncorrectResponse(f"the server of {name} responded with status {status} instead of the key authorization")
     if body.rstrip() != key_authorization.encode():
-        raise IncorrectResponse(f"the server of {name} answered with something else than the key authorization")
+        raise IncorrectResponse(f"the response from {name} does not match the key authorization")
 
 
 def _parse_target(url: str) -> SplitResult:
@@ -60,7 +60,7 @@ def _parse_target(url: str) -> SplitResult:
             return target
     except (KeyError, ValueError):
         pass
-    raise ConnectionFailed("a redirect has to lead to http or https, at port 80 or 443")
+    raise ConnectionFailed("redirects must use http or https, on port 80 or 443")
 
 
 async def _http_get(target: SplitResult, addresses: Iterable[str]) -> tuple[int, str, bytes]:
@@ -81,7 +81,7 @@ async def _http_get(target: SplitResult, addresses: Iterable[str]) -> tuple[int,
                     return response.status, location, await read_body(response, _MAX_RESPONSE_BYTES + 1)
     finally:
         await http.close()
-    raise ConnectionFailed(f"{target.hostname} does not answer by {target.scheme} at port {port}")
+    raise ConnectionFailed(f"{target.hostname} does not respond to {target.scheme} on port {port}")
 
 
 def _unverified_tls_context() -> ssl.SSLContext:
@@ -116,10 +116,10 @@ async def tls_alpn_01(name: str, key_authorization: str, network: Network) -> No
         names = list(extensions.get_extension_for_class(x509.SubjectAlternativeName).value)
         proof = extensions.get_extension_for_oid(_ACME_IDENTIFIER)
     except (x509.ExtensionNotFound, *PARSE_ERRORS):
-        raise IncorrectResponse(f"the server of {name} showed a certificate that is not valid for {_ALPN}") from None
+        raise IncorrectResponse(f"the server of {name} presented a certificate that is not valid for {_ALPN}") from None
     value = proof.value.value if isinstance(proof.value, x509.UnrecognizedExtension) else b""
     if names != [expected] or not proof.critical or value != _OCTET_STRING + digest:
-        raise IncorrectResponse(f"the server of {name} showed a certificate for another name or key authorization")
+        raise IncorrectResponse(f"the server of {name} presented a certificate for another name or key authorization")
 
 
 async def _fetch_certificate(name: str, server_name: str, addresses: Iterable[str]) -> bytes:
@@ -141,8 +141,8 @@ async def _fetch_certificate(name: str, server_name: str, addresses: Iterable[st
             return raw
         reachable = True
     if reachable:
-        raise TlsFailed(f"the server of {name} does not speak {_ALPN} at port 443")
-    raise ConnectionFailed(f"{name} does not answer at port 443")
+        raise TlsFailed(f"the server of {name} does not support {_ALPN} on port 443")
+    raise ConnectionFailed(f"{name} does not respond on port 443")
 
 
 def _url_host(address: str) -> str:

@@ -103,7 +103,7 @@ class ConfigRoutes(IssuanceBase):
             raise InvalidRequest(f"invalid default_directory_policy: use {_VERBATIM}, {_FORBID} or {_ROLE}NAME")
         for name in ("allowed_roles", "allowed_issuers"):
             if not getattr(settings, name):
-                raise InvalidRequest(f"{name} names nothing: use * for all, or enabled=false to serve no ACME")
+                raise InvalidRequest(f"{name} is empty: use * for all, or enabled=false to disable ACME")
         for role in {*settings.allowed_roles, settings.default_role or ANY} - {ANY}:
             if not await self.has_role(storage, role):
                 raise InvalidRequest(f"role {role} does not exist")

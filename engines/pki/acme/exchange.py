@@ -98,7 +98,7 @@ class SignedRequest:
     def owner(self) -> Account:
         """The account that signed the request. Raises Problem if the request was signed with a bare key."""
         if self.account is None:
-            raise Problem("this request has to be signed by an account: kid instead of jwk")
+            raise Problem("this request must be signed by an account: use kid instead of jwk")
         return self.account
 
     def json(self, value: Any, status: int = 200, **headers: str) -> Response:
@@ -156,18 +156,18 @@ class AcmeBase(ConfigRoutes):
         """
         name = p.role or settings.default_role
         if name is None:
-            raise Unauthorized("the settings of ACME forbid directories without a role")
+            raise Unauthorized("the ACME configuration forbids directories without a role")
         role = await self.role(req.storage, name) if name else ALLOW_ALL
         if role is None:
             raise Problem("role does not exist")
         if name and not {name, ANY} & {*settings.allowed_roles}:
-            raise Unauthorized("the settings of ACME do not allow this role")
+            raise Unauthorized("the ACME configuration does not allow this role")
         authorities = await self.authorities(req.storage)
         issuer = authorities.issuer(p.issuer_ref or role.issuer_ref)
         if issuer is None:
             raise Problem("issuer does not exist")
         if ANY not in settings.allowed_issuers and issuer not in map(authorities.issuer, settings.allowed_issuers):
-            raise Unauthorized("the settings of ACME do not allow this issuer")
+            raise Unauthorized("the ACME configuration does not allow this issuer")
         path = req.path[: req.path.rindex("acme/") + len("acme/")]
         if not (base := (await self.cluster(req.storage)).path):
             raise Problem("clients cannot reach this mount: config/cluster has no path")
@@ -176,13 +176,13 @@ class AcmeBase(ConfigRoutes):
     async def verify_request(self, req: Request, p: SignedParams, directory: Directory) -> SignedRequest:
         """Verify the request's JWS signature, URL, nonce and account status. Raises Problem if a check fails."""
         if len(req.body) > _MAX_REQUEST_BYTES:
-            raise TooLarge(f"a request has at most {_MAX_REQUEST_BYTES >> 10} KiB")
+            raise TooLarge(f"the request must be at most {_MAX_REQUEST_BYTES >> 10} KiB")
         message = Message.parse(json_object(req.body) if req.body else req.data)
         protected = message.protected
         if ("jwk" in protected) == ("kid" in protected):
-            raise Problem("the protected header has either jwk or kid")
+            raise Problem("the protected header must contain exactly one of jwk and kid")
         if protected.get("url") != f"{directory.base}/{req.path}":
-            raise Unauthorized(f"the request was signed for another URL than {directory.base}/{req.path}")
+            raise Unauthorized(f"the request was signed for a URL other than {directory.base}/{req.path}")
         if "kid" in protected:
             account: Account | None = await self._require_account(req.storage, directory, protected["kid"])
         else:
@@ -204,8 +204,9 @@ class AcmeBase(ConfigRoutes):
         account = await Account.find(storage, id_) if id_ and "/" not in id_ else None
         if account is None or account.directory != directory.path:
             raise AccountDoesNotExist(
-                "this directory does not have the account, perhaps no longer: the client has to register again. For "
-                "certbot and lego, remove their folder accounts, and get the certificate again"
+                "the account does not exist in this directory, and may have been removed: the client "
+                "must register again. For certbot and lego, remove their accounts directory and request "
+                "the certificate again"
             )
         return account
 
@@ -262,4 +263,4 @@ def public_route(template: str, *, also_head: bool = False, hidden: bool = False
 
 def not_found_problem(kind: str) -> Missing:
     """Return the 404 problem for a resource that does not exist or belongs to another account."""
-    return Missing(f"there is no such {kind}, or it is another account's")
+    return Missing(f"there is no such {kind}, or it belongs to another account")

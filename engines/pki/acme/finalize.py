@@ -34,7 +34,7 @@ class FinalizeRoutes(OrderRoutes):
         except InvalidRequest as error:
             raise BadCSR(str(error)) from None
         if csr.key == public_key(call.jwk):
-            raise BadCSR("the certificate must have another key than the account")
+            raise BadCSR("the certificate key must differ from the account key")
         names = _validated_csr_names(csr, order)
         try:
             role = await self.effective_role(call, order.not_after)

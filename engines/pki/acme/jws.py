@@ -28,7 +28,7 @@ _THUMBPRINT_MEMBERS = {"EC": ("crv", "kty", "x", "y"), "OKP": ("crv", "kty", "x"
 """The members of a public key that its thumbprint is computed from, by type of key (RFC 7638 section 3.2)."""
 _BASE64URL = re.compile(r"[A-Za-z0-9_-]*")
 _RSA_BITS = range(2048, 8193)
-_NOT_AN_OBJECT = "the request does not hold a JSON object where one belongs"
+_NOT_AN_OBJECT = "malformed request: expected a JSON object"
 
 Jwk = Mapping[str, str]
 
@@ -53,15 +53,15 @@ class Message:
     def parse(cls, document: Any) -> Message:
         """Parse a flattened JWS, without verifying it; raises Problem."""
         if not isinstance(document, dict):
-            raise Problem("a request is a JSON object with protected, payload and signature")
+            raise Problem("the request must be a JSON object with protected, payload and signature")
         for name in ("protected", "payload", "signature"):
             if not isinstance(document.get(name), str):
                 raise Problem(f"missing required field '{name}'")
         if document.keys() & {"header", "signatures"}:
-            raise Problem("headers that are not protected, and several signatures, are not allowed")
+            raise Problem("unprotected headers and multiple signatures are not allowed")
         segments = [document[name] for name in ("protected", "payload", "signature")]
         if sum(map(len, segments)) > _MAX_MESSAGE_LENGTH:
-            raise TooLarge(f"a request has at most {_MAX_MESSAGE_LENGTH >> 10} KiB")
+            raise TooLarge(f"the request must be at most {_MAX_MESSAGE_LENGTH >> 10} KiB")
         for segment in segments:
             decode(segment)  # PyJWT allows padding, which RFC 8555 section 6.1 forbids
         try:
@@ -73,21 +73,21 @@ class Message:
         """Raise Unauthorized unless ``jwk``, a result of ``public_jwk``, is the key that signed the message."""
         name = self._require_algorithm(_ALGORITHMS)
         if _ALGORITHMS[name] != jwk.get("crv", jwk["kty"]):
-            raise BadSignatureAlgorithm(f"the key is not one for {name}", algorithms=_algorithms_for_key(jwk))
+            raise BadSignatureAlgorithm(f"the key cannot be used with {name}", algorithms=_algorithms_for_key(jwk))
         if not self.jws.is_signed_with(public_key(jwk), _algorithms_for_key(jwk)):
-            raise Unauthorized("the signature is not that of the key")
+            raise Unauthorized("the signature does not match the key")
 
     def verify_mac(self, key: bytes) -> None:
         """Raise Unauthorized unless the signature is an HMAC with ``key``."""
         self._require_algorithm(_MACS)
         if not self.jws.is_signed_with(key, _MACS):
-            raise Unauthorized("the external account binding was not made with the key of its kid")
+            raise Unauthorized("the external account binding is not signed with the key that its kid identifies")
 
     def _require_algorithm(self, allowed: Collection[str]) -> str:
         """Return the ``alg`` header. Raises BadSignatureAlgorithm if it is not in ``allowed``."""
         name = self.protected.get("alg")
         if not isinstance(name, str) or name not in allowed:
-            raise BadSignatureAlgorithm("the algorithm is not one that is allowed here", algorithms=list(allowed))
+            raise BadSignatureAlgorithm("the signature algorithm is not allowed here", algorithms=list(allowed))
         return name
 
 
@@ -104,7 +104,7 @@ def public_jwk(document: Any) -> Jwk:
     except (ValueError, UnsupportedAlgorithm):
         raise BadPublicKey("jwk is not a valid public key") from None
     if isinstance(key, RSAPublicKey) and key.key_size not in _RSA_BITS:
-        raise BadPublicKey(f"an RSA key has {_RSA_BITS[0]} to {_RSA_BITS[-1]} bits")
+        raise BadPublicKey(f"RSA keys must have {_RSA_BITS[0]} to {_RSA_BITS[-1]} bits")
     return jwk
 
 
@@ -138,4 +138,4 @@ def decode(text: object) -> bytes:
     """Decode base64url without padding; raises Problem."""
     if isinstance(text, str) and _BASE64URL.fullmatch(text) and len(text) % 4 != 1:
         return urlsafe_b64decode(text + "=" * (-len(text) % 4))
-    raise Problem("the request does not hold base64 for URLs, without padding, where it belongs")
+    raise Problem("malformed request: expected base64url without padding")

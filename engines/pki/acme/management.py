@@ -19,7 +19,7 @@ class KeyId(Params):
 
 
 class NewStatus(KeyId):
-    status: Annotated[str, Field("revoked, or valid to accept the account again.")] = ""
+    status: Annotated[str, Field("New status: revoked, or valid to reinstate the account.")] = ""
 
 
 class ManagementRoutes(OrderRoutes):
@@ -49,7 +49,7 @@ class ManagementRoutes(OrderRoutes):
         if p.status not in (VALID, REVOKED):
             raise InvalidRequest(f'invalid status "{p.status}": use {REVOKED} or {VALID}')
         if account.status not in (VALID, REVOKED):
-            raise InvalidRequest(f"the client itself has closed the account, which is {account.status} for ever")
+            raise InvalidRequest(f"the client itself has closed the account, which is permanently {account.status}")
         if p.status != account.status:
             if p.status == REVOKED:
                 account.revoke(self.clock.time())
@@ -73,7 +73,7 @@ class ManagementRoutes(OrderRoutes):
 async def _require_account(storage: ReadView, p: KeyId) -> Account:
     account = await Account.find(storage, p.keyid)
     if account is None:
-        raise NotFound(f"there is no ACME account with the id {p.keyid}")
+        raise NotFound(f"ACME account {p.keyid} does not exist")
     return account
 
 

@@ -46,7 +46,7 @@ class Nonces:
             raw = b""
         number = int.from_bytes(raw[:_COUNTER_BYTES])
         if not hmac.compare_digest(raw[_COUNTER_BYTES:], self._mac(raw[:_COUNTER_BYTES])) or number < self._oldest:
-            raise BadNonce("the nonce is not one that this server has issued lately; use the one of this answer")
+            raise BadNonce("the nonce is invalid or has expired; retry with the nonce in this response")
         if number not in self._used:
             self._used[number] = request
             heapq.heappush(self._order, number)
@@ -54,7 +54,7 @@ class Nonces:
                 self._oldest = heapq.heappop(self._order) + 1
                 del self._used[self._oldest - 1]
         elif self._used[number] != request or not request:
-            raise BadNonce("the nonce has been used; use the one of this answer")
+            raise BadNonce("the nonce has already been used; retry with the nonce in this response")
 
     def _mac(self, number: bytes) -> bytes:
         return hmac.digest(self._key, number, "sha256")[:16]

@@ -68,7 +68,7 @@ class OrderRoutes(AcmeBase):
         """Order a certificate. The client must then prove that it controls each name."""
         account, payload, now = call.owner, call.load(NewOrder), self.clock.time()
         if payload.notBefore:
-            raise Problem("notBefore is not supported: certificates begin when they are made")
+            raise Problem("notBefore is not supported: certificates are valid from the time of issuance")
         identifiers = _parse_identifiers(payload.identifiers)
         _check_allowed(identifiers, await self.effective_role(call, payload.notAfter))
         order = Order(
@@ -100,7 +100,7 @@ class OrderRoutes(AcmeBase):
             return
         other = await Order.find(storage, order.account, certificate.replaced_by) if certificate.replaced_by else None
         if other is not None and await self.order_status(storage, other) != INVALID:
-            raise AlreadyReplaced("another order replaces this certificate already")
+            raise AlreadyReplaced("another order already replaces this certificate")
         certificate.replaced_by = order.id
         certificate.save(storage)
 
@@ -231,16 +231,16 @@ def _new_authorization(order: Order, identifier: dict[str, str]) -> Authorizatio
 def _parse_identifiers(identifiers: list[Any]) -> list[dict[str, str]]:
     """Return the identifiers in canonical form, without duplicates; raises Problem."""
     if not 0 < len(identifiers) <= _MAX_IDENTIFIERS:
-        raise Problem(f"an order has 1 to {_MAX_IDENTIFIERS} identifiers")
+        raise Problem(f"an order must have 1 to {_MAX_IDENTIFIERS} identifiers")
     unique: dict[tuple[str, str], dict[str, str]] = {}
     for identifier in identifiers:
         kind, value = (
             (identifier.get("type"), identifier.get("value")) if isinstance(identifier, dict) else (None, None)
         )
         if not isinstance(kind, str) or not isinstance(value, str):
-            raise Problem("an identifier is an object with type and value")
+            raise Problem("an identifier must be an object with type and value")
         if kind not in _CHALLENGES:
-            raise UnsupportedIdentifier(f"identifiers are of type {' or '.join(_CHALLENGES)}")
+            raise UnsupportedIdentifier(f"identifiers must be of type {' or '.join(_CHALLENGES)}")
         value = _normalize_address(value) if kind == "ip" else _normalize_dns_name(value)
         unique[kind, value] = {"type": kind, "value": value}
     return list(unique.values())

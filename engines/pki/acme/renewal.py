@@ -58,5 +58,5 @@ def serial_from_certificate_id(certificate_id: str) -> str:
     """Return the serial number in the id of a certificate; raises Problem."""
     issuer, dot, serial = certificate_id.partition(".")
     if not (decode(issuer) and dot and decode(serial)):
-        raise Problem("the id of a certificate is its issuer's key identifier, a dot, and its serial number")
+        raise Problem("the certificate ID must be the issuer's key identifier, a dot, and the serial number")
     return format_serial(int.from_bytes(decode(serial)))

@@ -31,11 +31,11 @@ class RevocationRoutes(AcmeBase):
         """Revoke a certificate of this mount."""
         payload = call.load(Revocation)
         if payload.reason not in _REASONS:
-            raise BadRevocationReason(f"reason is one of {', '.join(map(str, sorted(_REASONS)))}")
+            raise BadRevocationReason(f"reason must be one of {', '.join(map(str, sorted(_REASONS)))}")
         try:
             certificate = x509.load_der_x509_certificate(decode(payload.certificate))
         except PARSE_ERRORS:
-            raise Problem("certificate is not a certificate in DER") from None
+            raise Problem("certificate is not a DER-encoded certificate") from None
         serial = format_serial(certificate.serial_number)
         if await self.stored_certificate(call.storage, serial) != certificate:
             raise not_found_problem("certificate")
@@ -45,8 +45,8 @@ class RevocationRoutes(AcmeBase):
             record = await Certificate.find(call.storage, serial)
             allowed = record is not None and record.account == call.account.id
         if not allowed:
-            raise Unauthorized("a certificate is revoked by the account that ordered it, or with its own key")
+            raise Unauthorized("a certificate can be revoked only by the account that ordered it, or with its own key")
         if await self.revocation(call.storage, storage_name(serial)) is not None:
-            raise AlreadyRevoked("the certificate is revoked already")
+            raise AlreadyRevoked("the certificate is already revoked")
         await self.revoke_serial(call.storage, serial, payload.reason)
         return Response(body=b"")

@@ -78,16 +78,16 @@ class Validation(AcmeBase):
         except Problem as error:
             problem = error
         except TimeoutError:
-            problem = ConnectionFailed(f"no answer within {_ATTEMPT_TIMEOUT_SECONDS:.0f} seconds")
+            problem = ConnectionFailed(f"no response within {_ATTEMPT_TIMEOUT_SECONDS:.0f} seconds")
         except Exception:
             _log.exception("validating an ACME challenge failed")
-            problem = ConnectionFailed("the validation failed; the server's log tells why")
+            problem = ConnectionFailed("the validation failed; see the server log for details")
         try:
             await self.transact(
                 partial(self._record_attempt, ids=(authorization.account, authorization.id), problem=problem)
             )
         except CaveauError as error:
-            _log.warning("the outcome of an ACME challenge was not stored, and it is validated again: %s", error)
+            _log.warning("failed to store the result of an ACME challenge, so it will be validated again: %s", error)
 
     async def _record_attempt(self, storage: View, ids: tuple[str, str], problem: Problem | None) -> None:
         """Store the result of a validation attempt: mark the challenge valid, schedule a retry, or mark it invalid."""

@@ -134,7 +134,9 @@ class CelRoutes(CelEngine, IssuanceBase):
         if isinstance(result, str | bool):
             raise InvalidRequest("request denied")
         if not isinstance(result, Message) or result.name != "ValidationOutput" or "template" not in result.value:
-            raise InvalidRequest("the CEL program must return a ValidationOutput with a template, a text or a boolean")
+            raise InvalidRequest(
+                "the CEL program must return a ValidationOutput with a template, a string or a boolean"
+            )
         return result.value
 
     async def _issue_from_output(

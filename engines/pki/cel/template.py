@@ -79,8 +79,8 @@ def extra_extensions(template: Values) -> Extensions:
     oids = [extension.oid for extension, _ in extras]
     if {*oids} & _RESERVED_EXTENSION_OIDS or len({*oids}) < len(oids):
         raise InvalidRequest(
-            "ExtraExtensions must be different ones, without basic constraints, key identifiers and URLs: these follow"
-            " from IsCA, the keys and the settings of the issuer"
+            "ExtraExtensions must be unique and without basic constraints, key identifiers and URLs: "
+            "these are derived from IsCA, the keys and the settings of the issuer"
         )
     return extras
 

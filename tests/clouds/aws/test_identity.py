@@ -63,7 +63,7 @@ async def test_fallback_to_imdsv1(v1_enabled, monkeypatch):
         assert await resolve_credentials(http) == ROLE_CREDENTIALS
         assert http.seen[-1] == ("GET", "http://metadata/latest/meta-data/iam/security-credentials/web", {})
     else:
-        with pytest.raises(ValueError, match="cannot be asked for credentials"):
+        with pytest.raises(ValueError, match="failed to request credentials from"):
             await resolve_credentials(http)
 
 
@@ -98,7 +98,7 @@ async def test_the_credential_process_of_a_profile(monkeypatch, tmp_path):
     monkeypatch.setenv("AWS_PROFILE", "work")
     assert await resolve_credentials(FakeHttpClient(DEFAULT_RESPONSES)) == ROLE_CREDENTIALS
     assert (await asyncio.to_thread(load_profile))["region"] == "eu-west-1"
-    with pytest.raises(ValueError, match="there is no profile other"):
+    with pytest.raises(ValueError, match="profile other not found"):
         await resolve_credentials(FakeHttpClient(DEFAULT_RESPONSES), profile="other")
 
 

@@ -26,7 +26,7 @@ def azure(http: FakeHttpClient, **options: str) -> AzureClient:
 
 async def test_the_metadata_service_is_used_only_if_configured():
     http = FakeHttpClient({"/metadata/": {"access_token": "eyJ", "expires_in": "3599"}, API: {}})
-    with pytest.raises(InvalidRequest, match="there are no credentials for Azure"):
+    with pytest.raises(InvalidRequest, match="no Azure credentials are available"):
         await azure(http).request("GET", API, "/x")
     assert not http.seen
     await azure(http, metadata=METADATA_URL).request("GET", API, "/x")

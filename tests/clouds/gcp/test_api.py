@@ -23,7 +23,7 @@ def google(http: FakeHttpClient, *, allowed: bool = True, **options: str) -> Goo
 
 async def test_the_metadata_service_is_used_only_if_configured():
     http = FakeHttpClient({"computeMetadata": TOKEN, "iam.googleapis.com": {}})
-    with pytest.raises(InvalidRequest, match="there are no credentials for Google Cloud"):
+    with pytest.raises(InvalidRequest, match="no Google Cloud credentials are available"):
         await google(http).request("GET", "iam", "/v1/x")
     assert not http.seen
     await google(http, metadata="metadata.google.internal").request("GET", "iam", "/v1/x")

@@ -184,14 +184,14 @@ async def test_renewal_uses_the_current_role(configured):
     renew = {"lease_id": response.lease_id}
     assert (await configured.server.call("update", "sys/leases/renew", renew)).lease_duration == 1200
     await configured("delete", "roles/web")
-    with pytest.raises(InvalidRequest, match="'web' does not exist any more"):
+    with pytest.raises(InvalidRequest, match="'web' no longer exists"):
         await configured.server.call("update", "sys/leases/renew", renew)
 
 
 @pytest.mark.parametrize(
     ("role", "problem"),
     [
-        ({}, "could do nothing"),
+        ({}, "would have no permissions"),
         ({"policy": "{}"}, "not base64"),
         ({"token_type": "root"}, "client"),
     ],

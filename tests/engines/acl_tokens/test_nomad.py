@@ -104,7 +104,7 @@ async def test_renewal_uses_the_current_lease_config(configured):
     with pytest.raises(NotFound):
         await configured("read", "config/lease")
     await configured("delete", "role/web")
-    with pytest.raises(InvalidRequest, match="'web' does not exist any more"):
+    with pytest.raises(InvalidRequest, match="'web' no longer exists"):
         await configured.server.call("update", "sys/leases/renew", renew)
 
 

@@ -31,7 +31,7 @@ async def test_changing_an_endpoint_warns_about_the_stored_secret(engine, name):
 
 @pytest.mark.parametrize(("settings", "problem"), [
     ({"sts_fallback_endpoints": "https://127.0.0.1"}, "must have the same length"),
-    ({"username_template": "{{.Secret}}"}, "there is no .Secret"),
+    ({"username_template": "{{.Secret}}"}, "unknown field .Secret"),
     ({"rotation_schedule": "x"}, "is not a cron expression"),
 ])  # fmt: skip
 async def test_invalid_settings_are_rejected(engine, settings, problem):
@@ -66,7 +66,7 @@ async def test_the_access_key_is_rotated_on_schedule(engine):
     assert (await engine("read", "config/root"))["access_key"] == remaining.access_key_id
     new = (await engine("update", "config/rotate-root"))["access_key"]
     assert [key.access_key_id for key in engine.amazon.iam.users["own"].access_keys] == [remaining.access_key_id, new]
-    with pytest.raises(InvalidRequest, match="the last rotation waits"):
+    with pytest.raises(InvalidRequest, match="the previous rotation is pending"):
         await engine("update", "config/rotate-root")
 
 

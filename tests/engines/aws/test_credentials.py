@@ -66,7 +66,7 @@ async def test_iam_user_lease_config(engine):
     renewed = await engine.server.call("update", "sys/leases/renew", {"lease_id": response.lease_id})
     assert renewed.lease_duration == 2400
     await engine("delete", "roles/web")
-    with pytest.raises(InvalidRequest, match="'web' does not exist any more"):
+    with pytest.raises(InvalidRequest, match="'web' no longer exists"):
         await engine.server.call("update", "sys/leases/renew", {"lease_id": response.lease_id})
     await engine.server.call("update", "sys/leases/revoke", {"lease_id": response.lease_id, "sync": True})
     assert not engine.users()
@@ -103,7 +103,7 @@ async def test_existing_user_with_the_same_name_is_kept(engine):
     await engine.configure(username_template="vault-{{.PolicyName}}")
     await engine("update", "roles/web", credential_type="iam_user", policy_arns=MANAGED)
     await asyncio.to_thread(engine.amazon.user, "vault-web")
-    with pytest.raises(InvalidRequest, match=r"the user vault-web exists already: add \{\{random 20\}\}"):
+    with pytest.raises(InvalidRequest, match=r"the user vault-web already exists: add \{\{random 20\}\}"):
         await engine.call("read", "creds/web")
     await engine.recovered()
     engine.server.clock.advance(300)
@@ -193,7 +193,7 @@ async def test_session_token_can_require_mfa(engine):
 
 async def test_path_selects_the_credential_type_of_legacy_roles(engine):
     response = await engine.call("update", "roles/old", {"policy": json.dumps(POLICY)})
-    assert "old parameters" in response.warnings[0]
+    assert "deprecated parameters" in response.warnings[0]
     assert (await engine("read", "roles/old"))["credential_type"] == "iam_user,federation_token"
     assert (await engine("read", "sts/old"))["session_token"]
     user = await engine.call("read", "creds/old")

@@ -79,7 +79,7 @@ async def test_the_secret_is_replaced_as_soon_as_azure_accepts_the_new_one(mount
     await mount("update", "config", root_password_ttl=0)
     await mount("update", "rotate-root")
     assert len(mount.microsoft.secrets) == 2
-    with pytest.raises(InvalidRequest, match="the last rotation waits"):
+    with pytest.raises(InvalidRequest, match="the previous rotation is pending"):
         await mount("update", "rotate-root")
     await finish_rotation(mount)
     assert len(mount.microsoft.secrets) == 2  # Azure does not accept it yet

@@ -136,7 +136,7 @@ async def test_metadata_is_shown_with_credentials(mount):
 
 
 @pytest.mark.parametrize(("at", "problem"), [
-    ("before POST /v1.0/applications", "Azure answered 403: Authorization_RequestDenied: Insufficient privileges"),
+    ("before POST /v1.0/applications", "Azure returned 403: Authorization_RequestDenied: Insufficient privileges"),
     ("before POST /v1.0/servicePrincipals", "403"),
     ("addPassword", "403"),
     ("before PUT", "403"),

@@ -114,7 +114,7 @@ INVALID_CONFIGS = [
     ({"key_bits": "100"}, "unsupported bit length"),
     ({"key_bits": "²"}, "must be a number"),
     ({"signature_bits": "1"}, "unsupported hash"),
-    ({"common_name_template": "{{.Nobody}}"}, "there is no .Nobody"),
+    ({"common_name_template": "{{.Nobody}}"}, "unknown field .Nobody"),
 ]
 
 

@@ -92,7 +92,7 @@ async def test_display_name_cannot_inject_sql(databases, issue):
 
 async def test_an_existing_user_is_neither_taken_nor_removed(databases, issue):
     await databases("update", "config/pg", username_template="caveau")
-    with pytest.raises(InvalidRequest, match="exists already"):
+    with pytest.raises(InvalidRequest, match="already exists"):
         await issue()
     assert await databases.sql("SELECT 1 FROM pg_roles WHERE rolname = 'caveau'")
 

@@ -323,7 +323,7 @@ async def test_the_password_of_a_running_application_stays_until_it_is_due(datab
 async def test_unknown_password_before_the_first_rotation(databases, running):
     running["skip_import_rotation"] = True
     response = await databases.server.call("update", "database/static-roles/app", running)
-    assert "unknown until its first change" in response.warnings[0]
+    assert "unknown until its first rotation" in response.warnings[0]
     assert await databases.login(running["username"], "in-use")
     with pytest.raises(InvalidRequest, match="change it with rotate-role/app"):
         await read_creds(databases)

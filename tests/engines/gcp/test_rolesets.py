@@ -79,7 +79,7 @@ async def test_new_bindings_lead_to_a_new_account(server, cloud):
     ({"bindings": "{"}, "unable to parse bindings: line 1"),
     ({"bindings": 'resource "projects/shop" {}'}, "line 1: roles are missing"),
     ({"bindings": 'resource "projects/shop" { roles = ["viewer"] }'}, "'viewer' is not a role"),
-    ({"bindings": 'topic "projects/shop" { roles = ["roles/viewer"] }'}, "there is only resource, not 'topic'"),
+    ({"bindings": 'topic "projects/shop" { roles = ["roles/viewer"] }'}, "expected a resource block, not 'topic'"),
     ({"bindings": 'resource "https://example.com/projects/shop" { roles = ["roles/viewer"] }'}, "invalid resource"),
     ({"bindings": 'resource "projects/gone" { roles = ["roles/viewer"] }'}, "NOT_FOUND: The resource does not exist"),
     ({"bindings": 'resource "projects/shop" { roles = ["roles/bad+"] }'}, "is not a role"),

@@ -55,7 +55,7 @@ async def test_terraform_reads_back_what_it_wrote(server, api):
     ({"token_default_ttl": "2h", "token_max_ttl": "1h"}, "2h0m0s cannot be greater than token_max_ttl 1h0m0s"),
     ({"name_template": "{{foo}}"}, "unable to initialize"),
     ({"allowed_kubernetes_namespace_selector": "team: shop"}, "only matchLabels and matchExpressions"),
-    ({"allowed_kubernetes_namespace_selector": "matchLabels: {team: 1}"}, "matchLabels has names and texts"),
+    ({"allowed_kubernetes_namespace_selector": "matchLabels: {team: 1}"}, "matchLabels must be a map of strings"),
 ])  # fmt: skip
 async def test_invalid_roles_are_rejected(server, change, problem):
     with pytest.raises(InvalidRequest, match=problem):
@@ -65,11 +65,11 @@ async def test_invalid_roles_are_rejected(server, change, problem):
 
 
 @pytest.mark.parametrize(("rules", "problem"), [
-    ("x", "write an object with a list of rules"),
-    ("[]", "write an object with a list of rules"),
+    ("x", "expected an object with a list of rules"),
+    ("[]", "expected an object with a list of rules"),
     ("rules: x", "rules is not a list"),
-    ("rules: [x]", "a rule has verbs, apiGroups and resources"),
-    ("rules: [{verbs: get}]", "verbs is not a list of texts"),
+    ("rules: [x]", "a rule must be an object with verbs, apiGroups and resources"),
+    ("rules: [{verbs: get}]", "verbs is not a list of strings"),
     ("rules:\n- verbs: [", "in line 3"),
     ("a: &a [x, x]\nb: &b [*a, *a]\n" + "c: [" + "*b, " * 6000 + "*b]", "more than 20,000 values"),
 ])  # fmt: skip

@@ -51,7 +51,7 @@ async def test_a_new_secret_is_not_overwritten(server):
     await write(server, "old")
     await server.call("delete", "kv-v2/metadata/team/app")
     await write(server, "new")
-    with pytest.raises(InvalidRequest, match="there is already a secret at kv-v2/team/app"):
+    with pytest.raises(InvalidRequest, match="a secret already exists at kv-v2/team/app"):
         await server.call("update", "kv-v2/restore/team/app")
     assert await value(server) == "new"
 

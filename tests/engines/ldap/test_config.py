@@ -91,7 +91,7 @@ async def test_bind_password_rotation_with_a_lost_response(accounts, monkeypatch
         raise NoResponse("the connection was lost")
 
     monkeypatch.setattr(Directory, "set_bind_password", lost)
-    with pytest.raises(CaveauError, match="did not answer"):
+    with pytest.raises(CaveauError, match="did not respond"):
         await accounts("update", "rotate-root")
     await accounts("update", "static-role/app", username="app", rotation_period="1h")
     await accounts.settled()

@@ -79,7 +79,7 @@ async def test_partially_created_account_is_removed(accounts, issue):
 async def test_an_account_that_exists_already_is_left_alone(accounts, issue):
     await accounts.add("app")
     await accounts("update", "role/team/web", username_template="app")
-    with pytest.raises(InvalidRequest, match="exists already"):
+    with pytest.raises(InvalidRequest, match="already exists"):
         await issue()
     await accounts.settled()
     assert await accounts.login("app", "first")
@@ -102,7 +102,7 @@ async def test_account_is_removed_if_the_response_is_lost(accounts, issue, monke
         raise NoResponse("the connection was lost")
 
     monkeypatch.setattr(Directory, "apply", lost)
-    with pytest.raises(CaveauError, match="did not answer"):
+    with pytest.raises(CaveauError, match="did not respond"):
         await issue()
     await accounts.settled()
     assert await accounts.entries() == []

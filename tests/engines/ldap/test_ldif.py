@@ -80,7 +80,7 @@ def test_a_value_stays_a_value(value):
     ("dn: uid=a\nchangetype: modify\ncn: x", "line 3: a modification begins with"),
     ("dn: uid=a\nchangetype: modify\nadd: cn\nsn: x", "line 4: a value of cn must follow"),
     ("dn: uid=a\njpegPhoto:< file:///etc/passwd", "cannot come from files"),
-    ("dn: uid={{.Nobody}}\ncn: x", "there is no .Nobody"),
+    ("dn: uid={{.Nobody}}\ncn: x", "unknown field .Nobody"),
     ("dn: uid=a\ncn:: {{.Username}}", "does not result in base64"),
 ])  # fmt: skip
 def test_error_messages(text, problem):

@@ -155,7 +155,7 @@ async def test_rotation_with_a_lost_response(accounts, monkeypatch, changed):
         raise NoResponse("the connection was lost")
 
     monkeypatch.setattr(Directory, "set_password", lost)
-    with pytest.raises(CaveauError, match="did not answer"):
+    with pytest.raises(CaveauError, match="did not respond"):
         await accounts("update", "rotate-role/app")
     assert await accounts.works("app")
     await accounts.settled()

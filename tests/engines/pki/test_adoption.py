@@ -104,5 +104,8 @@ async def test_unreadable_entries_are_reported(server, old):
     roles = {"role/web": {"ttl": "soon"}, "role/newer": {**ROLE, "allowed_moons": ["io"]}}
     report = await adopt_mount(server, "pki", {**old.entries(), "config/key/x": damaged, **roles})
     assert {item.path for item in report.warnings} == {"pki/key/x", "pki/roles/newer", "pki/roles/web"}
-    assert "it would allow more than before: this server does not know allowed_moons" in str(report.warnings)
+    assert (
+        "migrating it would grant more access than before, because this server does not support allowed_moons"
+        in str(report.warnings)
+    )
     assert "made-up" not in str(report.warnings)

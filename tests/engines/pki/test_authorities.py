@@ -427,7 +427,7 @@ async def test_a_key_that_does_not_fit_is_reported(ca, mount):
     other = PkiMount(mount(Pki))
     text = f"{roots[0]['private_key']}\n{roots[1]['certificate']}"
     mixed = await other("update", "issuers/import/bundle", pem_bundle=text)
-    assert "belongs to none of the issuers" in mixed.warnings[-1]
+    assert "does not match any issuer" in mixed.warnings[-1]
     again = await other("update", "issuers/import/bundle", pem_bundle=roots[0]["certificate"])
     assert len(again.warnings) == 1
     assert all(again.data["mapping"].values())
@@ -456,7 +456,7 @@ async def test_import_is_atomic(ca):
         ("", "parameters were empty"),
         ("x" * 100, "contains no data in PEM"),
         ("short", "too short; perhaps a path"),
-        (root["certificate"] + "\n" + leaf, "not that of an authority"),
+        (root["certificate"] + "\n" + leaf, "not a CA certificate"),
         (root["certificate"] + "\n" + damaged, "PEM block 2 cannot be read"),
         (root["certificate"] + "\n" + leaf[:300], "without its end"),
         (root["private_key"].replace("EC PRIVATE", "ENCRYPTED PRIVATE"), "is encrypted: remove its password"),

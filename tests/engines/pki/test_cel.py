@@ -72,7 +72,7 @@ async def test_the_mount_limits_how_long_certificates_last(ca, decide):
     ca.engine.context.system.max_ttl = lambda: 86400
     response = await decide(output(f"{CN}, NotAfter: now + duration('9000h')"))
     assert response.data["expiration"] == int(ca.clock.time()) + 86400
-    assert "the certificate ends earlier" in response.warnings[0]
+    assert "the certificate expires earlier" in response.warnings[0]
 
 
 async def test_template_fields(decide):
@@ -114,7 +114,7 @@ async def test_a_program_sees_the_signing_request(decide):
         ("42", "must return a ValidationOutput"),
         ("ValidationOutput{}", "with a template"),
         ("request.missing", 'not found in map : "missing"'),
-        (output(f"{CN}, NotAfter: now - duration('1h')"), "expired from the beginning"),
+        (output(f"{CN}, NotAfter: now - duration('1h')"), "would already be expired"),
         (output(f"{CN}, IPAddresses: [net.IP{{IP: b'1'}}]"), "neither 4 nor 16 bytes"),
         (output(f"{CN}, ExtKeyUsage: [99]"), "unknown ExtKeyUsage"),
         (output(f"{CN}, ExtraExtensions: [PKIX.Extension{{Id: [2, 5, 29, 19]}}]"), "without basic constraints"),
@@ -139,7 +139,7 @@ async def test_roles(ca, decide):
     for program, problem in (
         ({}, "missing required field"), ({"variables": []}, "expression cannot be empty"),
         ({"expression": "true", "variables": 1}, "must be a list"),
-        ({"expression": "true", "variables": [{"name": "request", "expression": "1"}]}, "a name that is free"),
+        ({"expression": "true", "variables": [{"name": "request", "expression": "1"}]}, "a valid, unreserved name"),
         ({"expression": "true", "variables": [{"name": "a"}]}, "variable a .* needs an expression"),
         ({"expression": "a", "variables": [{"name": "b", "expression": "1"}]}, "undeclared reference to 'a'"),
     ):  # fmt: skip

@@ -286,7 +286,7 @@ async def test_revoke_with_key_validates_only_the_key_of_the_certificate(ca, leg
     key = RSA_WITH_COMPOSITE_FACTOR
     text = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()).decode()
     await ca.post("issuers/import/cert", pem_bundle=legacy_ca(7))
-    with pytest.raises(InvalidRequest, match="not that of the certificate"):
+    with pytest.raises(InvalidRequest, match="does not match the certificate"):
         await ca.post("revoke-with-key", certificate=legacy_ca(8, RSA.public_key()), private_key=text)
-    with pytest.raises(InvalidRequest, match="do not belong together"):
+    with pytest.raises(InvalidRequest, match="RSA parameters are inconsistent"):
         await ca.post("revoke-with-key", certificate=legacy_ca(9, key.public_key()), private_key=text)

@@ -83,5 +83,5 @@ async def test_an_expired_root_is_signed_with_a_warning(ca):
 
 async def test_already_expired_certificate_is_rejected(ca):
     for path in ("issue/any", "root/generate/internal"):
-        with pytest.raises(InvalidRequest, match="expired from the beginning"):
+        with pytest.raises(InvalidRequest, match="would already be expired"):
             await ca.post(path, common_name="a", not_before="2020-01-01T00:00:00Z", not_after="2021-01-01T00:00:00Z")

@@ -155,7 +155,7 @@ def test_without_a_role_every_name_is_allowed(names):
         ({"ip_sans": ["fe80::1%eth0"]}, "not a valid IP address"),
         ({"uri_sans": ["spiffe://ü"]}, "must be percent-encoded"),
         ({"other_sans": ["1.2.3"]}, "expected a semicolon"),
-        ({"other_sans": ["x;utf8:a"]}, "no object identifier"),
+        ({"other_sans": ["x;utf8:a"]}, "not a valid object identifier"),
         ({"common_name": "a\nb"}, "cannot be printed"),
         ({"alt_names": ",".join(f"{n}.example.com" for n in range(1001))}, "at most 1000 names"),
     ],
@@ -233,7 +233,7 @@ async def test_nonconforming_subject_attributes_get_a_warning(ca, field, value, 
         assert not [
             warning
             for warning in (await ca("update", path, {**body, field: "DE"})).warnings
-            if "Some programs" in warning
+            if "Some clients reject" in warning
         ]
     await ca("patch", "roles/r", allow_any_name=True)
     (part,) = [

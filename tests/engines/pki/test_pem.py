@@ -102,5 +102,5 @@ async def test_inconsistent_rsa_key_is_rejected(ca):
         if is_valid:
             assert (await ca.post("keys/import", pem_bundle=text))["key_type"] == "rsa"
         else:
-            with pytest.raises(InvalidRequest, match="numbers do not belong together"):
+            with pytest.raises(InvalidRequest, match="RSA parameters are inconsistent"):
                 await ca.post("keys/import", pem_bundle=text)

@@ -38,7 +38,7 @@ async def test_user_is_deleted_when_its_lease_expires(broker):
     await broker("update", "config/lease", ttl="2h", max_ttl="3h")
     assert (await broker.server.call("update", "sys/leases/renew", lease)).lease_duration == 7200
     await broker("delete", "roles/web")
-    with pytest.raises(InvalidRequest, match="'web' does not exist any more"):
+    with pytest.raises(InvalidRequest, match="'web' no longer exists"):
         await broker.server.call("update", "sys/leases/renew", lease)
     broker.server.clock.advance(7199)
     await broker.server.reap()
@@ -61,7 +61,7 @@ async def test_usernames_are_escaped_in_paths(broker):
 
 async def test_an_existing_user_is_neither_taken_nor_removed(broker):
     await broker("update", "config/connection", username_template=broker.root)
-    with pytest.raises(InvalidRequest, match="exists already"):
+    with pytest.raises(InvalidRequest, match="already exists"):
         await broker("read", "creds/web")
     await broker.settled()
     assert await broker.login(broker.settings)

@@ -128,7 +128,9 @@ async def test_invalid_issuer_names_are_rejected(ssh, name, problem):
 
 async def test_a_key_that_belongs_in_an_hsm_is_not_created_here(ssh):
     await ssh("delete", "config/ca")
-    with pytest.raises(InvalidRequest, match="managed_key_name is not supported: this engine keeps its keys itself"):
+    with pytest.raises(
+        InvalidRequest, match="managed_key_name is not supported: this engine does not support managed keys"
+    ):
         await ssh("update", "config/ca", managed_key_name="hsm")
     assert not await ssh.keys()
     await ssh("update", "config/ca", managed_key_name="", key_type="ed25519")  # as Terraform sends it

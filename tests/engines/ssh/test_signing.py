@@ -105,7 +105,7 @@ async def test_default_host_principals(ssh):
 async def test_certificate_without_principals_gets_a_warning(ssh):
     await ssh.role(allow_empty_principals=True, default_user="")
     (warning,) = (await ssh("update", "sign/r", public_key=ED25519)).warnings
-    assert "refuses certificates without principals" in warning
+    assert "reject certificates without principals" in warning
 
 
 async def test_clients_choose_among_what_the_role_allows(ssh):

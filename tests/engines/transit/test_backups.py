@@ -136,7 +136,7 @@ async def test_a_key_is_replaced_only_by_force(transit):
     await transit("update", "restore", backup=text, force=True)
     await transit("update", "keys/k/rotate")
     response = await transit("update", "restore", backup=text, force=True)
-    assert response.warnings == ['the backup lacked versions of the key "k" that are gone now: 2']
+    assert response.warnings == ['the backup lacked versions of the key "k" that are now lost: 2']
     assert (await transit.key()).versions == before
 
 

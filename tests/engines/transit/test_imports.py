@@ -245,7 +245,7 @@ INVALID_IMPORTS = [
     ({"key": b"k" * 31, "type": "hmac"}, "invalid key size 31 bytes"),
     ({"key": b"k" * 513, "type": "hmac"}, "invalid key size 513 bytes"),
     ({"key": b"k" * 32, "type": "ed25519"}, "not a private key in PKCS #8"),
-    ({"key": damaged_rsa(), "type": "rsa-2048"}, "its numbers do not belong together"),
+    ({"key": damaged_rsa(), "type": "rsa-2048"}, "its RSA parameters are inconsistent"),
     ({"key": pkcs8(pair("ed25519")), "type": "rsa-2048"}, "expected rsa-2048, got ed25519"),
     ({"key": pkcs8(pair("ecdsa-p256")), "type": "ecdsa-p256", "derived": True}, "derivation is not supported"),
     ({"key": b"k" * 32, "hash_function": "MD5"}, "unknown hash function"),

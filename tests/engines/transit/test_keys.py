@@ -126,5 +126,5 @@ async def test_settings_of_an_existing_key_are_not_ignored_silently(transit):
     await transit("update", "keys/k", exportable=True)
     assert not (await transit("update", "keys/k", exportable=True, type="aes256-gcm96")).warnings
     response = await transit("update", "keys/k", exportable=False, derived=True)
-    assert response.warnings == ["the key exists already, and keeps its derived, exportable"]
+    assert response.warnings == ["the key already exists, and keeps its derived, exportable"]
     assert response.data["exportable"]

@@ -190,7 +190,7 @@ async def test_tokens_and_roles_with_unknown_restrictions_are_skipped(server):
     role = {"name": "ci", "orphan": True, "allowed_moons": ["io"]}
     report = await adopt(server, {**token(ID, bound_moons=["io"]), "sys/token/roles/ci": role})
     assert {skipped.reason for skipped in report.warnings} == {
-        f"it would allow more than before: this server does not know {name}"
+        f"migrating it would grant more access than before, because this server does not support {name}"
         for name in ("allowed_moons", "bound_moons")
     }
     with pytest.raises(PermissionDenied):
@@ -247,7 +247,7 @@ async def test_partially_migrated_tokens_are_reported(server):
 async def test_an_unknown_form_of_a_token_is_reported(server):
     report = await adopt(server, token(ID, explicit_max_ttl="long") | token(CUSTOM_ID))
     assert [(skipped.path, skipped.reason) for skipped in report.warnings] == [
-        (f"auth/token/accessors/{accessor(ID)}", "its data has an unknown form")
+        (f"auth/token/accessors/{accessor(ID)}", "its data has an unknown format")
     ]
     assert await server.alive(CUSTOM_ID)
 

@@ -36,6 +36,6 @@ async def test_a_role_with_an_unknown_restriction_is_not_migrated(engine):
     report = await adopt_mount(server, engine, ROLES[engine])
     assert len(report.warnings) == len(ROLES[engine])
     assert {skipped.reason for skipped in report.warnings} == {
-        "it would allow more than before: this server does not know allowed_moons"
+        "migrating it would grant more access than before, because this server does not support allowed_moons"
     }
     await server.seal()

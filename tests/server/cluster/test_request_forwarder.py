@@ -117,7 +117,7 @@ async def test_a_stopping_node_rejects_forwarded_requests(two, monkeypatch):
     monkeypatch.setattr(active.link, "member", member)
     response = await standby.ask("POST", "kv-v2/data/a", {"data": {}})
     assert response.status == 503
-    assert "does not lead" in response.errors[0]
+    assert "no longer the cluster leader" in response.errors[0]
 
 
 async def test_a_standby_rejects_forwarded_requests(two):
@@ -128,7 +128,7 @@ async def test_a_standby_rejects_forwarded_requests(two):
     ports["a"] = ports["b"]  # The address of the active node now leads back to the standby.
     response = await standby.ask("POST", "kv-v2/data/a", {"data": {}})
     assert response.status == 503
-    assert "does not lead" in response.errors[0]
+    assert "no longer the cluster leader" in response.errors[0]
 
 
 async def test_a_broken_idle_connection_is_replaced(two):
@@ -174,7 +174,7 @@ async def test_a_truncated_response_returns_503(two, answer):
     standby.core.role._forwarder = RequestForwarder(BrokenLeader(answer))
     response = await standby.ask("POST", "kv-v2/data/a", {"data": {}})
     assert response.status == 503
-    assert "whether this was stored is not known" in response.errors[0]
+    assert "may or may not have been stored" in response.errors[0]
     response = await standby.ask("GET", "kv-v2/data/a", x_vault_forward="active-node")
     assert response.status == 503
     assert "nothing was read" in response.errors[0]

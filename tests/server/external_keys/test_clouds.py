@@ -130,7 +130,7 @@ async def test_a_ca_and_transit_keys(user, services, plugin, monkeypatch):
         assert (await user.post(f"transit/verify/{name}", **params, signature=signature))["valid"]
     ciphertext = (await user.post("transit/encrypt/rsa", plaintext=INPUT))["ciphertext"]
     assert (await user.post("transit/decrypt/rsa", ciphertext=ciphertext))["plaintext"] == INPUT
-    with pytest.raises(InvalidRequest, match=r"answered 404: .*none"):
+    with pytest.raises(InvalidRequest, match=r"returned 404: .*none"):
         await user.use("none", **key("none"))
 
 

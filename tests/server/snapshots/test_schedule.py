@@ -402,7 +402,7 @@ async def test_into_a_bucket_with_the_role_of_the_pod(server: Server, pod_identi
     async with serving_bucket() as bucket:
         await configure(server, **in_bucket(bucket, aws_access_key_id="", aws_secret_access_key=""))
         await take_due_snapshots(server)
-        assert "refused credentials with status 403" in (await status(server))["last_snapshot_error"]
+        assert "rejected the credentials request with status 403" in (await status(server))["last_snapshot_error"]
         server.clock.advance(3600)
         await take_due_snapshots(server)
         assert (await status(server))["last_snapshot_error"] == ""

@@ -99,8 +99,8 @@ async def test_secrets_of_version_1_become_the_first_version(server):
     [
         ("kv-v2/none", "kv-v2/b", "there is no secret or folder at kv-v2/none"),
         ("kv-v2/none/", "kv-v2/b", "there is no secret or folder at kv-v2/none"),
-        ("kv-v2/a", "kv-v2/taken", "there is already a secret at kv-v2/taken"),
-        ("kv-v2/a", "kv-v2/a", "there is already a secret at kv-v2/a"),
+        ("kv-v2/a", "kv-v2/taken", "a secret already exists at kv-v2/taken"),
+        ("kv-v2/a", "kv-v2/a", "a secret already exists at kv-v2/a"),
         ("kv-v2/deep", "kv-v2/deep/er", "kv-v2/deep/ cannot be moved into itself"),
         ("kv-v2/a", "kv-v2/x//y", "to: a name in the path is empty"),
         ("kv-v2/a", "none/b", "to must be the path of a secret with its mount"),
@@ -313,7 +313,7 @@ async def test_the_audit_log_names_what_was_copied(server, tmp_path):
     copied = [("read", "kv-v2/data/team/db", ""), ("read", "kv-v2/metadata/team/db", "")]
     assert responses[:3] == [*copied, ("create", "kv-v2/data/own/db", "")]
     assert responses[5][:2] == ("update", "kv-v2/data/own/db")
-    assert "already a secret" not in responses[5][2]
+    assert "already exists" not in responses[5][2]
     assert responses[5][2]
     readers = await server.call("read", "sys/internal/audit/readers", {"path": "kv-v2/team/db"})
     assert [entry["identity"] for entry in readers.data["readers"]] == ["root"]

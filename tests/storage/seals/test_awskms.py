@@ -64,7 +64,7 @@ def kms() -> Iterator[KmsFixture]:
 class TestAwsKms(Conformance):
     def test_credentials_may_come_from_the_environment(self, kms, monkeypatch):
         no_credentials = {"access_key": "", "secret_key": "", "session_token": ""}
-        with pytest.raises(StoreError, match="there are no credentials for AWS"):
+        with pytest.raises(StoreError, match="no AWS credentials are available"):
             AwsKmsSeal.from_config({**kms.config, **no_credentials}).encrypt(ROOT_KEY)
         monkeypatch.setenv("AWS_ACCESS_KEY_ID", "AKIAEXAMPLE")
         monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", SECRET)

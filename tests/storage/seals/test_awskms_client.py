@@ -41,7 +41,7 @@ def test_the_environment_selects_the_endpoint(environment, url, monkeypatch):
 
 
 def test_the_instance_role_is_used_unless_disabled(monkeypatch):
-    with pytest.raises(StoreError, match="there are no credentials for AWS"):
+    with pytest.raises(StoreError, match="no AWS credentials are available"):
         recorded_requests()
     monkeypatch.delenv("AWS_EC2_METADATA_DISABLED")
     *metadata_requests, (_, _, headers) = recorded_requests()

@@ -104,7 +104,7 @@ def kms(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KmsFixture]:
 class TestOciKms(Conformance):
     def test_a_key_that_oracle_does_not_know(self, kms, tmp_path, monkeypatch):
         monkeypatch.setenv("OCI_CONFIG_FILE", write_profile(tmp_path, OTHER_RSA))
-        with pytest.raises(StoreError, match="answered 401: Failed to verify the HTTP"):
+        with pytest.raises(StoreError, match="returned 401: Failed to verify the HTTP"):
             OciKmsSeal.from_config(kms.config).encrypt(ROOT_KEY)
 
     @pytest.mark.parametrize(("content", "problem"), [

@@ -40,7 +40,7 @@ def kms() -> Iterator[KmsFixture]:
             other_key={},
             failures={
                 "answered 403: (?s:.*)permission denied": {"token": revoked},
-                "the answer was cut short": {"address": f"http://{truncating}"},
+                "the response was truncated": {"address": f"http://{truncating}"},
                 "cannot be reached: .*refused": {"address": f"http://{REFUSING_ADDRESS}"},
             },
             rotate_key=lambda: client.secrets.transit.rotate_key("unseal"),

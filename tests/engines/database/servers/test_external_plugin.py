@@ -188,7 +188,7 @@ async def interrupt_rotation(files, path):
     while not await asyncio.to_thread((files.folder / "hung").exists):  # noqa: ASYNC110
         await asyncio.sleep(0.01)
     kill_plugin(files.server)
-    with pytest.raises(DatabaseFailed, match="has ended before it answered"):
+    with pytest.raises(DatabaseFailed, match="exited before it responded"):
         await change
     while await files.server.tenant.intents.all():  # noqa: ASYNC110
         await asyncio.sleep(0.01)
@@ -217,9 +217,9 @@ async def test_orphaned_user_with_unknown_name_is_logged(files, caplog):
     while not await files.users():  # noqa: ASYNC110
         await asyncio.sleep(0.01)
     kill_plugin(files.server)
-    with pytest.raises(DatabaseFailed, match="has ended before it answered"):
+    with pytest.raises(DatabaseFailed, match="exited before it responded"):
         await creation
-    while "may have a user of the role app that nobody needs" not in caplog.text:  # noqa: ASYNC110
+    while "may have an orphaned user of the role app" not in caplog.text:  # noqa: ASYNC110
         await asyncio.sleep(0.01)
     await files("update", "roles/app", creation_statements="")
     await files("read", "creds/app")  # the plugin is restarted

@@ -127,7 +127,7 @@ async def test_error_names_the_unreachable_server():
     ("settings", "message"),
     [
         ({"host": ""}, "host cannot be empty"),
-        ({"host": "http://db.example"}, "there can be no host"),
+        ({"host": "http://db.example"}, "invalid host"),
         ({"port": 0}, "port must be"),
         ({"pem_bundle": "x"}, "pem_bundle must contain certificates"),
         ({"pem_json": "x"}, "pem_json must be a JSON object"),

@@ -104,7 +104,9 @@ async def test_root_user_that_cannot_list_users(database):
     await asyncio.to_thread(database.login, "till", creds["password"])
 
     await server.call("update", "database/config/my", settings | {"username_template": "till"})
-    message = "the user 'till' exists" if database.is_mysql else "may not look whether the user 'till' exists"
+    message = (
+        "the user 'till' exists" if database.is_mysql else "lacks permission to check whether the user 'till' exists"
+    )
     with pytest.raises(InvalidRequest, match=message):
         await server.call("read", "database/creds/web")
     await asyncio.to_thread(database.login, "till", creds["password"])

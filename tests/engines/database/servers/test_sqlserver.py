@@ -214,7 +214,7 @@ async def test_a_creation_that_takes_too_long_is_undone(database, monkeypatch):
 
     monkeypatch.setattr(sqlserver.Session, "run", slow)
     monkeypatch.setattr(sqlserver.Session, "finish", lambda self: ended.set())
-    with pytest.raises(DatabaseFailed, match="no answer in"):
+    with pytest.raises(DatabaseFailed, match="timed out after"):
         await SqlServer(database.settings("encrypt=disable")).create([CREATE], "late", Credential("Password-1"), 0)
     waiting.set()
     assert await asyncio.to_thread(ended.wait, 10)

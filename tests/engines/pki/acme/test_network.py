@@ -121,7 +121,7 @@ async def test_networks_to_which_validation_is_limited(connection_attempts, rang
     for address in ("8.8.8.8", "::ffff:8.8.8.8", "64:ff9b::808:808"):
         network = StaticNetwork("0.0.0.0/0", "::/0", **ranges, a=[address])
         for proof in (http_01, tls_alpn_01):
-            with pytest.raises(ConnectionFailed, match="does not answer" if allowed else "may not connect"):
+            with pytest.raises(ConnectionFailed, match="does not respond" if allowed else "may not connect"):
                 await proof("a", "token.print", network)
         assert connection_attempts == ([address, address] if allowed else [])
         connection_attempts.clear()
@@ -137,7 +137,7 @@ async def test_the_address_that_was_checked_is_the_one_connected_to(connection_a
     """A name that resolves differently on a second lookup (DNS rebinding) has no effect."""
     for proof in (http_01, tls_alpn_01):
         network = StaticNetwork("10.0.0.0/8", a=["10.1.2.3"])
-        with pytest.raises(ConnectionFailed, match="does not answer"):
+        with pytest.raises(ConnectionFailed, match="does not respond"):
             await proof("a", "token.print", network)
         assert (connection_attempts, network.lookups) == (["10.1.2.3"], 2)
         connection_attempts.clear()
