@@ -4,6 +4,9 @@ WORKDIR /src
 COPY requirements-runtime.lock ./
 RUN python -m venv /opt/caveau \
  && /opt/caveau/bin/pip install --no-cache-dir --no-compile --require-hashes -r requirements-runtime.lock
+# Further libraries, separated by spaces: see docs/installation.md, "Optional dependencies".
+ARG PACKAGES=""
+RUN set -f && if [ -n "$PACKAGES" ]; then /opt/caveau/bin/pip install --no-cache-dir --no-compile $PACKAGES; fi
 RUN python -m venv /opt/build && /opt/build/bin/pip install --no-cache-dir "setuptools>=77"
 COPY . .
 RUN PYTHONWARNINGS=ignore /opt/build/bin/pip wheel --no-cache-dir --no-deps --no-build-isolation --wheel-dir /wheels . \
@@ -33,10 +36,13 @@ COPY docker/entrypoint.sh /usr/local/bin/
 COPY docker/healthy.py /usr/local/bin/
 # Charts start Vault's image with this name.
 RUN ln -s entrypoint.sh /usr/local/bin/docker-entrypoint.sh
+# The error message about a missing library reads CAVEAU_IMAGE_PACKAGES, to print the command that rebuilds the image.
+ARG PACKAGES=""
 # Nothing is written outside the volumes, so the root file system may be read-only. There is no VAULT_ADDR, because it
 # would have precedence over the address in the configuration of an agent.
 ENV PATH=/opt/caveau/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin \
-    PYTHONDONTWRITEBYTECODE=1 PYTHONUNBUFFERED=1 CAVEAU_DEFAULT_ADDR=http://127.0.0.1:8200
+    PYTHONDONTWRITEBYTECODE=1 PYTHONUNBUFFERED=1 CAVEAU_DEFAULT_ADDR=http://127.0.0.1:8200 \
+    CAVEAU_IMAGE_PACKAGES="$PACKAGES"
 # The entry point changes to the user caveau, after it has given the volumes to it.
 USER 0:0
 WORKDIR /var/lib/caveau

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from importlib.metadata import requires, version
+from importlib.metadata import version
 
 from .errors import CaveauError
 
@@ -22,13 +22,10 @@ def needs(library: str, part: str) -> Iterator[None]:
     try:
         yield
     except Exception as error:
+        from .install_command import declared_requirements, install_command  # only needed for this message
+
+        requirement = next((line for line in declared_requirements() if line.startswith(library)), library)
         raise CaveauError(
             f"{library} {version(library)} is installed, but Caveau cannot use {part} of this release"
-            f" ({type(error).__name__}: {error}). Install one that works: pip install '{_requirement(library)}'"
+            f" ({type(error).__name__}: {error}). Install one that works: {install_command([requirement])}"
         ) from error
-
-
-def _requirement(library: str) -> str:
-    """Return Caveau's version requirement for ``library``, as in ``pyproject.toml``."""
-    requirements = (requirement.partition(";")[0].strip() for requirement in requires("caveau") or ())
-    return next((requirement for requirement in requirements if requirement.startswith(library)), library)

@@ -1,4 +1,4 @@
-"""Optional packages: the extras in ``pyproject.toml``."""
+"""Reports missing optional packages (the extras in ``pyproject.toml``) with the command that installs them."""
 
 from __future__ import annotations
 
@@ -13,11 +13,17 @@ class MissingExtra(InvalidRequest):
 
 
 @contextmanager
-def extra(name: str, user: str) -> Iterator[None]:
-    """Wrap the imports of the extra ``name``, and raise MissingExtra if they fail. ``user`` is the feature that needs
-    it.
+def extra(name: str, feature: str) -> Iterator[None]:
+    """Wrap the imports of the extra ``name``, and raise MissingExtra if they fail.
+
+    ``feature`` names what needs the extra. It is the subject of the error message.
     """
     try:
         yield
     except ImportError as error:
-        raise MissingExtra(f"{user} needs packages that are not installed: pip install 'caveau[{name}]'") from error
+        from .install_command import declared_requirements, install_command  # only needed for this message
+
+        command = install_command(declared_requirements(name))
+        raise MissingExtra(
+            f"{feature} requires packages that are not installed. Install them with: {command}"
+        ) from error

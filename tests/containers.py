@@ -66,7 +66,7 @@ class Image:
         }
         for pair in shlex.split(instructions["ENV"]):
             name, _, value = pair.partition("=")
-            self.environment[name] = value.replace("$PATH", self.environment["PATH"])
+            self.environment[name] = value.replace("$PATH", self.environment["PATH"]).replace("$PACKAGES", "")
 
 
 class Service:

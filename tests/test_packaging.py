@@ -141,6 +141,12 @@ def test_the_lock_for_a_plain_server_holds_no_extras():
     assert not {canonical(requirement) for group in EXTRAS.values() for requirement in group} - required & pinned
 
 
+def test_an_extra_that_repeats_a_regular_dependency_has_the_same_constraint():
+    regular = {canonical(requirement): requirement for requirement in PROJECT["project"]["dependencies"]}
+    for requirement in (requirement for group in EXTRAS.values() for requirement in group):
+        assert regular.get(canonical(requirement), requirement) == requirement
+
+
 @pytest.mark.parametrize("file", LOCKS)
 def test_every_pinned_distribution_has_hashes(file):
     blocks = re.split(r"\n(?=\S)", (ROOT / file).read_text())

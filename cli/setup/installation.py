@@ -19,6 +19,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from ... import __version__
+from ...framework.install_command import record_origin
 from ..errors import CommandError
 
 LINK_PATH = Path("/usr/local/bin/caveau")
@@ -122,6 +123,7 @@ def _copy_installation() -> Path:
                 (library / name.parent / compiled.parent).mkdir(exist_ok=True)
                 shutil.copy2(source.parent / compiled, library / name.parent / compiled)
         _update_version(library)
+        record_origin(staging, executable_path())
         subprocess.run([sys.executable, "-m", "compileall", "-q", "-j0", library], check=False)  # noqa: S603  # ours
         for entry in staging.rglob("*"):
             if not entry.is_symlink():

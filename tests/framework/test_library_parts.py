@@ -21,7 +21,7 @@ PARSER = "import aiohttp.http_parser as p"
 def test_the_message_names_the_library_its_version_the_part_and_what_works():
     with (
         pytest.raises(
-            CaveauError, match=r"^aiohttp 3\.\S+ is .* use its frobnicator .*: pip install 'aiohttp<3\.15,>=3\.14\.4'$"
+            CaveauError, match=r"^aiohttp 3\.\S+ is .* use its frobnicator .*pip install 'aiohttp<3\.15,>=3\.14\.4'$"
         ),
         needs("aiohttp", "its frobnicator"),
     ):

@@ -99,5 +99,5 @@ def test_key_only_for_signing(tmp_path: Path) -> None:
 
 def test_without_the_extra(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "pysequoia", None)
-    with pytest.raises(InvalidRequest, match=r"pip install 'caveau\[pgp\]'"):
+    with pytest.raises(InvalidRequest, match=r"pip install 'pysequoia>="):
         PgpKey("eHh4")

@@ -309,5 +309,5 @@ def test_missing_packages_for_traces_are_reported_like_other_errors(diagnosed, m
     report = diagnosed(text='telemetry {\n otlp_endpoint = "http://127.0.0.1:1"\n}')
     (traces,) = find_checks(report, "Check Traces")
     assert traces.status == "error"
-    assert "pip install 'caveau[otel]'" in traces.message
+    assert "pip install 'opentelemetry-sdk>=" in traces.message
     assert find_checks(report, "Start Listeners")

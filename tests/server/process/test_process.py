@@ -512,8 +512,8 @@ def test_missing_packages_are_reported(fail, tmp_path, monkeypatch):
     monkeypatch.setitem(sys.modules, "asyncpg", None)
     (tmp_path / "server.hcl").write_text(TCP + 'storage "postgresql" { connection_url = "postgres://db/x" }')
     stderr = fail("-config=server.hcl")
-    message = "needs packages that are not installed: pip install 'caveau[postgresql]'"
-    assert stderr == f'Error: server.hcl:5: storage "postgresql" {message}\n'
+    assert stderr.startswith('Error: server.hcl:5: storage "postgresql" requires packages that are not installed. ')
+    assert stderr.endswith("pip install 'sqlalchemy[asyncio]>=2.0.40' 'asyncpg>=0.30'\n")
 
 
 @pytest.mark.parametrize("kind", ["sqlite", "raft"])

@@ -93,7 +93,7 @@ async def test_without_tracing_nothing_is_made():
 
 def test_missing_packages_are_reported(monkeypatch):
     monkeypatch.setitem(sys.modules, "opentelemetry.exporter.otlp.proto.http.trace_exporter", None)
-    with pytest.raises(MissingExtra, match=r"pip install 'caveau\[otel\]'"):
+    with pytest.raises(MissingExtra, match=r"pip install 'opentelemetry-sdk>="):
         tracing(configured("http://127.0.0.1:4318"))
 
 
