@@ -87,16 +87,16 @@ _NOT_SWEPT = (
 _BODY = '{"no_such_parameter": 1}'
 
 ABSENT = {
-    "/sys/storage/raft/": "needs raft storage, which the compared servers do not have; tests/clients covers it",
-    "/sys/ha-status": "needs raft storage, which the compared servers do not have; tests/clients covers it",
-    "/sys/config/reload/": "OpenBao documents this path, but has nothing to reload through it; use SIGHUP",
-    "/sys/internal/inspect/request": "shows an internal structure of OpenBao, for authors of its plugins",
-    "/sys/namespaces/{path}/": "namespaces have no seals of their own: the server's seal protects all of them",
+    "/sys/storage/raft/": "requires Raft storage, which the compared servers do not use; tested in tests/clients",
+    "/sys/ha-status": "requires Raft storage, which the compared servers do not use; tested in tests/clients",
+    "/sys/config/reload/": "OpenBao documents this path, but it reloads nothing; use SIGHUP",
+    "/sys/internal/inspect/request": "exposes an internal structure of OpenBao to plugin authors",
+    "/sys/namespaces/{path}/": "per-namespace seals are not supported: the server's seal protects all namespaces",
     **{
-        f"/sys/pprof/{name}": "a profile of Go's runtime"
+        f"/sys/pprof/{name}": "a Go runtime profile"
         for name in ("allocs", "block", "cmdline", "mutex", "symbol", "threadcreate", "trace")
     },
-    "/sys/workflows/": "OpenBao's language for combining requests; Vault's clients send them one by one",
+    "/sys/workflows/": "OpenBao's language for combining requests; Vault clients send each request separately",
 }
 """Path prefixes that OpenBao declares and Caveau does not implement, with the reason for each."""
 
