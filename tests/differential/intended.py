@@ -167,7 +167,9 @@ INTENDED = (
         ours="28",
         theirs="26|0",
     ),
-    Intended("the build date uses Vault's field name instead of OpenBao's", aspect=r"(keys|value) (.*\.)?(build|commit)_date"),
+    Intended(
+        "the build date uses Vault's field name instead of OpenBao's", aspect=r"(keys|value) (.*\.)?(build|commit)_date"
+    ),
     Intended(
         "Vault's health response has more fields, for editions, performance standbys and replication",
         request=".*sys/health.*",

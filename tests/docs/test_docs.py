@@ -161,7 +161,7 @@ def test_settings_tables_are_up_to_date(block):
 
 @pytest.mark.parametrize(("table", "name"), [(VAULT, "differences from Vault"), (INTENDED, "intended differences")])
 def test_intended_differences_table_is_up_to_date(table, name):
-    head = "| requests | what differs | why |\n|---|---|---|\n"
+    head = "| Requests | What differs | Reason |\n|---|---|---|\n"
     lines = (f"| {pattern_cell(row.request)} | {pattern_cell(row.aspect)} | {row.reason} |\n" for row in table)
     check_generated_section(ROOT / "docs" / "compatibility.md", name, head + "".join(lines))
 
@@ -169,5 +169,5 @@ def test_intended_differences_table_is_up_to_date(table, name):
 def test_absent_paths_table_is_up_to_date():
     lines = (f"| `{path.removeprefix('/')}{'*' * path.endswith('/')}` | {why} |\n" for path, why in ABSENT.items())
     check_generated_section(
-        ROOT / "docs" / "compatibility.md", "absent", "| path | why |\n|---|---|\n" + "".join(lines)
+        ROOT / "docs" / "compatibility.md", "absent", "| Path | Reason |\n|---|---|\n" + "".join(lines)
     )
