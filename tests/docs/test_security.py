@@ -38,7 +38,7 @@ def marked_advisories() -> set[tuple[str, str, str]]:
 
 
 def test_the_page_about_advisories_agrees_with_the_markers():
-    rows = re.findall(r"^\| ([A-Z].*?) \| .* \| (.*) \|$", (ROOT / "docs" / "advisories.md").read_text(), re.M)
+    rows = re.findall(r"^\| ([A-Z]{3}.*?) \| .* \| (.*) \|$", (ROOT / "docs" / "advisories.md").read_text(), re.M)
     assert len(rows) > 40
     assert [advisories for advisories, tests in rows if "`test_" not in tests] == []
     assert marked_advisories() == {
