@@ -518,7 +518,7 @@ class Core:
             try:
                 await work()
             except Exception:
-                _log.exception("maintenance of the seal and the encryption keys failed and will be tried again")
+                _log.exception("seal and encryption key maintenance failed and will be retried")
             await asyncio.sleep(_MAINTENANCE_INTERVAL_SECONDS)
             work = partial(maintain, self.seal) if active else maintain_seal
 

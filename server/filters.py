@@ -99,7 +99,7 @@ def parse_exclusions(text: str, on_legacy_pattern: LegacyPatternHandler | None =
         )
     except (ValueError, AttributeError, TypeError, KeyError):
         raise InvalidRequest(
-            'exclude is not a JSON list of {"condition": "...", "fields": ["/response/data"]}'
+            'exclude must be a JSON list of {"condition": "...", "fields": ["/response/data"]}'
         ) from None
 
 
@@ -173,7 +173,7 @@ class _Parser:
 
     def syntax_error(self, expected: str) -> InvalidRequest:
         actual = repr(self._tokens[self._next][0][:64]) if self._next < len(self._tokens) else "the end"
-        return InvalidRequest(f"the expression must have {expected} instead of {actual}")
+        return InvalidRequest(f"invalid expression: expected {expected} instead of {actual}")
 
     def accept(self, *words: str) -> str | None:
         """Consume and return the next token if it is one of ``words``. Otherwise return None."""
@@ -210,7 +210,7 @@ class _Parser:
         """Parse a negation, a parenthesized expression or a comparison."""
         self._depth += 1
         if self._depth > _MAX_NESTING_DEPTH:
-            raise InvalidRequest("the expression nests too deeply")
+            raise InvalidRequest("the expression is nested too deeply")
         try:
             if self.accept("not"):
                 self._is_negated = not self._is_negated

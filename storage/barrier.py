@@ -57,7 +57,7 @@ class WrongRootKey(StoreError):
     """This root key does not decrypt the keyring."""
 
     def __init__(self) -> None:
-        super().__init__("the root key does not open the keyring")
+        super().__init__("the root key cannot decrypt the keyring")
 
 
 def encrypt_entries(aead: AESGCM, header: bytes, writes: Batch) -> dict[str, bytes | None]:

@@ -89,7 +89,7 @@ class CheckpointScheduler:
         try:
             pages, _ = await asyncio.get_running_loop().run_in_executor(self._thread, self._checkpointer.checkpoint)
         except sqlite3.Error as error:
-            _log.warning("the write-ahead log could not be moved into the store: %s", error)
+            _log.warning("failed to checkpoint the write-ahead log: %s", error)
             return 0
         self._durations.observe(perf_counter() - started)
         return pages

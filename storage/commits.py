@@ -175,7 +175,7 @@ class Commits(DurableView):
         if not pending_commit.settled:
             await pending_commit.finished()
         if pending_commit.error is not None:
-            raise Conflict("what this request has read was never stored") from pending_commit.error
+            raise Conflict("this request read data from a transaction that failed to commit") from pending_commit.error
 
     def _record_change(self, keys: Collection[str], created_or_deleted: Collection[str]) -> None:
         """Record changed keys for conflict detection, if any transaction is active."""

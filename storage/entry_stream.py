@@ -63,7 +63,7 @@ def decode_entries(blocks: Iterable[bytes]) -> Iterator[tuple[bytes, bytes]]:
             except ValueError:
                 break  # the length prefix is incomplete
             if size > _MAX_ENTRY_BYTES:
-                raise ValueError(f"an entry has {size} bytes")
+                raise ValueError(f"an entry is too large: {size} bytes")
             if start + size > len(buffer):
                 break
             entry = StorageEntry.decode(buffer[start : start + size])
@@ -71,4 +71,4 @@ def decode_entries(blocks: Iterable[bytes]) -> Iterator[tuple[bytes, bytes]]:
             offset = start + size
         buffer = buffer[offset:]
     if buffer:
-        raise ValueError("it ends within an entry")
+        raise ValueError("the stream ends in the middle of an entry")

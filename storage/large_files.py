@@ -104,7 +104,7 @@ def copy_database(source: Path, target: Path, should_continue: Callable[[], bool
 
         def progress(status: int, remaining: int, total: int) -> None:
             if not should_continue():
-                raise StoreError("the store was closed in the meantime")
+                raise StoreError("the store was closed during the operation")
             file.record_size((total - remaining) * size)
 
         reader.backup(writer, pages=_MAX_UNSYNCED_BYTES // size, progress=progress)

@@ -79,7 +79,7 @@ class SqliteStore:
         warn_of_unknown('storage "sqlite"', config.keys() - {"path"})
         path = config.get("path")
         if not isinstance(path, str) or not path:
-            raise InvalidRequest('storage "sqlite" needs path, a directory or a file')
+            raise InvalidRequest('storage "sqlite" requires path to be set to a directory or a file')
         return cls(path)
 
     @property
@@ -250,7 +250,7 @@ class SqliteStore:
         except OSError as error:
             os.close(lock)
             if isinstance(error, BlockingIOError):
-                raise StoreInUse(f"{self._path} is in use by another process: stop that one first") from None
+                raise StoreInUse(f"{self._path} is in use by another process: stop that process first") from None
             raise
         self._lock = lock
         if (
@@ -259,8 +259,9 @@ class SqliteStore:
             and any(self._path.parent.glob("state-*.sqlite3"))
         ):
             raise StoreError(
-                f'{self._path.parent} has the data of a storage "raft", and this storage "sqlite" is new: nothing of it'
-                ' would be there. Configure storage "raft", or another path and copy with "caveau operator migrate"'
+                f'{self._path.parent} contains data of storage "raft", which the new storage "sqlite" '
+                'would not use. Configure storage "raft", or choose another path and copy the data with '
+                '"caveau operator migrate"'
             )
         os.close(os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600))
         self._path.chmod(0o600)  # its -wal and -shm files get the same mode
@@ -271,10 +272,10 @@ class SqliteStore:
             ((application,),) = connection.execute("PRAGMA application_id")
             ((tables,),) = connection.execute("SELECT count(*) FROM sqlite_schema")
             if application != _APPLICATION_ID and (application or version(connection) or tables):
-                raise StoreError(f"{self._path} is a database of another program")
+                raise StoreError(f"{self._path} is a database of another application")
             if version(connection) > FORMAT:
                 raise StoreError(
-                    f"{self._path} was written by a newer Caveau (schema {version(connection)}): upgrade this one"
+                    f"{self._path} was written by a newer Caveau (schema {version(connection)}): upgrade this server"
                 )
             for pragma in ("PRAGMA journal_mode = WAL", "PRAGMA fullfsync = ON", SECURE_DELETE_PRAGMA):
                 connection.execute(pragma)

@@ -116,7 +116,7 @@ class Store(Commits):
             if release is not None:
                 release()
         raise Unavailable(
-            f"gave up after {attempts} attempts: other requests kept changing what this one reads; try again later"
+            f"gave up after {attempts} attempts because of conflicts with concurrent writes; try again later"
         )
 
     async def change(self, entries: Mapping[str, bytes | None]) -> None:
@@ -158,7 +158,7 @@ class Store(Commits):
             if self._closed is not None:
                 raise self._closed
             if not self._reads_are_current(txn):
-                raise Conflict("another request changed what this one has read")
+                raise Conflict("another request changed data that this request has read")
             if self._key_limit:
                 self._check_key_lengths(txn._writes)
             if self._admit is not None:
@@ -207,7 +207,7 @@ class Store(Commits):
         changed.
         """
         if not self._reads_are_current(txn):
-            raise Conflict("another request changed what this one has read")
+            raise Conflict("another request changed data that this request has read")
         txn._start = self._sequence
         if txn in self._active:
             del self._active[txn]  # it becomes the newest

@@ -45,8 +45,8 @@ _MESSAGES_BY_ERROR = {
     "SQLITE_CORRUPT": "the file is damaged: restore a snapshot",
     "SQLITE_NOTADB": "the file is damaged or is not a database: restore a snapshot",
     "SQLITE_CANTOPEN": "the file cannot be opened: check that it and its directory are writable",
-    "SQLITE_BUSY": "another program holds a lock on the file",
-    "SQLITE_LOCKED": "another program holds a lock on the file",
+    "SQLITE_BUSY": "another process holds a lock on the file",
+    "SQLITE_LOCKED": "another process holds a lock on the file",
     "SQLITE_TOOBIG": "a value is too big",
     "SQLITE_NOMEM": "out of memory",
 }

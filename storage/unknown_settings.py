@@ -11,4 +11,4 @@ _log = logging.getLogger("caveau.storage")
 def warn_of_unknown(block: str, names: Iterable[str]) -> None:
     """Log that the settings ``names``, if any, are ignored. ``block`` names the block, such as ``storage "raft"``."""
     if listed := ", ".join(sorted(names)):
-        _log.warning("%s has no setting %s, which is ignored", block, listed)
+        _log.warning("%s: ignoring unknown setting %s", block, listed)

@@ -200,7 +200,7 @@ class Detector:
         highest = client.refusals.highest
         if activity.refusals >= limits.min_refusals and activity.refusals > highest * _DENIAL_FACTOR:
             last = activity.refused
-            text = f"{activity.refusals:,} requests were refused in 5 minutes, the last one for {last.full_path}"
+            text = f"{activity.refusals:,} requests were denied in 5 minutes, the last one for {last.full_path}"
             yield _build_finding("refusals", last, f"{text}; before, there were {_format_peak(highest)}")
         if first.time - client.since < limits.learning_period:
             return

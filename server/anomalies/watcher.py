@@ -88,7 +88,7 @@ class AnomalyWatcher:
                     saved = self._clock.time()
                     await self._save(store)
             except Exception:
-                _log.exception("looking for unusual requests failed; it goes on")
+                _log.exception("anomaly detection failed and will be retried")
 
     def add(self, counted: Iterable[tuple[Access, int]]) -> None:
         """Queue the request counts that a worker process reported."""
@@ -128,7 +128,7 @@ class AnomalyWatcher:
                 detector.restore(orjson.loads(chunk or b"{}"))
                 await asyncio.sleep(0)
         except Exception:
-            _log.exception("what was known about clients cannot be read; it is learned again")
+            _log.exception("failed to load the client baselines; they will be learned again")
             return
         if chunks:
             self._detector = detector
@@ -153,4 +153,4 @@ class AnomalyWatcher:
             async with asyncio.timeout(_SAVE_TIMEOUT_SECONDS):
                 await store.run(write_chunks)
         except (CaveauError, TimeoutError) as error:  # for example, this node is no longer the active one
-            _log.info("what is known about clients was not stored: %s", str(error) or "it took too long")
+            _log.info("failed to store the client baselines: %s", str(error) or "timed out")

@@ -82,12 +82,14 @@ class ElasticsearchBatch(JsonLinesBatch):
                 continue
             pending.append(entry)
             if result.status in RETRYABLE_STATUSES:
-                retry_reason = f"the collector answers {result.status} for some entries"
+                retry_reason = f"the collector returned status {result.status} for some entries"
             elif entry not in self._rejections:
                 self._rejections[entry] = result.reason
             else:
-                _log.error("the collector rejects an audit entry even as text: %s: %s", result.kind, result.reason)
-                raise EntryRejected(f"the collector rejects an entry: {result.kind or result.status}")
+                _log.error(
+                    "the collector rejected an audit entry, even as plain text: %s: %s", result.kind, result.reason
+                )
+                raise EntryRejected(f"the collector rejected an entry: {result.kind or result.status}")
         self.pending = pending
         return retry_reason
 
@@ -112,7 +114,7 @@ def _parse_results(response: bytes, count: int) -> list[_Result]:
     except (AttributeError, KeyError, TypeError, ValueError):
         pass
     raise EntryRejected(
-        "the collector's answer does not show which entries it has accepted: is this the path of a bulk API?"
+        "the collector's response does not show which entries it accepted: check that the URI points to a bulk API"
     )
 
 

@@ -100,7 +100,7 @@ class Channel:
                 return self._drop_entries(self.failure, request, response)
             group = self._queued = WriteGroup(self.path)
         elif group.size > _MAX_BACKLOG_BYTES and self._writing is not None:
-            return self._drop_entries("it is too slow, and its queue is full", request, response)
+            return self._drop_entries("the device is too slow and its queue is full", request, response)
         if request:
             group.entries.append(request)
             group.request_count += counts
@@ -177,7 +177,7 @@ class Channel:
     def _mark_hung(self) -> None:
         """Mark the device as hung and fail its pending groups. Requests do not wait for it until it responds again."""
         self._hung = True
-        self.mark_failed(f"it did not finish within {WRITE_TIMEOUT_SECONDS:g} seconds")
+        self.mark_failed(f"timed out after {WRITE_TIMEOUT_SECONDS:g} seconds")
         for group in (self._writing, self._queued):
             if group is not None and not group.done:
                 self.lost += len(group.entries)
@@ -194,7 +194,7 @@ class Channel:
         if error:
             self.mark_failed(error)
         elif self.failure:
-            _log.warning("audit device %s works again; it has lost %d entries", self.path, self.lost)
+            _log.warning("audit device %s has recovered; %d entries were lost", self.path, self.lost)
             self.failure = ""
         if not group.done:
             if error:
@@ -206,7 +206,7 @@ class Channel:
     def mark_failed(self, reason: str) -> None:
         """Mark the device as failing until a write succeeds. Only the first failure is logged."""
         if not self.failure:
-            _log.error("audit device %s fails: %s", self.path, reason)
+            _log.error("audit device %s is failing: %s", self.path, reason)
         self.failure = reason
 
     # Methods that run on the writer thread
@@ -252,7 +252,7 @@ class Channel:
             async with asyncio.timeout(WRITE_TIMEOUT_SECONDS):
                 return await done
         except TimeoutError:
-            return f"it did not finish within {WRITE_TIMEOUT_SECONDS:g} seconds"
+            return f"timed out after {WRITE_TIMEOUT_SECONDS:g} seconds"
 
     async def close(self) -> None:
         """Write the remaining entries and stop the thread. A hung device is abandoned together with its thread."""

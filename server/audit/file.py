@@ -155,7 +155,7 @@ class FileDevice:
         try:
             path.rename(path.with_name(f"{path.stem}-{time.time_ns()}{path.suffix}"))
         except OSError as error:  # an oversized file is better than failing requests
-            _log.error("audit log %s cannot be rotated, and keeps growing: %s", path, error.strerror)
+            _log.error("failed to rotate audit log %s, so it will keep growing: %s", path, error.strerror)
             self._size, self._opened_at = 0, time.time()
             return
         self.start_networking()

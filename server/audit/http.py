@@ -45,7 +45,7 @@ class HttpDevice:
         headers = _parse_headers(options.text("headers"))
         body = options.text("body", "json", choices=tuple(_BATCH_FORMATS))
         if options.text("format").lower() == "jsonx":
-            raise InvalidRequest("devices of the type http send JSON: leave out format=jsonx")
+            raise InvalidRequest("http audit devices only send JSON: remove format=jsonx")
         batch = options.unsigned_int("batch_bytes", 1 << 20)
         seconds = options.seconds("timeout", 2.0, least=0.001, most=3.0)
         ca_file = options.text("tls_ca_file")
@@ -55,7 +55,9 @@ class HttpDevice:
         except ValueError:
             ok = None
         if not ok or uri.username is not None:
-            raise InvalidRequest("uri is not http://HOST[:PORT]/PATH or https://...; credentials go into headers")
+            raise InvalidRequest(
+                "uri must have the form http://HOST[:PORT]/PATH or https://...; put credentials in headers"
+            )
         context = None
         if uri.scheme == "https":
             try:
@@ -102,13 +104,13 @@ class HttpDevice:
                 if 200 <= status < 300:
                     problem = batch.handle_response(response_body)
                 elif status in RETRYABLE_STATUSES:
-                    problem = f"the collector answers {status}"
+                    problem = f"the collector returned status {status}"
                 elif status == 413 and len(batch.pending) > 1:  # a proxy has a lower limit than batch_bytes
                     half = len(batch.pending) // 2
                     self._deliver(self._batch_class(batch.pending[:half]), deadline)
                     batch, problem = self._batch_class(batch.pending[half:]), ""
                 else:
-                    raise EntryRejected(f"the collector answers {status}")
+                    raise EntryRejected(f"the collector returned status {status}")
             if problem:
                 wait = max(backoff, retry_after)
                 if time.monotonic() + wait >= deadline or self._closing.wait(wait):
@@ -158,5 +160,5 @@ def _parse_headers(text: str) -> dict[str, str]:
             if not name.isascii() or not value.isascii() or not (name + value).isprintable() or ":" in name:
                 raise ValueError
     except (ValueError, AttributeError, TypeError):
-        raise InvalidRequest('headers is not a JSON object such as {"Authorization": "Splunk TOKEN"}') from None
+        raise InvalidRequest('headers must be a JSON object such as {"Authorization": "Splunk TOKEN"}') from None
     return headers

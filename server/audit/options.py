@@ -41,7 +41,7 @@ class Options:
             text = self.text(name)
             return parse_bool(text) if text else default
         except ValueError:
-            raise InvalidRequest(f"{name} is neither true nor false") from None
+            raise InvalidRequest(f"{name} must be true or false") from None
 
     def seconds(self, name: str, default: float, *, least: float = 0.0, most: float = float("inf")) -> float:
         """Return a duration option in seconds. A value below ``minimum`` is rejected, and one above ``maximum`` is

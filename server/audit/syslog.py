@@ -42,7 +42,9 @@ class SyslogDevice(datagrams.SocketDeviceBase):
         if facility not in _FACILITIES:
             raise InvalidRequest(f"unknown facility; use one of: {', '.join(_FACILITIES)}")
         if not (tag.isascii() and tag.isprintable() and len(tag) <= 64) or set(tag) & set(" :[]"):
-            raise InvalidRequest("tag: at most 64 printable ASCII characters, no spaces, colons or brackets")
+            raise InvalidRequest(
+                "tag must be at most 64 printable ASCII characters, without spaces, colons or brackets"
+            )
         return cls(_FACILITIES[facility], tag, address, max_bytes)
 
     def start_networking(self) -> None:

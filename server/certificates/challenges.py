@@ -73,8 +73,9 @@ class ChallengeSolver:
             self._listener.acme_challenge_context = await asyncio.to_thread(_create_alpn_context, name, digest)
             return "tls-alpn-01"
         raise InvalidRequest(
-            f"{name} cannot be verified: the ACME server offers {', '.join(challenges)}; http-01 needs port "
-            f"{self._listener.config.tls_acme_http_challenge_port}, and tls-alpn-01 port 443 to lead to the listener"
+            f"cannot validate {name}: the ACME server offers {', '.join(challenges)}; http-01 requires "
+            f"port {self._listener.config.tls_acme_http_challenge_port}, and tls-alpn-01 requires port "
+            "443 to be routed to the listener"
         )
 
     async def _serve_http_challenge(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

@@ -63,7 +63,7 @@ class AcmeClient:
             order = await self._poll(order_url, "processing")
             return request.to_pair((await self._post(order["certificate"]))[1])
         except (KeyError, TypeError, ValueError) as error:
-            raise AcmeError(f"the ACME server has sent an invalid answer: {type(error).__name__} {error}") from None
+            raise AcmeError(f"invalid response from the ACME server: {type(error).__name__} {error}") from None
 
     async def _register(self) -> None:
         """Find or create the account for the key."""
@@ -102,7 +102,9 @@ class AcmeClient:
                 while (resource := (await self._post(url))[1])["status"] == pending_status:  # noqa: ASYNC110
                     await asyncio.sleep(_POLL_INTERVAL_SECONDS)
         except TimeoutError:
-            raise AcmeError(f"the ACME server has not finished within {_POLL_TIMEOUT_SECONDS:.0f} seconds") from None
+            raise AcmeError(
+                f"timed out after {_POLL_TIMEOUT_SECONDS:.0f} seconds waiting for the ACME server"
+            ) from None
         if resource["status"] != "valid":
             reasons = [item.get("error") for item in (resource, *resource.get("challenges", ()))]
             details = "; ".join(map(_problem_reason, filter(None, reasons)))

@@ -43,7 +43,7 @@ async def obtain(tenant: Tenant | None, path: str, names: Sequence[str]) -> Cert
         ):
             return pair
     if not tenant.namespaces.active:
-        raise Unavailable("the active node has not issued one yet")
+        raise Unavailable("the active node has not issued a certificate yet")
     return await _sign(tenant, path, await asyncio.to_thread(CertificateRequest, names, path), key)
 
 

@@ -114,7 +114,7 @@ class CertificateRequest:
         key.
         """
         if x509.load_pem_x509_certificate(chain.encode()).public_key() != self._key.public_key():
-            raise ValueError("the certificate is not for the key that was sent")
+            raise ValueError("the certificate does not match the key in the signing request")
         return CertificatePair(b"\n".join([_source_line(self._directory), chain.strip().encode(), key_pem(self._key)]))
 
 
@@ -129,8 +129,8 @@ def load_or_create_pair(listener: ListenerConfig) -> CertificatePair:
         except OSError as error:
             prefix = f"{listener.origin}: " if listener.origin else ""
             raise ConfigError(
-                f"{prefix}{listener.tls_cert_file} cannot be written: {error.strerror}; set tls_acme_cache_path to a "
-                "folder for the certificate and its key"
+                f"{prefix}{listener.tls_cert_file} cannot be written: {error.strerror}; set "
+                "tls_acme_cache_path to a directory for the certificate and its key"
             ) from None
     return pair
 

@@ -99,7 +99,9 @@ class CertificateRenewer:
         # back off, because ACME servers have rate limits
         if pair.renewal_time(names, directory) <= self._server.clock.time():
             return self._record_failure(
-                ConfigError("the one it got lacks a name of tls_acme_domains, or this clock is wrong")
+                ConfigError(
+                    "the issued certificate does not cover all of tls_acme_domains, or the system clock is wrong"
+                )
             )
         self._retry_delay, self._last_error = _MIN_RETRY_SECONDS, ""
         expires_at = rfc3339(pair.certificate.not_valid_after_utc.timestamp())
@@ -110,7 +112,8 @@ class CertificateRenewer:
         """Warn about names that the issuer's name constraints exclude, once per change."""
         if names and names != self._excluded_names:
             _log.warning(
-                "%s gets no certificate for %s: the name constraints of the issuer of %s do not allow it",
+                "the certificate for %s will not include %s: not permitted by the name constraints of "
+                "the issuer at %s",
                 self._listener.url, names, directory,
             )  # fmt: skip
         self._excluded_names = names
@@ -119,7 +122,7 @@ class CertificateRenewer:
         """Log a failed attempt unless it repeats the last error. Returns the retry delay, and doubles the next one."""
         if str(error) != self._last_error:
             self._last_error = str(error)
-            _log.warning("%s has no new certificate yet, and will try again: %s", self._listener.url, error)
+            _log.warning("failed to obtain a new certificate for %s, will retry: %s", self._listener.url, error)
         delay = self._retry_delay
         self._retry_delay = min(
             2 * delay, _MAX_RETRY_SECONDS if is_remote(self._listener.config) else _MAX_LOCAL_RETRY_SECONDS

@@ -118,7 +118,11 @@ class ClientCounter:
                 try:
                     await self._namespaces.store.run(ledger.add, MAX_ATTEMPTS, clients)
                 except CaveauError as error:  # this node is no longer active, or its disk is full
-                    _log.warning("%d clients were not counted; their next requests are: %s", len(clients), error)
+                    _log.warning(
+                        "failed to count %d clients; they will be counted on their next request: %s",
+                        len(clients),
+                        error,
+                    )
                     self._seen.clear()
 
     async def prune(self) -> None:
@@ -132,7 +136,7 @@ class ClientCounter:
         self._tasks.spawn(self._prune_with_retry(), "forget clients")
 
     async def _prune_with_retry(self) -> None:
-        await tasks.retry_until_success(self.prune, "old counts of clients could not be deleted", _PRUNE_RETRY_SECONDS)
+        await tasks.retry_until_success(self.prune, "failed to delete old client counts", _PRUNE_RETRY_SECONDS)
 
     async def _prune_periodically(self) -> None:
         while True:

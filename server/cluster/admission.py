@@ -100,9 +100,8 @@ class Admission:
         existing = members.find(request.server_id)
         if existing is not None and existing.voter:
             raise InvalidRequest(
-                f"the cluster already has a node with the node_id {request.server_id}: give this one another node_id; "
-                "if"
-                " it replaces that node, first run: operator raft remove-peer"
+                f"the cluster already has a node with the node_id {request.server_id}: use a different "
+                "node_id or, to replace that node, first run: operator raft remove-peer"
             )
         for other in members.servers:
             if other.address == address and other.id != request.server_id:
@@ -139,7 +138,7 @@ class Admission:
         raw = await self._cluster.read(key) if re.fullmatch("[0-9a-f]{18}", request.token) else None
         stored: Mapping[str, Any] = {"ends": 0.0} if raw is None else orjson.loads(raw)
         if stored["ends"] <= now:
-            raise InvalidRequest("the join token is unknown, used, or too old: make a new one")
+            raise InvalidRequest("the join token is invalid, already used or expired: create a new one")
         return decode(stored["secret"]), {key: None}
 
     async def _challenge_seal(self) -> Any:
@@ -156,9 +155,9 @@ def _parse_public_key(text: str) -> ec.EllipticCurvePublicKey:
     try:
         key = serialization.load_der_public_key(decode(text, "public_key is not base64"))
     except ValueError:
-        raise InvalidRequest("public_key is no key") from None
+        raise InvalidRequest("public_key is not a valid public key") from None
     if not isinstance(key, ec.EllipticCurvePublicKey) or not isinstance(key.curve, ec.SECP256R1):
-        raise InvalidRequest("public_key is not of the curve P-256")
+        raise InvalidRequest("public_key must be a P-256 key")
     return key
 
 
@@ -169,5 +168,5 @@ def _validate_address(text: str) -> str:
     except ValueError as error:
         raise InvalidRequest(f"cluster_addr: {error}") from None
     if not host:
-        raise InvalidRequest("cluster_addr: an address at which other nodes reach this one")
+        raise InvalidRequest("cluster_addr must be an address at which other nodes can reach this node")
     return text

@@ -34,16 +34,18 @@ class AutopilotSettings(Settings):
 
     cleanup_dead_servers: Annotated[bool, Field("Remove dead nodes automatically.")] = False
     dead_server_last_contact_threshold: Annotated[
-        float, Field("Time without contact after which a node is dead.", SECONDS)
+        float, Field("Time without contact after which a node is considered dead.", SECONDS)
     ] = 24 * 3600.0
     last_contact_threshold: Annotated[
-        float, Field("Time without contact after which a node is unhealthy.", SECONDS)
+        float, Field("Time without contact after which a node is considered unhealthy.", SECONDS)
     ] = 10.0
-    max_trailing_logs: Annotated[int, Field("Maximum log entries that a healthy node can be behind.")] = 1000
+    max_trailing_logs: Annotated[
+        int, Field("Maximum number of log entries that a node can lag behind the leader and still be healthy.")
+    ] = 1000
     min_quorum: Annotated[int, Field("Minimum number of voters to keep.")] = 0
-    server_stabilization_time: Annotated[float, Field("How long a node must be healthy before it votes.", SECONDS)] = (
-        10.0
-    )
+    server_stabilization_time: Annotated[
+        float, Field("How long a node must be healthy before it is promoted to voter.", SECONDS)
+    ] = 10.0
 
     def check(self) -> None:
         if self.cleanup_dead_servers and self.min_quorum < 3:
@@ -52,7 +54,7 @@ class AutopilotSettings(Settings):
                 f"cleanup_dead_servers: true, min_quorum: {self.min_quorum}"
             )
         if self.max_trailing_logs < 0 or self.min_quorum < 0:
-            raise InvalidRequest("max_trailing_logs and min_quorum are not below zero")
+            raise InvalidRequest("max_trailing_logs and min_quorum must not be negative")
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +94,9 @@ class Autopilot:
         settings.check()
         if settings.cleanup_dead_servers and settings.dead_server_last_contact_threshold < _MIN_DEAD_SECONDS:
             settings = replace(settings, dead_server_last_contact_threshold=_MIN_DEAD_SECONDS)
-            warnings.append("dead_server_last_contact_threshold is 1m, so that nodes that restart are not removed")
+            warnings.append(
+                "dead_server_last_contact_threshold was raised to 1m, so that nodes that restart are not removed"
+            )
         await self._cluster.write({SETTINGS_KEY: settings.dump()})
         return warnings
 
@@ -157,7 +161,7 @@ class Autopilot:
             if not await self._promote(members, settings) and settings.cleanup_dead_servers:
                 await self._remove_dead_server(members, settings)
         except CaveauError as error:
-            _log.info("autopilot: %s; it is tried again", error)
+            _log.info("autopilot: %s; will retry", error)
 
     async def _promote(self, members: list[MemberHealth], settings: AutopilotSettings) -> bool:
         """Promote the first non-voter that has been healthy long enough and may vote. Returns whether there was one."""
@@ -170,7 +174,7 @@ class Autopilot:
                 and not (await self._cluster.read_member_record(member.server.id)).non_voter
             ):
                 await self._cluster.engine.promote(member.server.id)
-                _log.info("node %s is well and has the whole log: it votes from now on", member.server.id)
+                _log.info("promoting node %s to voter: it is healthy and has caught up with the log", member.server.id)
                 return True
         return False
 
@@ -189,9 +193,7 @@ class Autopilot:
             ):
                 continue
             await self._cluster.remove(member.server.id)
-            _log.warning(
-                "node %s was removed: nobody has heard of it for %.0f s", member.server.id, member.seconds_since_contact
-            )
+            _log.warning("removed dead node %s: no contact for %.0f s", member.server.id, member.seconds_since_contact)
             return
 
 

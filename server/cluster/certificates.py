@@ -58,7 +58,7 @@ class Credentials:
         """
         parsed = x509.load_pem_x509_certificate(certificate)
         if parsed.public_key() != key.public_key():
-            raise ValueError("the certificate is of another key")
+            raise ValueError("the certificate does not match the key")
         valid = parsed.not_valid_before_utc.timestamp(), parsed.not_valid_after_utc.timestamp()
         return cls(key, certificate, ca_pem, *valid)
 
@@ -114,7 +114,7 @@ class ClusterCa:
     def load(cls, raw: bytes) -> Self:
         key = serialization.load_pem_private_key(raw, None)
         if not isinstance(key, ec.EllipticCurvePrivateKey):
-            raise StoreError("the key of the cluster's certificate authority is of another kind")
+            raise StoreError("the cluster CA has an unsupported key type")
         return cls(key, *x509.load_pem_x509_certificates(raw))
 
     @property

@@ -122,7 +122,7 @@ class Cluster(Listener):
         OSError.
         """
         if self.tls.credentials is None:
-            raise ConnectionError("this node has no certificate: it is sealed")
+            raise ConnectionError("this node has no cluster certificate because it is sealed")
         host, port = split_address(server.address)
         loop = asyncio.get_running_loop()
         async with asyncio.timeout(_CONNECT_TIMEOUT_SECONDS):
@@ -132,7 +132,7 @@ class Cluster(Listener):
         set_tcp_user_timeout(transport)
         if node_id_of(transport.get_extra_info("peercert")) != server.id:
             transport.abort()
-            raise ConnectionError(f"another node than {server.id} answers at {server.address}")
+            raise ConnectionError(f"the node at {server.address} is not {server.id}")
         return transport, instance
 
     # Other members
@@ -187,7 +187,7 @@ class Cluster(Listener):
             connection, _ = await self.connect(server, name, partial(asyncio.StreamReaderProtocol, reader))
             try:
                 await reader.readexactly(_MAX_RESPONSE_BYTES)
-                raise ValueError("the answer is too long")
+                raise ValueError("the response is too large")
             except asyncio.IncompleteReadError as eof:
                 return orjson.loads(eof.partial)
             finally:
@@ -324,7 +324,9 @@ class Cluster(Listener):
         is in progress.
         """
         if self.joining.admitted:
-            raise InvalidRequest("this node has joined a cluster, whose state is on its way: unseal it then")
+            raise InvalidRequest(
+                "this node has joined a cluster and is still receiving its data: unseal it once that is complete"
+            )
         await self.joining.close()
         await self.store.bootstrap(self.address)
 
@@ -407,8 +409,9 @@ class Cluster(Listener):
         self._ticks_without_quorum = self._ticks_without_quorum + 1 if missing else 0
         if self._ticks_without_quorum == _NO_QUORUM_WARNING_TICKS:
             _log.warning(
-                "the cluster has no active node, because this node does not reach %s: start and unseal them. If they"
-                " are lost for good, docs/backup.md shows how to go on without them",
+                "the cluster has no active node because this node cannot reach %s: start and unseal "
+                "those nodes. If they are permanently lost, see docs/backup.md to recover from lost "
+                "quorum",
                 ", ".join(f"{server.id} at {server.address}" for server in missing),
             )
 
@@ -434,9 +437,9 @@ class Cluster(Listener):
             try:
                 await self.run_maintenance()
             except CaveauError as error:
-                _log.info("cluster maintenance failed and will be tried again: %s", error)
+                _log.info("cluster maintenance failed and will be retried: %s", error)
             except Exception:  # such as a full disk: the certificate must still be renewed in time
-                _log.exception("cluster maintenance failed and will be tried again")
+                _log.exception("cluster maintenance failed and will be retried")
 
     # Events from the engine
 

@@ -54,9 +54,13 @@ class HaLock(Role):
         if server.is_node_local(incoming):
             if server.is_public_status(incoming):
                 return await server.handle(incoming)
-            raise Unavailable("this server waits for the store, which another one has: unseal it when it is active")
+            raise Unavailable(
+                "this server is waiting for the HA lock, which another server holds: unseal it when it becomes active"
+            )
         if not (address := await self.leader_address()):
-            raise Unavailable("this server waits for the store, and does not know the address of the active one")
+            raise Unavailable(
+                "this server is waiting for the HA lock and does not know the address of the active server"
+            )
         return Response(status=307, body=b"", headers={"Location": address.rstrip("/") + request.raw_path})
 
     async def leader_address(self) -> str:

@@ -100,7 +100,7 @@ class Joiner:
                 except CaveauError as error:
                     if best_error is None or best_error.status != JoinRejected.status:
                         best_error = error
-        raise best_error or StoreError("no address of the cluster is known")
+        raise best_error or StoreError("no cluster address is known")
 
     async def close(self) -> None:
         await tasks.cancel_and_wait(*self._tasks)
@@ -122,15 +122,15 @@ class Joiner:
         issued, now = credentials.not_before + MAX_CLOCK_SKEW.total_seconds(), cluster.clock.time()
         if abs(issued - now) > MAX_CLOCK_SKEW.total_seconds():
             _log.error(
-                "it is %s on this node, and %s in the cluster: nodes reject each other's certificates until both are"
-                " right",
+                "clock skew detected: the time is %s on this node and %s in the cluster; nodes will "
+                "reject each other's certificates until the clocks are corrected",
                 rfc3339(int(now)),
                 rfc3339(issued),
             )
         await cluster.set_credentials(credentials)
         await cluster.start_networking()
         self.admitted = True
-        _log.info("node %s is a member of the cluster at %s; its state is on its way", cluster.node, client.url)
+        _log.info("node %s joined the cluster at %s and is waiting for its data", cluster.node, client.url)
 
     def unseal_when_replicated(self, unsealer: _Unsealer) -> None:
         """Start a background task that calls ``unsealer`` to unseal the server once the cluster's data has been
@@ -151,7 +151,7 @@ class Joiner:
             try:
                 await unsealer(self._seal)
             except InvalidRequest as error:
-                _log.error("the server has joined a cluster and stays sealed: %s", error)
+                _log.error("the server has joined a cluster but remains sealed: %s", error)
 
         # Retry, because some data may not have arrived yet or the seal may be unreachable.
         await tasks.retry_until_success(
@@ -177,13 +177,15 @@ class Joiner:
             return
         challenge, config = await self._fetch_challenge(client)
         if (config.get("type") == ShamirSeal.type) != seal.uses_shamir:
-            raise InvalidRequest(f"the cluster's seal is {config.get('type')}, and this node's {seal.mechanism.type}")
+            raise InvalidRequest(
+                f"seal type mismatch: the cluster uses {config.get('type')}, but this node uses {seal.mechanism.type}"
+            )
         if seal.uses_shamir:
             if not ShamirSeal.has_wrapped(challenge):
                 raise InvalidRequest(
-                    f"{client.url} is not Caveau, or a newer one. If it is Vault or OpenBao, remove it from "
-                    "retry_join, "
-                    "and take over its data as docs/moving.md shows"
+                    f"{client.url} is not a Caveau server, or runs a newer version. If it is Vault or "
+                    "OpenBao, remove it from retry_join and migrate its data as described in "
+                    "docs/moving.md"
                 )
             shares = ShareConfig(int(config["secret_shares"]), int(config["secret_threshold"]))
             seal.pending_join = PendingJoin(shares, partial(self._join_with_unseal_key, targets, non_voter))
@@ -219,9 +221,9 @@ class Joiner:
             if self._seal.pending_join is None:
                 await self.join(*targets, non_voter=non_voter)
 
-        await tasks.retry_until_success(join, "this node is not in a cluster yet", _RETRY_INTERVAL_SECONDS)
+        await tasks.retry_until_success(join, "this node has not joined a cluster yet", _RETRY_INTERVAL_SECONDS)
         if self._seal.pending_join is not None:
-            _log.info("this node has found a cluster, and joins it when it is unsealed")
+            _log.info("this node has found a cluster and will join it once unsealed")
 
 
 class JoinClient:
@@ -271,13 +273,13 @@ class JoinClient:
 def _describe_error(error: Exception) -> str:
     """Describe a connection error, with a hint about what may be wrong with the address."""
     if isinstance(error, ssl.SSLCertVerificationError):
-        return f"its certificate is not accepted ({error.verify_message}): is leader_ca_cert its CA?"
+        return f"failed to verify its certificate ({error.verify_message}): check that leader_ca_cert is the issuing CA"
     if isinstance(error, ssl.SSLError):
-        return f"no TLS connection ({error.reason or error}): if it speaks plain HTTP, write http://"
+        return f"no TLS connection ({error.reason or error}): if the server uses plain HTTP, use http://"
     if isinstance(error, TimeoutError) and not error.errno:
-        return "it took too long"
+        return "timed out"
     if isinstance(error, RemoteDisconnected):
-        return "no HTTP answer: give the address of its API, not that for other nodes"
+        return "no HTTP response: use the node's API address, not its cluster address"
     return getattr(error, "strerror", None) or str(error)
 
 

@@ -224,7 +224,7 @@ class Leadership(Role):
             except Exception as error:
                 if role_state == (self.is_leader, self._epoch):
                     raise
-                _log.info("the active node changed while this one loaded what is stored, which failed: %s", error)
+                _log.info("loading the stored state failed because the active node changed: %s", error)
 
     def _schedule_role_change(self) -> None:
         """Start ``_apply_role_change`` in the background, unless it is running. It needs the seal's lock, so it waits
@@ -251,9 +251,7 @@ class Leadership(Role):
                                 await self._engine.transfer_leadership()  # perhaps to a newer node
                             break
                         except Exception:
-                            _log.exception(
-                                "this node cannot %s; it is tried again", "lead" if self.is_leader else "follow"
-                            )
+                            _log.exception("this node failed to %s; will retry", "lead" if self.is_leader else "follow")
                             if self.is_leader:
                                 self._setup_failures.observe(perf_counter() - began)
                             break
@@ -276,7 +274,7 @@ class Leadership(Role):
         if (task := self._role_change_task) is not None:
             await asyncio.wait({task}, timeout=_WAIT_TIMEOUT_SECONDS)
             if not task.done():
-                raise Unavailable("this node is about to change its part in the cluster; try again")
+                raise Unavailable("this node is switching between active and standby; try again")
         await self._reloader.wait_for_reload()
 
     # Requests
@@ -314,7 +312,7 @@ class Leadership(Role):
         if self._cluster is None or not (missing := self._cluster.missing_voters()):
             return ""
         voters = len(self._engine.status.configuration.voters)
-        return f"this node does not reach {len(missing)} of the {voters} voters, which its log names"
+        return f"this node cannot reach {len(missing)} of the {voters} voters; see the server log for their names"
 
     async def _dispatch(self, request: HttpRequest, incoming: LogicalRequest, *, forwarded: bool) -> Response:
         """Make one attempt to handle a request where ``_route_request`` directs it, and forward it if it turns out to
@@ -325,7 +323,7 @@ class Leadership(Role):
                 try:
                     return await self._server.handle(incoming)
                 except NeedsLeader:
-                    message = "only the active node can count the use of a token, or wrap an answer"
+                    message = "only the active node can count token uses or wrap a response"
                     raise InvalidRequest(message) from None
             case _Routing.ACTIVE:
                 self._active_requests += 1
@@ -440,10 +438,10 @@ class Leadership(Role):
     async def _forward(self, request: HttpRequest, incoming: LogicalRequest) -> Response:
         """Forward a request to the active node, or redirect the client there with 307 if it disabled forwarding."""
         if self._forwarder is None:
-            raise Unavailable("this node is not the active one, and cannot reach it; try again")
+            raise Unavailable("this node is not active and cannot reach the active node; try again")
         if incoming.headers.get(_NO_FORWARDING_HEADER):
             if not (address := await self.leader_address()):
-                raise Unavailable("this node is not the active one, and does not know where clients find that")
+                raise Unavailable("this node is not active and does not know the API address of the active node")
             return Response(status=307, body=b"", headers={"Location": address.rstrip("/") + request.raw_path})
         leader = self._engine.leader
         try:

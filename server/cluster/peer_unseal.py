@@ -83,10 +83,10 @@ class PeerUnseal:
         except FileNotFoundError:
             return
         except (OSError, ValueError, TypeError, KeyError) as error:
-            _log.warning("%s cannot be read, so other members cannot open this node: %s", self._file, error)
+            _log.warning("failed to read %s, so peers cannot unseal this node: %s", self._file, error)
             return
         if credentials.not_after <= self._cluster.clock.time():
-            _log.warning("this node was down for too long to be opened by other members: give it the key shares")
+            _log.warning("this node was down for too long to be unsealed by its peers: unseal it with key shares")
             return
         await self._cluster.set_credentials(credentials)
         await self._cluster.start_networking()
@@ -110,7 +110,7 @@ class PeerUnseal:
                     await self._cluster.step_down()  # an unsealed node should be the leader
                 raise
 
-        await tasks.retry_until_success(attempt, "no other member opens this node yet", _RETRY_INTERVAL_SECONDS)
+        await tasks.retry_until_success(attempt, "no peer has unsealed this node yet", _RETRY_INTERVAL_SECONDS)
 
     async def _unseal_from_any_member(self) -> None:
         """Try each member until one provides a root key that unseals this node. Raises CaveauError with the errors of
@@ -126,9 +126,9 @@ class PeerUnseal:
             except (OSError, CaveauError, ValueError) as error:
                 reasons.append(f"{server.id}: {str(error) or type(error).__name__}")
             else:
-                _log.info("node %s has opened this one", server.id)
+                _log.info("unsealed by peer %s", server.id)
                 return
-        raise PeerUnsealDenied("; ".join(reasons) or "there is no other member")
+        raise PeerUnsealDenied("; ".join(reasons) or "the cluster has no other members")
 
     async def _request_root_key(self, server: Server) -> bytes:
         """Request the root key from one member. Raises OSError, ValueError or PeerUnsealDenied."""
@@ -154,7 +154,9 @@ class PeerUnseal:
         try:
             await asyncio.to_thread(write_private, self._file, orjson.dumps(content))
         except OSError as error:
-            _log.error("%s: %s: other members cannot open this node after its next start", self._file, error.strerror)
+            _log.error(
+                "%s: %s: peers will not be able to unseal this node after its next restart", self._file, error.strerror
+            )
 
     def _load_credentials(self) -> Credentials:
         """Read the credentials from ``peer.json``. Raises OSError, or ValueError, TypeError or KeyError if the file is
@@ -184,15 +186,15 @@ class PeerUnseal:
         otherwise.
         """
         if self._seal.sealed:
-            raise PeerUnsealDenied("it is sealed, too")
+            raise PeerUnsealDenied("the peer is also sealed")
         await self._cluster.engine.read_index()  # so that this node knows about all removed nodes
         member = self._cluster.find_member(transport)
         if member is None or await self._is_replaced(member.id, transport):
-            _log.warning("a node that is no member of this cluster asked to be opened, and was refused")
+            _log.warning("denied a peer unseal request from a node that is not a member of this cluster")
             raise PeerUnsealDenied("this node is not a member of the cluster")
         await self._audit_unseal(member.id)
         root_key = self._seal.barrier.keyring.root_key
-        _log.warning("node %s has started again, and was opened by this one", member.id)
+        _log.warning("unsealed peer %s after its restart", member.id)
         return root_key
 
     async def _is_replaced(self, node: str, transport: asyncio.Transport) -> bool:

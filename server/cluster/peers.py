@@ -39,27 +39,27 @@ def apply_peers_file(directory: Path, node: str) -> None:
     except (ValueError, TypeError, InvalidRequest, OSError) as error:
         raise StoreError(f"{file}: {error}") from None
     if node not in {server.id for server in servers}:
-        raise StoreError(f"{file}: this node, {node}, is not among the members")
+        raise StoreError(f"{file}: this node, {node}, is not listed as a member")
     result = force(directory, servers)
     file.unlink()
     names = ", ".join(server.id for server in servers)
-    _log.warning("%s: the members of the cluster are %s from entry %d on", file, names, result.applied)
+    _log.warning("%s: the cluster members are now %s, starting at log entry %d", file, names, result.applied)
 
 
 def _parse_peers(raw: bytes) -> list[Server]:
     """Parse and validate the contents of ``peers.json``. Raises ValueError, TypeError or InvalidRequest."""
     if len(raw) > _MAX_FILE_BYTES:
-        raise ValueError("it is too long")
+        raise ValueError("the file is too large")
     peers = orjson.loads(decode_file_text(raw))
     if not isinstance(peers, list) or not all(isinstance(peer, dict) for peer in peers):
-        raise TypeError("it is not a list of objects")
+        raise TypeError("expected a list of objects")
     servers = []
     for peer in peers:
         id_, address, non_voter = peer.get("id"), peer.get("address"), peer.get("non_voter", False)
         if not isinstance(id_, str) or not NODE_ID_PATTERN.fullmatch(id_):
-            raise ValueError("every member has an id, as node_id has it")
+            raise ValueError("every member must have an id that is a valid node_id")
         if not isinstance(address, str) or not isinstance(non_voter, bool):
-            raise TypeError("a member has an address, host:port, and non_voter, true or false")
+            raise TypeError("every member must have an address (host:port), and non_voter must be true or false")
         split_address(address)
         servers.append(Server(id_, address, not non_voter))
     if len({server.id for server in servers}) < len(servers):

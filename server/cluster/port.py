@@ -90,7 +90,7 @@ class ClusterPort:
         except (BlockingIOError, ConnectionAbortedError):
             return  # the other side has already disconnected
         except OSError as error:
-            _log.error("no connections of other nodes can be accepted at the moment: %s", error.strerror)
+            _log.error("failed to accept a cluster connection: %s", error.strerror)
             loop.remove_reader(listening)
             loop.call_later(_ACCEPT_RETRY_SECONDS, self._listen, listening)
             return

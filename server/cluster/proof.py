@@ -28,12 +28,12 @@ SECRET_BYTES = 32
 class JoinRequest(Settings):
     """A node's request to become a member."""
 
-    server_id: Annotated[str, Field("Id of the node that is to join.")] = ""
-    cluster_addr: Annotated[str, Field("HOST:PORT at which other nodes reach it.")] = ""
-    non_voter: Annotated[bool, Field("Whether it is a non-voter.")] = False
-    public_key: Annotated[str, Field("Public key of its certificate, as DER in base64.")] = ""
-    answer: Annotated[str, Field("Proof that it knows the secret, in base64.")] = ""
-    token: Annotated[str, Field("Name of its join token; omitted if it answers the challenge.")] = ""
+    server_id: Annotated[str, Field("ID of the joining node.")] = ""
+    cluster_addr: Annotated[str, Field("Address (HOST:PORT) at which other nodes can reach the joining node.")] = ""
+    non_voter: Annotated[bool, Field("If true, the node joins as a non-voter.")] = False
+    public_key: Annotated[str, Field("Public key for the node's certificate, as base64-encoded DER.")] = ""
+    answer: Annotated[str, Field("Base64-encoded proof that the node knows the challenge or the join token.")] = ""
+    token: Annotated[str, Field("Name of the node's join token. Omitted when responding to a challenge.")] = ""
 
     @property
     def claims(self) -> tuple[str | bool, ...]:
@@ -68,5 +68,5 @@ def parse_token(token: str) -> tuple[str, bytes]:
     except ValueError:
         raw = b""
     if not token.startswith("cj.") or len(raw) != TOKEN_ID_BYTES + SECRET_BYTES:
-        raise InvalidRequest("this is no join token: make one on the cluster, with: caveau operator raft join-token")
+        raise InvalidRequest("invalid join token: create one on the cluster with: caveau operator raft join-token")
     return raw[:TOKEN_ID_BYTES].hex(), raw[TOKEN_ID_BYTES:]

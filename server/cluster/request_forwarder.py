@@ -141,8 +141,10 @@ class RequestForwarder:
             except (OSError, EOFError, TimeoutError, ValueError) as error:
                 if reads and not fresh:
                     continue
-                consequence = "nothing was read" if reads else "whether this was stored is not known: read it"
-                raise Unavailable(f"the active node did not answer, and {consequence}; try again") from error
+                consequence = (
+                    "nothing was read" if reads else "the write may or may not have been stored: read the data to check"
+                )
+                raise Unavailable(f"the active node did not respond, and {consequence}; try again") from error
             finally:
                 request.protocol.on_disconnect = None
 
@@ -216,7 +218,7 @@ class RequestForwarder:
                 self._release_connection(connection)
             return Response(status=status, body=content, headers=_end_to_end_headers(headers))
         except asyncio.LimitOverrunError as error:
-            raise ValueError("the head of an answer is too long") from error
+            raise ValueError("the response headers are too large") from error
         finally:
             if sending is not None:
                 sending.cancel()
@@ -257,7 +259,9 @@ class RequestForwarder:
                     return
                 yield (await reader.readexactly(size + 2))[:-2]
         except (OSError, EOFError, ValueError) as error:
-            raise ConnectionResetError("the active node broke off its answer") from error
+            raise ConnectionResetError(
+                "the active node closed the connection before the response was complete"
+            ) from error
         finally:
             self._drop_connection(connection)
 
@@ -269,7 +273,10 @@ class RequestForwarder:
         async def handle(request: HttpRequest) -> HttpResponse:
             transport = request.protocol.transport
             # Not 403, which would make clients discard their tokens. The sender was a member until a moment ago.
-            rejection = 503, ["the node that was asked is no longer a member of the cluster: ask another one"]
+            rejection = (
+                503,
+                ["the node that received the request is no longer a member of the cluster: use another node"],
+            )
             try:
                 is_member = transport is not None and cluster.find_member(transport) is not None
             except StoreError:

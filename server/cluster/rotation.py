@@ -74,20 +74,20 @@ class CaRotation:
         if raw is None or raw == self.ca.dump():
             return False
         self._set_ca(ClusterCa.load(raw))
-        _log.info("the certificate authority of the cluster is %s", self.ca.describe()["fingerprint"])
+        _log.info("the cluster CA is now %s", self.ca.describe()["fingerprint"])
         return True
 
     async def rotate(self) -> None:
         """Rotate the CA. Call this on the leader. Raises InvalidRequest while the previous CA is still trusted."""
         self._cluster.require_leader()
         if self.ca.has_previous:
-            raise InvalidRequest("the previous authority is still trusted: try again when it is not")
+            raise InvalidRequest("the previous CA is still trusted: try again when the last rotation is complete")
         await self._replace_ca()
 
     async def _replace_ca(self) -> None:
         """Store a successor to the current CA and renew this node's certificate."""
         await self._store_ca(await asyncio.to_thread(self.ca.create_successor, self._cluster.clock.time()))
-        _log.warning("the certificate authority of the cluster is replaced: %s", self.ca.describe())
+        _log.warning("rotating the cluster CA: %s", self.ca.describe())
         await self._cluster.renew_certificate()
 
     async def run_maintenance(self) -> None:
@@ -96,14 +96,14 @@ class CaRotation:
         if self._derived:
             await self._replace_ca()
         elif now < self.ca.not_before:
-            _log.warning("the clock was ahead when the certificate authority of the cluster was created")
+            _log.warning("the cluster CA is not valid yet: the clock was ahead when it was created")
             await self._replace_ca()  # now, while the other nodes are still connected; new connections would fail
         elif not self.ca.has_previous:
             if self._period and self.ca.created_at + self._period <= now:
                 await self.rotate()
         elif self.ca.created_at + certificates.CA_OVERLAP_SECONDS <= now and await self._all_members_healthy(now):
             await self._store_ca(self.ca.without_previous())
-            _log.warning("the previous certificate authority is no longer trusted: %s", self.ca.describe())
+            _log.warning("the previous cluster CA is no longer trusted: %s", self.ca.describe())
             await self._cluster.renew_certificate()
 
     async def _all_members_healthy(self, now: float) -> bool:
@@ -122,8 +122,8 @@ class CaRotation:
         }
         for node in sorted(missing - self._warned):
             _log.warning(
-                "the previous certificate authority stays trusted until node %s has been healthy for a minute; if it"
-                " does not come back, remove it",
+                "the previous cluster CA remains trusted until node %s has been healthy for a minute; if "
+                "the node is permanently lost, remove it",
                 node,
             )
         self._warned = missing

@@ -76,13 +76,17 @@ class JoinTarget:
     """Where to look for a cluster: ``leader_api_addr``, or ``auto_join``, a DNS name. Certificates and keys are PEM."""
 
     leader_api_addr: Annotated[str, Field("API address of a member, https://HOST:PORT.")] = ""
-    leader_ca_cert: Annotated[str, Field("CA of its certificate in PEM; by default the system's CAs.")] = ""
+    leader_ca_cert: Annotated[
+        str, Field("PEM-encoded CA certificate for verifying the member. Defaults to the system CAs.")
+    ] = ""
     leader_client_cert: Annotated[str, Field("Client certificate in PEM.")] = ""
     leader_client_key: Annotated[str, Field("Key of the client certificate in PEM.", sensitive=True)] = field(
         default="", repr=False
     )
     leader_tls_servername: str = ""
-    auto_join: Annotated[str, Field("DNS name with the addresses of the members, instead of one address.")] = ""
+    auto_join: Annotated[
+        str, Field("DNS name that resolves to the cluster members. An alternative to leader_api_addr.")
+    ] = ""
     auto_join_scheme: Annotated[str, Field("Scheme for members found by DNS: https or http.")] = "https"
     auto_join_port: Annotated[int, Field("API port for members found by DNS.")] = 8200
     join_token: Annotated[str, Field("A join token from the cluster.", sensitive=True)] = field(default="", repr=False)
@@ -108,18 +112,18 @@ class JoinTarget:
                 except UnicodeDecodeError:
                     raise InvalidRequest(f"retry_join: {name}_file: {path} is not text") from None
         if bool(options.get("leader_api_addr")) == bool(options.get("auto_join")):
-            raise InvalidRequest("to join a cluster, give either leader_api_addr or auto_join")
+            raise InvalidRequest("exactly one of leader_api_addr and auto_join is required to join a cluster")
         if bool(options.get("leader_client_cert")) != bool(options.get("leader_client_key")):
-            raise InvalidRequest("leader_client_cert and leader_client_key go together")
+            raise InvalidRequest("leader_client_cert and leader_client_key must be set together")
         if "=" in options.get("auto_join", ""):
-            raise InvalidRequest("auto_join is a DNS name here; the providers of other implementations are not")
+            raise InvalidRequest("auto_join must be a DNS name; cloud auto-join providers are not supported")
         if ":" in options.get("auto_join", ""):
-            raise InvalidRequest("auto_join is a DNS name; an address begins with https:// or http://")
+            raise InvalidRequest("auto_join must be a DNS name; an address must begin with https:// or http://")
         port = options.pop("auto_join_port", "") or "8200"
         if not is_port(port):
             raise InvalidRequest(f"auto_join_port: {port[:16]} is not a port")
         if options.get("auto_join_scheme", "https") not in ("http", "https"):
-            raise InvalidRequest("auto_join_scheme is http or https")
+            raise InvalidRequest("auto_join_scheme must be http or https")
         return cls(auto_join_port=int(port), **options)
 
 
@@ -140,10 +144,10 @@ class Settings:
         """Parse the options of the storage block. Raises InvalidRequest that names the missing or invalid setting."""
         warn_of_unknown('storage "raft"', set(options) - _SUPPORTED_OPTIONS - _IGNORED_OPTIONS)
         if not options.get("path"):
-            raise InvalidRequest('storage "raft" needs path, a directory')
+            raise InvalidRequest('storage "raft" requires path to be set to a directory')
         node = options.get("node_id", "")
         if node and not NODE_ID_PATTERN.fullmatch(node):
-            raise InvalidRequest("node_id: up to 64 letters, digits, dots, dashes and underscores")
+            raise InvalidRequest("node_id must consist of up to 64 letters, digits, dots, dashes and underscores")
         try:
             multiplier = float(options.get("performance_multiplier") or 1) or 1.0  # as in Vault, 0 is the default
             non_voter = parse_bool(options.get("retry_join_as_non_voter") or "false")
@@ -151,9 +155,9 @@ class Settings:
         except ValueError as error:
             raise InvalidRequest(f'storage "raft": {error}') from None
         if period < 0:
-            raise InvalidRequest("authority_period is not below zero; 0 is never")
+            raise InvalidRequest("authority_period must not be negative; use 0 to disable rotation")
         if not 1 <= multiplier <= 10:
-            raise InvalidRequest(f"performance_multiplier is between 1 and 10, not {multiplier:g}")
+            raise InvalidRequest(f"performance_multiplier must be between 1 and 10, not {multiplier:g}")
         blocks = orjson.loads(options.get("retry_join") or "[]")
         return cls(
             path=Path(options["path"]),

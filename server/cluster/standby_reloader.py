@@ -117,7 +117,7 @@ class StandbyReloader:
                         await self._seal.seal_for_stale_root_key()
                         return
                     except StoredByNewer as error:
-                        _log.error("the active node answers the requests to this one: %s", error)
+                        _log.error("forwarding all requests to the active node: %s", error)
                         self.outdated = True
                         self._pending |= parts  # retried with the next change
                         return
@@ -125,7 +125,7 @@ class StandbyReloader:
                         # a StoreError is expected, e.g. in a worker whose server is stopping
                         trace = not isinstance(error, StoreError)
                         _log.error(
-                            "changes by other nodes could not be applied; it will be tried again: %s",
+                            "failed to apply changes from other nodes, will retry: %s",
                             error,
                             exc_info=trace,
                         )

@@ -61,9 +61,9 @@ class ClusterStore(RaftStore):
         if not self.engine.status.configuration.servers and await asyncio.to_thread(database.exists):
             await self.close()
             raise StoreError(
-                f'{database} has the data of a storage "sqlite", and this storage "raft" is new: nothing of it would be'
-                f" there. Move all files {DATABASE_FILE_NAME}* to another directory, and copy from there with"
-                ' "caveau operator migrate"'
+                f'{database} contains data of storage "sqlite", which the new storage "raft" would not '
+                f"use. Move all {DATABASE_FILE_NAME}* files to another directory, then copy the data "
+                'from there with "caveau operator migrate"'
             )
 
     async def bootstrap(self, address: str) -> None:

@@ -232,7 +232,7 @@ def _check_bindable(result: Check, name: str, listener: ListenerConfig) -> None:
     try:
         probe.bind()
     except ConfigError as error:
-        advice = "Is the server running? Then use -skip=listener." if "another program" in str(error) else ""
+        advice = "Is the server running? Then use -skip=listener." if "already in use" in str(error) else ""
         result.add(name, ERROR, str(error), advice)
     else:
         result.add(name, message=f"{listener.type} {listener.address} is free.")

@@ -237,7 +237,10 @@ class Edge:
         if query:
             data = parse_query(query)
             if any(data.get(name) for name in _SNAPSHOT_PARAMS):  # otherwise the current value would be returned
-                raise InvalidRequest("a single value of a snapshot cannot be read or recovered: restore the snapshot")
+                raise InvalidRequest(
+                    "reading or recovering a single value from a snapshot is not supported: restore the "
+                    "snapshot instead"
+                )
             if data.pop("help", ""):
                 op = "help"
             elif op == "read":
@@ -261,7 +264,7 @@ class Edge:
                 return HttpResponse(200, file.content, {**file.headers, **self._core.ui_headers})
         await self._core.role.catch_up()
         if not self._core.config.ui:
-            raise NotFound("the web page is off: to use it, set ui = true in the server's configuration")
+            raise NotFound("the web UI is disabled: set ui = true in the server configuration to enable it")
         return None
 
     def _parse_headers(self, request: HttpRequest) -> RequestHeaders:
@@ -355,7 +358,9 @@ class Edge:
             return {}
         if media == _FORM and raw.lstrip()[:1] not in (b"{", b"["):
             if len(raw) > self._max_form_bytes:  # a form takes 100 times as long to parse as JSON of the same size
-                raise InvalidRequest(f"a form can have {self._max_form_bytes} bytes; send more data as JSON")
+                raise InvalidRequest(
+                    f"form data is limited to {self._max_form_bytes} bytes; send larger requests as JSON"
+                )
             return await parse_form(raw)
         try:
             large = len(raw) > jsonpieces.MAX_PIECE_BYTES

@@ -48,7 +48,7 @@ def parse_query(query: str) -> dict[str, Any]:
     try:
         values = urllib.parse.parse_qs(query, keep_blank_values=True, errors="strict", max_num_fields=1000)
     except ValueError:
-        raise InvalidRequest("the query is not valid: at most 1000 arguments, in UTF-8") from None
+        raise InvalidRequest("invalid query string: it must be UTF-8 and have at most 1000 parameters") from None
     return {key: value[0] if len(value) == 1 else value for key, value in values.items()}
 
 

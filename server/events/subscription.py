@@ -120,7 +120,7 @@ class Subscription:
             self._queue.append(event)
             self._wakeup.set()
 
-    def abort(self, reason: str = "this server stops sending events") -> None:
+    def abort(self, reason: str = "the server has stopped sending events") -> None:
         self._close_reason = self._close_reason or reason
         self._queue.clear()
         self._wakeup.set()
@@ -147,7 +147,7 @@ class Subscription:
             self.abort(str(error))
         finally:
             subscriptions.discard(self)
-            _log.info("a subscription has ended: %s", self._close_reason or "the client has disconnected")
+            _log.info("event subscription closed: %s", self._close_reason or "the client has disconnected")
 
     async def _authorize_recipient(self) -> Recipient:
         """Look up the client's token and current ACL. Raises PermissionDenied if it may no longer subscribe."""

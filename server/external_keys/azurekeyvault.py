@@ -24,7 +24,7 @@ class Plugin(KeySource):
     def __init__(self, settings: Settings, host: Host) -> None:
         options = string_settings(settings, _CONFIG_SETTINGS, ["vault_name"])
         if not _VALID_NAME.fullmatch(options["vault_name"]):
-            raise InvalidRequest("vault_name has only letters, digits and hyphens")
+            raise InvalidRequest("vault_name must contain only letters, digits and hyphens")
         self._vault = KeyVault(
             host.transport, options["vault_name"], server_credentials=host.server_credentials,
             environment=options["environment"], domain=options["resource"], tenant=options["tenant_id"],
@@ -34,7 +34,7 @@ class Plugin(KeySource):
     def key(self, settings: Settings) -> AzureKey:
         name, version = string_settings(settings, _KEY_SETTINGS, _KEY_SETTINGS).values()
         if not _VALID_NAME.fullmatch(name) or not _VALID_NAME.fullmatch(version):
-            raise InvalidRequest("key_name and key_version have only letters, digits and hyphens")
+            raise InvalidRequest("key_name and key_version must contain only letters, digits and hyphens")
         return AzureKey(self._vault, f"{name}/{version}")
 
 
@@ -52,7 +52,9 @@ class AzureKey:
             public: Any = get_default_algorithms()[{"RSA": "RS256", "EC": "ES256"}[kind]].from_jwk(jwk | {"kty": kind})
             spki: bytes = public.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
         except Exception as error:  # the library raises various exceptions
-            raise StoreError(f"Azure Key Vault returned no public key of RSA or EC: {type(error).__name__}") from None
+            raise StoreError(
+                f"Azure Key Vault returned no public key of type RSA or EC: {type(error).__name__}"
+            ) from None
         return spki
 
     def sign(self, digest: bytes, hash_: str, padding: Padding) -> bytes:
@@ -64,7 +66,7 @@ class AzureKey:
         return encode_dss_signature(int.from_bytes(signature[:half]), int.from_bytes(signature[half:]))
 
     def encrypt(self, plaintext: bytes, associated_data: bytes) -> bytes:
-        raise InvalidRequest("the plugin azurekeyvault has no symmetric keys")
+        raise InvalidRequest("the azurekeyvault plugin does not support symmetric keys")
 
     decrypt = encrypt
 

@@ -58,7 +58,7 @@ class GoogleKey:
         return rest.bytes_field(self._kms.request(self._name, ":asymmetricSign", body), "signature")
 
     def encrypt(self, plaintext: bytes, associated_data: bytes) -> bytes:
-        raise InvalidRequest("the plugin gcpckms has no symmetric keys")
+        raise InvalidRequest("the gcpckms plugin does not support symmetric keys")
 
     decrypt = encrypt
 
@@ -71,5 +71,5 @@ def _validate_names(*names: str) -> tuple[str, ...]:
     """Return ``names`` if they are valid segments of a resource name. Raises InvalidRequest otherwise."""
     for name in names:
         if not _VALID_NAME.fullmatch(name):
-            raise InvalidRequest(f"{name[:64]!r} is not a name in Google Cloud")
+            raise InvalidRequest(f"{name[:64]!r} is not a valid Google Cloud resource name")
     return names

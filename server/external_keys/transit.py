@@ -30,7 +30,7 @@ class Plugin(KeySource):
                 insecure = parse_bool(options["tls_skip_verify"] or "false")
                 context = client_context(options["tls_ca_cert_bytes"], insecure=insecure)
         except ValueError as error:  # also of the ssl module
-            raise InvalidRequest(f"the settings for TLS are not valid: {error}") from None
+            raise InvalidRequest(f"invalid TLS settings: {error}") from None
         self._mount = quote((options["mount_path"] or "transit").strip("/"))
         self._server = VaultClient(
             options["address"], options["token"], namespace=options["namespace"], context=context,
@@ -88,4 +88,4 @@ class TransitKey:
         try:
             return base64text.decode_strict(response["data"][result].rpartition(":")[2])
         except (AttributeError, LookupError, TypeError, ValueError):
-            raise StoreError(f"the answer of the transit engine has no {result}") from None
+            raise StoreError(f"the response from the transit engine is missing {result}") from None

@@ -86,7 +86,7 @@ async def find_holder(req: CoreRequest, kind: str, id_: str, name: str) -> Holde
     await Subrequests(req).ask("read", path, handler=noop_handler)
     record = await directory.find(req.root, id_, name)
     if record is None:
-        raise NotFound(f'there is no {kind} "{(name or id_)[:128]}"')
+        raise NotFound(f'{kind} "{(name or id_)[:128]}" does not exist')
     return Holder(directory, record, path)
 
 

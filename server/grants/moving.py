@@ -61,7 +61,7 @@ class GrantMove:
             )
         if not named:
             return []
-        return [f"The move reduces or removes the access that grants gave to: {', '.join(named)}."]
+        return [f"The move reduces or removes the access granted to: {', '.join(named)}."]
 
     async def _move_grants(self, holder: Holder) -> tuple[KvGrant, ...]:
         """Move the holder's eligible grants to the target, store them, and return all of its grants."""

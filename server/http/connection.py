@@ -126,7 +126,7 @@ class Connection(RequestReceiver):
             if not self.half_closed:
                 await self.linger()
         except Exception:
-            _log.exception("a request was not handled")
+            _log.exception("failed to handle a request")
         finally:
             self._body = NO_BODY  # it refers to the connection
             if self.transport is not None:
@@ -175,9 +175,9 @@ class Connection(RequestReceiver):
         """
         if isinstance(error, ConnectionError) and self.transport is None:  # the client has disconnected
             raise error
-        _log.error("a request was not handled", exc_info=error)
+        _log.error("failed to handle a request", exc_info=error)
         if request.response_started:
-            raise ConnectionError("the response has begun") from None
+            raise ConnectionError("the response has already started") from None
         response = build_error_response(500, ["internal error"])
         response.force_close()
         return response

@@ -280,7 +280,7 @@ class Listener:
                 elif chr(first).isupper():
                     await reject_plain_http(connection)
         except (OSError, TimeoutError, EOFError) as error:  # ssl.SSLError is an OSError
-            reason = "it took too long" if isinstance(error, TimeoutError) else "the client has closed the connection"
+            reason = "timed out" if isinstance(error, TimeoutError) else "the client has closed the connection"
             stage = "connection" if self._tls is None else "TLS handshake"
             _log.info("%s with %s failed: %s", stage, client, str(error) or reason)
             self.on_lost()

@@ -15,9 +15,9 @@ from ..config import ConfigError, ListenerConfig, split_address
 BACKLOG = 1024
 
 _BIND_REASONS = {
-    errno.EADDRINUSE: "another program listens there; stop it or choose another address",
-    errno.EADDRNOTAVAIL: "this machine has no such address",
-    errno.EACCES: "permission denied; ports below 1024 need the capability CAP_NET_BIND_SERVICE",
+    errno.EADDRINUSE: "address already in use; stop the other process or choose another address",
+    errno.EADDRNOTAVAIL: "the address is not assigned to this machine",
+    errno.EACCES: "permission denied; ports below 1024 require the CAP_NET_BIND_SERVICE capability",
 }
 
 
@@ -82,7 +82,7 @@ def _remove_stale(path: Path) -> None:
         return
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as probe:
         if probe.connect_ex(str(path)) != errno.ECONNREFUSED:
-            raise OSError(errno.EADDRINUSE, "another program listens there")
+            raise OSError(errno.EADDRINUSE, "address already in use")
     path.unlink()
 
 

@@ -69,7 +69,7 @@ async def _read_v1_line(connection: socket.socket) -> bytes:
             connection.recv(len(line + end))
             return line
         if len(peeked) == _MAX_V1_HEADER_BYTES:
-            raise BadProxy("the PROXY header has no end")
+            raise BadProxy("the PROXY header is not terminated")
         await asyncio.sleep(_POLL_INTERVAL_SECONDS)
 
 

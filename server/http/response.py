@@ -168,7 +168,7 @@ class StreamingResponse(HttpResponse):
                 await request.protocol.drained()
         except TimeoutError:
             transport.abort()
-            raise ConnectionResetError("the client does not read its answer") from None
+            raise ConnectionResetError("timed out waiting for the client to read the response") from None
 
 
 def serialize_ok_response(body: bytes) -> bytes:

@@ -78,7 +78,9 @@ class ServerContext(ssl.SSLContext):
         try:
             self.with_client_certificates = ClientCertificateContext.create(self, *self.files, self.groups)
         except (Error, ValueError) as error:
-            _log.error("clients cannot log in with certificates, because the server's own cannot be used: %s", error)
+            _log.error(
+                "certificate authentication is unavailable because the server certificate cannot be used: %s", error
+            )
         self.files = None
 
 
@@ -130,9 +132,11 @@ def check_dates(listener: ListenerConfig) -> None:
     not_before, not_after, now = certificate.not_valid_before_utc, certificate.not_valid_after_utc, datetime.now(UTC)
     path = listener.tls_cert_file
     if now > not_after:
-        _log.warning("clients refuse the certificate in %s: it expired at %s. Replace it", path, not_after)
+        _log.warning("clients will reject the certificate in %s: it expired at %s. Replace it", path, not_after)
     elif now < not_before:
-        _log.warning("clients refuse the certificate in %s: it is valid from %s. Check the clock", path, not_before)
+        _log.warning(
+            "clients will reject the certificate in %s: it is not valid until %s. Check the clock", path, not_before
+        )
 
 
 def base_context(listener: ListenerConfig) -> ServerContext:
@@ -185,14 +189,15 @@ def _load_chain(context: ssl.SSLContext, listener: ListenerConfig) -> None:
 
     def reject_encrypted_key() -> NoReturn:
         raise _config_error(
-            listener, f"tls_key_file: {key} is encrypted; give a key without a passphrase, readable by the server only"
+            listener,
+            f"tls_key_file: {key} is encrypted; provide a key without a passphrase that only the server can read",
         )
 
     try:
         context.load_cert_chain(certificate, key, password=reject_encrypted_key)
     except ssl.SSLError as error:
         if error.reason == "KEY_VALUES_MISMATCH":
-            message = f"tls_key_file: {key} is not the key of the certificate in {certificate}"
+            message = f"tls_key_file: {key} does not match the certificate in {certificate}"
         else:
             files = f"tls_cert_file {certificate} with tls_key_file {key}"
             reason = diagnose_pem_file(certificate, "CERTIFICATE") or diagnose_pem_file(key, "PRIVATE KEY") or "damaged"
@@ -212,7 +217,7 @@ def _configure_client_auth(context: ServerContext, listener: ListenerConfig) -> 
             context.load_verify_locations(path)
         except ssl.SSLError:
             reason = f" ({pem_error})" if (pem_error := diagnose_pem_file(path)) else ""
-            raise _config_error(listener, f"tls_client_ca_file: {path} holds no PEM certificates{reason}") from None
+            raise _config_error(listener, f"tls_client_ca_file: {path} contains no PEM certificates{reason}") from None
     if listener.tls_require_and_verify_client_cert:
         if not trusted:
             context.load_default_certs(ssl.Purpose.CLIENT_AUTH)
@@ -232,7 +237,7 @@ def _set_ciphers(context: ssl.SSLContext, listener: ListenerConfig) -> None:
     names = [name for name in configured if not _INSECURE.search(name)]
     if len(names) < len(configured):
         if not names:
-            raise _config_error(listener, "tls_cipher_suites: all of these are insecure and not offered")
+            raise _config_error(listener, "tls_cipher_suites: all configured suites are insecure and not supported")
         prefix = f"{listener.origin}: " if listener.origin else ""
         _log.warning("%stls_cipher_suites: suites with RC4 and 3DES are insecure and not offered", prefix)
     if unknown := [name for name in names if name not in _SUITES and name not in _TLS13]:

@@ -18,24 +18,28 @@ from .records import EXTERNAL, Alias, Entity, Group, new_id
 
 
 class AliasId(Params):
-    id: Annotated[str, Field("Id of the alias.")]
+    id: Annotated[str, Field("ID of the alias.")]
 
 
 class AliasParams(Params):
-    id: Annotated[str, Field("Id of the alias to change.")] = ""
-    name: Annotated[str, Field("Name of the entity in the mount: a user name, the id of a role, ...")] = ""
+    id: Annotated[str, Field("ID of the alias to update.")] = ""
+    name: Annotated[
+        str, Field("Name that identifies the entity in the auth method, such as a username or role ID.")
+    ] = ""
     mount_accessor: Annotated[str, Field("Accessor of the mount.")] = ""
     canonical_id: Annotated[
-        str, Field("Id of the entity; a new alias without one gets a new entity.", aliases=("entity_id",))
+        str, Field("ID of the entity. If omitted for a new alias, a new entity is created.", aliases=("entity_id",))
     ] = ""
     custom_metadata: Annotated[dict[str, str], METADATA] = field(default_factory=dict)
 
 
 class GroupAliasParams(Params):
-    id: Annotated[str, Field("Id of the alias to change.")] = ""
-    name: Annotated[str, Field("Name of the group in the mount.")] = ""
+    id: Annotated[str, Field("ID of the alias to update.")] = ""
+    name: Annotated[str, Field("Name of the group in the auth method.")] = ""
     mount_accessor: Annotated[str, Field("Accessor of the mount.")] = ""
-    canonical_id: Annotated[str, Field("Id of the external group; a new alias without one gets a new group.")] = ""
+    canonical_id: Annotated[
+        str, Field("ID of the external group. If omitted for a new alias, a new group is created.")
+    ] = ""
 
 
 class AliasRoutes(Engine):

@@ -19,7 +19,7 @@ from .records import Alias
 
 _MAX_METADATA_PAIRS, _MAX_KEY_LENGTH, _MAX_VALUE_LENGTH = 64, 128, 512
 _KEY_PATTERN = re.compile(r"[\x20-\x7e]*")
-METADATA = Field("Up to 64 text pairs of your choice; shown in answers and audit logs.", PAIRS)
+METADATA = Field("Up to 64 key-value pairs of strings. Included in responses and audit logs.", PAIRS)
 
 
 class AliasFormatter:
@@ -129,9 +129,7 @@ async def find_update_target(
     path_has_name = req.path.startswith(f"{directory.kind}/name/")
     # Policies are checked against the path, so the ID must not select a different record.
     if p.id and path_has_name and (by_name is None or by_name.id != p.id):
-        raise InvalidRequest(
-            "the id does not belong to the name in the path; to change a name, use the path with the id"
-        )
+        raise InvalidRequest("the ID does not match the name in the path; to rename, use the path with the ID")
     by_id = await directory.get(req.root, p.id) if p.id else None
     if p.id and by_id is None:
         raise InvalidRequest(not_found_message)
@@ -151,16 +149,16 @@ def requested_fields(p: EntityOrGroupParams, kind: str) -> dict[str, Any]:
 
 
 class IdOrName(Params):
-    id: Annotated[str, Field("Id of the entity or group.", path=True)] = ""
+    id: Annotated[str, Field("ID of the entity or group.", path=True)] = ""
     name: Annotated[str, Field("Name of the entity or group; not case-sensitive.", ANY_CASE, path=True)] = ""
 
 
 class LookupParams(Params):
-    id: Annotated[str, Field("Id of the entity or group.")] = ""
+    id: Annotated[str, Field("ID of the entity or group.")] = ""
     name: Annotated[str, Field("Name of the entity or group.")] = ""
-    alias_id: Annotated[str, Field("Id of one of its aliases.")] = ""
-    alias_name: Annotated[str, Field("Name of one of its aliases; requires alias_mount_accessor.")] = ""
-    alias_mount_accessor: Annotated[str, Field("Accessor of the mount of that alias.")] = ""
+    alias_id: Annotated[str, Field("ID of an alias of the entity or group.")] = ""
+    alias_name: Annotated[str, Field("Name of an alias of the entity or group. Requires alias_mount_accessor.")] = ""
+    alias_mount_accessor: Annotated[str, Field("Accessor of the alias's mount.")] = ""
 
 
 async def look_up(directory: Directory[T], view: ReadView, p: LookupParams) -> T | None:

@@ -32,4 +32,4 @@ class IdentityEngine(
     SessionRoutes,
     UserRoutes,
 ):
-    help = "The owners of tokens: entities, the aliases with which they log in, and their groups."
+    help = "Manages entities, their aliases in auth methods, and groups."

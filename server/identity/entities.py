@@ -15,11 +15,13 @@ from .records import Entity, display_policies, new_id
 
 
 class EntityParams(Params):
-    id: Annotated[str, Field("Id of the entity to change.")] = ""
-    name: Annotated[str, Field("Name of the entity; by default random for a new entity.", ANY_CASE)] = ""
+    id: Annotated[str, Field("ID of the entity to update.")] = ""
+    name: Annotated[str, Field("Name of the entity. Defaults to a random name for a new entity.", ANY_CASE)] = ""
     metadata: Annotated[dict[str, str], METADATA] = field(default_factory=dict)
-    policies: Annotated[tuple[str, ...], Field("Policies that its tokens have in addition to their own.")] = ()
-    disabled: Annotated[bool, Field("Whether to refuse its tokens and logins.")] = False
+    policies: Annotated[
+        tuple[str, ...], Field("Policies that apply to the entity's tokens, in addition to the token policies.")
+    ] = ()
+    disabled: Annotated[bool, Field("If true, the entity's tokens and logins are denied.")] = False
 
 
 class PersonaParams(EntityParams):
@@ -28,7 +30,7 @@ class PersonaParams(EntityParams):
 
 
 class BatchParams(Params):
-    entity_ids: Annotated[tuple[str, ...], Field("Ids of the entities.")] = ()
+    entity_ids: Annotated[tuple[str, ...], Field("IDs of the entities.")] = ()
 
 
 class EntityRoutes(Engine):

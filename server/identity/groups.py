@@ -16,17 +16,23 @@ from .records import EXTERNAL, INTERNAL, Group, display_policies, new_id
 
 
 class GroupParams(Params):
-    id: Annotated[str, Field("Id of the group to change.")] = ""
-    name: Annotated[str, Field("Name of the group; by default random for a new group.", ANY_CASE)] = ""
+    id: Annotated[str, Field("ID of the group to update.")] = ""
+    name: Annotated[str, Field("Name of the group. Defaults to a random name for a new group.", ANY_CASE)] = ""
     type: Annotated[
-        str, Field("internal, or external: members are set by an auth method at login. It cannot be changed.")
+        str,
+        Field(
+            "Group type: internal or external. An auth method sets the members of an external group at "
+            "login. The type cannot be changed."
+        ),
     ] = ""
     metadata: Annotated[dict[str, str], METADATA] = field(default_factory=dict)
     policies: Annotated[
-        tuple[str, ...], Field("Policies that tokens of its members have in addition to their own.")
+        tuple[str, ...], Field("Policies that apply to the members' tokens, in addition to the token policies.")
     ] = ()
-    member_entity_ids: Annotated[tuple[str, ...], Field("Member entities.")] = ()
-    member_group_ids: Annotated[tuple[str, ...], Field("Member groups, whose members also get its policies.")] = ()
+    member_entity_ids: Annotated[tuple[str, ...], Field("IDs of the member entities.")] = ()
+    member_group_ids: Annotated[
+        tuple[str, ...], Field("IDs of the member groups, whose members inherit this group's policies.")
+    ] = ()
 
 
 class GroupRoutes(Engine):

@@ -15,8 +15,10 @@ from .records import Alias, Entity
 
 
 class MergeParams(Params):
-    from_entity_ids: Annotated[tuple[str, ...], Field("Entities to merge into the other one. They are deleted.")] = ()
-    to_entity_id: Annotated[str, Field("The entity that remains.")] = ""
+    from_entity_ids: Annotated[
+        tuple[str, ...], Field("IDs of the entities to merge into to_entity_id. These entities are deleted.")
+    ] = ()
+    to_entity_id: Annotated[str, Field("ID of the entity to merge into.")] = ""
     force: Annotated[bool, Field("Accepted for older clients; ignored.", deprecated=True)] = False
     conflicting_alias_ids_to_keep: Annotated[
         tuple[str, ...], Field("Which alias to keep if both entities have one on the same mount.")

@@ -64,7 +64,7 @@ class OffboardingRoutes(AssignmentRoutes):
         tokens = await tokens_of(req, entity)
         lineage = await caller_lineage(req)
         if req.caller.entity_id in (entity.id, *entity.merged) or any(token.key in lineage for token in tokens):
-            raise InvalidRequest("you cannot offboard yourself, or the entity whose token has created yours")
+            raise InvalidRequest("you cannot offboard yourself, or the entity whose token created your token")
         await subrequests.ask("delete", entity_path, handler=noop_handler)  # fail before the expensive steps
 
         secrets, warnings = await _readable_secrets(req, entity)
@@ -121,7 +121,7 @@ async def _readable_secrets(req: CoreRequest, entity: Entity) -> tuple[list[str]
         response = await Subrequests(non_txn_req).ask("read", "sys/search", query)
     except PermissionDenied:
         permissions = "read and sudo for sys/internal/acl/who-can, and read for the entity and for sys/search"
-        return [], [f"The secrets that this user could read are not listed. That needs {permissions}."]
+        return [], [f"The secrets that this user could read are not listed. Listing them requires {permissions}."]
     return response.data["keys"], list(response.warnings)
 
 
@@ -146,7 +146,9 @@ async def _delete_logins(req: CoreRequest, entity: Entity) -> Remaining:
             except (NotFound, UnsupportedPath):
                 pass
             except PermissionDenied:
-                remaining.append(_report_item("login", name, "you may not delete this user, so it can still log in"))
+                remaining.append(
+                    _report_item("login", name, "you do not have permission to delete this user, who can still log in")
+                )
         if "batch" in token_type:
             reason = "its batch tokens are rejected from now on, but their leases last until they expire"
             remaining.append(_report_item("batch_tokens", name, reason))
@@ -162,7 +164,9 @@ async def _disable_webhooks(req: CoreRequest, entity: Entity, remaining: Remaini
             await Subrequests(req).ask("update", path, {"enabled": False}, transactional("write_webhook"))
             disabled.append(path)
         except (PermissionDenied, NotFound, Unavailable):  # a locked child namespace must not prevent the offboarding
-            remaining.append(_report_item("webhook", "", "you could not disable it, but it receives no new events"))
+            remaining.append(
+                _report_item("webhook", "", "the webhook could not be disabled, but it receives no new events")
+            )
     return disabled
 
 
@@ -218,7 +222,7 @@ async def _revoke_leases(
                 del pending[lease]
             except CaveauError as error:
                 cause = str(error) if leases[lease]["name"] else "its revocation failed"
-                pending[lease] = leases[lease] | {"reason": f"{cause}; the server keeps trying"}
+                pending[lease] = leases[lease] | {"reason": f"{cause}; the server will keep retrying"}
 
     if queue:
         # The tasks are not cancelled at the timeout, because that would interrupt a call to another system.

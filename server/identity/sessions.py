@@ -200,7 +200,7 @@ async def _authorize_own_sessions(req: CoreRequest, lease_op: str, lease_path: s
     for mount, alias in password_logins(req, entity):
         if subrequests.may(lease_op, lease_path.replace("{login}", f"{mount.point}login/{alias.name}")):
             return entity
-    raise PermissionDenied(hint=f"this needs the capability {req.op} for {req.incoming.path}")
+    raise PermissionDenied(hint=f"this request requires the capability {req.op} for {req.incoming.path}")
 
 
 async def _sessions_response(req: CoreRequest, sessions: Sequence[TokenEntry]) -> Response:

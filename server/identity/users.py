@@ -60,9 +60,9 @@ class UserRoutes(Engine):
         mount = _choose_mount([mount for mount in req.tenant.router if mount.entry.type == "userpass"], p.mount)
         subrequests, username = Subrequests(req), p.name.lower()
         if await _read(subrequests, f"{mount.point}users/{username}") is not None:
-            raise InvalidRequest(f"there is already a user called {username} at {mount.point}")
+            raise InvalidRequest(f"a user named {username} already exists at {mount.point}")
         if await _read(subrequests, f"identity/entity/name/{p.name}") is not None:
-            raise InvalidRequest(f"there is already an entity called {p.name}")
+            raise InvalidRequest(f"an entity named {p.name} already exists")
 
         policies = [*p.policies, await _own_account_policy(subrequests, mount)]
         entity = await subrequests.ask("update", "identity/entity", {"name": p.name, "policies": policies})
@@ -78,7 +78,7 @@ class UserRoutes(Engine):
         for group_id in p.group_ids:
             path = f"identity/group/id/{group_id}"
             if "/" in group_id or (group := await _read(subrequests, path)) is None:
-                raise InvalidRequest(f'there is no group with the ID "{group_id[:64]}"')
+                raise InvalidRequest(f'group with ID "{group_id[:64]}" does not exist')
             members = [*(group["member_entity_ids"] or ()), entity_id]
             await subrequests.ask("update", path, {"member_entity_ids": members})
         await self_service.provision(req)  # so that an administrator can also generate a TOTP key for the user
@@ -109,7 +109,10 @@ class UserRoutes(Engine):
             unlock = f"sys/locked-users/{mount.entry.accessor}/unlock/{username}"
             await subrequests.ask("update", unlock, handler=noop_handler)
         except PermissionDenied:
-            response.warnings = ["You may not unlock users. If this user is locked out, they have to wait."]
+            response.warnings = [
+                "You do not have permission to unlock users. If this user is locked out, they must wait for "
+                "the lockout to expire."
+            ]
         else:
             req.after_commit.append(
                 partial(req.tenant.current.lockout.unlock, req.tenant, mount.entry.accessor, username)
@@ -122,7 +125,9 @@ def _choose_mount(mounts: list[Mount], path: str) -> Mount:
     if path:
         mounts = [mount for mount in mounts if mount.entry.path == f"{path.strip('/')}/"]
     if not mounts:
-        raise InvalidRequest("there is no matching userpass mount; check mount, or run: caveau auth enable userpass")
+        raise InvalidRequest(
+            "no matching userpass mount found; check the mount parameter, or run: caveau auth enable userpass"
+        )
     return next((mount for mount in mounts if mount.entry.config.listing_visibility == "unauth"), mounts[0])
 
 

@@ -101,5 +101,5 @@ def retry_delay(failures: int, jitter: float) -> float:
 def failure_message(error: Exception) -> str:
     """Return the error message for a failed engine call."""
     if isinstance(error, TimeoutError):
-        return f"no answer within {EXTERNAL_TIMEOUT_SECONDS:.0f} seconds"
+        return f"no response within {EXTERNAL_TIMEOUT_SECONDS:.0f} seconds"
     return str(error) or type(error).__name__

@@ -189,7 +189,7 @@ class Leases:
         try:
             await self._store.run(store)
         except CaveauError as error:
-            _log.error("lease %s was not stored; what was issued for it may remain valid at %s: %s",
+            _log.error("failed to store lease %s; its secret may remain valid at %s: %s",
                        lease.id, mount.point, error)  # fmt: skip
         self._expiry.wake()
 
@@ -238,7 +238,7 @@ class Leases:
         """Build the engine request to renew or revoke a lease. Raises InvalidRequest if its mount no longer exists."""
         match = self._router.match_lease(entry.id)
         if match is None:
-            raise InvalidRequest(f"there is no engine at {entry.path}")
+            raise InvalidRequest(f"no engine is mounted at {entry.path}")
         mount, rest = match
         return mount, Request(
             op, rest.rpartition("/")[0], PrefixView(txn, mount.prefix), id=entry.id, mount_point=mount.point

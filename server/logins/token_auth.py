@@ -35,7 +35,7 @@ _LOOKUP_FIELDS = (
     "renewable",
     "type",
 )
-_INCREMENT = Field("Requested lifetime from now; 0 for the same lifetime as last time.", SECONDS)
+_INCREMENT = Field("Requested TTL, counted from now. If 0, the previous TTL is used.", SECONDS)
 
 
 def _parse_token(raw: Any) -> str:

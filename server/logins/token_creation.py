@@ -29,22 +29,30 @@ Sudo: TypeAlias = Callable[[], bool]
 
 
 class CreateParams(Params):
-    id: Annotated[str, Field("Text of the token, instead of a random one. Needs sudo.", sensitive=True)] = ""
-    policies: Annotated[tuple[str, ...], Field("Policies of the token; by default those of its creator.", STRINGS)] = ()
+    id: Annotated[str, Field("Custom token ID to use instead of a random one. Requires sudo.", sensitive=True)] = ""
+    policies: Annotated[
+        tuple[str, ...], Field("Policies of the token. Defaults to the policies of the calling token.", STRINGS)
+    ] = ()
     meta: Annotated[dict[str, str], Field("Metadata that is shown with the token and in audit logs.", PAIRS)] = field(
         default_factory=dict
     )
     display_name: Annotated[str, Field("Name of the token in audit logs.")] = ""
     ttl: Annotated[str, Field("Lifetime of the token.")] = ""
-    lease: Annotated[str, Field("Older name of ttl.", deprecated=True)] = ""
+    lease: Annotated[str, Field("Deprecated alias of ttl.", deprecated=True)] = ""
     explicit_max_ttl: Annotated[str, Field("Maximum lifetime, including renewals.")] = ""
-    period: Annotated[str, Field("Lifetime after each renewal, for a periodic token. Needs sudo.")] = ""
-    renewable: Annotated[bool, Field("Whether it can be renewed.")] = True
+    period: Annotated[
+        str, Field("Creates a periodic token, whose TTL is reset to this value at each renewal. Requires sudo.")
+    ] = ""
+    renewable: Annotated[bool, Field("If true, the token can be renewed.")] = True
     num_uses: Annotated[int, Field("Maximum number of uses; 0 for no limit.")] = 0
-    no_parent: Annotated[bool, Field("Make an orphan, which outlives its creator. Needs sudo.")] = False
+    no_parent: Annotated[
+        bool, Field("If true, creates an orphan token, which is not revoked with the calling token. Requires sudo.")
+    ] = False
     no_default_policy: Annotated[bool, Field("Do not add the default policy.")] = False
     type: Annotated[str, Field("Type of token: service or batch.")] = ""
-    entity_alias: Annotated[str, Field("Name of the token's entity alias. Needs a role that allows it.")] = ""
+    entity_alias: Annotated[
+        str, Field("Name of the entity alias to associate with the token. Requires a role that allows it.")
+    ] = ""
 
 
 class RoleCreateParams(CreateParams):

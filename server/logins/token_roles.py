@@ -33,28 +33,38 @@ class Role(Settings):
     names."""
 
     name: str
-    allowed_policies: Annotated[tuple[str, ...], Field("Policies its tokens may have.")] = ()
-    allowed_policies_glob: Annotated[tuple[str, ...], Field("Patterns of policies its tokens may have.")] = ()
-    disallowed_policies: Annotated[tuple[str, ...], Field("Policies its tokens may not have.")] = ()
-    disallowed_policies_glob: Annotated[tuple[str, ...], Field("Patterns of policies its tokens may not have.")] = ()
-    orphan: Annotated[bool, Field("Whether its tokens are orphans.")] = False
-    renewable: Annotated[bool, Field("Whether its tokens can be renewed.")] = True
-    path_suffix: Annotated[str, Field("Suffix of its tokens' paths, to revoke them by prefix.")] = ""
+    allowed_policies: Annotated[tuple[str, ...], Field("Policies that tokens created with this role may have.")] = ()
+    allowed_policies_glob: Annotated[
+        tuple[str, ...], Field("Glob patterns of policies that tokens created with this role may have.")
+    ] = ()
+    disallowed_policies: Annotated[
+        tuple[str, ...], Field("Policies that tokens created with this role must not have.")
+    ] = ()
+    disallowed_policies_glob: Annotated[
+        tuple[str, ...], Field("Glob patterns of policies that tokens created with this role must not have.")
+    ] = ()
+    orphan: Annotated[bool, Field("If true, the role creates orphan tokens.")] = False
+    renewable: Annotated[bool, Field("If true, the role creates renewable tokens.")] = True
+    path_suffix: Annotated[
+        str, Field("Suffix that is appended to the path of each token, so that tokens can be revoked by prefix.")
+    ] = ""
     allowed_entity_aliases: Annotated[
-        tuple[str, ...] | None, Field("Entity aliases its tokens may be bound to.", COMMA_STRINGS)
+        tuple[str, ...] | None,
+        Field("Entity aliases that tokens created with this role may be associated with.", COMMA_STRINGS),
     ] = None
     token_explicit_max_ttl: Annotated[
-        int, Field("Maximum lifetime of its tokens.", SECONDS, aliases=("explicit_max_ttl",))
+        int, Field("Explicit maximum TTL of tokens created with this role.", SECONDS, aliases=("explicit_max_ttl",))
     ] = 0
     token_period: Annotated[
-        int, Field("Period of its tokens, which makes them periodic.", SECONDS, aliases=("period",))
+        int, Field("If set, the role creates periodic tokens with this period.", SECONDS, aliases=("period",))
     ] = 0
     token_bound_cidrs: Annotated[
-        tuple[str, ...], Field("Addresses from which its tokens can be used.", LIMITS, aliases=("bound_cidrs",))
+        tuple[str, ...],
+        Field("CIDR blocks from which tokens created with this role can be used.", LIMITS, aliases=("bound_cidrs",)),
     ] = ()
-    token_num_uses: Annotated[int, Field("Maximum number of uses of its tokens; 0 for no limit.")] = 0
+    token_num_uses: Annotated[int, Field("Maximum number of uses of each token; 0 for no limit.")] = 0
     token_no_default_policy: Annotated[bool, Field("Do not add the default policy.")] = False
-    token_type: Annotated[str, Field("Type of its tokens.")] = "default-service"
+    token_type: Annotated[str, Field("Type of the tokens created with this role.")] = "default-service"
     old_names: tuple[str, ...] = ()
 
     def wire(self) -> dict[str, Any]:

@@ -127,7 +127,7 @@ class RotatingFile(logging.FileHandler):
             problem = getattr(error, "strerror", None) or str(error)
             if problem != self._last_error:
                 self._last_error = problem  # set before logging the warning, which re-enters this method
-                _log.warning("the log file %s grows, because it cannot be rotated: %s", self.baseFilename, problem)
+                _log.warning("failed to rotate log file %s, so it will keep growing: %s", self.baseFilename, problem)
         super().emit(record)
 
     def needs_rotation(self, record: logging.LogRecord) -> bool:

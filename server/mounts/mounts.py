@@ -69,24 +69,29 @@ class MountConfig:
     audit_non_hmac_response_keys: Annotated[
         _Names, Field("Response fields that the audit log does not hash.", _LIST)
     ] = None
-    passthrough_request_headers: Annotated[_Names, Field("Request headers that the engine gets.", _LIST)] = None
+    passthrough_request_headers: Annotated[
+        _Names, Field("Request headers that are passed through to the engine.", _LIST)
+    ] = None
     allowed_response_headers: Annotated[_Names, Field("Response headers that the engine may set.", _LIST)] = None
-    token_type: Annotated[str | None, Field("Type of the tokens from logins through this mount.", STRING)] = None
+    token_type: Annotated[str | None, Field("Type of the tokens that this auth mount issues.", STRING)] = None
     user_lockout_config: Annotated[
         Mapping[str, Any] | None, Field("Settings for the lockout of users after failed logins.", MAP)
     ] = None
     trim_request_trailing_slashes: Annotated[
-        bool | None, Field("Ignore slashes at the end of paths, except in lists.", BOOL)
+        bool | None, Field("If true, trailing slashes in request paths are ignored, except in list requests.", BOOL)
     ] = later_field(None, ignorable=True)
     # Caveau's engines ignore these settings, but clients expect to read back what they wrote.
-    allowed_managed_keys: Annotated[_Names, Field("For Vault Enterprise: keys that the engine may use.", _LIST)] = (
-        later_field(None, ignorable=True)
-    )
+    allowed_managed_keys: Annotated[
+        _Names, Field("For Vault Enterprise: managed keys that the engine may use.", _LIST)
+    ] = later_field(None, ignorable=True)
     delegated_auth_accessors: Annotated[
-        _Names, Field("For Vault Enterprise: auth methods at which the engine may log in for its clients.", _LIST)
+        _Names,
+        Field(
+            "For Vault Enterprise: accessors of the auth mounts to which the engine may delegate authentication.", _LIST
+        ),
     ] = later_field(None, ignorable=True)
     identity_token_key: Annotated[
-        str | None, Field("For Vault Enterprise: key that signs the identity of plugins.", STRING)
+        str | None, Field("For Vault Enterprise: key that signs plugin identity tokens.", STRING)
     ] = later_field(None, ignorable=True)
 
     def wire(self) -> dict[str, Any]:

@@ -121,9 +121,9 @@ class Deletions(Folder[Deletion]):
             if deletion.until > self._clock.time():
                 continue
             label = f"{deletion.type} at {deletion.path}"
-            _log.info("deleting the data of the former %s in the background", label)
+            _log.info("deleting the data of the removed %s in the background", label)
             await self._delete(deletion.id)
-            _log.info("the data of the former %s is deleted", label)
+            _log.info("finished deleting the data of the removed %s", label)
 
     async def _delete(self, id_: str, limit: int = 0) -> bool:
         """Delete up to ``limit`` entries (0 for all) of a deletion. Return False if some remain."""

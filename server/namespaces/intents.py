@@ -136,7 +136,8 @@ class Intents(Folder[IntentEntry]):
             await self._try_recover(id_)
         except Exception as error:
             _log.error(
-                "recovery of a request's work in another system failed and will be retried: %s", failure_message(error)
+                "failed to recover an unfinished operation in an external system, will retry: %s",
+                failure_message(error),
             )
 
     def _is_in_flight(self, entry: IntentEntry) -> bool:
@@ -157,14 +158,14 @@ class Intents(Folder[IntentEntry]):
         """Recover an intent now. Raises RecoveryFailed, and InvalidRequest if there is none that can be recovered."""
         entry = await self.get(self._store, id_)
         if entry is None or self._is_in_flight(entry):
-            raise InvalidRequest(f"there is no intent {id_[:64]!r} to recover")
+            raise InvalidRequest(f"no recoverable intent with ID {id_[:64]!r}")
         await self._try_recover(id_, fail=True)
 
     async def discard(self, view: View, id_: str) -> None:
         """Delete an intent without recovery. Does nothing if it does not exist."""
         entry = await self.get(view, id_)
         if entry is not None and not self._is_in_flight(entry):
-            _log.warning("the intent of %s was deleted; its work in another system may remain", entry.path)
+            _log.warning("deleted the intent for %s; its changes in the external system may remain", entry.path)
             self._delete_entry(view, entry)
 
     # For mounts
@@ -179,7 +180,8 @@ class Intents(Folder[IntentEntry]):
                 await self._try_recover(entry.id, fail=True)
             elif entry.holder != self._holder.id:
                 raise RecoveryFailed(
-                    f"the work of {entry.path} may still be running on the previous active node: try again in a minute"
+                    f"the operation at {entry.path} may still be running on the previous active node: "
+                    "try again in a minute"
                 )
 
     async def discard_for_mount(self, mount: MountEntry | None = None) -> None:
@@ -224,7 +226,7 @@ class Intents(Folder[IntentEntry]):
                 text = str(error)[:MAX_ERROR_LENGTH]
                 await self._store.run(partial(self._record_failure, id_=id_, error=text))
                 if fail:
-                    hint = f"to give up this unfinished work, delete sys/intents/{id_}"
+                    hint = f"to abandon this unfinished operation, delete sys/intents/{id_}"
                     raise RecoveryFailed(f"failed to recover: {text}; {hint}") from error
 
     async def _recover_in_txn(self, txn: Transaction, id_: str) -> None:
@@ -246,7 +248,7 @@ class Intents(Folder[IntentEntry]):
         except Exception as error:
             raise RecoveryFailed(failure_message(error)) from error
         self._delete_entry(txn, entry)
-        txn.on_commit(lambda: _log.info("the work of %s in another system was recovered", entry.path))
+        txn.on_commit(lambda: _log.info("recovered the unfinished external operation at %s", entry.path))
 
     def _mount(self, entry: IntentEntry) -> Mount:
         """Return the current or former mount of an intent. Raises InvalidRequest if no engine can recover it."""
@@ -255,7 +257,7 @@ class Intents(Folder[IntentEntry]):
                 if entry.kind not in mount.engine.lease_kinds:
                     raise InvalidRequest(f"the engine at {mount.point} does not support {entry.kind!r}")
                 return mount
-        raise InvalidRequest(f"there is no engine for {entry.path}")
+        raise InvalidRequest(f"no engine is mounted at {entry.path}")
 
     async def _record_failure(self, txn: Transaction, id_: str, error: str) -> None:
         """Record a failed recovery, and schedule the next attempt with backoff."""
@@ -264,7 +266,7 @@ class Intents(Folder[IntentEntry]):
             return
         failures = entry.failures + 1
         delay = retry_delay(min(failures, _MAX_BACKOFF_FAILURES), self._tenant.revocations.jitter())
-        _log.warning("attempt %d to recover the work of %s in another system failed; next attempt in %.0f s: %s",
+        _log.warning("attempt %d to recover the external operation at %s failed; next attempt in %.0f s: %s",
                      failures, entry.path, delay, error)  # fmt: skip
         self._delete_entry(txn, entry)
         due = self._tenant.clock.time() + delay

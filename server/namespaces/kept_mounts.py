@@ -69,7 +69,7 @@ class NewData:
 
     def retire(self, what: str, why: str) -> None:
         """Log that an item is not migrated, and why."""
-        _log.warning("%s%s is not taken over: %s", self._full_path, what, why)
+        _log.warning("%s%s was not migrated: %s", self._full_path, what, why)
 
     async def count(self, kind: str, read: int, *folders: str) -> None:
         """Do nothing, because no migration report is produced here."""
@@ -87,15 +87,15 @@ async def enable(tenant: Tenant) -> None:
         except StoreUnreachable:
             raise
         except (CaveauError, NotAdopted) as error:
-            _log.warning("the data of a mount of the old server is still kept, and not in use: %s", error)
+            _log.warning("failed to enable a migrated mount; its data is retained but not in use: %s", error)
         except Exception:  # a bug in a plugin must not prevent the unseal
-            _log.exception("the data of a mount of the old server is still kept, and not in use")
+            _log.exception("failed to enable a migrated mount; its data is retained but not in use")
         else:
             if point:
                 mount = tenant.router.get(point.removeprefix(tenant.namespace.path))
                 if mount is not None and isinstance(mount.engine, HostedEngine):  # it could not start before
                     await mount.engine.resume(PrefixView(tenant.store, mount.prefix))
-                _log.info("the mount %s of the old server is in use, since this version has an engine for it", point)
+                _log.info("enabled the migrated mount %s, because this version has an engine for it", point)
 
 
 async def _enable(txn: Transaction, tenant: Tenant, folder: str) -> str:

@@ -57,7 +57,7 @@ class MountSystem:
         try:
             return await self.tenant.passwords.generate(self.tenant.store, policy)
         except NotFound:  # clients would only say that there is nothing at the path of the credentials
-            raise InvalidRequest(f"there is no password policy {policy!r}") from None
+            raise InvalidRequest(f"password policy {policy!r} does not exist") from None
 
     async def database_plugin(self, name: str, version: str, *, new: bool = False) -> Any:
         tenant = self.tenant

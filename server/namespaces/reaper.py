@@ -73,7 +73,7 @@ class Reaper:
                 logged, when = self._logged
                 if str(error) != logged or now - when >= _LOG_REPEAT_SECONDS:  # this is tried every second
                     self._logged = str(error), now
-                    _log.warning("tokens and leases cannot expire now; this is retried: %s", error)
+                    _log.warning("failed to expire tokens and leases, will retry: %s", error)
             except Exception:
                 _log.exception("expiry of tokens and leases failed; it will be retried")
         return started

@@ -147,4 +147,4 @@ class OutOfService(HostedEngine):
         raise self._error()
 
     def _error(self) -> Unavailable:
-        return Unavailable(f"{self._problem}. When this is solved, reload {self.context.mount_point}")
+        return Unavailable(f"{self._problem}. After fixing this, reload {self.context.mount_point}")

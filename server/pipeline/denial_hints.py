@@ -46,6 +46,7 @@ def denial_hint(tenant: Tenant, token: TokenEntry, acl: ACL, op: str, path: str,
 def key_shares_hint(route: Route) -> str:
     """Explain what to do if ``route`` is authorized by key shares, but the configuration also requires a token."""
     return (
-        "This server requires a token for this, in addition to key shares. If nobody has one, let "
-        f'enable_unauthenticated_access in its configuration contain "{route.by_shares}", and send it SIGHUP.'
+        "This server requires a token for this operation, in addition to key shares. If no token is "
+        f'available, add "{route.by_shares}" to enable_unauthenticated_access in the server '
+        "configuration and send the server SIGHUP."
     )

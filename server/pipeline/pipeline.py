@@ -75,8 +75,8 @@ from .transactions import run_in_transaction
 
 _log = logging.getLogger("caveau.server.pipeline")
 _NAMESPACE_IGNORED_WARNING: Final = (
-    "This server has no namespaces, so the one that the request names was ignored. If it comes from VAULT_NAMESPACE, "
-    "unset this variable."
+    "This server has no namespaces, so the namespace in the request was ignored. If it comes from "
+    "VAULT_NAMESPACE, unset that variable."
 )
 
 
@@ -184,7 +184,7 @@ class Pipeline:
         try:
             if parent is not None:  # a subrequest shares the view or transaction of its parent
                 if call.has_external_effects and parent.handler is None:
-                    raise TypeError(f"a further request cannot be undone: {call.incoming.op} {call.incoming.path}")
+                    raise TypeError(f"a subrequest cannot be rolled back: {call.incoming.op} {call.incoming.path}")
                 return await self._execute(parent.view, call, parent.after_commit)
             if call.route.writes or (call.incoming.wrap_ttl and self._namespaces.active):
                 execution = run_in_transaction(call, self._execute)
@@ -285,7 +285,7 @@ class Pipeline:
             return await handler(req, params)
         except (InvalidCredentials, LoginRefused, ServiceUnreachable) as error:
             if error.reason:
-                _log.warning("a login at %s was refused: %s", incoming.path, error.reason)
+                _log.warning("login at %s was denied: %s", incoming.path, error.reason)
             raise
         finally:
             timing.observe(perf_counter() - started_at)
@@ -348,7 +348,9 @@ class Pipeline:
             if call.token is None:
                 raise invalid_token_error(call.incoming)
             await _authorize_path(call)
-        raise Unavailable("what this request needs has just changed; try again")
+        raise Unavailable(
+            "the permissions or configuration for this request changed while it was being processed; try again"
+        )
 
     # Checks that the HTTP edge makes outside these steps
 
@@ -452,5 +454,7 @@ async def _hold_for_approval(call: Call, required_approval: NeedsApproval) -> Re
     """
     tenant, incoming = call.tenant, call.incoming
     if incoming.parent is not None:
-        raise PermissionDenied(DENIED, "Others have to approve this: send it as a request of its own.") from None
+        raise PermissionDenied(
+            DENIED, "This operation requires control group approval: send it as a separate request."
+        ) from None
     return await tenant.store.run(lambda txn: control_group.hold(tenant, txn, incoming, required_approval))

@@ -102,7 +102,7 @@ def _parse_strings(item: Item) -> list[str]:
 def _parse_seconds(value: object) -> float:
     seconds = parse_duration(value)
     if seconds < 0:
-        raise ValueError("it is negative")
+        raise ValueError("must not be negative")
     return seconds
 
 

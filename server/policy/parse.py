@@ -150,8 +150,8 @@ class _StanzaParser:
                 raise HclError(f'invalid key "{item.key}"', item.line)
         for key, count in Counter(item.key for item in block.items if not item.labels).items():
             if count > 1 and key != "control_group":
-                effect = "together" if key in _LIST_KEYS else "only with the last value"
-                self.warn(f"{key} is given {count} times, and counts {effect}. Vault 2 refuses this", self.line)
+                effect = "the values are combined" if key in _LIST_KEYS else "only the last value is used"
+                self.warn(f"{key} is specified {count} times: {effect}. Vault 2 rejects this", self.line)
         self.check_path()
         low = block.last("min_wrapping_ttl", _parse_seconds, 0.0)
         high = block.last("max_wrapping_ttl", _parse_seconds, 0.0)

@@ -80,7 +80,7 @@ def _parse_charset_rule(labels: tuple[str, ...], block: Block, line: int) -> Cha
     if not characters.isprintable():
         raise HclError("non-printable character in charset", line)
     if len(characters) > _MAX_CHARSET:
-        raise HclError(f"a charset has at most {_MAX_CHARSET} characters", line)
+        raise HclError(f"a charset must have at most {_MAX_CHARSET} characters", line)
     if not isinstance(minimum, int) or isinstance(minimum, bool) or minimum > MAX_LENGTH:
         raise HclError(f"min-chars must be a number from 0 to {MAX_LENGTH}", line)
     return Charset("".join(sorted(set(characters))), max(minimum, 0))

@@ -150,8 +150,8 @@ class PolicyStore:
         for rule in policy.rules:
             if rule.mfa_methods:  # policies of earlier versions can have it
                 raise InvalidRequest(
-                    f'path "{rule.path}" on line {rule.line}: mfa_methods cannot be enforced: leave it out, and '
-                    "require a second factor for logins (identity/mfa/login-enforcement)"
+                    f'path "{rule.path}" on line {rule.line}: mfa_methods cannot be enforced: remove it, '
+                    "and require MFA at login instead (identity/mfa/login-enforcement)"
                 )
         if self._is_policy_expired(policy):
             raise InvalidRequest("refusing to update policy as expiration time has already elapsed")

@@ -98,13 +98,13 @@ async def hold(tenant: Tenant, view: View, incoming: LogicalRequest, required_ap
     token = required_approval.token
     if not token.entity_id and not all(factor.self_authorization for factor in required_approval.factors):
         raise PermissionDenied(
-            "somebody else must approve this request, but your token does not say who you are: use one with an entity, "
-            "as from a login"
+            "this request requires approval by another user, but your token has no entity: use a token "
+            "with an entity, such as one issued at login"
         )
     if token.num_uses < 0:
         raise PermissionDenied(
-            "somebody else must approve this request, and your token has no use left to carry it out then: use one "
-            "with at least 2 uses"
+            "this request requires approval by another user, and your token has no uses left to complete "
+            "it afterwards: use a token with at least 2 uses"
         )
     pending = PendingRequest(
         operation=incoming.op,
@@ -218,7 +218,7 @@ async def approve(req: CoreRequest, entry: TokenEntry | None) -> tuple[PendingRe
             "token that has one."
         )
     else:
-        problem = "the request is your own: somebody else must approve it."
+        problem = "the request is your own: another user must approve it."
     problem = f"This approval does not count, because {problem}" if problem else ""
     return await with_valid_approvals(tenant, pending), problem
 

@@ -38,7 +38,7 @@ def authorize_as(req: CoreRequest, path: str) -> None:
     if specificity(decision.path) <= specificity(req.decision.path):
         return
     if not decision.allowed:
-        raise PermissionDenied(f"permission denied: this request is the same as one for {path}")
+        raise PermissionDenied(f"permission denied: this request is equivalent to a request for {path}")
     sudo = route is not None and route.sudo
     if decision.control is not None and (factors := decision.control.unsatisfied_factors(incoming.approved, sudo=sudo)):
         raise NeedsApproval(req.caller, factors, decision.control.ttl)

@@ -45,8 +45,10 @@ class Quota(Settings):
     namespace: str = ""
     mount: str = ""
     suffix: str = ""
-    role: Annotated[str, Field("Only logins for this role of the auth method at path.")] = ""
-    inheritable: Annotated[bool, Field("Include child namespaces; the default for an empty path.")] = False
+    role: Annotated[str, Field("Applies the quota only to logins with this role of the auth method at path.")] = ""
+    inheritable: Annotated[
+        bool, Field("If true, the quota also applies to child namespaces. Defaults to true if path is empty.")
+    ] = False
 
     @property
     def path(self) -> str:
@@ -73,7 +75,7 @@ class RateLimit(Quota):
     kind = "rate-limit"
     rate: Annotated[float, Field("Allowed requests per interval.", NUMBER)] = 0.0
     interval: Annotated[int, Field("Length of an interval.", SECONDS)] = 1
-    block_interval: Annotated[int, Field("How long a client that exceeds the rate is refused.", SECONDS)] = 0
+    block_interval: Annotated[int, Field("How long a client that exceeds the rate limit is blocked.", SECONDS)] = 0
     group_by: Annotated[str, Field(f"How requests are grouped for counting: {', '.join(GROUPS)}.")] = "ip"
     secondary_rate: Annotated[float, Field("Rate for requests without an entity, if grouped by entity.", NUMBER)] = 0.0
 
@@ -83,7 +85,9 @@ class RateLimit(Quota):
         if self.group_by not in ("", *GROUPS):
             raise InvalidRequest(f'invalid grouping mode "{self.group_by[:64]}"; use one of: {", ".join(GROUPS)}')
         if self.secondary_rate < 0 or (self.secondary_rate and not self.group_by.startswith("entity")):
-            raise InvalidRequest("'secondary_rate' is invalid: it is positive, and for group_by=entity_then_...")
+            raise InvalidRequest(
+                "'secondary_rate' is invalid: it must be positive, and requires group_by=entity_then_..."
+            )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

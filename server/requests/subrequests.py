@@ -17,7 +17,7 @@ from ..policy import Decision
 from .request import CoreRequest, LogicalRequest, ParentRequest
 
 _LIMITED_USES_HINT: Final = (
-    "This consists of several requests, for which a token with a limited number of uses is not enough."
+    "This operation consists of several requests, so it cannot use a token with a limited number of uses."
 )
 
 
@@ -67,7 +67,7 @@ class Subrequests:
         except PermissionDenied as error:
             route = resolve_by_route(req.tenant.router, op, incoming.path).route
             needed = "create" if op == "update" and route is not None and route.exists else op
-            message = f"permission denied: this needs the capability {needed} for {incoming.path}"
+            message = f"permission denied: this request requires the capability {needed} for {incoming.path}"
             raise PermissionDenied(message, error.hint) from None
 
     def may(self, op: str, path: str, data: Mapping[str, Any] = NOTHING, *, below: str = "") -> bool:

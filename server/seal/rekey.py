@@ -116,7 +116,8 @@ class Rekey:
         if self._without_shares:
             if pgp_keys or require_verification:
                 raise InvalidRequest(
-                    f"seal type {self._core.mechanism.type} keeps its own key: there are no shares to encrypt or verify"
+                    f"seal type {self._core.mechanism.type} manages its own key: there are no shares to "
+                    "encrypt or verify"
                 )
             config = ShareConfig(1, 1)
         if pgp_keys and len(pgp_keys) != secret_shares:
@@ -151,7 +152,8 @@ class Rekey:
             check_nonce(nonce, operation.nonce, "this rekey operation")
         elif needs_nonce and self._core.clock.time() < operation.started_at + _NONCE_REQUIRED_SECONDS:
             raise InvalidRequest(
-                "to cancel a rekey operation without a token, pass its nonce, which its status shows (-nonce=...)"
+                "to cancel a rekey operation without a token, pass its nonce (-nonce=...), which is "
+                "shown in the rekey status"
             )
         self.cancel()
 

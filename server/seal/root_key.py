@@ -141,8 +141,9 @@ class RootKey:
         ]
         if not candidates:
             raise InvalidRequest(
-                f"the store was initialized with seal {type_!r}, and the configuration names {self.seal.type!r}:"
-                f' configure the former, with disabled = "true" if it is to be replaced'
+                f"the store was initialized with seal {type_!r}, but the configuration specifies "
+                f'{self.seal.type!r}: configure the original seal, with disabled = "true" to migrate '
+                "away from it"
             )
         return [*candidates]
 
@@ -163,7 +164,7 @@ class RootKey:
                 raise WrongShares(f"invalid key: {error}") from None
         stored = await self._physical.get(RECOVERY_KEY)
         if stored is None:
-            raise WrongShares("there is no recovery key")
+            raise WrongShares("no recovery key is configured")
         if not hmac.compare_digest(await wrapping_seal.unwrap(stored), secret):
             raise WrongShares("recovery key does not match submitted values")
         return await wrapping_seal.unwrap(await self._wrapped_root_key())
@@ -248,7 +249,7 @@ class RootKey:
             raw |= {STORED_ROOT: await self.seal.wrap(root_key), SHAMIR_KEY: None}
             raw[RECOVERY_KEY] = await self.seal.wrap(secret)
             await self._barrier.rekey(root_key, raw)
-        _log.info("the seal is %s from now on", self.seal.type)
+        _log.info("seal migration complete: the seal is now %s", self.seal.type)
 
     # Seal health checks
 
@@ -267,10 +268,10 @@ class RootKey:
         for name, reason in status.failures.items():
             if name not in self.failing:
                 self.failing[name] = self._clock.time()
-                _log.warning("the seal %s could not open this server now: %s", name, reason)
+                _log.warning("health check failed: seal %s would not be able to unseal this server: %s", name, reason)
         for name in self.failing.keys() - status.failures.keys():
             del self.failing[name]
-            _log.info("the seal %s can be reached again", name)
+            _log.info("seal %s is reachable again", name)
         self._fully_wrapped = status.complete and not status.failures
         if not status.failures:
             self._last_healthy = self._clock.time()
@@ -301,7 +302,7 @@ class RootKey:
         """Read an entry from the physical store. Raises StoreError if it is missing."""
         value = await self._physical.get(key)
         if value is None:
-            raise StoreError(f"the store has lost {key!r}: restore it from a snapshot")
+            raise StoreError(f"storage entry {key!r} is missing: restore it from a snapshot")
         return value
 
 

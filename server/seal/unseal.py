@@ -146,7 +146,8 @@ class SealCore:
                 needs_migration = self.pending_join is None and await self.root_key.needs_migration()
                 if needs_migration and not migrate:
                     raise InvalidRequest(
-                        f"the seal is to become {self.mechanism.type!r}: give every key with 'migrate' (-migrate)"
+                        f"a seal migration to {self.mechanism.type!r} is pending: submit every key with "
+                        "'migrate' (-migrate)"
                     )
                 if migrate and not needs_migration:
                     raise InvalidRequest("can't perform a seal migration, no migration seal found")
@@ -172,7 +173,7 @@ class SealCore:
         async with self.lock:
             if self.sealed and not self.uses_shamir and await self.share_config() is not None:
                 if await self.root_key.needs_migration():
-                    log.warning("the seal is to be replaced: give the key shares with 'operator unseal -migrate'")
+                    log.warning("a seal migration is pending: submit the key shares with 'operator unseal -migrate'")
                 else:
                     await self._open_barrier(await self.root_key.read())
             return not self.sealed
@@ -242,9 +243,11 @@ class SealCore:
         With auto-unseal, the server then retries unsealing in the background. Call this with ``lock`` held.
         """
         if self.uses_shamir:
-            log.error("the root key was replaced while this node could not see it: unseal it again")
+            log.error("the root key was replaced while this node was out of sync: unseal it again")
         else:
-            log.warning("the root key was replaced while this node could not see it; it is sealed, and unseals again")
+            log.warning(
+                "the root key was replaced while this node was out of sync; the node is sealed and will auto-unseal"
+            )
         await self.close_barrier()
         if not self.uses_shamir:
             retry_unseal = tasks.retry_until_success(
@@ -314,6 +317,6 @@ class SealCore:
         try:
             await self.hooks.on_unseal(self.barrier)
         except BaseException:
-            log.exception("setting up after unsealing failed; the server stays sealed")
+            log.exception("post-unseal setup failed; the server remains sealed")
             await self.close_barrier()
             raise

@@ -132,7 +132,9 @@ class SnapshotReader:
         full_path = namespace + path.strip("/")
         mount = await self._kv_mount(full_path)
         if f"{full_path}/" == mount.path:
-            raise InvalidRequest(f"{full_path}/ is a mount: name a secret in it, or add the slash for all of them")
+            raise InvalidRequest(
+                f"{full_path}/ is a mount: specify a secret in it, or add a trailing slash to select all secrets"
+            )
         relative_path = full_path[len(mount.path) :]
         if mount.version == "2" and not relative_path.startswith("data/"):
             relative_path = f"data/{relative_path}"
@@ -143,7 +145,8 @@ class SnapshotReader:
         secret = response_data["data"] if mount.version == "2" else response_data
         if secret is None:
             raise SecretDeleted(
-                f"the secret at {full_path} was deleted when the snapshot was taken; -version shows earlier ones"
+                f"the secret at {full_path} was already deleted when the snapshot was taken; use "
+                "-version to read an earlier version"
             )
         return mount.version, (mount.path + relative_path).removeprefix(namespace), secret
 
@@ -177,7 +180,7 @@ class SnapshotReader:
         mount_namespace, entry = max(matching, key=lambda pair: len(pair[0].path + pair[1].point))
         if entry.type != "kv":
             raise InvalidRequest(
-                f"{mount_namespace.path}{entry.point} is a {entry.type} engine: only secrets of kv can be read"
+                f"{mount_namespace.path}{entry.point} is a {entry.type} engine: only KV secrets can be read"
             )
         factory = await asyncio.to_thread(plugins.load, "secret", entry.type)
         engine: Engine = factory(Context(entry.point, options=entry.options or {}))
@@ -249,7 +252,7 @@ async def _noop(*_: object) -> None:
 
 
 async def _reject_root_token() -> str:
-    raise InvalidRequest("a snapshot has no new tokens")
+    raise InvalidRequest("tokens cannot be created in a snapshot")
 
 
 _HOOKS = Hooks(

@@ -72,7 +72,7 @@ class Bucket:
         with suppress(_AccessDenied):  # the credentials may permit only writes
             async with self._request(clock, "HEAD", name) as response:
                 if response.headers.get("Content-Length") != headers["content-length"]:
-                    raise StoreError(f"{self.url(name)}: the object in the bucket has another size")
+                    raise StoreError(f"{self.url(name)}: the size of the uploaded object does not match the snapshot")
 
     async def delete(self, clock: Clock, name: str) -> None:
         async with self._request(clock, "DELETE", name):
@@ -219,7 +219,7 @@ async def _read_response(response: ClientResponse) -> bytes:
     """Read the whole body of a response. Raises StoreError if it is too large."""
     text = await read_body(response, _MAX_RESPONSE_BYTES + 1)
     if len(text) > _MAX_RESPONSE_BYTES:
-        raise StoreError("the bucket's answer is too long")
+        raise StoreError("the S3 response is too large")
     return text
 
 

@@ -32,12 +32,12 @@ _log = logging.getLogger(__name__)
 NODE_DATA_PREFIX = "core/raft/"
 _SPACE_CHECK_INTERVAL_BYTES = 32 << 20  # received bytes between checks of the free disk space
 _OLD_SHARES_MESSAGE = (
-    "the snapshot is using a different set of unseal keys: they were replaced after it was taken, and it "
-    "opens with the old ones only; if you have those, use the snapshot-force API to bypass this check"
+    "the snapshot is using a different set of unseal keys: they were replaced after it was taken, and "
+    "only the old keys can unseal it; if you have those, use the snapshot-force API to bypass this check"
 )
 _WRONG_SEAL_MESSAGE = (
-    "the seal in this server's configuration cannot open the snapshot: restore it on a new server that is "
-    "configured with the seal, and its key, from the time of the snapshot"
+    "the configured seal cannot decrypt the snapshot: restore it on a new server that is configured with "
+    "the seal and key from the time of the snapshot"
 )
 
 
@@ -125,9 +125,9 @@ class ServerSnapshots:
                 # A rekey does not change the keyring: an older snapshot passes the other checks, but needs old shares.
                 await _check_seal(unpacked, seal.root_key.current_seal_unwraps, _OLD_SHARES_MESSAGE)
             await self._restore(str(unpacked.state), new=new)
-            _log.warning("all data was replaced with the snapshot of %r", unpacked.meta.get("time"))
+            _log.warning("all data was replaced with the snapshot taken at %r", unpacked.meta.get("time"))
             if force:
-                _log.warning("the server now has the unseal keys from the time of the snapshot, and no others")
+                _log.warning("the server can now be unsealed only with the unseal keys from the time of the snapshot")
         if seal.sealed:
             await seal.auto_unseal()
 
@@ -140,7 +140,7 @@ class ServerSnapshots:
             async with seal.lock:
                 if await seal.initialized():
                     raise InvalidRequest(
-                        "the server was initialized while it received the snapshot; nothing was restored"
+                        "the server was initialized while it was receiving the snapshot; nothing was restored"
                     )
                 if seal.hooks.on_initialize is not None:
                     await seal.hooks.on_initialize()
@@ -165,7 +165,9 @@ class ServerSnapshots:
                 await self._restore_node_entries(node_entries)
                 await self._server.resume()
             except WrongRootKey:
-                _log.warning("the restored data has other keys: unseal with the keys from that time")
+                _log.warning(
+                    "the restored data uses different keys: unseal with the keys from the time of the snapshot"
+                )
                 await seal.close_barrier()
             except BaseException:
                 await seal.close_barrier()
@@ -190,7 +192,7 @@ class ServerSnapshots:
             if self._is_leader():
                 raise
             _log.warning(
-                "this node is no longer the leader, and the data about nodes is that of the snapshot: %s", error
+                "leadership was lost during the restore, so the node records are those from the snapshot: %s", error
             )
 
     def _check_keys(self, archive: Archive) -> None:

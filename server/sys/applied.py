@@ -29,9 +29,7 @@ _MAX_OBJECTS = 1000
 
 
 class Objects(Params):
-    objects: Annotated[
-        dict[str, Any], Field("Names of objects, and for each its fields with their values.", MAP, sensitive=True)
-    ]
+    objects: Annotated[dict[str, Any], Field("Map from object names to their fields and values.", MAP, sensitive=True)]
 
 
 class Dependencies(CommonDependencies, Protocol):
@@ -87,7 +85,7 @@ class AppliedRoutes(SystemRoutes):
 def _validated_objects(p: Objects) -> Mapping[str, Mapping[str, Any]]:
     """Return the request's objects. Raises InvalidRequest if there are too many, or if one is not a map of fields."""
     if len(p.objects) > _MAX_OBJECTS or not all(isinstance(fields, dict) for fields in p.objects.values()):
-        raise InvalidRequest(f"objects is a map with at most {_MAX_OBJECTS} names, and a map of fields for each")
+        raise InvalidRequest(f"objects must be a map of at most {_MAX_OBJECTS} names, each with a map of fields")
     return p.objects
 
 

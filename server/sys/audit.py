@@ -27,7 +27,7 @@ class DevicePath(Params):
 
 
 class EnableDevice(DevicePath):
-    type: Annotated[str, Field("file, socket, syslog, http, or the type of a plugin.")] = ""
+    type: Annotated[str, Field("Type of the device: file, socket, syslog, http, or a plugin type.")] = ""
     description: Annotated[str, Field("Description of the device.")] = ""
     options: Annotated[dict[str, str], Field("The options of the device.", PAIRS)] = field(default_factory=dict)
     local: Annotated[bool, Field("Whether the device is local to this cluster.")] = False
@@ -46,7 +46,7 @@ class CasePreservingHeaderName(Params):
 
 
 class HeaderParams(HeaderName):
-    hmac: Annotated[bool, Field("Whether its values are hashed.", answered="null")] = False
+    hmac: Annotated[bool, Field("If true, the header's values are hashed with HMAC.", answered="null")] = False
 
 
 class Dependencies(CommonDependencies, Protocol):
@@ -74,8 +74,8 @@ class AuditRoutes(SystemRoutes):
         warnings = []
         if entry.file and any(other.entry.file == entry.file for other in broker.devices.values()):
             warnings.append(
-                "Another audit device writes to the same file, so they cannot stand in for each other if it fails, and "
-                "each rotates it by its own settings. Vault rejects this."
+                "Another audit device writes to the same file, so the two provide no redundancy, and "
+                "each rotates the file by its own settings. Vault rejects this."
             )
         if ignored := await broker.enable(req.tenant.store, entry):
             warnings.append(f"The audit device ignored these unrecognized options: {', '.join(ignored)[:200]}")

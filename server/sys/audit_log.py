@@ -76,8 +76,12 @@ class SecretPath(Params):
 
 
 class RequestFilter(Params):
-    path: Annotated[str, Field("Path of the requests, or of a folder if it ends in a slash; by default all.")] = ""
-    kind: Annotated[str, Field("all, or only reads of secrets, logins or refusals.")] = "all"
+    path: Annotated[
+        str, Field("Request path to filter by, or a prefix if it ends in a slash. Defaults to all paths.")
+    ] = ""
+    kind: Annotated[
+        str, Field("Kind of requests to list: all, reads (of secrets), logins or refusals (denied requests).")
+    ] = "all"
     limit: Annotated[int, Field("Maximum number of requests, at most 1,000.")] = 100
 
 
@@ -109,7 +113,7 @@ class AuditLogRoutes(SystemRoutes):
         if is_kind is None:
             raise InvalidRequest(f"kind must be one of {', '.join(_KIND_FILTERS)}")
         if not 1 <= p.limit <= _MAX_REQUESTS:
-            raise InvalidRequest(f"limit must be 1 to {_MAX_REQUESTS}")
+            raise InvalidRequest(f"limit must be between 1 and {_MAX_REQUESTS}")
         engines = _engine_types(req.tenant.namespaces.tenants())
         matching = (access for access in self._audited_requests(req, p.path.lstrip("/")) if is_kind(access, engines))
         accesses = await asyncio.to_thread(lambda: list(islice(matching, p.limit)))
@@ -154,7 +158,7 @@ class AuditLogRoutes(SystemRoutes):
         )
         device = next((candidate for candidate in devices if isinstance(candidate, FileDevice)), None)
         if device is None:
-            raise InvalidRequest("there is no audit device of the type file that writes JSON: enable one first")
+            raise InvalidRequest("no audit device of type file writes JSON: enable one first")
         return device
 
 

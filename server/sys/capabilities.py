@@ -16,11 +16,11 @@ from .explain import split_namespace
 
 
 class PathsParams(Params):
-    paths: Annotated[tuple[str, ...], Field("The paths.", aliases=("path",))] = ()
+    paths: Annotated[tuple[str, ...], Field("Paths on which to check capabilities.", aliases=("path",))] = ()
 
 
 class TokenPathsParams(PathsParams):
-    token: Annotated[str, Field("The token.", sensitive=True)] = ""
+    token: Annotated[str, Field("Token whose capabilities to check.", sensitive=True)] = ""
 
 
 class AccessorPathsParams(PathsParams):

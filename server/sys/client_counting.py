@@ -44,8 +44,10 @@ Row = dict[str, Any]
 
 
 class PeriodParams(Params):
-    start_time: Annotated[float | None, Field("A time in the first month; by default all months count.", MOMENT)] = None
-    end_time: Annotated[float | None, Field("A time in the last month.", MOMENT)] = None
+    start_time: Annotated[
+        float | None, Field("Any time in the first month of the report. Defaults to all months.", MOMENT)
+    ] = None
+    end_time: Annotated[float | None, Field("Any time in the last month of the report.", MOMENT)] = None
 
 
 class ActivityParams(PeriodParams):
@@ -57,12 +59,14 @@ class CountingParams(Params):
     enabled: Annotated[
         str, Field("Whether to count clients: enable, disable, or default, which is the same as disable.")
     ] = ""
-    retention_months: Annotated[int | None, Field("How many months to keep; 0 deletes everything.", INT)] = None
+    retention_months: Annotated[
+        int | None, Field("Number of months of client counts to retain; 0 deletes all counts.", INT)
+    ] = None
     default_report_months: Annotated[int, Field("Accepted for older clients; ignored.", deprecated=True)] = 0
 
 
 class ExportParams(PeriodParams):
-    format: Annotated[str, Field("json, with an object per line, or csv.")] = "json"
+    format: Annotated[str, Field("Export format: json (one object per line) or csv.")] = "json"
 
 
 class Dependencies(CommonDependencies, Protocol):
@@ -89,7 +93,10 @@ class ClientCountingRoutes(SystemRoutes):
             _check_order(p.start_time, p.end_time)
         if last >= self._current_month:
             last = add_months(self._current_month, -1)
-            warnings = [f"The current month is not over, so the report ends before it. It is in {_MONTHLY_PATH}."]
+            warnings = [
+                "The current month is not complete, so the report excludes it. Its counts are available at "
+                f"{_MONTHLY_PATH}."
+            ]
         await self._flush_client_counts()
         stored_months = [month for month in await ledger.months(req.root) if month_of(start) <= month <= last]
         months, month = {}, min(stored_months, default="")
@@ -157,10 +164,10 @@ class ClientCountingRoutes(SystemRoutes):
                 raise InvalidRequest('"retention_months" must not be negative')
             if months > _MAX_RETENTION_MONTHS:
                 months = _MAX_RETENTION_MONTHS
-                warnings.append(f'"retention_months" was set to {months}, which is the most that is possible.')
+                warnings.append(f'"retention_months" was reduced to the maximum of {months}.')
             config = replace(config, retention_months=months)
         if config.is_enabled and not config.retention_months:
-            raise InvalidRequest('"retention_months" cannot be 0 while clients are counted')
+            raise InvalidRequest('"retention_months" cannot be 0 while client counting is enabled')
         req.root.put(CONFIG_KEY, config.dump())
         req.on_commit(partial(self._apply_counting_config, config))
         return Response(warnings=warnings) if warnings else None

@@ -13,7 +13,7 @@ from .base import SystemRoutes
 
 
 class PendingRequestParams(Params):
-    accessor: Annotated[str, Field("Accessor of the wrapping token from the answer to the request.")] = ""
+    accessor: Annotated[str, Field("Accessor of the wrapping token that was returned for the request.")] = ""
 
 
 class ControlGroupRoutes(SystemRoutes):

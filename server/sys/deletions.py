@@ -19,11 +19,11 @@ from .mounts import PROTECTED_PREFIXES, enable_request_bodies
 
 
 class DeletionId(Params):
-    id: Annotated[str, Field("Id of the deletion, from the list.")]
+    id: Annotated[str, Field("ID of the deletion, as listed at sys/deletions.")]
 
 
 class RestoreParams(DeletionId):
-    path: Annotated[str, Field("Another path for the mount; by default its old one.")] = ""
+    path: Annotated[str, Field("Path at which to restore the mount. Defaults to its previous path.")] = ""
 
 
 class DeletionRoutes(SystemRoutes):

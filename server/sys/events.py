@@ -14,19 +14,20 @@ from .base import SystemRoutes
 
 
 class SubscriptionOptions(Params):
-    filter: Annotated[str, Field('Only send events that pass this expression, such as operation != "delete".')] = ""
+    filter: Annotated[str, Field('Filter expression that events must match, such as operation != "delete".')] = ""
     json: Annotated[bool, Field("Must be true. Events in the format of Protocol Buffers are not supported.")] = False
     namespaces: Annotated[tuple[str, ...], Field(
-        "Also send events of these namespaces below that of the request. * stands for any text."
+        "Child namespaces whose events to include, relative to the request's namespace. Supports the * "
+        "wildcard."
     )] = ()  # fmt: skip
 
 
 class Subscribe(SubscriptionOptions):
-    event_type: Annotated[str, Field("Type of the events, such as kv-v2/data-write. * stands for any text.", TRIMMED)]
+    event_type: Annotated[str, Field("Event type, such as kv-v2/data-write. Supports the * wildcard.", TRIMMED)]
 
 
 class SubscribeToAnomalies(SubscriptionOptions):
-    kind: Annotated[str, Field("Kind of the unusual requests. * stands for any text.")]
+    kind: Annotated[str, Field("Kind of anomaly. Supports the * wildcard.")]
 
 
 class EventRoutes(SystemRoutes):

@@ -28,7 +28,7 @@ class ConfigParams(ConfigName):
 
     open = True
 
-    plugin: Annotated[str, Field(f"Where the keys are: {', '.join(PLUGIN_NAMES)}.")] = ""
+    plugin: Annotated[str, Field(f"Plugin that provides the keys: {', '.join(PLUGIN_NAMES)}.")] = ""
     verify: Annotated[bool, Field("Check whether the settings work before they are stored.")] = True
 
 

@@ -67,7 +67,9 @@ class GrantRoutes(SystemRoutes):
                 if not paths or not holders.may_see(req, holder):
                     continue
                 if len(grants) >= _MAX_LISTED_GRANTS:
-                    return Response({"grants": grants}, warnings=["There are more grants. Specify a path."])
+                    return Response(
+                        {"grants": grants}, warnings=["The list of grants is truncated. Specify a path to narrow it."]
+                    )
                 await Subrequests(req).ask("read", holder.path, handler=noop_handler)
                 await holders.authorize_reading(req, holder)
                 holder_fields = {"kind": holder.directory.kind, "id": holder.record.id, "name": holder.record.name}

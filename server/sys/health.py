@@ -24,16 +24,16 @@ if TYPE_CHECKING:
 
 
 class HealthParams(Params):
-    standbyok: Annotated[str, Field("Also answer 200 on a standby.")] = ""
-    perfstandbyok: Annotated[str, Field("Answer like the active node on a standby that answers reads.")] = ""
-    activecode: Annotated[str, Field("Status when active.")] = ""
-    standbycode: Annotated[str, Field("Status when standby.")] = ""
-    sealedcode: Annotated[str, Field("Status when sealed.")] = ""
-    uninitcode: Annotated[str, Field("Status when not initialized.")] = ""
-    drsecondarycode: Annotated[str, Field("Status of a disaster-recovery secondary. Not used.")] = ""
-    haunhealthycode: Annotated[str, Field("Status of a node that is inactive because of a disk failure.")] = ""
-    removedcode: Annotated[str, Field("Status of a node that was removed from its cluster.")] = ""
-    performancestandbycode: Annotated[str, Field("Status of a standby that answers reads.")] = ""
+    standbyok: Annotated[str, Field("If true, a standby returns the active status code.")] = ""
+    perfstandbyok: Annotated[str, Field("If true, a standby that serves reads returns the active status code.")] = ""
+    activecode: Annotated[str, Field("Status code for an active node.")] = ""
+    standbycode: Annotated[str, Field("Status code for a standby node.")] = ""
+    sealedcode: Annotated[str, Field("Status code for a sealed node.")] = ""
+    uninitcode: Annotated[str, Field("Status code for an uninitialized node.")] = ""
+    drsecondarycode: Annotated[str, Field("Status code for a disaster recovery secondary. Not used.")] = ""
+    haunhealthycode: Annotated[str, Field("Status code for a node that is inactive because of a disk failure.")] = ""
+    removedcode: Annotated[str, Field("Status code for a node that was removed from its cluster.")] = ""
+    performancestandbycode: Annotated[str, Field("Status code for a standby that serves reads.")] = ""
 
 
 _DEFAULT_STATUS_CODES = {

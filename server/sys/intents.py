@@ -11,7 +11,7 @@ from .base import SystemRoutes
 
 
 class IntentId(Params):
-    id: Annotated[str, Field("Id of the intent.")]
+    id: Annotated[str, Field("ID of the intent.")]
 
 
 class IntentRoutes(SystemRoutes):

@@ -36,7 +36,9 @@ class OpenApiParams(Params):
 
 class ResultantParams(Params):
     path: Annotated[str, Field("The path of a request.")] = ""
-    operation: Annotated[str, Field("Its operation: create, read, update, patch, delete, list or scan.")] = "read"
+    operation: Annotated[str, Field("Operation of the request: create, read, update, patch, delete, list or scan.")] = (
+        "read"
+    )
 
 
 class InternalRoutes(SystemRoutes):
@@ -154,7 +156,7 @@ async def _plugin_openapi(point: str, engine: HostedEngine) -> Mapping[str, Any]
     try:
         return (await engine.describe("")).get("openapi") or {}
     except CaveauError as error:
-        _log.warning("the mount %s is missing in the description of the API: %s", point, error)
+        _log.warning("mount %s was omitted from the OpenAPI document: %s", point, error)
         return {}
 
 

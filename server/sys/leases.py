@@ -17,11 +17,11 @@ _DEFAULT_LIMIT = 10_000  # irrevocable leases per response
 
 
 class LookupParams(Params):
-    lease_id: Annotated[str, Field("Id of the lease.")] = ""
+    lease_id: Annotated[str, Field("ID of the lease.")] = ""
 
 
 class LeaseParams(LookupParams):
-    url_lease_id: Annotated[str, Field("Id of the lease, as part of the path.", LEASE_ID)] = ""
+    url_lease_id: Annotated[str, Field("ID of the lease, as part of the path.", LEASE_ID)] = ""
 
     def id(self) -> str:
         """Return the lease ID. One in the path takes precedence over one in the body, because policies are checked
@@ -33,7 +33,7 @@ class LeaseParams(LookupParams):
 
 
 class RenewParams(LeaseParams):
-    increment: Annotated[int, Field("Requested lifetime from now; 0 for the original lifetime.", SECONDS)] = 0
+    increment: Annotated[int, Field("Requested TTL, counted from now. If 0, the original TTL is used.", SECONDS)] = 0
 
 
 class RevokeParams(LeaseParams):
@@ -41,7 +41,7 @@ class RevokeParams(LeaseParams):
 
 
 class ForcedParams(Params):
-    prefix: Annotated[str, Field("Path that the leases are under.", LEASE_PREFIX)]
+    prefix: Annotated[str, Field("Path prefix of the leases.", LEASE_PREFIX)]
 
 
 class PrefixParams(ForcedParams):
@@ -53,7 +53,7 @@ class ListParams(Params):
 
 
 class CountParams(Params):
-    type: Annotated[str, Field("Which leases: irrevocable.")] = ""
+    type: Annotated[str, Field("Type of leases. Must be irrevocable.")] = ""
     include_child_namespaces: Annotated[bool, Field("Include child namespaces.")] = False
 
 

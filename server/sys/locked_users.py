@@ -20,7 +20,7 @@ class LockedParams(Params):
 
 class LockedUser(Params):
     mount_accessor: Annotated[str, Field("Accessor of the auth mount.")]
-    alias_identifier: Annotated[str, Field("Name of the user, or id of the role.", name_wire(lockout_name))]
+    alias_identifier: Annotated[str, Field("Username or role ID.", name_wire(lockout_name))]
 
 
 class LockedUserRoutes(SystemRoutes):

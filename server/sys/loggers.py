@@ -25,12 +25,12 @@ class LoggerName(Params):
 
 class LogLevelParams(Params):
     name: Annotated[str, Field("Name of the logger, as in log lines.", path=True)] = ""
-    level: Annotated[str, Field("trace, debug, info, warn or error.")] = ""
+    level: Annotated[str, Field("Log level: trace, debug, info, warn or error.")] = ""
 
 
 class MonitorParams(Params):
     log_level: Annotated[str, Field("The lowest level to show; info by default.")] = ""
-    log_format: Annotated[str, Field("standard or json.")] = ""
+    log_format: Annotated[str, Field("Log format: standard or json.")] = ""
 
 
 class Dependencies(CommonDependencies, Protocol):

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class MetricsFormat(Params):
-    format: Annotated[str, Field("prometheus, or empty for JSON.")] = ""
+    format: Annotated[str, Field("Output format: prometheus, or empty for JSON.")] = ""
 
 
 class Dependencies(CommonDependencies, Protocol):

@@ -14,10 +14,15 @@ from .base import SystemRoutes
 
 
 class ValidateParams(Params):
-    mfa_request_id: Annotated[str, Field("Request id from the answer to the login.")] = ""
-    mfa_payload: Annotated[Mapping[str, Any], Field(
-        "For each method id, a list with the passcode; empty to confirm on another device.", MAP, sensitive=True,
-    )] = field(default_factory=dict)  # fmt: skip
+    mfa_request_id: Annotated[str, Field("MFA request ID from the login response.")] = ""
+    mfa_payload: Annotated[
+        Mapping[str, Any],
+        Field(
+            "Map from MFA method IDs to a list containing the passcode. Use an empty list for push methods.",
+            MAP,
+            sensitive=True,
+        ),
+    ] = field(default_factory=dict)
 
 
 class MfaRoutes(SystemRoutes):

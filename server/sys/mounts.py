@@ -56,29 +56,29 @@ class MountPath(Params):
 class EnableParams(MountPath):
     type: Annotated[str, Field("Type of engine or auth method, such as kv.")] = ""
     description: Annotated[str, Field("Description of the mount.")] = ""
-    config: Annotated[dict[str, Any], Field("Settings as in tune: default_lease_ttl, max_lease_ttl, ...", MAP)] = field(
-        default_factory=dict
-    )
-    options: Annotated[dict[str, str], Field("Options of the engine, such as version of kv.", PAIRS)] = field(
+    config: Annotated[
+        dict[str, Any], Field("Mount settings, as for tune, such as default_lease_ttl and max_lease_ttl.", MAP)
+    ] = field(default_factory=dict)
+    options: Annotated[dict[str, str], Field("Engine options, such as version for the KV engine.", PAIRS)] = field(
         default_factory=dict
     )
     local: Annotated[bool, Field("Keep the mount out of replication.")] = False
     seal_wrap: Annotated[bool, Field("Request additional encryption with the seal.")] = False
     external_entropy_access: Annotated[bool, Field("Allow the engine to use the seal's source of entropy.")] = False
-    plugin_name: Annotated[str, Field("Older way to name the type, with type set to plugin.")] = ""
-    plugin_version: Annotated[str, Field("Version of the plugin to use; empty takes the one installed.")] = ""
+    plugin_name: Annotated[str, Field("Deprecated way to specify the type, when type is set to plugin.")] = ""
+    plugin_version: Annotated[str, Field("Version of the plugin to use. Defaults to the installed version.")] = ""
 
 
 class ConfigFields(Params, fields_of=MountConfig):
-    plugin_name: Annotated[str, Field("Older way to name the type.", deprecated=True)] = ""
+    plugin_name: Annotated[str, Field("Deprecated way to specify the type.", deprecated=True)] = ""
 
 
 class TuneParams(ConfigFields, MountPath):
-    description: Annotated[str, Field("What the mount is for, for people.")] = ""
+    description: Annotated[str, Field("Human-readable description of the mount.")] = ""
     options: Annotated[dict[str, str], Field("Options of the engine; merged with the existing ones.", PAIRS)] = field(
         default_factory=dict
     )
-    plugin_version: Annotated[str, Field("Version of the plugin to use; empty takes the one installed.")] = ""
+    plugin_version: Annotated[str, Field("Version of the plugin to use. Defaults to the installed version.")] = ""
 
 
 def _table_and_point(req: CoreRequest, p: MountPath) -> tuple[str, str]:
@@ -379,7 +379,7 @@ def _parse_lockout_config(raw: Mapping[str, Any]) -> dict[str, Any]:
         if "lockout_disable" in raw:
             settings["lockout_disable"] = parse_bool(raw["lockout_disable"])
         if min(settings.values(), default=0) < 0:
-            raise ValueError("a setting is negative")
+            raise ValueError("values must not be negative")
     except (TypeError, ValueError) as error:
         raise InvalidRequest(f"invalid user_lockout_config: {error}") from None
     return settings
@@ -436,7 +436,7 @@ async def _plugin_version_for_tune(view: ReadView, mount: Mount, version: str) -
     plugin.registration(version := normalize_version(version))
     if not entry.registered:
         raise InvalidRequest(
-            f"the program cannot read the data of {mount.point}, which the server's own engine has written: enable "
-            f"{entry.type} at another path"
+            f"an external plugin cannot read the data of {mount.point}, which the built-in engine wrote: "
+            f"enable {entry.type} at another path"
         )
     return version

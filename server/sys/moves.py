@@ -32,7 +32,9 @@ _MAX_WARNINGS = 5  # further warnings are only counted
 
 class MoveParams(Params):
     from_: Annotated[str, Field("Path of a secret or folder with its mount, such as secret/app.")] = ""
-    to: Annotated[str, Field("Its new path. A slash at the end: into this folder, under the same name.")] = ""
+    to: Annotated[
+        str, Field("Destination path. If it ends in a slash, the source is placed in that folder and keeps its name.")
+    ] = ""
 
 
 class _KvLocation(NamedTuple):
@@ -87,7 +89,10 @@ class MoveRoutes(SystemRoutes):
         """Copy the requested secret or folder. With ``remove``, also delete the source and move its grants."""
         source, target = self._resolve_location(req, "from", p.from_), self._resolve_location(req, "to", p.to)
         if source.engine.family != target.engine.family:
-            raise InvalidRequest(f"{source.point} and {target.point} have engines that cannot exchange secrets")
+            raise InvalidRequest(
+                f"secrets cannot be transferred between {source.point} and {target.point}: their engines are "
+                "incompatible"
+            )
         owner = req.caller.entity_id or req.caller.key
         transfer = _Transfer(self.server.bodies.for_body(_MAX_BYTES, authenticated=True), owner, remove=remove)
         try:
@@ -123,7 +128,7 @@ class MoveRoutes(SystemRoutes):
         target = target if target.is_folder else target.appended("/")
         names = await _list_recursively(source)
         if not names:
-            raise denied or InvalidRequest(f"there is no secret or folder at {source.path.rstrip('/')}")
+            raise denied or InvalidRequest(f"no secret or folder exists at {source.path.rstrip('/')}")
         if remove and target.path.startswith(source.path):
             raise InvalidRequest(f"{source.path} cannot be moved into itself")
         yielder = CooperativeYield()
@@ -151,7 +156,7 @@ class MoveRoutes(SystemRoutes):
         if not isinstance(mount.engine, KvBackend):
             raise InvalidRequest(f"{mount.point} is a mount of type {mount.entry.type}, whose data cannot be moved")
         if parameter == "to" and name and not all(name.removesuffix("/").split("/")):
-            raise InvalidRequest(f"{parameter}: a name in the path is empty")
+            raise InvalidRequest(f"{parameter}: the path contains an empty segment")
         caller = Subrequests(req, mount.point, stored_names=parameter == "from")
         return _KvLocation(mount.engine, PrefixView(req.root, mount.prefix), mount.point, name, caller, mount)
 
@@ -189,9 +194,11 @@ class _Transfer:
             await self._memory.record_received(self._size)
         omitted = ", ".join((*secret.omitted, *await new.engine.import_secret(new.name, secret, new.caller)))
         if omitted and self._remove:
-            raise PermissionDenied(f"permission denied: {old.path} would lose what you cannot read or write: {omitted}")
+            raise PermissionDenied(
+                f"permission denied: moving {old.path} would lose data that you cannot read or write: {omitted}"
+            )
         if omitted:
-            self._warnings.append(f"{new.path} lacks what you cannot read or write: {omitted}")
+            self._warnings.append(f"{new.path} was copied without the data that you cannot read or write: {omitted}")
         if self._remove:
             await old.engine.delete_moved_secret(old.name, old.caller)
         self.new_names[old.name] = new.name
@@ -246,6 +253,6 @@ async def _list_folder(folder: _KvLocation) -> list[str]:
 
 def _too_large_error() -> InvalidRequest:
     return InvalidRequest(
-        f"this is more than {_MAX_SECRETS} secrets or {_MAX_BYTES >> 20} MiB: move the folders in it one after the "
-        "other"
+        f"the request exceeds the limit of {_MAX_SECRETS} secrets or {_MAX_BYTES >> 20} MiB: move the "
+        "subfolders one at a time"
     )

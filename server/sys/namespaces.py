@@ -28,7 +28,7 @@ class NamespacePath(Params):
 
 class NamespaceParams(NamespacePath):
     custom_metadata: Annotated[
-        dict[str, Any], Field("Custom metadata: text values by name. In a patch, null removes a name.", MAP)
+        dict[str, Any], Field("Custom metadata, as key-value pairs of strings. In a patch, null removes a key.", MAP)
     ] = field(default_factory=dict)
     seal: Annotated[str, Field("Configuration of a separate seal. Not supported.")] = ""
     pgp_keys: Annotated[tuple[str, ...], Field("PGP keys for a separate seal. Not supported.")] = ()
@@ -36,12 +36,15 @@ class NamespaceParams(NamespacePath):
 
 class LockParams(Params):
     path: Annotated[
-        str, Field("Path of the namespace, relative to that of the request.", PATH_NAME, path=True, completes_path=True)
+        str,
+        Field("Path of the namespace, relative to the request's namespace.", PATH_NAME, path=True, completes_path=True),
     ] = ""
 
 
 class UnlockParams(LockParams):
-    unlock_key: Annotated[str, Field("The key from the answer to lock; not required with sudo.", sensitive=True)] = ""
+    unlock_key: Annotated[
+        str, Field("Key that was returned when the namespace was locked. Not required with sudo.", sensitive=True)
+    ] = ""
 
 
 class NamespaceRoutes(SystemRoutes):
@@ -156,7 +159,7 @@ def _validate_name(req: CoreRequest, name: str) -> str:
             )
     if not name or len(name) > _MAX_NAME_LENGTH or len(req.tenant.namespace.path) + len(name) >= _MAX_PATH_LENGTH:
         raise InvalidRequest(
-            f"a namespace name has 1 to {_MAX_NAME_LENGTH} characters, and its path at most {_MAX_PATH_LENGTH}"
+            f"a namespace name must have 1 to {_MAX_NAME_LENGTH} characters, and its path at most {_MAX_PATH_LENGTH}"
         )
     return name
 
@@ -168,11 +171,11 @@ def _validate_metadata(raw: Mapping[str, Any]) -> dict[str, str]:
     if not all(isinstance(value, str) for value in raw.values()):
         raise InvalidRequest("custom_metadata values must be strings")
     if len(raw) > _MAX_METADATA_ENTRIES:
-        raise InvalidRequest(f"custom_metadata has at most {_MAX_METADATA_ENTRIES} entries")
+        raise InvalidRequest(f"custom_metadata must have at most {_MAX_METADATA_ENTRIES} entries")
     for name, value in raw.items():
         if not name or len(name) > _MAX_KEY_LENGTH or len(value) > _MAX_VALUE_LENGTH:
             raise InvalidRequest(
-                f"custom_metadata has names of 1 to {_MAX_KEY_LENGTH} characters and values of at most "
+                f"custom_metadata keys must have 1 to {_MAX_KEY_LENGTH} characters, and values at most "
                 f"{_MAX_VALUE_LENGTH}"
             )
     return dict(raw)

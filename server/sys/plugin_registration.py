@@ -20,17 +20,21 @@ class RegisterParams(Params):
 
     name: Annotated[str, Field("Name of the plugin.")]
     type: Annotated[str, Field("Type of plugin: auth, database or secret.")] = ""
-    sha256: Annotated[str, Field("SHA-256 of the program.")] = ""
-    sha_256: Annotated[str, Field("Older name of sha256.", deprecated=True)] = ""
-    version: Annotated[str, Field("Version of the plugin. The default is the one that the program reports.")] = ""
-    command: Annotated[str, Field("File name of the program in the plugin directory, perhaps with arguments.")] = ""
-    args: Annotated[tuple[str, ...], Field("Arguments of the program.", STRINGS)] = ()
+    sha256: Annotated[str, Field("SHA-256 checksum of the plugin binary.")] = ""
+    sha_256: Annotated[str, Field("Deprecated alias of sha256.", deprecated=True)] = ""
+    version: Annotated[str, Field("Version of the plugin. Defaults to the version that the plugin reports.")] = ""
+    command: Annotated[
+        str, Field("File name of the plugin binary in the plugin directory, optionally followed by arguments.")
+    ] = ""
+    args: Annotated[tuple[str, ...], Field("Arguments to pass to the plugin.", STRINGS)] = ()
     env: Annotated[tuple[str, ...], Field(
-        "Environment variables of the program, as NAME=VALUE. They cannot be read again.", STRINGS
+        "Environment variables for the plugin, as NAME=VALUE. They cannot be read back.", STRINGS
     )] = ()  # fmt: skip
-    oci_image: Annotated[str, Field("Image with the plugin.")] = ""
+    oci_image: Annotated[str, Field("OCI image that contains the plugin.")] = ""
     runtime: Annotated[str, Field("Runtime for the image.")] = ""
-    oci: Annotated[bool, Field("Whether the plugin is an image that the configuration names, as in OpenBao.")] = False
+    oci: Annotated[bool, Field("Whether the plugin is an OCI image declared in the configuration, as in OpenBao.")] = (
+        False
+    )
     download: Annotated[bool, Field("Whether the server downloads the plugin.")] = False
 
 
@@ -45,8 +49,10 @@ def parse_registration(p: RegisterParams) -> tuple[Kind | None, str, catalog.Plu
     Raises InvalidRequest if the request is invalid.
     """
     if p.oci_image or p.runtime or p.oci or p.download:
-        raise InvalidRequest("plugins do not run in containers here, and are not downloaded: put the program into the "
-                             "plugin directory, and register it with command and sha256")  # fmt: skip
+        raise InvalidRequest(
+            "containerized plugins and plugin downloads are not supported: put the binary in the plugin "
+            "directory, and register it with command and sha256"
+        )
     sha256 = (p.sha256 or p.sha_256).lower()
     if not sha256:
         raise InvalidRequest("missing SHA-256 value")
@@ -96,8 +102,8 @@ async def detect_type_and_version(
                 f"({version})"
             )
         type_mismatch = kind is not None and info.kind not in (kind, None)
-        warnings = [f"the program is of the type {info.kind}, not {kind}"] if type_mismatch else []
+        warnings = [f"the plugin is of type {info.kind}, not {kind}"] if type_mismatch else []
         return kind or info.kind or candidate, version or reported, warnings
     if kind is None:
-        raise InvalidRequest(f"the type of the plugin is not known: register it at TYPE/{name[:64]} ({last_error})")
+        raise InvalidRequest(f"failed to detect the plugin type: register it at TYPE/{name[:64]} ({last_error})")
     return kind, version, [f"the plugin is registered, but does not work yet: {last_error}"]

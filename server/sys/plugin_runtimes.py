@@ -26,11 +26,11 @@ class RuntimeName(Params):
 
 
 class RuntimeParams(RuntimeName):
-    oci_runtime: Annotated[str, Field("OCI-compliant program that runs containers.")] = ""
-    cgroup_parent: Annotated[str, Field("Parent of the cgroups of containers.")] = ""
-    cpu_nanos: Annotated[int, Field("Limit of processor time, in billionths of a processor.")] = 0
-    memory_bytes: Annotated[int, Field("Limit of memory.")] = 0
-    rootless: Annotated[bool, Field("Whether the program runs without the rights of root.")] = False
+    oci_runtime: Annotated[str, Field("OCI-compliant container runtime.")] = ""
+    cgroup_parent: Annotated[str, Field("Parent cgroup for the containers.")] = ""
+    cpu_nanos: Annotated[int, Field("CPU limit, in billionths of a core.")] = 0
+    memory_bytes: Annotated[int, Field("Memory limit, in bytes.")] = 0
+    rootless: Annotated[bool, Field("Whether the container runtime runs as a non-root user.")] = False
 
 
 class PluginRuntimeRoutes(SystemRoutes):
@@ -54,7 +54,7 @@ class PluginRuntimeRoutes(SystemRoutes):
         containers.
         """
         _check_runtime(p)
-        raise InvalidRequest("a runtime would have no effect: plugins do not run in containers here")
+        raise InvalidRequest("a runtime would have no effect: containerized plugins are not supported")
 
     @delete("plugins/runtimes/catalog/{type}/{name}", sudo=True, writes=False, loses="nothing")
     async def deregister_runtime(self, req: CoreRequest, p: RuntimeName) -> None:

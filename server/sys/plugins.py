@@ -40,17 +40,17 @@ class PluginVersion(PluginName):
 class ReloadParams(Params):
     plugin: Annotated[str, Field("Plugin whose mounts to reload.")] = ""
     mounts: Annotated[tuple[str, ...], Field("Mounts to reload.")] = ()
-    scope: Annotated[str, Field("global: on all nodes.")] = ""
+    scope: Annotated[str, Field("Set to global to reload on all nodes.")] = ""
 
 
 class ReloadId(Params):
-    reload_id: Annotated[str, Field("The reload_id from the answer to the request.")] = ""
+    reload_id: Annotated[str, Field("The reload_id from the reload response.")] = ""
 
 
 class ReloadTypeParams(Params):
     type: Annotated[str, Field("Type of the plugin: auth, secret, database, or unknown for all of them.")]
     name: Annotated[str, Field("Name of the plugin, such as kv.")]
-    scope: Annotated[str, Field("global: on all nodes.")] = ""
+    scope: Annotated[str, Field("Set to global to reload on all nodes.")] = ""
 
 
 _MOUNT_TABLES = {"auth": ("auth",), "secret": ("mounts",), "unknown": ("auth", "mounts")}
@@ -284,7 +284,7 @@ class PluginRoutes(SystemRoutes):
         """Read the status of a reload. This always returns 404, because a reload completes before its response is
         sent.
         """
-        raise NotFound("a reload is complete when its request is answered, so there is no status")
+        raise NotFound("reloads complete before the response is sent, so there is no status to report")
 
     @update("plugins/reload/{type}/{name:some}", in_namespaces=True)
     async def reload_type(self, req: CoreRequest, p: ReloadTypeParams) -> Response:

@@ -41,7 +41,10 @@ class PolicyName(Params):
 
 
 class PolicyFolder(Params):
-    name: Annotated[str, Field("List only names that begin with this one and a slash.", _STORED_NAME, path=True)] = ""
+    name: Annotated[
+        str,
+        Field("Lists only policies whose names begin with this prefix followed by a slash.", _STORED_NAME, path=True),
+    ] = ""
 
     async def names(self, req: CoreRequest) -> list[str]:
         return await req.tenant.policies.names(req.root, self.name + "/" if self.name else "")
@@ -61,7 +64,10 @@ class PasswordPolicyParams(PolicyText, PasswordPolicyName):
 
 class PolicyParams(PolicyText):
     name: Annotated[str, Field("Name of the policy; not case-sensitive.", _NEW_NAME)]
-    cas: Annotated[int | None, Field("Version to replace; -1 if the policy must not exist.", INT)] = None
+    cas: Annotated[
+        int | None,
+        Field("Current version of the policy, for check-and-set. Use -1 if the policy must not exist yet.", INT),
+    ] = None
     cas_required: Annotated[bool, Field("Require cas for this write and all later ones.")] = False
     expiration: Annotated[float | None, Field("Time when the policy expires and is deleted.", MOMENT)] = None
     ttl: Annotated[int, Field("Lifetime of the policy, instead of expiration.", SECONDS)] = 0
@@ -72,7 +78,7 @@ class PolicyParams(PolicyText):
 
 
 class OldPolicyParams(PolicyParams):
-    rules: Annotated[str, Field("Older name of policy.", deprecated=True)] = ""
+    rules: Annotated[str, Field("Deprecated alias of policy.", deprecated=True)] = ""
 
 
 class PolicyRoutes(SystemRoutes):
@@ -146,7 +152,7 @@ class PolicyRoutes(SystemRoutes):
         if not text:
             raise InvalidRequest(_MISSING_POLICY_MESSAGE)
         if len(p.name) > _MAX_NAME_LENGTH:
-            raise InvalidRequest(f"the name of a policy has at most {_MAX_NAME_LENGTH} characters")
+            raise InvalidRequest(f"a policy name must have at most {_MAX_NAME_LENGTH} characters")
         policy = await req.tenant.policies.put(req.root, p.name, text, cas=p.cas, **_policy_settings(req, p))
         warnings = [*warnings, *policy.warnings, *await rules_without_effect(req.tenant.router, policy)]
         return Response(warnings=warnings) if warnings else None
@@ -181,7 +187,9 @@ class PolicyRoutes(SystemRoutes):
             raise InvalidRequest(f"unsupported entropy source {p.entropy_source[:64]}")
         req.tenant.passwords.put(req.root, p.name, decode_text(p.policy), p.entropy_source)
         if p.entropy_source == "seal":
-            return Response(warnings=["the seal is no source of entropy here, so passwords use that of the platform"])
+            return Response(
+                warnings=["the seal is not supported as an entropy source, so passwords use platform entropy"]
+            )
         return None
 
     @delete("policies/password/{name}", in_namespaces=True, loses="nothing")
@@ -270,7 +278,7 @@ def _ineffective_rule_warning(mount: Mount, path: str) -> str:
     if isinstance(engine, KvBackend):
         data, metadata = (point + api_path for api_path in (engine.data_path(rest), engine.metadata_path(rest)))
         return (
-            f'The rule for "{path}" has no effect, because {point} has version 2 of the kv engine. Use "{data}" for '
-            f'the data, and "{metadata}" to list and delete secrets.'
+            f'The rule for "{path}" has no effect, because {point} is a KV version 2 mount. Use "{data}" '
+            f'for the data, and "{metadata}" to list and delete secrets.'
         )
     return f'The rule for "{path}" has no effect, because the {mount.entry.type} engine at {point} has no such path.'

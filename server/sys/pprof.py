@@ -23,7 +23,7 @@ _profile_lock = asyncio.Lock()
 
 
 class ProfileName(Params):
-    name: Annotated[str, Field("goroutine, heap or profile.")]
+    name: Annotated[str, Field("Name of the profile: goroutine, heap or profile.")]
 
 
 class ProfileTime(Params):
@@ -55,7 +55,7 @@ class ProfileRoutes(SystemRoutes):
         if not 0 < p.seconds <= _MAX_PROFILE_SECONDS:
             raise InvalidRequest(f"seconds must be more than 0 and at most {_MAX_PROFILE_SECONDS:g}")
         if _profile_lock.locked():
-            raise RateLimited("a profile is being taken; try again when it is ready")
+            raise RateLimited("a profile is already running; try again when it has finished")
         async with _profile_lock:
             return _text_response(await asyncio.to_thread(profiles.cpu_profile, p.seconds))
 

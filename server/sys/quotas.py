@@ -20,7 +20,12 @@ class QuotaName(Params):
 
 
 class ScopeParams(QuotaName):
-    path: Annotated[str, Field("A namespace, a mount, or a path in one, which can end in *. Empty for all.")] = ""
+    path: Annotated[
+        str,
+        Field(
+            "Namespace, mount, or path in a mount to which the quota applies. May end in *. Empty for a global quota."
+        ),
+    ] = ""
 
 
 class RateLimitParams(ScopeParams, fields_of=RateLimit):
@@ -35,12 +40,12 @@ class QuotaConfigParams(Params):
         tuple[str, ...], Field("Prefixes of paths that are exempt from rate limits in every namespace.", STRINGS)
     ] = ()
     absolute_rate_limit_exempt_paths: Annotated[
-        tuple[str, ...], Field("More of these prefixes, which begin with the namespace.", STRINGS)
+        tuple[str, ...], Field("Path prefixes that are exempt from rate limits, including the namespace.", STRINGS)
     ] = ()
-    enable_rate_limit_audit_logging: Annotated[bool, Field("Whether refused requests are audited.")] = False
-    enable_rate_limit_response_headers: Annotated[bool, Field("Whether responses have headers about the limit.")] = (
-        False
-    )
+    enable_rate_limit_audit_logging: Annotated[
+        bool, Field("If true, requests that a rate limit rejects are written to the audit log.")
+    ] = False
+    enable_rate_limit_response_headers: Annotated[bool, Field("If true, responses include rate limit headers.")] = False
 
 
 class QuotaRoutes(SystemRoutes):
@@ -59,7 +64,9 @@ class QuotaRoutes(SystemRoutes):
     async def write_quota_config(self, req: CoreRequest, p: QuotaConfigParams) -> None:
         """Replace the settings that apply to all rate limit quotas. Omitted settings are reset to their defaults."""
         if len(p.rate_limit_exempt_paths) + len(p.absolute_rate_limit_exempt_paths) > _MAX_EXEMPT_PATHS:
-            raise InvalidRequest(f"at most {_MAX_EXEMPT_PATHS} paths can be exempt; end one in * to cover more")
+            raise InvalidRequest(
+                f"at most {_MAX_EXEMPT_PATHS} paths can be exempt; use a trailing * to match several paths"
+            )
         config = QuotaConfig(
             tuple(p.rate_limit_exempt_paths),
             p.enable_rate_limit_audit_logging,

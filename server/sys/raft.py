@@ -24,13 +24,13 @@ if TYPE_CHECKING:
 _JOIN_TOKEN_TTL_SECONDS = 3600
 
 _ALREADY_INITIALIZED_WARNING = (
-    "this node was initialized before, as a cluster of its own, and has not joined another one: for that, stop it,"
-    " empty its data directory, and start it again"
+    "this node is already initialized as its own cluster and has not joined another one: to join, stop "
+    "it, empty its data directory, and start it again"
 )
 
 
 class JoinParams(Params, fields_of=JoinTarget):
-    retry: Annotated[bool, Field("Try again until it succeeds.", BOOL)] = False
+    retry: Annotated[bool, Field("If true, retries until the join succeeds.", BOOL)] = False
     non_voter: Annotated[bool, Field("Join as a non-voter.", BOOL)] = False
 
 
@@ -42,7 +42,7 @@ class TokenParams(Params):
 
 
 class PeerParams(Params):
-    server_id: Annotated[str, Field("Id of the node.")] = ""
+    server_id: Annotated[str, Field("ID of the node.")] = ""
 
 
 class RemoveParams(PeerParams):
@@ -114,7 +114,7 @@ class RaftRoutes(SystemRoutes):
     async def make_join_token(self, req: CoreRequest, p: TokenParams) -> dict[str, Any]:
         """Create a token that lets one new node join without the unseal keys."""
         if not 0 < p.ttl <= 7 * 86400:
-            raise InvalidRequest("ttl: up to seven days")
+            raise InvalidRequest("ttl must be positive and at most seven days")
         token = await self.raft.admission.create_join_token(p.ttl)
         return {"join_token": token, "ttl": p.ttl}
 

@@ -71,7 +71,7 @@ class RawRoutes(SystemRoutes):
         """Write a storage entry."""
         old = await self._raw_value(req, p)
         if not p.path or len(p.path) > _MAX_KEY_LENGTH:
-            raise InvalidRequest(f"the key of an entry has 1 to {_MAX_KEY_LENGTH} characters")
+            raise InvalidRequest(f"the key must have 1 to {_MAX_KEY_LENGTH} characters")
         if p.compression_type not in ("", "none", "gzip"):
             raise InvalidRequest(f'invalid compression type "{p.compression_type[:64]}"')
         value = p.value.encode("utf-8", "surrogatepass")

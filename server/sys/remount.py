@@ -25,7 +25,7 @@ class RemountParams(Params):
 
 
 class MoveId(Params):
-    migration_id: Annotated[str, Field("The id from the answer to the move.")]
+    migration_id: Annotated[str, Field("Migration ID from the remount response.")]
 
 
 class RemountRoutes(SystemRoutes):

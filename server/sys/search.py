@@ -34,20 +34,23 @@ _MAX_QUERY_LENGTH = 1000
 
 class SearchParams(Params):
     query: Annotated[str, Field(
-        "Words that are all in the path or the custom metadata of a secret, in any order and letter case."
+        "Words that must all appear in a secret's path or custom metadata, in any order. Not "
+        "case-sensitive."
     )] = ""  # fmt: skip
     data: Annotated[bool, Field(
-        "Also search the user names and addresses in the data of secrets. An answer has them as data."
+        "If true, also searches usernames and addresses in secret data, and returns them in the data "
+        "field."
     )] = False  # fmt: skip
     folder: Annotated[str, Field("Search only in this folder, such as secret/shop.")] = ""
     expires_within: Annotated[int, Field(
-        "Find only secrets whose custom metadata expires has a date before the end of this time.", SECONDS
+        'Returns only secrets whose "expires" custom metadata is a date before the end of this duration.', SECONDS
     )] = 0  # fmt: skip
     invalid_names: Annotated[bool, Field(
         "Find only secrets that an earlier release has stored under an invalid name. Rename them with sys/move."
     )] = False  # fmt: skip
     readable_by: Annotated[str, Field(
-        "Find only secrets that the entity with this ID can read. This needs the permissions of who-can."
+        "Returns only secrets that the entity with this ID can read. Requires the same permissions as "
+        "who-can."
     )] = ""  # fmt: skip
     limit: Annotated[int, Field(f"Find at most this many secrets, up to {_MAX_RESULTS}.")] = 100
 
@@ -68,9 +71,9 @@ class SearchRoutes(SystemRoutes):
     async def search(self, req: CoreRequest, p: SearchParams) -> Response:
         """Find secrets by name and custom metadata, in all mounts. Secrets that the caller may not see are left out."""
         if not 1 <= p.limit <= _MAX_RESULTS:
-            raise InvalidRequest(f"limit must be 1 to {_MAX_RESULTS}")
+            raise InvalidRequest(f"limit must be between 1 and {_MAX_RESULTS}")
         if len(p.query) > _MAX_QUERY_LENGTH:
-            raise InvalidRequest(f"query has more than {_MAX_QUERY_LENGTH} characters")
+            raise InvalidRequest(f"query must not be longer than {_MAX_QUERY_LENGTH} characters")
         words = p.query.lower().split()
         latest = self.clock.time() + p.expires_within if "expires_within" in p.given else None
         results, warnings = list[_SearchResult](), list[str]()
@@ -94,7 +97,7 @@ class SearchRoutes(SystemRoutes):
                     continue
                 result = replace(result, data=dict(line.split("=", 1) for line in logins.splitlines()))
             if len(results) == p.limit:
-                warnings.append(f"There are more than {p.limit} such secrets.")
+                warnings.append(f"There are more than {p.limit} matching secrets.")
                 break
             results.append(result)
         await _audit_results(results)

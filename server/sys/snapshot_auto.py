@@ -36,23 +36,27 @@ class ScheduleName(Params):
 class ScheduleParams(ScheduleName):
     interval: Annotated[int, Field("Time between snapshots, at least one minute.", SECONDS)] = 0
     retain: Annotated[int, Field("Number of snapshots to keep. 0 keeps all, without listing them.")] = 1
-    path_prefix: Annotated[str, Field("Folder for local snapshots, or prefix of names in the bucket.")] = ""
+    path_prefix: Annotated[str, Field("Directory for local snapshots, or object key prefix in the S3 bucket.")] = ""
     file_prefix: Annotated[str, Field("Prefix of file names.")] = "vault-snapshot"
     storage_type: Annotated[str, Field("Type of storage: local or aws-s3.")] = ""
-    local_max_space: Annotated[int, Field("Maximum bytes for all snapshots in the folder; 0 for no limit.")] = 0
+    local_max_space: Annotated[
+        int, Field("Maximum total size of the snapshots in the directory, in bytes; 0 for no limit.")
+    ] = 0
     aws_s3_bucket: Annotated[str, Field("Name of the bucket.")] = ""
     aws_s3_region: Annotated[str, Field("Region of the bucket.")] = ""
     aws_access_key_id: Annotated[
-        str, Field("Access key id; by default from the server's environment.", sensitive=True)
+        str, Field("AWS access key ID. Defaults to the value in the server's environment.", sensitive=True)
     ] = ""
-    aws_secret_access_key: Annotated[str, Field("Secret key for the access key id.", sensitive=True)] = ""
+    aws_secret_access_key: Annotated[str, Field("AWS secret access key.", sensitive=True)] = ""
     aws_session_token: Annotated[str, Field("Session token of temporary credentials.", sensitive=True)] = ""
     aws_s3_endpoint: Annotated[str, Field("Host of an S3-compatible service other than AWS.")] = ""
     aws_s3_disable_tls: Annotated[bool, Field("Connect without TLS.")] = False
     aws_s3_force_path_style: Annotated[bool, Field("Put the bucket name in the path, not in the host.")] = False
-    aws_s3_server_side_encryption: Annotated[bool, Field("Encrypt snapshots with keys of the bucket.")] = False
+    aws_s3_server_side_encryption: Annotated[
+        bool, Field("If true, uses S3 server-side encryption with bucket-managed keys.")
+    ] = False
     aws_s3_enable_kms: Annotated[bool, Field("Encrypt snapshots with KMS.")] = False
-    aws_s3_kms_key: Annotated[str, Field("Id of the KMS key.")] = ""
+    aws_s3_kms_key: Annotated[str, Field("ID of the KMS key.")] = ""
 
 
 class Dependencies(CommonDependencies, Protocol):
@@ -111,11 +115,11 @@ class SnapshotAutoRoutes(SystemRoutes):
         warnings = []
         if others:
             warnings.append(
-                f"The schedule {others[0]} has the same place and file_prefix, so each deletes the other's snapshots: "
-                "give one of them another file_prefix."
+                f"The schedule {others[0]} has the same destination and file_prefix, so each deletes the "
+                "other's snapshots: change the file_prefix of one of them."
             )
         if isinstance(target, LocalDirectory) and (obstacle := await asyncio.to_thread(target.write_error)):
-            warnings.append(f"No snapshot can be stored there now: {obstacle}.")
+            warnings.append(f"Snapshots cannot currently be stored at this destination: {obstacle}.")
         return Response(warnings=warnings) if warnings else None
 
     @delete("storage/raft/snapshot-auto/config/{name}", sudo=True, loses="nothing")
@@ -154,7 +158,7 @@ def _validate_schedule(values: dict[str, Any]) -> None:
     if values["interval"] < _MIN_INTERVAL_SECONDS:
         raise InvalidRequest(f"interval must be at least {_MIN_INTERVAL_SECONDS} seconds")
     if not 0 <= values["retain"] <= _MAX_RETAINED:
-        raise InvalidRequest(f"retain must be 1 to {_MAX_RETAINED}, or 0 to keep all")
+        raise InvalidRequest(f"retain must be between 1 and {_MAX_RETAINED}, or 0 to keep all")
     if values["local_max_space"] < 0:
         raise InvalidRequest("local_max_space must not be negative; 0 means no limit")
     if not _FILE_PREFIX_PATTERN.fullmatch(values["file_prefix"]):

@@ -61,13 +61,13 @@ def _route_classes() -> list[type[SystemRoutes]]:
 
 
 class System(*_route_classes(), SystemRoutes):  # type: ignore[misc]
-    help = "The server itself: its seal, mounts, policies and state."
+    help = "System endpoints for managing the server's seal, mounts, policies and state."
 
 
 class NamespaceSystem(System):
     """``sys/`` outside the root namespace, which has only the routes that are declared with ``in_namespaces``."""
 
-    help = "The namespace itself: its mounts, policies and state."
+    help = "System endpoints for managing the namespace's mounts, policies and state."
 
     @classmethod
     def offers(cls, declaration: Declaration) -> bool:

@@ -67,7 +67,7 @@ class UiHeaderRoutes(SystemRoutes):
         headers = await load_ui_headers(req.root)
         headers[name] = list(p.values)
         if len(headers) > _MAX_HEADERS:
-            raise InvalidRequest(f"there are {_MAX_HEADERS} headers already; delete one first")
+            raise InvalidRequest(f"the limit of {_MAX_HEADERS} headers has been reached; delete one first")
         self._put_ui_headers(req, headers)
         warning = f"overriding default {name} which is secure by default, proceed with caution"
         return Response(status=200, warnings=[warning] if name == "Content-Security-Policy" else [])

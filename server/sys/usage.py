@@ -88,6 +88,6 @@ async def watch(metrics: Metrics, current_namespaces: Callable[[], Namespaces | 
         try:
             latest = await measure(current_namespaces())
         except CaveauError as error:  # the server is being sealed, or the store is unavailable
-            _log.debug("tokens and entities were not counted: %s", error)
+            _log.debug("failed to count tokens and entities: %s", error)
         except Exception:
-            _log.exception("tokens and entities were not counted")
+            _log.exception("failed to count tokens and entities")

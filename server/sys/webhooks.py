@@ -27,7 +27,8 @@ class WebhookName(Params):
 
 class WebhookParams(WebhookName, fields_of=Webhook):
     take_over: Annotated[
-        bool, Field("Become the owner: from now on, the webhook gets the events that you may see, and no others.")
+        bool,
+        Field("If true, makes the caller the owner. The webhook then receives only events that the caller may see."),
     ] = False
 
 
@@ -74,7 +75,8 @@ class WebhookRoutes(SystemRoutes):
         webhooks, namespace, old = self._webhooks, req.tenant.namespace, req.existing
         if old is None and len(await stored_webhooks(namespace).names(req.root)) >= _MAX_WEBHOOKS:
             raise InvalidRequest(
-                f"there are {_MAX_WEBHOOKS} webhooks already: delete one, or give one more event_types"
+                f"the limit of {_MAX_WEBHOOKS} webhooks has been reached: delete one, or add event_types "
+                "to an existing one"
             )
         webhook = (old or Webhook()).changed(p)
         if old is None or p.take_over:
@@ -88,21 +90,23 @@ class WebhookRoutes(SystemRoutes):
             )
             owner = await Owner.load(req.tenant, webhook)
             if missing := set(webhook.event_types) - set(owner.types if owner else ()):
-                raise PermissionDenied(hint=f"this needs read for sys/events/subscribe/{min(missing)}")
+                raise PermissionDenied(
+                    hint=f"this request requires the read capability for sys/events/subscribe/{min(missing)}"
+                )
         elif replace(webhook, enabled=old.enabled) != old:
             await _require_owner_or_sudo(req, old)
         warnings = []
         if old is None or webhook.url != old.url:
             webhook = replace(webhook, id=random_id(_ID_LENGTH))
             if old is not None and (pending := webhooks.delivery(namespace, p.name).pending):
-                warnings.append(f"events that waited for the old url, and were deleted: {pending}")
+                warnings.append(f"pending events for the old url were deleted: {pending}")
         new = not webhook.secret
         if new:
             webhook = webhook.with_new_secret()
         stored_webhooks(namespace).put(req.root, p.name, webhook)
         req.on_commit(partial(webhooks.activate, namespace, p.name, webhook))
         if webhook.url.startswith("http:"):
-            warnings.append("url has no TLS: others on the network can read the events")
+            warnings.append("url does not use TLS: others on the network can read the events")
         if problem := await authorization_problem(req.tenant, webhook):
             warnings.append(f"{problem}; take_over=true makes you the owner")
         data = {"owner": await describe_owner(req.tenant, webhook)} | ({"secret": webhook.secret} if new else {})
@@ -124,6 +128,8 @@ async def _require_owner_or_sudo(req: CoreRequest, webhook: Webhook) -> None:
     """
     if not await is_owner(req.tenant, webhook, req.caller) and not uses_sudo(req):
         raise PermissionDenied(
-            hint="this webhook gets the events that somebody else may see: write take_over=true to become its owner, "
-            "or use a token with sudo for this path"
+            hint=(
+                "this webhook is owned by another user and receives the events that they may see: set "
+                "take_over=true to become its owner, or use a token with sudo for this path"
+            )
         )

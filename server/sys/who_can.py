@@ -45,8 +45,8 @@ _MAX_EXCLUDED: Final = 20  # warnings about holders whom a template value exclud
 
 class WhoCanParams(Params):
     path: Annotated[str, Field("The path, such as secret/data/app, or secret/app as in kv get.")] = ""
-    operation: Annotated[str, Field("create, read, update, patch, delete, list or scan.")] = "read"
-    policy: Annotated[str, Field("Instead of a path: a policy, to see who has it.")] = ""
+    operation: Annotated[str, Field("Operation to check: create, read, update, patch, delete, list or scan.")] = "read"
+    policy: Annotated[str, Field("Name of a policy whose holders to list. An alternative to path.")] = ""
 
 
 class WhoCanRoutes(SystemRoutes):
@@ -110,11 +110,11 @@ async def _holders_response(
         elif len(excluded) < _MAX_EXCLUDED:
             excluded.append(holder)
         if len(allowed) == _MAX_HOLDERS:
-            warnings = [f"There are more than {_MAX_HOLDERS}."]
+            warnings = [f"The list is truncated to {_MAX_HOLDERS} results."]
             break
     visible = await _filter_listable(req, allowed)
     if hidden := len(allowed) - len(visible):
-        warnings.append(f"{hidden} more {phrase}, but you may not list them.")
+        warnings.append(f"{hidden} more {phrase}, but you do not have permission to list them.")
     warnings += [
         f"Not {holder['kind']} {holder['name']}: {holder['why']}" for holder in await _filter_listable(req, excluded)
     ]

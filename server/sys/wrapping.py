@@ -17,7 +17,7 @@ class WrapParams(Params):
 
 
 class WrappedToken(Params):
-    token: Annotated[str, Field("The wrapping token; by default that of the request.", sensitive=True)] = ""
+    token: Annotated[str, Field("The wrapping token. Defaults to the request's token.", sensitive=True)] = ""
 
 
 class WrappingRoutes(SystemRoutes):

@@ -83,9 +83,9 @@ async def authorization_problem(tenant: Tenant, webhook: Webhook) -> str:
     """Return why the webhook does not get some or all of its events, or an empty string if it gets all."""
     owner = await Owner.load(tenant, webhook)
     if owner is None:
-        return "the webhook gets no events, because its owner is disabled or no longer exists"
+        return "the webhook receives no events, because its owner is disabled or no longer exists"
     if missing := [event_type for event_type in webhook.event_types if event_type not in owner.types]:
-        return f"the webhook does not get {', '.join(missing)}, because its owner may not subscribe to it"
+        return f"the webhook does not receive {', '.join(missing)}, because its owner lacks permission to subscribe"
     return ""
 
 

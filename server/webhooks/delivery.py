@@ -86,7 +86,7 @@ class Delivery:
     def overflow(self) -> None:
         """Count an event that is dropped because too many are pending."""
         if not self.lost:
-            _log.error("the webhook %s loses events, because too many are pending", self.name)
+            _log.error("webhook %s is dropping events, because too many are pending", self.name)
         self.lost += 1
 
     @property
@@ -129,7 +129,7 @@ class Delivery:
         accepted, _, id_ = key.removeprefix(self._folder).split(".")
         deadline = int(accepted) / 1000 + _MAX_EVENT_AGE_SECONDS
         try:
-            error = await self._send(id_, key) if now < deadline else "this has failed for a day"
+            error = await self._send(id_, key) if now < deadline else "delivery has been failing for a day"
             if not error:
                 await self._store.remove(key)
         except (Sealed, NotActive):  # the event stays stored for the next active server
@@ -140,11 +140,11 @@ class Delivery:
             return
         if not error:
             if self._error:
-                _log.info("the webhook %s works again", self.name)
+                _log.info("webhook %s has recovered", self.name)
             self._last_success, self._error = now, ""
         elif now < deadline:
             if not self._error and self.webhook.enabled:
-                _log.warning("the webhook %s has failed; its events will be posted again: %s", self.name, error)
+                _log.warning("delivery to webhook %s failed and will be retried: %s", self.name, error)
             self._last_failure, self._error = now, error
             # with jitter
             pause = _RETRY_DELAYS_SECONDS[min(attempts, len(_RETRY_DELAYS_SECONDS) - 1)] * (1 + randbelow(100) / 1000)
@@ -152,7 +152,7 @@ class Delivery:
             heappush(self._queue, (due, attempts + 1, key))
         else:
             self.lost += 1
-            _log.error("the webhook %s has lost an event: %s", self.name, error)
+            _log.error("webhook %s dropped an event: %s", self.name, error)
             with suppress(CaveauError):
                 await self._store.remove(key)
 
@@ -172,11 +172,11 @@ class Delivery:
                 "POST", webhook.url, headers=headers, body=body, timeout=_RESPONSE_TIMEOUT_SECONDS
             )
         except TransportError as error:
-            return f"no answer: {error}"
+            return f"no response: {error}"
         if response.status == _GONE:
-            _log.warning("the webhook %s is disabled, because its receiver answered that it is gone", self.name)
+            _log.warning("webhook %s was disabled, because its receiver returned 410 Gone", self.name)
             await self._disable()
-        return "" if 200 <= response.status < 300 else f"the receiver answered {response.status}"
+        return "" if 200 <= response.status < 300 else f"the receiver returned status {response.status}"
 
     # Authorization
 

@@ -36,24 +36,29 @@ class Webhook(Settings):
     ``creator`` are copied from the owner's token, and determine which events the webhook gets.
     """
 
-    url: Annotated[str, Field("Where events are posted, such as https://example.com/events.", LINE)] = ""
+    url: Annotated[str, Field("URL to which events are posted, such as https://example.com/events.", LINE)] = ""
     event_types: Annotated[
-        tuple[str, ...], Field("Types of these events, such as kv-v2/*. * stands for any text.")
+        tuple[str, ...], Field("Event types to deliver, such as kv-v2/*. Supports the * wildcard.")
     ] = ()
-    filter: Annotated[str, Field('Only events that pass this expression, such as operation != "delete".')] = ""
+    filter: Annotated[str, Field('Filter expression that events must match, such as operation != "delete".')] = ""
     namespaces: Annotated[
         tuple[str, ...],
-        Field("Also events of these namespaces below that of the webhook. * stands for any text."),
+        Field(
+            "Child namespaces whose events to include, relative to the webhook's namespace. Supports the * wildcard."
+        ),
     ] = ()
     secret: Annotated[
         str,
         Field(
-            "Key of the signatures: whsec_ and 24 to 64 random bytes in base64. Default: a new one, shown only once.",
+            "Signing key: whsec_ followed by 24 to 64 random bytes in base64. Defaults to a new key, "
+            "which is shown only once.",
             LINE,
             sensitive=True,
         ),
     ] = field(default="", repr=False)
-    enabled: Annotated[bool, Field("Whether events are posted. Those that happen meanwhile are left out.")] = True
+    enabled: Annotated[
+        bool, Field("If true, events are delivered. Events that occur while the webhook is disabled are skipped.")
+    ] = True
     id: str = ""
     home: str = ""
     policies: tuple[str, ...] = ()

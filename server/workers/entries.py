@@ -51,7 +51,7 @@ class RemoteStorage:
         """
         future: asyncio.Future[bytes | None] = asyncio.get_running_loop().create_future()
         if self._reader_task.done():
-            raise StoreError("the server does not answer its worker")
+            raise StoreError("the server process is not responding to its worker")
         self._pending.append(future)
         self._writer.write(orjson.dumps(request) + b"\n")
         return future
@@ -77,7 +77,7 @@ class RemoteStorage:
         finally:
             for future in self._pending:
                 if not future.done():
-                    future.set_exception(StoreError("the server does not answer its worker"))
+                    future.set_exception(StoreError("the server process is not responding to its worker"))
 
 
 async def serve_storage_requests(

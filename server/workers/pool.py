@@ -170,7 +170,7 @@ class WorkerPool(Events):
             except OSError:
                 control.close()
                 stream.close()
-                _log.error("the process that starts workers has ended: restart the server to get workers again")
+                _log.error("the process that starts workers has exited: restart the server to restore the workers")
                 return
         hello = {
             "log_levels": log_levels.snapshot(),
@@ -226,7 +226,7 @@ class WorkerPool(Events):
         """Handle the unexpected exit of a worker by scheduling its replacement."""
         if self._workers.get(worker.number) is worker:
             del self._workers[worker.number]
-            _log.error("worker process %d has ended unexpectedly; starting another one", worker.number)
+            _log.error("worker process %d exited unexpectedly; starting another one", worker.number)
             asyncio.get_running_loop().call_later(_RESTART_DELAY_SECONDS, self._start_missing_workers, self._namespaces)
 
 

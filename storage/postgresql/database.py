@@ -36,16 +36,19 @@ _COLUMNS_QUERY = (
 )
 
 _MESSAGES_BY_SQLSTATE = {
-    "08": "the connection broke",
-    "28": "the user or the password is wrong, or pg_hba.conf does not admit this server",
-    "3D000": "there is no such database: create it",
-    "42501": "the user lacks a permission: let it create tables in its schema, or create them and grant it all on them",
-    "42P01": "a table is missing: leave out skip_create_table, or create it",
+    "08": "the connection was lost",
+    "28": "the user or the password is wrong, or pg_hba.conf does not allow connections from this server",
+    "3D000": "the database does not exist: create it",
+    "42501": (
+        "the user lacks a permission: allow it to create tables in its schema, or create the tables and "
+        "grant it all privileges on them"
+    ),
+    "42P01": "a table is missing: remove skip_create_table, or create the table",
     "3F000": "there is no schema to create tables in: create it, or set the user's search_path",
     "53100": "the disk of the database is full",
     "53200": "the database is out of memory",
     "53300": "the database has too many connections: lower max_parallel, or raise its max_connections",
-    "25006": "the database is read-only: name the host of the primary in connection_url",
+    "25006": "the database is read-only: set connection_url to the primary",
     "57P01": "the database is shutting down",
     "57P02": "the database has crashed and is recovering",
     "57P03": "the database is starting up",
@@ -147,12 +150,12 @@ class Database:
         for name, expected in ((self.name, _COLUMNS), (self.leader_name, _LEADER_COLUMNS)):
             columns = await self._columns(name)
             if not columns:
-                raise StoreError(f"postgresql: the table {name} is missing: create it, or leave out skip_create_table")
+                raise StoreError(f"postgresql: the table {name} is missing: create it, or remove skip_create_table")
             if columns != expected:
-                raise StoreError(f"postgresql: {name} belongs to another program: choose another name")
+                raise StoreError(f"postgresql: {name} belongs to another application: choose another name")
         ((schema,),) = await self.fetch(f"SELECT schema FROM {self.leader_name}") or ((SCHEMA_VERSION,),)  # noqa: S608
         if schema > SCHEMA_VERSION:
-            raise StoreError(f"postgresql: written by a newer Caveau (schema {schema}): upgrade this one")
+            raise StoreError(f"postgresql: written by a newer Caveau (schema {schema}): upgrade this server")
         ((fsync,),) = await self.fetch("SHOW fsync")
         if fsync == "off":
             _log.warning("fsync is off in the database: a power failure can lose acknowledged writes")
@@ -181,7 +184,9 @@ class Database:
 def quote_identifier(name: str) -> str:
     """Quote an SQL identifier. Raises InvalidRequest if it is empty, too long or contains NUL."""
     if not name or "\0" in name or len(name.encode()) > _MAX_IDENTIFIER_BYTES:
-        raise InvalidRequest(f'storage "postgresql": a table\'s name has 1 to {_MAX_IDENTIFIER_BYTES} bytes: {name!r}')
+        raise InvalidRequest(
+            f'storage "postgresql": a table name must be 1 to {_MAX_IDENTIFIER_BYTES} bytes long: {name!r}'
+        )
     return '"' + name.replace('"', '""') + '"'
 
 

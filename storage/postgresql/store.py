@@ -131,9 +131,7 @@ class PostgresqlStore:
                 retries -= 1
                 if logged_reason != str(reason):
                     logged_reason = str(reason)
-                    _log.info(
-                        "this server waits until it can %s: %s", "lead" if self._waits else "start", logged_reason
-                    )
+                    _log.info("this server is waiting to %s: %s", "lead" if self._waits else "start", logged_reason)
                 await asyncio.sleep(_OPEN_RETRY_SECONDS)
         except BaseException:
             await self._database.close()

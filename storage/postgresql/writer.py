@@ -103,7 +103,7 @@ class Writer:
         """
         connection = await self._connect()
         if connection is None:
-            raise StoreInUse("postgresql: another server has the store in use: stop that one, or set ha_enabled")
+            raise StoreInUse("postgresql: the store is in use by another server: stop that server, or set ha_enabled")
         try:
             self._epoch, self._last_group = await self._query_leader_row(connection, self._new_epoch_sql)
         except BaseException:
@@ -172,7 +172,7 @@ class Writer:
                     self._drop(connection, error)
                     raise
                 if not written:
-                    raise self._step_down("another server has taken the lead")
+                    raise self._step_down("another server has become the leader")
                 self._last_contact = asyncio.get_running_loop().time()
                 break
         finally:
@@ -204,7 +204,7 @@ class Writer:
                     self._backend_pid,
                 )
             elif self._epoch:
-                self._step_down("another server has taken the lead")
+                self._step_down("another server has become the leader")
         except BaseException:
             await _terminate(connection)
             raise
@@ -244,11 +244,11 @@ class Writer:
         self._reason = self._database.to_store_error(error)
         self._down.set()
         self._closing.spawn(_terminate(connection))
-        _log.warning("the connection for writing broke, reconnecting: %s", self._reason)
+        _log.warning("lost the write connection, reconnecting: %s", self._reason)
 
     def _step_down(self, reason: str) -> StoreError:
         """Give up the leadership permanently, wake all waiters, and return the error that explains why."""
-        self._lost = self._lost or StoreError(f"postgresql: this server does not lead any more: {reason}")
+        self._lost = self._lost or StoreError(f"postgresql: this server is no longer the leader: {reason}")
         if self._connection is not None:
             self._drop(self._connection, self._lost)
         self._up.set()
@@ -284,7 +284,7 @@ class Writer:
         """Record why reconnecting failed, for the log and for the requests that fail meanwhile."""
         reason = self._database.to_store_error(error)
         if str(reason) != str(self._reason):
-            _log.warning("still without a connection for writing: %s", reason)
+            _log.warning("failed to re-establish the write connection: %s", reason)
         self._reason = reason
 
     async def _wait_down(self) -> None:
@@ -310,7 +310,7 @@ class Writer:
         """Reconnect and reacquire the lock. Step down if another server has been leader, or if commits were lost."""
         connection = await self._connect()
         if connection is None:
-            self._record_failure(StoreUnreachable("postgresql: another connection holds the lock for writing"))
+            self._record_failure(StoreUnreachable("postgresql: another connection holds the write lock"))
             return
         try:
             epoch, recorded = await self._query_leader_row(connection, self._state_sql)
@@ -318,12 +318,14 @@ class Writer:
             await _terminate(connection)
             raise
         if epoch != self._epoch:
-            self._step_down("another server has led meanwhile")
+            self._step_down("another server was the leader in the meantime")
         elif not self._last_group <= recorded <= self._last_group + self._sending:
-            self._step_down("the database lacks what it had acknowledged: was it restored, or a replica promoted?")
+            self._step_down(
+                "the database has lost acknowledged writes: it may have been restored, or a replica promoted"
+            )
         else:
             self._use_connection(connection, recorded)
-            _log.info("connected again")
+            _log.info("reconnected to the database")
             return
         await _terminate(connection)
 

@@ -48,7 +48,7 @@ _QUORUM_TIMEOUT_SECONDS = 5.0
 _QUORUM_POLL_INTERVAL_SECONDS = 0.01
 _DISK_RETRY_INTERVAL_SECONDS = 2.0
 _MAX_PROMOTION_LAG_ENTRIES = 1000
-_DISK_FULL_HINT = f"It goes on by itself once there is room for {SEGMENT_BYTES >> 20} MiB"
+_DISK_FULL_HINT = f"The node resumes automatically once there is free space for {SEGMENT_BYTES >> 20} MiB"
 
 
 class Driver:
@@ -137,7 +137,7 @@ class Driver:
                 async with asyncio.timeout(_SHUTDOWN_TRANSFER_TIMEOUT_SECONDS):
                     await self.transfer_leadership()
             except (MembershipRefused, TimeoutError) as error:
-                _log.info("leadership is not handed over: %s", error)
+                _log.info("leadership was not transferred: %s", error)
         self._closing.set()
         self._node_loop.wake()
         if self._task is not None:
@@ -167,7 +167,7 @@ class Driver:
                 await self._storage.mark_removed(error.index)
                 self._fail_as_removed()
             except Exception as error:
-                _log.exception("a round of the cluster's log failed")
+                _log.exception("the Raft loop failed")
                 self._fail(f"{type(error).__name__}: {error}")
             await self._transport.close()
             if not (can_resume and await self._resume()):
@@ -180,7 +180,7 @@ class Driver:
         if log is None:
             return False
         self._failure = ""
-        _log.warning("there is room on the disk again: this node goes on")
+        _log.warning("disk space is available again: this node is resuming")
         node_loop = self._create_node_loop(log)
         while not await self._try_start_transport(node_loop):
             if not await self._wait_before_retry():
@@ -192,7 +192,7 @@ class Driver:
         try:
             await self._transport.start(node_loop)
         except OSError as error:
-            _log.error("this node cannot go on yet: %s", error)
+            _log.error("this node cannot resume yet: %s", error)
             return False
         return True
 
@@ -208,7 +208,7 @@ class Driver:
     def _fail(self, reason: str) -> None:
         """Mark the node as failed, fail all waiting requests, and notify the listeners."""
         self._failure = reason
-        _log.critical("this node has stopped taking part in the cluster: %s", reason)
+        _log.critical("this node has stopped participating in the cluster: %s", reason)
         error = StoreError(reason)
         self._group_commit.fail_queued(error)
         self._raft.fail(error)
@@ -218,8 +218,8 @@ class Driver:
         """Mark the node as removed from the cluster, and fail with instructions for joining again."""
         self._removed = True
         self._fail(
-            f"node {self._node_id} was removed from the cluster, and keeps what it has. To let it join again, stop it,"
-            f" empty {self._path}, and start it"
+            f"node {self._node_id} was removed from the cluster; its local data is retained. To rejoin, "
+            f"stop it, empty {self._path}, and start it"
         )
 
     @property
@@ -407,8 +407,8 @@ class Driver:
                 return
             if now > deadline:
                 raise MembershipRefused(
-                    f"the cluster would have no majority without node {node_id}, because it does not hear from"
-                    f" {', '.join(unresponsive)}: first start what is missing, or remove it"
+                    f"the cluster would lose quorum without node {node_id}, because there is no response "
+                    f"from {', '.join(unresponsive)}: first start or remove the unresponsive nodes"
                 )
             await asyncio.sleep(_QUORUM_POLL_INTERVAL_SECONDS)
 

@@ -50,8 +50,9 @@ class GroupCommit:
         """Raise Overloaded if too many batches or bytes are waiting to be committed."""
         if self.uncommitted_batches >= _MAX_UNCOMMITTED_BATCHES or self._uncommitted_bytes >= _MAX_UNCOMMITTED_BYTES:
             raise Overloaded(
-                f"{self.uncommitted_batches} writes of {self._uncommitted_bytes >> 10} KiB wait to be committed"
-                " already, and a majority of the cluster may be gone: nothing was written, try again"
+                f"{self.uncommitted_batches} writes ({self._uncommitted_bytes >> 10} KiB) are already "
+                "waiting to be committed, and the cluster may have lost quorum: nothing was written, try "
+                "again"
             )
 
     def add(self, batch: Batch) -> asyncio.Future[int]:

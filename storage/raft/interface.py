@@ -109,7 +109,7 @@ class NotLeader(StoreError):
     status = 503
 
     def __init__(self, leader: Server | None) -> None:
-        hint = f"it is {leader.id} at {leader.address}" if leader else "none is known at the moment"
+        hint = f"the leader is {leader.id} at {leader.address}" if leader else "no leader is currently known"
         super().__init__(f"this node is not the leader of the cluster: {hint}")
         self.leader = leader
 

@@ -89,7 +89,7 @@ class NodeStorage:
                 await self.close_log(failed_log, ignore_errors=True)
                 return await asyncio.to_thread(self._recover_after_full_disk, disk, failed_log)
             except StoreError as error:
-                _log.error("this node cannot go on yet: %s", error)
+                _log.error("this node cannot resume yet: %s", error)
         return None
 
     async def close_log(self, log: RaftLog, *, ignore_errors: bool) -> None:
@@ -160,7 +160,7 @@ class NodeStorage:
             finally:
                 os.close(descriptor)
         except OSError as error:
-            _log.error("it cannot be noted that this node was removed: %s: %s", self._path, error.strerror)
+            _log.error("failed to record that this node was removed: %s: %s", self._path, error.strerror)
 
 
 def recover_log(wal: Wal, state_machine: StateMachine) -> RaftLog:
@@ -175,9 +175,9 @@ def recover_log(wal: Wal, state_machine: StateMachine) -> RaftLog:
         return log
     if entries and log.first_index > state_machine.index:
         raise StoreError(
-            f"the state of this node ends at entry {state_machine.index}, and its log begins only at"
-            f" {log.first_index}: one of them is an old copy. Remove this node from the cluster, empty its directory"
-            " and let it join anew"
+            f"the state of this node ends at entry {state_machine.index}, but its log begins at "
+            f"{log.first_index}: one of them is an old copy. Remove this node from the cluster, empty "
+            "its data directory and rejoin it"
         )
     # The state machine may be ahead of the log in two cases: the node is new, or it crashed between installing a
     # snapshot and resetting the log.
@@ -186,6 +186,7 @@ def recover_log(wal: Wal, state_machine: StateMachine) -> RaftLog:
         return log
     log_end = f"ends at entry {log.last_index}" if entries else "is empty"
     raise StoreError(
-        f"the log of this node {log_end}, but entry {state_machine.index} was applied: its end is lost, and with it"
-        " what this node has promised to others. Remove it from the cluster, empty its directory and let it join anew"
+        f"the log of this node {log_end}, but entry {state_machine.index} was applied: acknowledged "
+        "entries have been lost. Remove this node from the cluster, empty its data directory and rejoin "
+        "it"
     )

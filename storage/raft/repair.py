@@ -43,7 +43,7 @@ def force(path: Path, servers: Sequence[Server]) -> Position:
     data.
     """
     if not any(server.voter for server in servers):
-        raise StoreError("a cluster needs a voter")
+        raise StoreError("a cluster needs at least one voter")
     with _open_node(path) as (log, state_machine):
         unapplied = [entry for entry in log.entries if entry.index > state_machine.index]
         state_machine.apply(to_updates(unapplied))
@@ -59,7 +59,7 @@ def force(path: Path, servers: Sequence[Server]) -> Position:
 def _open_node(path: Path) -> Iterator[tuple[RaftLog, SqliteStateMachine]]:
     """Lock a node's directory, and open its log and state machine for the duration of the block."""
     if not path.is_dir():
-        raise StoreError(f"{path}: there is no node's directory")
+        raise StoreError(f"{path}: Raft data directory not found")
     with closing(Directory(path)) as disk, closing(SqliteStateMachine(path)) as state_machine:
         state_machine.open()
         log = recover_log(Wal(disk), state_machine)

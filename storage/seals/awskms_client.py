@@ -53,7 +53,9 @@ class AwsKms:
         timeout. Raises InvalidRequest if a setting is invalid.
         """
         if bool(access_key) != bool(secret_key):
-            raise InvalidRequest("access_key and secret_key go together: in the configuration or in the environment")
+            raise InvalidRequest(
+                "access_key and secret_key must be set together, in the configuration or in the environment"
+            )
         if not access_key:
             check_recipients("AWS", *filter(None, [endpoint]), allowed=server_credentials)
         try:
@@ -110,7 +112,7 @@ class AwsKms:
             raise StoreError(f"AWS KMS cannot be reached: {error}") from None
         result = parse_object(response.body)
         if result is None:
-            raise StoreError(f"AWS KMS answered {response.status} without a JSON object")
+            raise StoreError(f"AWS KMS returned status {response.status} without a JSON object")
         if response.status != 200:
             code, reason = result.get("__type"), result.get("message") or result.get("Message")
             # The lines after the first one repeat the request, including its session token

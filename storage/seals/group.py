@@ -74,7 +74,7 @@ class SealGroup:
             return await next(iter(self._seals.values())).wrap(plaintext)
         wrapped, failures = await _gather_by_name({name: seal.wrap(plaintext) for name, seal in self._seals.items()})
         for name, error in failures.items():
-            _log.warning("the seal %s cannot open this server for now: %s", name, error)
+            _log.warning("seal %s is currently unable to unseal this server: %s", name, error)
         if not wrapped:
             raise _combine_errors(failures)
         return _MAGIC + orjson.dumps({name: b64encode(part).decode() for name, part in wrapped.items()})
@@ -94,7 +94,8 @@ class SealGroup:
                 failures[name] = error
         if not failures:
             raise WrongSealKey(
-                f"it was wrapped by {_format_names(parts)}, and the configuration has {_format_names(self._seals)}"
+                f"the value was wrapped by {_format_names(parts)}, but the configuration has "
+                f"{_format_names(self._seals)}"
             )
         raise _combine_errors(failures)
 
@@ -152,7 +153,7 @@ def _split_by_seal(wrapped: bytes) -> dict[str, bytes]:
     try:
         return {name: base64text.decode(part) for name, part in orjson.loads(wrapped[len(_MAGIC) :]).items()}
     except (ValueError, TypeError, AttributeError, InvalidRequest):
-        raise WrongSealKey("what is stored is damaged") from None
+        raise WrongSealKey("the stored value is damaged") from None
 
 
 def _combine_errors(failures: Mapping[str, StoreError]) -> StoreError:
@@ -165,7 +166,7 @@ def _combine_errors(failures: Mapping[str, StoreError]) -> StoreError:
     text = "; ".join(f"{name}: {error}" for name, error in failures.items())
     if all(isinstance(error, WrongSealKey) for error in failures.values()):
         return WrongSealKey(text)
-    return StoreError(f"no seal could open this server: {text}")
+    return StoreError(f"no seal could unseal this server: {text}")
 
 
 def _format_names(names: Mapping[str, object]) -> str:

@@ -46,7 +46,7 @@ class KmsSeal(ABC):
         name = key.encode()
         wrapped = _VERSION + len(name).to_bytes(2, "big") + name + ciphertext
         if await self.unwrap(wrapped) != plaintext:  # the server could not unseal without permission to decrypt
-            raise StoreError(f'seal "{self.type}" does not decrypt what it has encrypted')
+            raise StoreError(f'seal "{self.type}" failed to decrypt its own ciphertext')
         return wrapped
 
     async def unwrap(self, wrapped: bytes) -> bytes:
@@ -79,14 +79,12 @@ class KmsSeal(ABC):
             async with asyncio.timeout(_OPERATION_TIMEOUT_SECONDS):
                 return await asyncio.to_thread(operation)
         except TimeoutError:
-            raise StoreError(
-                f'seal "{self.type}" has had no answer for {_OPERATION_TIMEOUT_SECONDS:g} seconds'
-            ) from None
+            raise StoreError(f'seal "{self.type}" timed out after {_OPERATION_TIMEOUT_SECONDS:g} seconds') from None
 
 
 def _parse_wrapped(wrapped: bytes) -> tuple[str, bytes]:
     """Split a wrapped value into the key's name and the ciphertext. Raises WrongSealKey if it is malformed."""
     end = 3 + int.from_bytes(wrapped[1:3], "big")
     if wrapped[:1] != _VERSION or len(wrapped) <= end:
-        raise WrongSealKey("what is stored was not wrapped by this seal, or was cut short")
+        raise WrongSealKey("the stored value was not wrapped by this seal, or is truncated")
     return wrapped[3:end].decode(errors="replace"), wrapped[end:]

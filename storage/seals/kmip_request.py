@@ -48,7 +48,7 @@ class KmipError(StoreError):
     """The KMIP server returned an error."""
 
     def __init__(self, reason: ResultReason, message: str) -> None:
-        super().__init__(f"the KMIP server answered {reason.name}: {message}")
+        super().__init__(f"the KMIP server returned {reason.name}: {message}")
         self.reason = reason
 
 

@@ -48,7 +48,7 @@ class OciRequestSigner:
         except TypeError as error:  # the pass phrase is missing, or the key needs none
             raise ValueError(f"{profile['key_file']}: {error}") from None
         if not isinstance(key, RSAPrivateKey):
-            raise ValueError(f"{profile['key_file']} is no RSA key")
+            raise ValueError(f"{profile['key_file']} is not an RSA key")
         return cls(f"{profile['tenancy']}/{profile['user']}/{profile['fingerprint']}", key)
 
     def headers(self, method: str, url: str, body: bytes, date: str) -> dict[str, str]:

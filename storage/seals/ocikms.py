@@ -38,10 +38,10 @@ class OciKmsSeal(KmsSeal):
         use_api_key = settings.text("auth_type_api_key")
         settings.finish()
         if urlsplit(endpoint).scheme not in ("http", "https"):
-            raise InvalidRequest("crypto_endpoint is a URL, https://...")
+            raise InvalidRequest("crypto_endpoint must be a URL, such as https://...")
         try:
             if not parse_bool(use_api_key):
-                raise InvalidRequest('auth_type_api_key has to be "true": instance principals are not supported')
+                raise InvalidRequest('auth_type_api_key must be "true": instance principals are not supported')
         except ValueError as error:
             raise InvalidRequest(f"auth_type_api_key: {error}") from None
         return cls(key, endpoint)
@@ -70,7 +70,7 @@ class OciKmsSeal(KmsSeal):
         try:
             return OciRequestSigner.from_profile()
         except (OSError, ValueError) as error:
-            raise StoreError(f"Oracle's credentials cannot be used: {error}") from None
+            raise StoreError(f"the OCI credentials cannot be used: {error}") from None
 
     def _call(self, operation: str, body: Mapping[str, str]) -> rest.JsonResponse:
         """Send a signed request for a KMS operation, and return the response."""

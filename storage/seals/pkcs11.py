@@ -52,7 +52,7 @@ class Pkcs11Seal(KmsSeal):
         with extra("pkcs11", 'seal "pkcs11"'):
             from . import pkcs11_key as keys
         if digest not in keys.HASHES:
-            raise InvalidRequest(f"rsa_oaep_hash is one of {', '.join(keys.HASHES)}")
+            raise InvalidRequest(f"rsa_oaep_hash must be one of {', '.join(keys.HASHES)}")
         try:
             key_spec = keys.KeySpec(
                 label=label, id=_normalize_hex_id(key_id), mechanism=keys.parse_mechanism(mechanism), hash=digest,

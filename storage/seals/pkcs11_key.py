@@ -61,7 +61,7 @@ class KeySpec:
         try:
             return cls(**dict(parse_qsl(text)))
         except TypeError:
-            raise WrongSealKey("a newer Caveau has wrapped it") from None
+            raise WrongSealKey("the value was wrapped by a newer Caveau") from None
 
     def resolve(self, session: Session, *, generate: bool) -> Self:
         """Return a copy whose mechanism suits the key in the token, unless one was configured.
@@ -130,7 +130,7 @@ class KeySpec:
                 parameter = (*HASHES[self.hash][1:], None)
             return bytes(key.decrypt(ciphertext, mechanism=Mechanism[self.mechanism], mechanism_param=parameter))
         except PKCS11Error as error:  # the error differs between modules
-            raise WrongSealKey(f"the token does not decrypt it: {type(error).__name__}") from None
+            raise WrongSealKey(f"the token failed to decrypt the value: {type(error).__name__}") from None
 
     def _hmac_key(self, session: Session) -> Any:
         return _find_key(session, ObjectClass.SECRET_KEY, self.hmac_label, self.hmac_id)
@@ -142,7 +142,7 @@ def parse_mechanism(text: str) -> str:
     if name[:1].isdigit():
         name = _MECHANISMS_BY_CODE.get(int(name, 0), name)
     if name and name not in _MECHANISMS_BY_CODE.values():
-        raise ValueError(f"mechanism is one of {', '.join(_MECHANISMS_BY_CODE.values())}, not {text}")
+        raise ValueError(f"mechanism must be one of {', '.join(_MECHANISMS_BY_CODE.values())}, not {text}")
     return name
 
 

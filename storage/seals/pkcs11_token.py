@@ -39,7 +39,7 @@ class Pkcs11Token:
         if self._pin_error:
             raise StoreError(self._pin_error)
         if not _session_lock.acquire(timeout=REQUEST_SECONDS):
-            raise StoreError(f"{self._library} has not answered an earlier request yet")
+            raise StoreError(f"{self._library} is still processing an earlier request")
         try:
             module = pkcs11.lib(self._library)
             try:
@@ -49,7 +49,7 @@ class Pkcs11Token:
                 module.finalize()
         except pkcs11.PinIncorrect:
             # A token locks itself after a few wrong PINs
-            self._pin_error = "the token refuses the PIN, which is not tried again before a restart"
+            self._pin_error = "the token rejected the PIN; it will not be retried until the server restarts"
             raise StoreError(self._pin_error) from None
         except pkcs11.PKCS11Error as error:
             raise StoreError(f"{self._library}: {str(error) or type(error).__name__}") from None

@@ -65,7 +65,7 @@ def text_field(response: Mapping[str, Any], name: str) -> str:
     """Return a required string field of a response. Raises StoreError if it is missing."""
     value = response.get(name)
     if not isinstance(value, str) or not value:
-        raise StoreError(f"the answer of the key service has no {name}")
+        raise StoreError(f"the response from the key service is missing {name}")
     return value
 
 

@@ -31,7 +31,7 @@ class ShamirSeal:
     def __init__(self, key: bytes | None = None) -> None:
         """Create the seal. Without a key, it cannot wrap or unwrap. Raises InvalidRequest if the key size is wrong."""
         if key is not None and len(key) != KEY_SIZE:
-            raise InvalidRequest(f"an unseal key has {KEY_SIZE} bytes, not {len(key)}")
+            raise InvalidRequest(f"an unseal key must be {KEY_SIZE} bytes, not {len(key)}")
         self._key = None if key is None else AESGCM(key)
 
     @classmethod
@@ -50,7 +50,7 @@ class ShamirSeal:
 
     async def unwrap(self, wrapped: bytes) -> bytes:
         if not self.has_wrapped(wrapped):
-            raise StoreError("the wrapped root key has a form of a newer Caveau, or is damaged")
+            raise StoreError("the wrapped root key was written by a newer Caveau, or is damaged")
         try:
             return self._cipher().decrypt(wrapped[1:13], wrapped[13:], _CONTEXT)
         except (InvalidTag, ValueError):

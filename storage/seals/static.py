@@ -46,13 +46,13 @@ class StaticSeal:
         source = settings.text("previous_key", "VAULT_STATIC_SEAL_PREVIOUS_KEY", environment_first=True)
         settings.finish()
         if bool(previous) != bool(source):
-            raise InvalidRequest("previous_key and previous_key_id go together")
+            raise InvalidRequest("previous_key and previous_key_id must be set together")
         if previous == current:
-            raise InvalidRequest("previous_key_id and current_key_id name different keys")
+            raise InvalidRequest("previous_key_id and current_key_id must be different")
         if previous:
             keys[previous] = _read_key("previous_key", source)
         if max(len(name.encode()) for name in keys) > 255:
-            raise InvalidRequest("the id of a key has 255 bytes at most")
+            raise InvalidRequest("a key ID must be at most 255 bytes")
         return cls(current, keys)
 
     async def wrap(self, plaintext: bytes) -> bytes:
@@ -68,7 +68,7 @@ class StaticSeal:
             )
         except (InvalidTag, ValueError):
             raise WrongSealKey(
-                f"the store was sealed with another key {name!r} than that in the configuration, or is damaged"
+                f"the configured key {name!r} is not the key that sealed the store, or the store is damaged"
             ) from None
 
     async def unwrap_old(self, key_id: str, ciphertext: bytes) -> bytes:
@@ -78,7 +78,7 @@ class StaticSeal:
         try:
             return self._key(key_id).decrypt(ciphertext[:_NONCE_SIZE], ciphertext[_NONCE_SIZE:], None)
         except (InvalidTag, ValueError):
-            raise WrongSealKey(f"the old server had another key {key_id!r}") from None
+            raise WrongSealKey(f"the old server used a different key {key_id!r}") from None
 
     async def is_current(self, wrapped: bytes) -> bool:
         return self._parse_key_name(wrapped)[0] == self._current
@@ -97,7 +97,7 @@ class StaticSeal:
         """Return the cipher for the key ``name``. Raises WrongSealKey if it is not configured."""
         if name not in self._keys:
             configured = " and ".join(map(repr, self._keys))
-            raise WrongSealKey(f"the store was sealed with the key {name!r}, and the configuration has {configured}")
+            raise WrongSealKey(f"the store was sealed with the key {name!r}, but the configuration has {configured}")
         return self._keys[name]
 
 
@@ -120,8 +120,8 @@ def _read_key(setting: str, source: str) -> bytes:
         raise InvalidRequest(f"{setting}: {error.filename}: {error.strerror}") from None
     key = _decode_key(raw)
     if key is None:
-        hint = "" if location else "; for a key in a file, write file:///PATH"
-        raise InvalidRequest(f"{setting}: a key has {_KEY_SIZE} bytes, as they are, in hex or in base64{hint}")
+        hint = "" if location else "; to read the key from a file, use file:///PATH"
+        raise InvalidRequest(f"{setting}: the key must be {_KEY_SIZE} bytes, either raw, in hex or in base64{hint}")
     return key
 
 

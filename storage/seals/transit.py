@@ -82,7 +82,7 @@ class TransitSeal:
         response = await self._post(self._paths["encrypt"], {"plaintext": b64encode(plaintext).decode()})
         wrapped = self._field(response, "ciphertext").encode()
         if await self.unwrap(wrapped) != plaintext:  # the server could not unseal without permission to decrypt
-            raise StoreError(f"{self._address} does not decrypt what it has encrypted")
+            raise StoreError(f"{self._address} failed to decrypt its own ciphertext")
         return wrapped
 
     async def unwrap(self, wrapped: bytes) -> bytes:
@@ -110,7 +110,7 @@ class TransitSeal:
         data = response.get("data")
         value = data.get(name) if isinstance(data, dict) else None
         if not isinstance(value, str) or not value:
-            raise StoreError(f"{self._address}: the answer of transit has no {name}")
+            raise StoreError(f"{self._address}: the transit response is missing {name}")
         return value
 
     async def _post(self, path: str, body: Mapping[str, Any]) -> dict[str, Any]:
@@ -130,16 +130,16 @@ class TransitSeal:
                 response = await asyncio.to_thread(self._server.request, "PUT", "auth/token/renew-self", {})
                 auth = response.get("auth") or {}
                 if not auth.get("renewable") or not auth.get("lease_duration"):
-                    _log.info("the seal's token at %s does not end, or cannot be renewed", self._address)
+                    _log.info("the seal's token at %s does not expire or cannot be renewed", self._address)
                     return
                 delay = min(max(auth["lease_duration"] * _RENEWAL_FRACTION, _MIN_RENEWAL_SECONDS), _MAX_RENEWAL_SECONDS)
             except VaultApiError as error:
                 if error.response_status == 400:  # this token cannot be renewed, for example a root token
                     return
-                _log.warning("the seal's token was not renewed: %s", error)
+                _log.warning("failed to renew the seal's token: %s", error)
                 delay = _RENEWAL_RETRY_SECONDS
             except StoreError as error:
-                _log.warning("the seal's token was not renewed: %s", error)
+                _log.warning("failed to renew the seal's token: %s", error)
                 delay = _RENEWAL_RETRY_SECONDS
             await asyncio.sleep(delay)
 

@@ -20,7 +20,7 @@ from ...framework.stdlib_http_client import StdlibHttpClient
 from ...framework.trust import client_context
 
 _TIMEOUT_SECONDS = 10.0
-_INVALID_RESPONSE_MESSAGE = "the answer was cut short, or is not from a Vault server"
+_INVALID_RESPONSE_MESSAGE = "the response is truncated, or is not from a Vault server"
 _REDIRECT_LIMIT = 3
 
 
@@ -46,7 +46,7 @@ class VaultClient:
         """
         parts = urlsplit(address)
         if parts.scheme not in ("http", "https") or not parts.hostname:
-            raise InvalidRequest("address is http://HOST:PORT or https://HOST:PORT")
+            raise InvalidRequest("address must be http://HOST:PORT or https://HOST:PORT")
         self._address, self._token, self._namespace = address.rstrip("/"), token, namespace
         self._context = (context or client_context()) if parts.scheme == "https" else None
         self._http = StdlibHttpClient(self._context or "", server_name=server_name, proxies=False, short_wildcards=True)
@@ -75,7 +75,7 @@ class VaultClient:
                     break
                 url = urljoin(url, location)
                 if self._context is not None and not url.startswith("https://"):
-                    raise StoreError(f"{self._address} leads to an address without TLS")
+                    raise StoreError(f"{self._address} redirected to an address without TLS")
         except TransportError as error:
             raise StoreError(self._describe_error(error.cause or error)) from None
         except ValueError as error:  # a malformed Location header
@@ -111,7 +111,7 @@ class VaultClient:
         if isinstance(error, IncompleteRead):
             return f"{self._address}: {_INVALID_RESPONSE_MESSAGE}"
         if isinstance(error, TimeoutError):
-            reason = f"no complete answer within {_TIMEOUT_SECONDS:g} seconds"
+            reason = f"no complete response within {_TIMEOUT_SECONDS:g} seconds"
         elif isinstance(error, ConnectionError) and error.errno:
             reason = os.strerror(error.errno)
         else:

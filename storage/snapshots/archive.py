@@ -99,7 +99,7 @@ def unpack(archive: Path, directory: Path, *, allow_vault: bool = False) -> Arch
             name, digest = _unpack_state(tar, meta, state)
             sums, sealed = _read_small_member(tar, SUMS), _read_small_member(tar, SEALED)
     except (tarfile.TarError, zlib.error, EOFError, OSError, ValueError, sqlite3.Error) as error:
-        raise InvalidRequest(f"it is no snapshot, or is cut off: {error}") from None
+        raise InvalidRequest(f"the file is not a snapshot, or is truncated: {error}") from None
     expected = f"{hashlib.sha256(raw).hexdigest()}  {META}\n{digest}  {name}\n".encode()
     if sorted(sums.splitlines()) != sorted(expected.splitlines()):  # Vault writes them in any order
         raise InvalidRequest("the snapshot is damaged: its SHA-256 checksums do not match")
@@ -118,7 +118,7 @@ def _next_member(tar: tarfile.TarFile, *names: str) -> tuple[tarfile.TarInfo, IO
     """Return the next member and its content. Raises ValueError unless it is a regular file with one of ``names``."""
     member = tar.next()
     if member is None or member.name not in names or not member.isreg():
-        raise ValueError(f"{names[0]} is missing at its place")
+        raise ValueError(f"{names[0]} is missing or out of order")
     content = tar.extractfile(member)
     assert content is not None
     return member, content
@@ -145,7 +145,7 @@ def _unpack_state(tar: tarfile.TarFile, meta: Mapping[str, Any], path: Path) -> 
             for chunk in blocks():
                 file.write(chunk)
         if path.stat().st_size != member.size:
-            raise ValueError(f"{member.name} is cut off")
+            raise ValueError(f"{member.name} is truncated")
     return member.name, digest.hexdigest()
 
 
@@ -156,13 +156,13 @@ def _parse_meta(raw: bytes, *, allow_vault: bool) -> dict[str, Any]:
         return {**{name: meta.get(name.title()) for name in ("index", "term", "version")}, "state_size": meta["Size"]}
     if isinstance(meta, dict) and "caveau" not in meta:
         raise InvalidRequest(
-            "this is a snapshot of Vault or OpenBao: take it over into an empty store with `caveau operator adopt`, as "
-            "docs/moving.md shows"
+            "this is a snapshot of Vault or OpenBao: migrate it into an empty store with `caveau "
+            "operator adopt`, as described in docs/moving.md"
         )
     if not isinstance(meta, dict) or not isinstance(meta.get("version"), int):
-        raise InvalidRequest(f"it is no snapshot of Caveau: {META} does not say which version of the format it has")
+        raise InvalidRequest(f"the file is not a Caveau snapshot: {META} has no format version")
     if meta["version"] > _VERSION:
-        raise InvalidRequest("the snapshot was written by a newer Caveau: upgrade this one")
+        raise InvalidRequest("the snapshot was written by a newer Caveau: upgrade this installation")
     return {name: value for name, value in meta.items() if name not in _VAULT_ONLY_FIELDS}
 
 

@@ -111,7 +111,7 @@ def _exchange(process: subprocess.Popen[bytes], line: bytes) -> dict[str, Any]:
     else:
         raw = process.stdout.readline()
     if not raw:
-        raise StoreError("the process that checks the snapshot has ended unexpectedly")
+        raise StoreError("the snapshot verification process exited unexpectedly")
     reply: dict[str, Any] = orjson.loads(raw)
     if "error" in reply:
         raise _ERRORS.get(reply["kind"], StoreError)(reply["error"])

@@ -45,7 +45,7 @@ def unwrap_root_key(copy: EntryCopy, key: bytes, prefix: str = "") -> bytes:
     try:
         (encoded_key,) = json.loads(AESGCM(key).decrypt(ciphertext[:_NONCE_SIZE], ciphertext[_NONCE_SIZE:], None))
     except (InvalidTag, ValueError):
-        raise WrongKeys("the unseal keys are not those of this data, or there are too few of them") from None
+        raise WrongKeys("the unseal keys do not match this data, or too few were provided") from None
     return b64decode(encoded_key)
 
 
@@ -59,12 +59,12 @@ class OldBarrier:
         path = f"{prefix}core/keyring"
         raw = copy.get(path)
         if raw is None:
-            raise WrongKeys("there is no keyring: is this the data of an initialized server?")
+            raise WrongKeys("no keyring found: check that the data is from an initialized server")
         try:
             keyring = json.loads(_decrypt_entry(AESGCM(root), path, raw))
         except (InvalidTag, ValueError):
             raise WrongKeys(
-                "the unseal keys do not open the keyring: they may be older or newer than this data"
+                "the unseal keys cannot decrypt the keyring: they may be older or newer than this data"
             ) from None
         self.keys = {term_key["Term"]: b64decode(term_key["Value"]) for term_key in keyring["Keys"]}
         self.rotation: Mapping[str, Any] = keyring.get("RotationConfig") or {}

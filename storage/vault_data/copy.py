@@ -48,7 +48,7 @@ class EntryCopy:
             self._database.execute("COMMIT")
         except sqlite3.OperationalError as error:
             raise Unreadable(
-                f"the temporary copy cannot be written: {error}. Name a directory with enough room in TMPDIR"
+                f"the temporary copy cannot be written: {error}. Set TMPDIR to a directory with enough free space"
             ) from None
         added = len(batch)
         batch.clear()

@@ -70,8 +70,9 @@ async def _check_not_in_use(connection: asyncpg.Connection, table: str) -> None:
     if sessions := await connection.fetch(_SESSIONS_SQL, table, "_ha_locks"):
         pids = ", ".join(str(session["pid"]) for session in sessions)
         raise Unreadable(
-            f"a server still uses the old database: stop the old server first (sessions {pids} in pg_stat_activity; a "
-            "connection pool can keep them for some minutes, unless you end them with pg_terminate_backend)"
+            f"a server still uses the old database: stop the old server first (sessions {pids} in "
+            "pg_stat_activity; a connection pool can keep them open for several minutes, unless you "
+            "terminate them with pg_terminate_backend)"
         )
     for locks in _HA_LOCK_TABLES:
         if await _table_exists(connection, locks) and await connection.fetchval(

@@ -30,7 +30,7 @@ def replay(copy: EntryCopy, directory: Path) -> int:
             log.close()
     except FileNotFoundError as error:
         raise Unreadable(
-            f"{error.filename} is missing: it can have changes that vault.db lacks. Copy the whole folder"
+            f"{error.filename} is missing, and may contain changes that are not in vault.db. Copy the whole directory"
         ) from None
     except OSError as error:
         raise Unreadable(f"{error.filename or directory} cannot be read: {error.strerror or error}") from None
@@ -55,8 +55,8 @@ def _check_log_supported(directory: Path, applied: int) -> None:
     for received in (directory / "snapshots").glob("*-*-*"):
         if int(received.name.split("-")[1]) > applied:
             raise Unreadable(
-                f"{received} was received from another node and is not in use yet: take the folder of that node, or "
-                "start the old server once"
+                f"{received} was received from another node and is not installed yet: use the data "
+                "directory of that node, or start the old server once"
             )
 
 

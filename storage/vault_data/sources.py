@@ -33,7 +33,9 @@ def read_old_entries(path: Path) -> Iterator[tuple[str, bytes]]:
         elif (path / "core").is_dir():
             yield from _read_file_storage(path)
         else:
-            raise Unreadable(f"{path} has neither vault.db nor core: name the path of the old server's storage block")
+            raise Unreadable(
+                f"{path} has neither vault.db nor core: specify the path from the old server's storage block"
+            )
     except PermissionError as error:
         raise Unreadable(
             f"{error.filename} cannot be read: run this command as root, or as the old server's user"
@@ -63,7 +65,7 @@ def _read_snapshot(path: Path) -> Iterator[tuple[str, bytes]]:
                 elif member.name == "SHA256SUMS":
                     sums = file.read(_BLOCK_BYTES)
     except (tarfile.TarError, EOFError, zlib.error, ValueError) as error:
-        raise Unreadable(f"{path} is not a whole snapshot of Vault or OpenBao: {error}") from None
+        raise Unreadable(f"{path} is not a complete snapshot of Vault or OpenBao: {error}") from None
     if not hashed:
         raise Unreadable(f"{path} is not a snapshot of Vault or OpenBao")
     if f"{hashed}  state.bin".encode() not in sums:

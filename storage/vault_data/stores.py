@@ -96,6 +96,6 @@ def old_store_from_config(type_: str, options: Mapping[str, str]) -> OldStore:
     if type_ == "postgresql" and options.get("connection_url"):
         return PostgresqlTable(options["connection_url"], options.get("table", ""))
     raise Unreadable(
-        f'the old storage "{type_}" cannot be read: move its data to storage "raft" or "file" with the command '
-        '"operator migrate" of the old server first'
+        f'the old storage "{type_}" cannot be read: first move its data to storage "raft" or "file" with '
+        'the old server\'s "operator migrate" command'
     )

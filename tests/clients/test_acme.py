@@ -238,7 +238,7 @@ def test_another_server_obtains_listener_certificates(acme_setup: AcmeSetup) -> 
             assert names.get_values_for_type(x509.DNSName) == [name]
         deadline = time.monotonic() + 120
         for expected in ("subject alternate name refused.example not allowed by this role",
-                         "has no new certificate yet, and will try again"):  # fmt: skip
+                         "failed to obtain a new certificate"):  # fmt: skip
             while expected not in server.log.read_text():
                 assert time.monotonic() < deadline, server.log.read_text()
                 time.sleep(0.1)

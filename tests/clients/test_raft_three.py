@@ -66,7 +66,7 @@ def test_last_node_of_three_reports_lost_quorum(tmp_path: Path) -> None:
     with three_node_cluster(tmp_path) as cluster:
         for name in "bc":
             cluster.nodes[name].stop()
-        message = "this node does not reach 2 of the 3 voters, which its log names"
+        message = "this node cannot reach 2 of the 3 voters; see the server log for their names"
         until(lambda: message in cluster.run("a", "policy read default", program="caveau")[2])
 
 

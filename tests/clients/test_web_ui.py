@@ -563,7 +563,7 @@ def test_user_lifecycle(chromium, accessible, server, client):
     chromium.click("Add a person")
     chromium.fill("User name", "mia")
     chromium.click("Add")
-    chromium.wait_for_text("there is already a user called mia")
+    chromium.wait_for_text("a user named mia already exists")
     until(lambda: chromium.run("return document.activeElement.textContent") == "Add")  # it was disabled meanwhile
     chromium.fill("User name", "tom")
     chromium.fill("Password", "from the administrator")

@@ -70,7 +70,7 @@ def test_a_standby_takes_over_when_the_active_server_dies(
     request_json(first, "POST", "cubbyhole/x", token, a="b")
 
     second = start()
-    second.wait_for(lambda: "waits until it can lead: postgresql: another server" in second.log)
+    second.wait_for(lambda: "is waiting to lead: postgresql: the store is in use by another server" in second.log)
     second.wait_for(lambda: "Listener 1" in second.out)
     assert "server started" not in second.out
     address = f"http://127.0.0.1:{port_of(first)}"
@@ -89,13 +89,13 @@ def test_a_standby_takes_over_when_the_active_server_dies(
         assert status_and_location(second, path) == (307, f"{address}/v1/{path}")
     for path in ("sys/unseal", "sys/init"):
         rejection = request_json(second, "POST", path, key=key)
-        assert "waits for the store" in str(rejection["errors"])
+        assert "is waiting for the HA lock" in str(rejection["errors"])
     with contextlib.closing(hvac.Client(url=f"http://127.0.0.1:{port_of(second)}", token=token).adapter) as adapter:
         assert adapter.get("/v1/cubbyhole/x")["data"] == {"a": "b"}  # The client follows the redirect.
     second.process.send_signal(signal.SIGHUP)
     second.wait_for(lambda: "reloaded" in second.log)
     spare = start()
-    spare.wait_for(lambda: "waits until it can lead" in spare.log)
+    spare.wait_for(lambda: "is waiting to lead" in spare.log)
     assert spare.end() == 0
     assert "shutdown triggered" in spare.out
 
@@ -108,9 +108,9 @@ def test_a_standby_takes_over_when_the_active_server_dies(
     postgresql.psql("UPDATE caveau_leader SET epoch = epoch + 1", database)
     rejection = request_json(second, "POST", "cubbyhole/x", token, a="c")
     # On a busy machine, the server may notice the lost leadership before the request arrives.
-    assert re.search("another server has taken the lead|Vault is sealed", str(rejection["errors"]))
+    assert re.search("another server has become the leader|Vault is sealed", str(rejection["errors"]))
     assert second.process.wait(120) == 1
-    assert "Error: postgresql: this server does not lead any more" in second.log
+    assert "Error: postgresql: this server is no longer the leader" in second.log
 
     third = start().started()
     request_json(third, "POST", "sys/unseal", key=key)

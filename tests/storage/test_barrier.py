@@ -368,7 +368,7 @@ async def test_a_new_barrier_is_sealed(store: InmemStore, barrier: Barrier) -> N
     assert restarted.encryptions == 0
     with pytest.raises(Sealed):
         restarted.decrypt("a", barrier.encrypt("a", b"x"))
-    with pytest.raises(WrongRootKey, match=r"^the root key does not open the keyring$"):
+    with pytest.raises(WrongRootKey, match=r"^the root key cannot decrypt the keyring$"):
         await restarted.unseal(bytes(32))
     barrier.seal()
     assert barrier.encryptions == 0

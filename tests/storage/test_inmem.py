@@ -19,4 +19,4 @@ class TestConformance(Conformance):
 
 def test_unknown_settings_are_ignored_with_a_warning(caplog: pytest.LogCaptureFixture) -> None:
     assert isinstance(InmemStore.from_config({"size": "1", "path": "x"}), InmemStore)
-    assert caplog.messages == ['storage "inmem" has no setting path, size, which is ignored']
+    assert caplog.messages == ['storage "inmem": ignoring unknown setting path, size']

@@ -104,7 +104,7 @@ async def test_waits_at_the_start_for_a_database_that_starts_too(
         store = PostgresqlStore.from_config({"connection_url": url, "max_connect_retries": "99999"})
         caplog.clear()
         opening = asyncio.create_task(store.open())
-        while "this server waits until it can start" not in caplog.text:  # noqa: ASYNC110
+        while "this server is waiting to start" not in caplog.text:  # noqa: ASYNC110
             await asyncio.sleep(0.01)
     finally:
         await asyncio.to_thread(postgresql.start)
@@ -122,10 +122,10 @@ async def test_a_server_that_lost_the_lead_cannot_write(store: PostgresqlStore, 
     """The server may still hold its connection and the lock, but the epoch shows that another server has led."""
     await store.commit({"k": b"before"})
     await psql("UPDATE caveau_leader SET epoch = epoch + 1")
-    with pytest.raises(StoreError, match="another server has taken the lead"):
+    with pytest.raises(StoreError, match="another server has become the leader"):
         await store.commit({"k": b"after"})
     assert "another server" in str(await store.deposed())
-    with pytest.raises(StoreError, match="does not lead"):
+    with pytest.raises(StoreError, match="no longer the leader"):
         await store.get("k")
     assert await psql("SELECT convert_from(value, 'UTF8') FROM caveau_store") == "before"
 
@@ -136,14 +136,14 @@ async def test_a_server_that_lost_the_lead_cannot_write(store: PostgresqlStore, 
 async def test_a_server_stops_if_another_has_led_in_the_meantime(store: PostgresqlStore, psql: Psql) -> None:
     await psql("UPDATE caveau_leader SET epoch = epoch + 1")
     await psql(KILL)
-    assert "another server has led meanwhile" in str(await store.deposed())
+    assert "another server was the leader in the meantime" in str(await store.deposed())
 
 
 async def test_a_server_stops_if_the_database_lacks_its_commits(store: PostgresqlStore, psql: Psql) -> None:
     await store.commit({"k": b"v"})
     await psql("UPDATE caveau_leader SET commits = commits - 1")
     await psql(KILL)
-    assert "lacks what it had acknowledged" in str(await store.deposed())
+    assert "has lost acknowledged writes" in str(await store.deposed())
 
 
 async def test_a_server_with_standbys_stops_if_it_cannot_reach_the_database(url: str, postgresql: Cluster) -> None:
@@ -368,7 +368,7 @@ async def test_synchronous_commit_is_forced_on(url: str, psql: Psql, database: s
 
 async def test_tables_of_others_are_left_alone(url: str, psql: Psql) -> None:
     await psql("CREATE TABLE caveau_store (parent_path text, path text, key text, value bytea)")
-    with pytest.raises(StoreError, match="another program"):
+    with pytest.raises(StoreError, match="another application"):
         await PostgresqlStore(url).open()
 
 
@@ -392,7 +392,7 @@ async def test_errors_in_the_url_are_reported_without_the_password(
 ) -> None:
     expected_errors = {
         postgresql.url(database, password="hunter2"): "password is wrong",
-        postgresql.url("nowhere", password="secret-of-the-database"): "no such database",
+        postgresql.url("nowhere", password="secret-of-the-database"): "database does not exist",
         url.replace(str(postgresql.port), "1"): "cannot be reached",
         url + "?sslmode=hunter2": "sslmode",
     }

@@ -215,7 +215,7 @@ async def test_database_of_another_program_is_left_alone(tmp_path: Path) -> None
         return path.read_bytes()
 
     content = await asyncio.to_thread(create)
-    with pytest.raises(StoreError, match="another program"):
+    with pytest.raises(StoreError, match="another application"):
         await SqliteStore(path).open()
     assert await asyncio.to_thread(path.read_bytes) == content
 
@@ -298,12 +298,12 @@ async def test_reads_and_commits_before_open_raise_errors(tmp_path: Path) -> Non
 
 
 def test_settings() -> None:
-    with pytest.raises(InvalidRequest, match="needs path"):
+    with pytest.raises(InvalidRequest, match="requires path"):
         SqliteStore.from_config({})
 
 
 async def test_a_new_store_does_not_hide_the_data_of_a_cluster_node(tmp_path: Path) -> None:
     (tmp_path / "state-0000000000000001.sqlite3").touch()
-    with pytest.raises(StoreError, match='has the data of a storage "raft"'):
+    with pytest.raises(StoreError, match='contains data of storage "raft"'):
         await SqliteStore(tmp_path).open()
     assert "caveau.sqlite3" not in await asyncio.to_thread(os.listdir, tmp_path)

@@ -39,7 +39,7 @@ async def confirm(settings: DuoSettings, user: str, passcode: str, address: str)
     if preauth.get("result") == "enroll":
         raise MfaFailed("the user is not enrolled in Duo")
     if preauth.get("result") != "auth":
-        raise MfaFailed("Duo denies access")
+        raise MfaFailed("Duo denied access")
     if settings.use_passcode:
         params |= {"factor": "passcode", "passcode": passcode}
     else:
@@ -48,7 +48,7 @@ async def confirm(settings: DuoSettings, user: str, passcode: str, address: str)
             params["pushinfo"] = settings.push_info
     response = await _post(settings, "/auth/v2/auth", params, PUSH_TIMEOUT_SECONDS)
     if response.get("result") != "allow":
-        raise MfaFailed("Duo denies access")
+        raise MfaFailed("Duo denied access")
 
 
 async def _post(
@@ -70,6 +70,6 @@ async def _post(
         if status != 200 or body["stat"] != "OK" or not isinstance(body["response"], dict):
             raise ValueError
     except (ValueError, KeyError, TypeError):
-        raise MfaFailed(f"Duo answered with an error: status {status}") from None
+        raise MfaFailed(f"Duo returned an error: status {status}") from None
     response: dict[str, Any] = body["response"]
     return response

@@ -160,7 +160,7 @@ class CredentialVerifier:
             raise MfaFailed("the username_format has no value for this entity")
         key = method.id, self.profile.id
         if key in self.factors.in_flight:
-            raise MfaFailed("another login of the same user is waiting for a confirmation")
+            raise MfaFailed("another login by the same user is already waiting for confirmation")
         self.factors.in_flight.add(key)
         try:
             match settings:

@@ -191,7 +191,7 @@ class LoginMfa:
         profile = await req.tenant.enabled_profile(pending.entity_id, req.root)
         authenticator = (await enrollable_at_login(req.tenant, req.root, pending.mount, profile)).get(method_id)
         if authenticator is None:
-            raise PermissionDenied("this login cannot set up a key for this method")
+            raise PermissionDenied("self-enrollment in this MFA method is not available for this login")
         totp, response = await authenticator.generate(req.tenant.namespace, profile, pending.mount)
         response.data["recovery_codes"], hashes = recovery_codes.generate()
         pending.enrolling[method_id] = Secret(totp, recovery_hashes=hashes)

@@ -24,15 +24,17 @@ _HOST_PATTERN = re.compile(r"[A-Za-z0-9.-]+(:[0-9]{1,5})?")
 
 
 class MethodId(Params):
-    method_id: Annotated[str, Field("Id of the method.")] = ""
+    method_id: Annotated[str, Field("ID of the MFA method.")] = ""
 
 
 class MethodPath(Params):
-    method_id: Annotated[str, Field("Id of the method.", path=True, completes_path=True)] = ""
+    method_id: Annotated[str, Field("ID of the MFA method.", path=True, completes_path=True)] = ""
 
 
 class MethodParams(MethodPath):
-    method_name: Annotated[str, Field("A name of your choice. Without an id, it identifies the method to change.")] = ""
+    method_name: Annotated[
+        str, Field("Name of the MFA method. If no ID is given, identifies the method to update.")
+    ] = ""
 
 
 class TotpParams(MethodParams, fields_of=TotpSettings): ...
@@ -48,23 +50,25 @@ class OktaParams(MethodParams, fields_of=OktaSettings):
 
 
 class PingIdParams(MethodParams, fields_of=PingIdSettings):
-    settings_file_base64: Annotated[str, Field("The settings file of PingID, in base64.", sensitive=True)] = ""
+    settings_file_base64: Annotated[str, Field("Base64-encoded PingID settings file.", sensitive=True)] = ""
 
 
 class OwnKeyParams(MethodId):
     confirm: Annotated[
-        bool, Field("Whether the key only counts once you send it back, with confirm=true and a code of it.")
+        bool, Field("If true, the key is not activated until you send it back with confirm=true and a valid code.")
     ] = False
-    key: Annotated[str, Field("With confirm: the key that was shown, in base32.", sensitive=True)] = ""
-    code: Annotated[str, Field("With confirm: a code of this key.", sensitive=True)] = ""
+    key: Annotated[str, Field("The generated key, in base32. Used with confirm.", sensitive=True)] = ""
+    code: Annotated[str, Field("A TOTP code for the key. Used with confirm.", sensitive=True)] = ""
 
 
 class AdminParams(MethodId):
-    entity_id: Annotated[str, Field("Id of the entity.")] = ""
+    entity_id: Annotated[str, Field("ID of the entity.")] = ""
 
 
 class NewKeyParams(AdminParams):
-    key: Annotated[str, Field("A key that an app already has, in base32, instead of a new one.", sensitive=True)] = ""
+    key: Annotated[
+        str, Field("Existing TOTP key to import, in base32, instead of generating a new one.", sensitive=True)
+    ] = ""
 
 
 class MethodRoutes(Engine):
@@ -257,7 +261,7 @@ async def _confirm_key(req: CoreRequest, p: OwnKeyParams, entity_id: str, now: f
     method, settings, entity_id = await _resolve_method_and_entity(req, p.method_id, entity_id)
     secrets = req.tenant.identity.mfa.secrets(method.id)
     if await secrets.get(req.root, entity_id) is not None:
-        raise InvalidRequest("your logins already ask for the codes of an app; an administrator can delete its key")
+        raise InvalidRequest("you already have a TOTP key; an administrator can delete it")
     secrets.put(req.root, entity_id, confirmed_secret(settings, p.key, p.code, now))
 
 
@@ -266,10 +270,10 @@ def confirmed_secret(settings: TotpSettings, key: str, code: str, now: float) ->
     the caller has the key."""
     totp = Totp(key, settings.period, settings.digits, settings.algorithm, settings.skew)
     if _key_size(key) != settings.key_size:
-        raise InvalidRequest("the key does not fit the method, which may have changed; generate another one")
+        raise InvalidRequest("the key does not match the method's settings, which may have changed; generate a new key")
     used = totp.match(code, now)
     if used is None:
-        raise InvalidRequest("the code is wrong; check the clocks of the phone and of the server")
+        raise InvalidRequest("the code is wrong; check the clocks of the phone and the server")
     return Secret(totp, used)
 
 

@@ -28,7 +28,7 @@ async def confirm(settings: OktaSettings, user: str) -> None:
     else:
         okta_user = await _call_api(settings, "GET", f"{base}/{quote(user, safe='')}")
     if not isinstance(okta_user, dict) or not isinstance(id_ := okta_user.get("id"), str):
-        raise MfaFailed("Okta does not know the user")
+        raise MfaFailed("user not found in Okta")
     factors_url = f"{base}/{quote(id_, safe='')}/factors"
     pushes = [
         candidate for candidate in await _call_api(settings, "GET", factors_url)
@@ -44,7 +44,7 @@ async def confirm(settings: OktaSettings, user: str) -> None:
         if result == "SUCCESS":
             return
         if result not in ("WAITING", "CHALLENGE"):
-            raise MfaFailed("Okta denies access")
+            raise MfaFailed("Okta denied access")
         await asyncio.sleep(POLL_INTERVAL_SECONDS)
         transaction = await _call_api(settings, "GET", poll_url)
     raise MfaFailed("the user did not confirm in time")
@@ -59,7 +59,7 @@ def _poll_url(transaction: Any, factor_url: str) -> str:
     except (KeyError, TypeError):
         return factor_url
     if not url.startswith(f"{factor_url}/"):
-        raise MfaFailed("Okta answered with an error: the link for polling has another address")
+        raise MfaFailed("invalid response from Okta: the polling link points to a different address")
     return url
 
 
@@ -71,8 +71,8 @@ async def _call_api(settings: OktaSettings, method: str, url: str) -> Any:
         headers["Content-Type"] = "application/json"
     status, raw = await call_provider(method, url, headers=headers, body=body)
     if status not in (200, 201):
-        raise MfaFailed(f"Okta answered with an error: status {status}")
+        raise MfaFailed(f"Okta returned an error: status {status}")
     try:
         return jsontext.loads(raw)
     except ValueError:
-        raise MfaFailed("Okta answered with an error: not JSON") from None
+        raise MfaFailed("invalid response from Okta: not JSON") from None

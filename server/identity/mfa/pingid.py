@@ -30,7 +30,7 @@ def parse_settings(encoded: str) -> dict[str, Any]:
     try:
         text = decode(encoded).decode()
     except (InvalidRequest, UnicodeDecodeError):
-        raise InvalidRequest("settings_file_base64 is not text in base64") from None
+        raise InvalidRequest("settings_file_base64 must be base64-encoded text") from None
     values: dict[str, Any] = {}
     for line in filter(None, map(str.strip, text.splitlines())):
         if line.startswith("#"):
@@ -86,6 +86,6 @@ async def confirm(settings: PingIdSettings, user: str, now: float) -> None:
         body = decode_hs256(raw, key)["responseBody"]
         result = int(body["errorId"])
     except (KeyError, TypeError, ValueError):
-        raise MfaFailed(f"PingID answered with an error: status {status}") from None
+        raise MfaFailed(f"PingID returned an error: status {status}") from None
     if result != _SUCCESS_CODE:
-        raise MfaFailed("PingID denies access")
+        raise MfaFailed("PingID denied access")

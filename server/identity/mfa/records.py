@@ -16,8 +16,8 @@ from ....framework.totp import ALGORITHMS, DIGITS, LARGEST_BARCODE, LARGEST_KEY,
 from ....framework.wire import SECONDS
 
 _UserName = Annotated[str, Field(
-    "Template for the external user name, such as {{identity.entity.name}}@example.com; by default the name of the "
-    "entity.",
+    "Template for the external username, such as {{identity.entity.name}}@example.com. Defaults to the "
+    "entity name.",
 )]  # fmt: skip
 
 
@@ -34,7 +34,9 @@ class TotpSettings(StoredSettings):
     qr_size: Annotated[int, Field("Width of QR codes in pixels; 0 for none.")] = 200
     algorithm: Annotated[str, Field("SHA1, SHA256 or SHA512.")] = "SHA1"
     digits: Annotated[int, Field("Digits of a code: 6 or 8.")] = 6
-    skew: Annotated[int, Field("How many periods before and after are also accepted: 0 or 1.")] = 1
+    skew: Annotated[
+        int, Field("Number of periods before and after the current one whose codes are also accepted: 0 or 1.")
+    ] = 1
     max_validation_attempts: Annotated[int, Field("How many consecutive wrong codes are allowed per period.")] = 5
 
     def check(self) -> None:
@@ -64,7 +66,9 @@ class DuoSettings(StoredSettings):
     secret_key: Annotated[str, Field("Secret key.", sensitive=True)] = field(default="", repr=False)
     integration_key: Annotated[str, Field("Integration key.")] = ""
     api_hostname: Annotated[str, Field("Host of the API.")] = ""
-    push_info: Annotated[str, Field("Data to show with a push, in the format of a URL query.")] = ""
+    push_info: Annotated[
+        str, Field("Additional data to show in the push notification, as URL-encoded key-value pairs.")
+    ] = ""
     use_passcode: Annotated[bool, Field("Whether users enter a passcode instead of confirming a push.")] = False
     username_format: _UserName = ""
 
@@ -161,13 +165,16 @@ class Enforcement(StoredSettings):
 
     id: str
     name: str
-    mfa_method_ids: Annotated[tuple[str, ...], Field("Ids of the methods, of which any one is sufficient.")] = ()
-    auth_method_accessors: Annotated[tuple[str, ...], Field("Accessors of auth mounts whose logins need it.")] = ()
-    auth_method_types: Annotated[tuple[str, ...], Field("Types of the auth methods whose logins need it.")] = ()
-    identity_group_ids: Annotated[tuple[str, ...], Field("Ids of the groups whose members need it.")] = ()
-    identity_entity_ids: Annotated[tuple[str, ...], Field("Ids of the entities that need it.")] = ()
+    mfa_method_ids: Annotated[
+        tuple[str, ...], Field("IDs of the MFA methods. Any one of them satisfies the enforcement.")
+    ] = ()
+    auth_method_accessors: Annotated[tuple[str, ...], Field("Accessors of the auth mounts that require MFA.")] = ()
+    auth_method_types: Annotated[tuple[str, ...], Field("Types of the auth methods that require MFA.")] = ()
+    identity_group_ids: Annotated[tuple[str, ...], Field("IDs of the groups whose members must use MFA.")] = ()
+    identity_entity_ids: Annotated[tuple[str, ...], Field("IDs of the entities that must use MFA.")] = ()
     with_key_only: Annotated[
-        bool, Field("Only for those who have a key for one of the TOTP methods, so that users decide for themselves.")
+        bool,
+        Field("If true, applies only to users who have a key for one of the TOTP methods, which makes MFA opt-in."),
     ] = later_field(False)
     self_enrollment: Annotated[
         bool, Field("Whether users without a key for one of the TOTP methods can set one up during their login.")

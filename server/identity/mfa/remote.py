@@ -25,6 +25,6 @@ async def call_provider(
         response = await client.request(method, url, headers=headers, body=body, timeout=seconds)
         return response.status, response.body
     except TransportError as error:
-        raise MfaFailed(f"no answer from the MFA provider: {error}") from None
+        raise MfaFailed(f"no response from the MFA provider: {error}") from None
     finally:
         await client.close()

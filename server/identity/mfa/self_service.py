@@ -33,27 +33,30 @@ _LOCKOUT_SECONDS = 3600
 
 class CurrentCode(Params):
     current_code: Annotated[
-        str, Field("If 2FA is on: a code from the current authenticator, or a recovery code.", sensitive=True)
+        str,
+        Field("A code from the current authenticator, or a recovery code. Required if 2FA is enabled.", sensitive=True),
     ] = ""
 
 
 class EnableParams(CurrentCode):
     key: Annotated[str, Field("The key from identity/mfa/self/generate.", sensitive=True)] = ""
-    code: Annotated[str, Field("A code of that key.", sensitive=True)] = ""
+    code: Annotated[str, Field("A TOTP code for the key.", sensitive=True)] = ""
 
 
 class LoginEnrollmentParams(Params):
-    mfa_request_id: Annotated[str, Field("Request id from the response to the login.", sensitive=True)] = ""
-    mfa_method_id: Annotated[str, Field("Id of a method that the response marks with self_enrollment_enabled.")] = ""
+    mfa_request_id: Annotated[str, Field("MFA request ID from the login response.", sensitive=True)] = ""
+    mfa_method_id: Annotated[
+        str, Field("ID of an MFA method that the login response marks with self_enrollment_enabled.")
+    ] = ""
 
 
 class EntityId(Params):
-    entity_id: Annotated[str, Field("Id of the entity.")]
+    entity_id: Annotated[str, Field("ID of the entity.")]
 
 
 class RequireParams(Params):
     mount_accessor: Annotated[str, Field("Accessor of the auth mount.")] = ""
-    required: Annotated[bool, Field("Whether every login through this mount needs a code.")] = True
+    required: Annotated[bool, Field("If true, every login through this mount requires a TOTP code.")] = True
 
 
 class SelfServiceRoutes(Engine):
@@ -137,7 +140,7 @@ class SelfServiceRoutes(Engine):
         entries = (mount.entry for mount in req.tenant.router if mount.entry.table == "auth")
         mounted = {entry.accessor for entry in entries if entry.type.removeprefix("ns_") != "token"}
         if p.mount_accessor not in mounted:
-            raise InvalidRequest("mount_accessor must be the accessor of an auth mount with logins")
+            raise InvalidRequest("mount_accessor must be the accessor of an auth mount that supports login")
         old = await req.tenant.identity.mfa.enforcements.get(req.root, _MANDATORY_ENFORCEMENT)
         accessors = mounted.intersection(old.auth_method_accessors if old else ()) - {p.mount_accessor}
         if p.required:
@@ -215,13 +218,13 @@ async def _unavailable_reason(
         return "an administrator manages the second factor for your logins"
     # A token that was given to an application must not lock out its creator, with a new key or with wrong codes.
     if (mount := _login_mount(req)) is None:
-        return "only the token of a login can change two-factor authentication, not a token that it has created"
+        return "only a token issued at login can change two-factor authentication, not its child tokens"
     if authenticator.secret is not None:
         return ""  # every change needs a current code
     if status.external:
         return "an administrator manages the second factor for your logins"
     if req.caller.type == "batch":  # it survives "Lost phone", after which it could enroll the lost phone again
-        return "a batch token cannot turn on two-factor authentication, because it cannot be revoked"
+        return "a batch token cannot enable two-factor authentication, because it cannot be revoked"
     optional = await _optional_enforcement(req, authenticator.method_id)
     kind = mount.entry.type.removeprefix("ns_")
     enforcements = req.tenant.namespaces.mfa.matching_enforcements(req.tenant.namespace, mount, profile)
@@ -231,7 +234,7 @@ async def _unavailable_reason(
         return ""
     if kind in ("oidc", "jwt"):
         return "your identity provider is responsible for the second factor of this login"
-    return f"two-factor authentication is not offered for logins through {mount.point}"
+    return f"two-factor authentication is not available for logins through {mount.point}"
 
 
 async def _optional_enforcement(req: CoreRequest, method_id: str) -> Enforcement:
@@ -276,7 +279,7 @@ def _verify_current_code(req: CoreRequest, profile: Profile, authenticator: Auth
     logins for as long as it is valid. A second, stricter limit therefore applies here.
     """
     if authenticator.secret is None:
-        raise InvalidRequest("two-factor authentication is off")
+        raise InvalidRequest("two-factor authentication is not enabled")
     if not code:
         raise InvalidRequest("current_code is required: a code from your authenticator, or a recovery code")
     factors = req.tenant.namespaces.mfa.logins.factors

@@ -34,14 +34,14 @@ _CHALLENGE_METHODS = ("plain", "S256")
 
 
 class AuthorizeParams(Name):
-    client_id: Annotated[str, Field("Id of the client.")] = ""
+    client_id: Annotated[str, Field("ID of the client.")] = ""
     scope: Annotated[str, Field("Scopes, separated by spaces; must include openid.")] = ""
     redirect_uri: Annotated[str, Field("Where to redirect the user.")] = ""
     response_type: Annotated[str, Field("The type of response; must be code.")] = ""
-    state: Annotated[str, Field("Returned unchanged.")] = ""
+    state: Annotated[str, Field("Opaque value that is returned to the client unchanged.")] = ""
     nonce: Annotated[str, Field("Value for the nonce claim in the ID token.")] = ""
     max_age: Annotated[int, Field("Maximum time since the user's login, in seconds.")] = 0
-    code_challenge: Annotated[str, Field("The code challenge of PKCE.")] = ""
+    code_challenge: Annotated[str, Field("PKCE code challenge.")] = ""
     code_challenge_method: Annotated[
         str, Field("How the challenge was computed from the code verifier: plain or S256.")
     ] = "plain"

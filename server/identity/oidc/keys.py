@@ -31,7 +31,7 @@ class KeyParams(Name, fields_of=Key): ...
 
 class RotateParams(Name):
     verification_ttl: Annotated[int, Field(
-        "How long to publish the previous signing key, instead of the setting of the named key.", SECONDS,
+        "How long to publish the previous signing key. Overrides the verification_ttl of the named key.", SECONDS,
     )] = 0  # fmt: skip
 
 

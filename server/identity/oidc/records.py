@@ -31,7 +31,7 @@ class Key(Settings):
     rotation_period: Annotated[int, Field("How often to rotate the signing key.", SECONDS)] = DAY
     verification_ttl: Annotated[int, Field("How long to publish a retired signing key.", SECONDS)] = DAY
     allowed_client_ids: Annotated[
-        tuple[str, ...], Field("Client ids of the roles and clients that may sign with the key; * for all.")
+        tuple[str, ...], Field("Client IDs of the roles and clients that may sign with the key. Use * to allow all.")
     ] = ()
     next_rotation: float = 0.0
     signing: KeyPair | None = None  # None for the default key before its first use
@@ -61,8 +61,8 @@ class Key(Settings):
 
 @dataclass(frozen=True, slots=True)
 class Role(Settings):
-    key: Annotated[str, Field("The named key for signatures.")] = ""
-    client_id: Annotated[str, Field("The audience of the tokens; by default random.")] = ""
+    key: Annotated[str, Field("Name of the key that signs the tokens.")] = ""
+    client_id: Annotated[str, Field("Audience of the tokens. Defaults to a random ID.")] = ""
     template: Annotated[str, Field("Additional claims, as a JSON template, optionally in base64.")] = ""
     ttl: Annotated[int, Field("How long a token is valid.", SECONDS)] = DAY
 
@@ -78,8 +78,8 @@ class Config(Settings):
 class Assignment(Settings):
     """The entities and groups that may log in to a client."""
 
-    entity_ids: Annotated[tuple[str, ...], Field("Ids of entities.")] = ()
-    group_ids: Annotated[tuple[str, ...], Field("Ids of groups.")] = ()
+    entity_ids: Annotated[tuple[str, ...], Field("IDs of the assigned entities.")] = ()
+    group_ids: Annotated[tuple[str, ...], Field("IDs of the assigned groups.")] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,7 +94,7 @@ class Client(Settings):
 
     client_id: str = ""
     client_secret: str = field(default="", repr=False)  # empty for a public client
-    key: Annotated[str, Field("The named key for signatures. It cannot be changed later.")] = "default"
+    key: Annotated[str, Field("Name of the key that signs the tokens. It cannot be changed later.")] = "default"
     redirect_uris: Annotated[tuple[str, ...], Field(
         "Allowed redirect URIs. A request must use one of them exactly, except for the port of a loopback address.",
     )] = ()  # fmt: skip
@@ -102,20 +102,26 @@ class Client(Settings):
         tuple[str, ...], Field("Assignments of entities and groups that may log in; allow_all allows everybody.")
     ] = ()
     client_type: Annotated[str, Field(
-        "confidential, with a secret; or public, without a secret and with PKCE. It cannot be changed later.",
+        "Client type: confidential (uses a client secret) or public (uses PKCE). It cannot be changed "
+        "later.",
     )] = "confidential"  # fmt: skip
     id_token_ttl: Annotated[int, Field("How long an ID token is valid.", SECONDS)] = DAY
     access_token_ttl: Annotated[int, Field("How long an access token is valid.", SECONDS)] = DAY
-    authorization_code: Annotated[bool, Field("Whether users can log in.")] = True
-    client_credentials: Annotated[bool, Field("Whether the application can get tokens for itself.")] = False
+    authorization_code: Annotated[bool, Field("If true, users can log in with the authorization code flow.")] = True
+    client_credentials: Annotated[
+        bool, Field("If true, the client can obtain its own tokens with the client credentials flow.")
+    ] = False
 
 
 @dataclass(frozen=True, slots=True)
 class Provider(Settings):
     issuer: Annotated[str, Field(
-        "Scheme, host and optional port for applications to reach this server; by default its own address.",
+        "Scheme, host and optional port at which clients reach this server. Defaults to the server's "
+        "address.",
     )] = ""  # fmt: skip
-    allowed_client_ids: Annotated[tuple[str, ...], Field("Ids of the clients that may use it; * for all.")] = ()
+    allowed_client_ids: Annotated[
+        tuple[str, ...], Field("IDs of the clients that may use the provider. Use * to allow all.")
+    ] = ()
     scopes_supported: Annotated[tuple[str, ...], Field("Scopes that applications can request.")] = ()
 
     def allows(self, client_id: str) -> bool:

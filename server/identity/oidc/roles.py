@@ -104,7 +104,7 @@ class RoleRoutes(KeyRoutes, WellKnownRoutes):
         if p.client_id and claims.get("aud") != p.client_id:
             raise ValueError("error validating claims: the token is for another audience (aud)")
         if claims.get("iss") != await self.issuer(req):
-            raise ValueError("error validating claims: the token is of another issuer (iss)")
+            raise ValueError("error validating claims: the token is from another issuer (iss)")
         expires = claims.get("exp")
         if not isinstance(expires, int) or expires <= self.clock.time():
             raise ValueError("error validating claims: the token is expired (exp)")

@@ -32,11 +32,11 @@ _GRANT_TYPES: Final = ("authorization_code", "client_credentials")
 
 
 class TokenParams(Name):
-    code: Annotated[str, Field("The code from authorize.", sensitive=True)] = ""
+    code: Annotated[str, Field("Authorization code from the authorize endpoint.", sensitive=True)] = ""
     grant_type: Annotated[str, Field("authorization_code, or client_credentials.")] = ""
-    redirect_uri: Annotated[str, Field("The same value as in the request to authorize.")] = ""
-    code_verifier: Annotated[str, Field("The code verifier of PKCE.", sensitive=True)] = ""
-    client_id: Annotated[str, Field("Id of the client, unless it is in the Authorization header.")] = ""
+    redirect_uri: Annotated[str, Field("Redirect URI that was used in the authorization request.")] = ""
+    code_verifier: Annotated[str, Field("PKCE code verifier.", sensitive=True)] = ""
+    client_id: Annotated[str, Field("ID of the client, unless it is in the Authorization header.")] = ""
     client_secret: Annotated[
         str, Field("Secret of the client, unless it is in the Authorization header.", sensitive=True)
     ] = ""

@@ -187,7 +187,7 @@ class Election:
             self._reject_stale_term(sender)
             return False
         if term == own_term and self.is_leader:
-            raise LogDiverged(f"{sender} leads in term {term}, as this node does")
+            raise LogDiverged(f"{sender} and this node are both leader in term {term}")
         self._pre_vote_term, self._won_pre_vote = 0, False
         return True
 

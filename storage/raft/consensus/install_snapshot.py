@@ -262,12 +262,12 @@ class SnapshotReceiver:
         transfer = self._transfer
         assert transfer is not None
         if error is not None:
-            _log.error("a state that node %s sends cannot be stored: %s", leader, error)
+            _log.error("failed to store the snapshot from node %s: %s", leader, error)
             self._discard_transfer()
         elif transfer.next_offset != request.size:
             self._respond(leader, request, transfer.next_offset)
         elif transfer.digest.digest() != request.sha256:
-            _log.error("a state that node %s has sent is not what it should be: it is to send it again", leader)
+            _log.error("the snapshot from node %s failed its checksum and must be sent again", leader)
             self._discard_transfer()
             self._respond(leader, request, 0)
         else:

@@ -45,9 +45,9 @@ class LeadershipTransfer:
         replication = self._replication
         connected_voters = [voter for voter in self._election.other_voters if voter in replication.connected]
         if not self._election.is_leader or self._callback is not None:
-            callback(MembershipRefused("this node does not lead, or is handing over already"))
+            callback(MembershipRefused("this node is not the leader, or a leadership transfer is already in progress"))
         elif target is not None and target not in connected_voters:
-            callback(MembershipRefused(f"node {target} is not a voter that is connected"))
+            callback(MembershipRefused(f"node {target} is not a connected voter"))
         elif not connected_voters:
             callback(MembershipRefused("no other voter is connected"))
         else:
@@ -64,7 +64,7 @@ class LeadershipTransfer:
         replication = self._replication
         caught_up = replication.match_index(self._target) == replication.commit_index == self._log.last_index
         if self._clock() > self._deadline:
-            self.abort(MembershipRefused(f"node {self._target} did not take over in time"))
+            self.abort(MembershipRefused(f"leadership transfer to node {self._target} timed out"))
         elif caught_up and not self._sent_timeout_now:
             self._sent_timeout_now = True
             replication.revoke_lease()

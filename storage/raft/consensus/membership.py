@@ -38,9 +38,9 @@ def promote(node_id: str, is_caught_up: Callable[[str], bool]) -> ConfigurationC
     def change(configuration: Configuration) -> tuple[Server, ...]:
         server = _require_member(configuration, node_id)
         if server.voter:
-            raise MembershipRefused(f"node {node_id} is a voter")
+            raise MembershipRefused(f"node {node_id} is already a voter")
         if not is_caught_up(node_id):
-            raise MembershipRefused(f"node {node_id} does not have the whole log yet: try again later")
+            raise MembershipRefused(f"node {node_id} has not caught up with the log yet: try again later")
         return _replace_server(configuration, replace(server, voter=True))
 
     return change
@@ -83,7 +83,7 @@ def _reject_leader(configuration: Configuration, node_id: str, leader_id: str) -
     if node_id == leader_id and len(configuration.voters) == 1:
         raise MembershipRefused(f"node {node_id} is the only voter of the cluster")
     if node_id == leader_id:
-        raise MembershipRefused(f"node {node_id} leads: let another node lead first")
+        raise MembershipRefused(f"node {node_id} is the leader: transfer leadership to another node first")
 
 
 def _replace_server(configuration: Configuration, changed: Server) -> tuple[Server, ...]:

@@ -111,7 +111,7 @@ class Proposals:
             # its own term. Until then, an earlier leader's change that is missing from this log can still win, and the
             # quorums of two different changes to the same configuration need not overlap.
             if not replication.has_committed_in_term or configuration.index > replication.commit_index:
-                raise MembershipRefused("the last change of the members is not finished: try again")
+                raise MembershipRefused("the previous membership change is still in progress: try again")
             servers = change(configuration)
         except MembershipRefused as error:
             proposal.callback(0, error)
@@ -159,7 +159,7 @@ class Proposals:
         followers: dict[str, FollowerTrace] | None = None
         for index, proposal in applied:
             if self._log.term_at(index) != proposal.term:
-                proposal.callback(0, OutcomeUnknown("leadership was lost meanwhile"))
+                proposal.callback(0, OutcomeUnknown("leadership was lost before the commit completed"))
                 continue
             followers = followers or self._replication.follower_traces()
             self.traces.append(proposal.trace(index, now, followers))

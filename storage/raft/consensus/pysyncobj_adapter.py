@@ -21,7 +21,7 @@ from ..log.raft_log import RaftLog
 from ..log.wal import Entry
 from ..transport.messages import RequestVote
 
-with needs("pysyncobj", "the rules of Raft"):
+with needs("pysyncobj", "Raft consensus"):
     from pysyncobj import SyncObj, SyncObjConf
     from pysyncobj.node import Node
     from pysyncobj.transport import Transport
@@ -250,5 +250,5 @@ def _self_check() -> None:
         raise ValueError(f"it sends {receivers}")
 
 
-with needs("pysyncobj", "the rules of Raft"):
+with needs("pysyncobj", "Raft consensus"):
     _self_check()

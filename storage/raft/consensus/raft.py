@@ -357,7 +357,7 @@ class Raft:
         """Fail the pending proposals and reads, stop sending snapshots, and complete a leadership transfer."""
         self._was_ready = False
         self.replication.commit_broadcast_at = inf
-        self.proposals.fail_pending("leadership was lost meanwhile")
+        self.proposals.fail_pending("leadership was lost before the commit completed")
         self.reads.fail_pending()
         self._snapshot_sender.end_all_transfers()
         self.leadership_transfer.complete()

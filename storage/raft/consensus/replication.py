@@ -425,9 +425,9 @@ class Replication:
         last_index = self._log.last_index
         if self._election.accept_leader(leader, request.term) and last_index < request.match_index:
             raise LogDiverged(
-                f"this node had confirmed entry {request.match_index} to the leader {leader}, but its log ends at entry"
-                f" {last_index}: its directory was replaced by an older copy. Remove the node from the cluster, empty"
-                " its directory, and let it join again"
+                f"this node acknowledged entry {request.match_index} to the leader {leader}, but its log "
+                f"ends at entry {last_index}: its data directory was replaced by an older copy. Remove "
+                "the node from the cluster, empty its data directory, and rejoin it"
             )
 
 
@@ -438,4 +438,6 @@ def _quorum_value(values: Sequence[_Number]) -> _Number:
 
 def _diverged(leader: str, index: int) -> LogDiverged:
     """Build the error for an entry that must be the same as the leader's, but is not."""
-    return LogDiverged(f"the leader {leader} has another entry {index} than this node: one of them is an old copy")
+    return LogDiverged(
+        f"the leader {leader} and this node disagree on log entry {index}: one of them was restored from an old copy"
+    )

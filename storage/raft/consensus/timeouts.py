@@ -28,7 +28,7 @@ class Timeouts:
     def __init__(self, multiplier: float = 1.0) -> None:
         """``multiplier`` is the setting ``performance_multiplier``. Raises ValueError unless it is from 1 to 10."""
         if not 1 <= multiplier <= 10:
-            raise ValueError(f"performance_multiplier is between 1 and 10, not {multiplier:g}")
+            raise ValueError(f"performance_multiplier must be between 1 and 10, not {multiplier:g}")
         self._scale(multiplier)
         self.guaranteed_lease = _LEASE_SECONDS
         """The part of ``lease`` that a leader can rely on. A follower may have a smaller multiplier, and after a

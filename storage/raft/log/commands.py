@@ -37,14 +37,14 @@ def kind_of(command: bytes) -> EntryKind:
     try:
         return EntryKind(command[0])
     except ValueError:
-        raise StoreError("a newer version of Caveau has written the log of this cluster: upgrade this node") from None
+        raise StoreError("the Raft log was written by a newer version of Caveau: upgrade this node") from None
 
 
 def encode_batch(rows: Batch, kind: EntryKind = EntryKind.BATCH) -> bytes:
     """Encode rows as a BATCH or STAGE command. Raises StoreError if it exceeds ``MAX_COMMAND_BYTES``."""
     command: bytes = bytes([kind]) + msgpack.packb(list(chain.from_iterable(rows.items())))
     if len(command) > MAX_COMMAND_BYTES:
-        raise StoreError(f"{len(command)} bytes at once are more than the cluster takes ({MAX_COMMAND_BYTES})")
+        raise StoreError(f"a write of {len(command)} bytes exceeds the maximum Raft entry size ({MAX_COMMAND_BYTES})")
     return command
 
 

@@ -101,7 +101,7 @@ class Directory:
             fcntl.flock(self._descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             os.close(self._descriptor)
-            raise StoreError(f"{path} is in use by another process: stop that one first") from None
+            raise StoreError(f"{path} is in use by another process: stop that process first") from None
 
     def names(self) -> list[str]:
         return os.listdir(self._path)

@@ -57,12 +57,12 @@ def parse_header(data: bytes, number: int) -> int:
     """Validate the header of segment ``number``, and return the checksum chain before its first record. Raises
     ValueError."""
     if len(data) < SEGMENT_HEADER_BYTES:
-        raise ValueError("it is cut short")
+        raise ValueError("it is truncated")
     magic, stored_number, chain, checksum = _SEGMENT_HEADER.unpack_from(data)
     if magic != _MAGIC or checksum != crc32(data[: SEGMENT_HEADER_BYTES - 4]):
         raise ValueError("its header is damaged")
     if stored_number != number:
-        raise ValueError(f"it is number {stored_number:x} under another name")
+        raise ValueError(f"its header identifies it as segment {stored_number:x}")
     return int(chain)
 
 

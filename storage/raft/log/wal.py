@@ -144,7 +144,7 @@ class Wal:
     def _raise_if_failed(self) -> None:
         """Raise StoreError if a flush has failed. Its cause shows whether the disk is merely full."""
         if (error := self._write_error) is not None:
-            raise StoreError(f"the log of the cluster cannot be written: {error.strerror or error}") from error
+            raise StoreError(f"the Raft log cannot be written: {error.strerror or error}") from error
 
     def compact(self, first_index: int) -> None:
         """Remove the segments that contain only entries before ``first_index``, in the background."""
@@ -177,7 +177,7 @@ class Wal:
             for name, spare in retired:
                 self._disk.rename(name, spare)
         except OSError as error:
-            _log.warning("segments of the log that are not needed any more stay for now: %s", error)
+            _log.warning("failed to remove obsolete Raft log segments: %s", error)
         finally:
             self._removing = False
 
@@ -246,7 +246,7 @@ class Wal:
             self._disk.create(_PREALLOCATING_NAME, self._segment_bytes).close()
             self._disk.rename(_PREALLOCATING_NAME, _SPARE_NAMES[0])
         except OSError as error:
-            _log.warning("the next segment of the log cannot be made ready: %s", error)
+            _log.warning("failed to preallocate the next Raft log segment: %s", error)
         finally:
             self._preallocating = False
 
@@ -307,7 +307,7 @@ class Wal:
     def _active_file(self) -> File:
         """Return the file of the active segment. Raises StoreError if the WAL is closed."""
         if self._file is None:
-            raise StoreError("the log of the cluster is closed")
+            raise StoreError("the Raft log is closed")
         return self._file
 
     # Starting
@@ -319,8 +319,8 @@ class Wal:
         except OSError as error:
             reason = f"{error.filename}: {error.strerror}" if error.filename else str(error.strerror or error)
             if isinstance(error, PermissionError):
-                reason += "; the server must run as the user to whom its data belongs"
-            raise StoreError(f"the log of the cluster cannot be opened: {reason}") from error
+                reason += "; the server must run as the user that owns its data"
+            raise StoreError(f"the Raft log cannot be opened: {reason}") from error
 
     def _recover(self) -> Recovered:
         """Verify and replay all segments, erase a torn write at the end, and activate the last segment."""
@@ -335,7 +335,9 @@ class Wal:
             return recovered
         for previous, number in zip(self._segment_numbers, self._segment_numbers[1:], strict=False):
             if number != previous + 1:
-                raise _corruption_error(_segment_name(previous + 1), "it is missing, between others that are there")
+                raise _corruption_error(
+                    _segment_name(previous + 1), "it is missing, although earlier and later segments exist"
+                )
         chain: int | None = None
         last_reader = None
         for number in self._segment_numbers:
@@ -345,21 +347,20 @@ class Wal:
             except ValueError as error:
                 raise _corruption_error(name, str(error)) from None
             if chain is not None and reader.chain != chain:
-                raise _corruption_error(name, "it does not follow the one before it")
+                raise _corruption_error(name, "it does not continue the previous segment")
             kind = None
             self._segment_number = number
             for kind, index, term, payload in reader:
                 self._replay(recovered, name, Record(kind, index, term, payload))
             if reader.damaged:
-                raise _corruption_error(
-                    name, f"the record at byte {reader.offset}, which had been on disk, is not what it was"
-                )
+                raise _corruption_error(name, f"the record at byte {reader.offset} has changed since it was written")
             chain, last_reader = reader.chain, reader
             if kind is not RecordKind.NEXT:
                 break
         else:
             raise _corruption_error(
-                _segment_name(self._segment_numbers[-1] + 1), "it is missing, and the one before says that it was there"
+                _segment_name(self._segment_numbers[-1] + 1),
+                "it is missing, although the previous segment refers to it",
             )
         assert last_reader is not None
         self._remove_empty_successor(number)
@@ -369,9 +370,7 @@ class Wal:
             recovered.torn = True
             file.write(bytes(file.size - last_reader.offset), last_reader.offset)
             file.sync()
-            _log.warning(
-                "%s: the end, which a crash had torn before it was acknowledged, was cut off", _segment_name(number)
-            )
+            _log.warning("%s: truncated an incomplete, unacknowledged write left by a crash", _segment_name(number))
         return recovered
 
     def _remove_empty_successor(self, number: int) -> None:
@@ -385,7 +384,7 @@ class Wal:
         except ValueError as error:
             raise _corruption_error(_segment_name(unused[0]), str(error)) from None
         if len(unused) > 1 or records:
-            raise _corruption_error(_segment_name(number), "its end is missing, for others follow")
+            raise _corruption_error(_segment_name(number), "it is truncated, although later segments exist")
         self._disk.remove(_segment_name(unused[0]))
         self._disk.sync()
         self._segment_numbers.pop()
@@ -424,7 +423,7 @@ def _segment_name(number: int) -> str:
 def _corruption_error(name: str, problem: str) -> StoreError:
     """Build the error for a damaged segment, with instructions for the operator."""
     return StoreError(
-        f"{name} of the log of the cluster is damaged: {problem}. This node must not go on with less than it has"
-        " promised to others: remove it from the cluster, empty its directory and let it join anew, or restore a"
-        " snapshot"
+        f"{name} of the Raft log is damaged: {problem}. This node cannot start, because it may have lost "
+        "entries that it acknowledged: remove it from the cluster, empty its data directory and rejoin "
+        "it, or restore a snapshot"
     )

@@ -87,7 +87,7 @@ class SqliteStateMachine:
     def bootstrap(self, configuration: Configuration) -> None:
         """Durably set the initial configuration of a new cluster. Raises StoreError if this node is not new."""
         if self.index != INITIAL_INDEX or self.configuration.servers:
-            raise StoreError(f"{self._path}: this node is a member of a cluster already")
+            raise StoreError(f"{self._path}: this node is already a member of a cluster")
         self._writer.execute(
             [("UPDATE about SET members = ?, members_index = ?", [configuration_columns(configuration)])]
         )
@@ -107,7 +107,9 @@ class SqliteStateMachine:
             try:
                 self.flush()
             except StoreError as error:
-                _log.info("the log has more than the state: %s", error)
+                _log.info(
+                    "failed to flush the state machine; the remaining entries are still in the Raft log: %s", error
+                )
         connections = (self._staged, self._open_writer, self.table)
         self._staged = self._open_writer = self.table = None
         for connection in (*connections, *self.open_snapshots):
@@ -334,7 +336,7 @@ class SqliteStateMachine:
                 state_file.check(partial_path, state)
                 ((position,),) = state.execute("SELECT position FROM about")
                 if POSITION.unpack(position) != (index, term):
-                    raise OSError("it is not the state that it was said to be")
+                    raise OSError("the snapshot does not have the expected index and term")
                 values = (index, *configuration_columns(configuration))
                 state.execute("UPDATE about SET installed = ?, members = ?, members_index = ?", values)
             with self._checkpoint_lock, self._write_lock:

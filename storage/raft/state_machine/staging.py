@@ -41,7 +41,7 @@ class StagedSnapshot:
     def open(self, required_index: int) -> None:
         """Open the existing file. Raises StoreError if it is missing, or ends before ``required_index``."""
         if not self.path.exists():
-            raise StoreError(f"{self.path} is missing: a restore was under way")
+            raise StoreError(f"{self.path} is missing, but a snapshot restore was in progress")
         connection = self._connection = sqlite3.connect(self.path, isolation_level=None, check_same_thread=False)
         for pragma in ("synchronous = FULL", "fullfsync = ON", f"wal_autocheckpoint = {_WAL_AUTOCHECKPOINT_PAGES}"):
             connection.execute(f"PRAGMA {pragma}")
@@ -53,7 +53,8 @@ class StagedSnapshot:
         self._last_index, _ = state_file.POSITION.unpack(position)
         if self._last_index < required_index:
             raise StoreError(
-                f"{self.path} is an old copy: it ends at entry {self._last_index}, and {required_index} was in it"
+                f"{self.path} is an old copy: it ends at entry {self._last_index}, but should contain "
+                f"entry {required_index}"
             )
 
     def put(self, index: int, term: int, rows: Mapping[str, bytes | None]) -> None:

@@ -52,7 +52,7 @@ def check(path: Path, connection: sqlite3.Connection) -> None:
     """Raise StoreError if the database belongs to another application or to a newer version of Caveau."""
     ((application,),) = connection.execute("PRAGMA application_id")
     if application != _APPLICATION_ID or version(connection) > FORMAT:
-        origin = "of another program" if application != _APPLICATION_ID else "written by a newer Caveau"
+        origin = "a database of another application" if application != _APPLICATION_ID else "from a newer Caveau"
         raise StoreError(f"{path} is {origin}")
 
 

@@ -49,7 +49,7 @@ class _WireFormat:
         for wire_name, field_type in self._fields:
             value: Any = wire_map.get(wire_name)
             if type(value) is not field_type or (field_type is int and value < 0):
-                raise MalformedMessage(f"{wire_name} of {self.wire_type} is wrong")
+                raise MalformedMessage(f"invalid field {wire_name} in {self.wire_type}")
             values.append(_decode_entries(value) if field_type is list else value)
         return self.message_class(*values)
 
@@ -126,7 +126,7 @@ def decode(data: bytes) -> Message | None:
         raise MalformedMessage(f"not msgpack: {error}") from None
     wire_type = wire_map.get("type") if isinstance(wire_map, dict) else None
     if not isinstance(wire_type, str):
-        raise MalformedMessage("it has no type")
+        raise MalformedMessage("the message has no type")
     wire_format = _BY_WIRE_TYPE.get(wire_type)
     if wire_format is None:
         return None
@@ -141,7 +141,7 @@ def _decode_entries(items: list[Any]) -> list[Entry]:
     entries = []
     for item in items:
         if type(item) is not list or [type(value) for value in item] != [bytes, int, int] or not item[0]:
-            raise MalformedMessage("an entry is wrong")
+            raise MalformedMessage("invalid log entry")
         entries.append(Entry(*item))
     return entries
 
@@ -153,5 +153,5 @@ def _check_entry_order(request: AppendEntries) -> None:
     for entry in request.entries:
         index += 1
         if entry.index != index or not term <= entry.term <= request.term:
-            raise MalformedMessage("the entries do not follow one another")
+            raise MalformedMessage("the entries are not consecutive")
         term = entry.term

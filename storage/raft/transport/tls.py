@@ -38,7 +38,7 @@ def node_id_of(certificate: PeerCertificate) -> str:
     """Return the node ID in a certificate: its only DNS name (RFC 5280 §4.2.1.6). Raises ValueError."""
     names = [value for kind, value in certificate.get("subjectAltName", ()) if kind == "DNS"]
     if len(names) != 1:
-        raise ValueError("a node's certificate has one DNS name, which is its id")
+        raise ValueError("a node certificate must have exactly one DNS name, which is the node ID")
     return str(names[0])
 
 
@@ -71,11 +71,11 @@ class PeerConnection(asyncio.Protocol):
         try:
             peer = self._owner.identify(stream.get_extra_info("peercert") or {})
             if self._expected_peer not in (None, peer):
-                raise ValueError(f"node {peer} answers at the address of {self._expected_peer}")
+                raise ValueError(f"found node {peer} at the address of {self._expected_peer}")
             if tls is None or tls.selected_alpn_protocol() != ALPN:
-                raise ValueError("it does not speak this protocol")
+                raise ValueError("the peer did not negotiate the Raft protocol")
         except ValueError as error:
-            _log.warning("a connection of the cluster is refused: %s", error)
+            _log.warning("rejected a cluster connection: %s", error)
             stream.abort()
             return
         set_tcp_user_timeout(stream)
@@ -92,7 +92,7 @@ class PeerConnection(asyncio.Protocol):
             while len(buffer) - offset >= _LENGTH_PREFIX_BYTES:
                 length = int.from_bytes(buffer[offset : offset + _LENGTH_PREFIX_BYTES], "big")
                 if length > MAX_MESSAGE_BYTES:
-                    raise MalformedMessage(f"{length} bytes long")
+                    raise MalformedMessage(f"the message is too large: {length} bytes")
                 end = offset + _LENGTH_PREFIX_BYTES + length
                 if len(buffer) < end:
                     break
@@ -101,7 +101,7 @@ class PeerConnection(asyncio.Protocol):
                     self._owner.receiver.on_message(self.peer, message)
                 offset = end
         except MalformedMessage as error:
-            _log.error("node %s sent a message that is none: %s", self.peer, error)
+            _log.error("node %s sent a malformed message: %s", self.peer, error)
             self.close()
             return
         del buffer[:offset]
@@ -148,7 +148,7 @@ class TlsTransport:
         ``protocol``. ``identify`` returns the node ID in a certificate, or raises ValueError."""
         for context in (client, server):
             if context.verify_mode is not ssl.CERT_REQUIRED:
-                raise ValueError("nodes must prove who they are to each other")
+                raise ValueError("nodes must use mutual TLS")
             context.set_alpn_protocols([ALPN])
         self.identify = identify
         self._client, self._server = client, server
@@ -257,7 +257,7 @@ class TlsTransport:
                 if isinstance(error, ssl.SSLCertVerificationError) and error.verify_message != logged_rejection:
                     logged_rejection = error.verify_message
                     _log.warning(
-                        "the certificate of node %s at %s is not accepted: %s", peer, address, logged_rejection
+                        "failed to verify the certificate of node %s at %s: %s", peer, address, logged_rejection
                     )
             if peer not in self._connections:
                 await asyncio.sleep(backoff)

@@ -103,7 +103,7 @@ def test_errors(caveau, command, old, tmp_path):
     flags, snapshot = command
     assert "-config" in caveau("operator", "adopt", snapshot).err
     for source, keys, message in (
-        (snapshot, OldData({}).keys, "the unseal keys are not those"),
+        (snapshot, OldData({}).keys, "the unseal keys do not match this data"),
         ("/nowhere", old.keys, "/nowhere cannot be read: No such file"),
         (str(tmp_path), old.keys, "has neither vault.db nor core"),
     ):

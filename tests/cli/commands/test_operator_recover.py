@@ -78,4 +78,4 @@ def test_a_missing_node_id_file_requires_the_flag(caveau, survivors):
 
 def test_a_directory_without_a_node_is_rejected(caveau, tmp_path):
     result = caveau("operator", "raft", "recover", "-yes", str(tmp_path / "none"))
-    assert (result.code, "there is no node's directory" in result.err) == (1, True)
+    assert (result.code, "Raft data directory not found" in result.err) == (1, True)

@@ -282,7 +282,7 @@ def test_save_and_restore(caveau, files, tmp_path, monkeypatch):
         (tmp_path / "bad.snap").write_bytes(file.read_bytes()[:-100])
         result = caveau("operator", "raft", "snapshot", "restore", str(tmp_path / "bad.snap"))
         assert result.code == 2
-        assert "it is no snapshot, or is cut off" in result.err
+        assert "the file is not a snapshot, or is truncated" in result.err
         client.adapter.close()
 
 

@@ -70,7 +70,7 @@ def test_user_lifecycle_in_a_household(run_as, monkeypatch):
     run_as("root", "kv put family/bank username=ann")
     run_as("root", "write identity/group name=adults")
     link = link_in(run_as("root", "user add Mia"))
-    assert "already a user called mia" in run_as("root", "user add mia", code=2)
+    assert "a user named mia already exists" in run_as("root", "user add mia", code=2)
     run_as("root", "user add -ask-password -group=adults tom", "from the administrator\n")
     run_as("root", "grant add -user=mia family/kids/")
     run_as("root", "grant add -group=adults -level=editor family/")

@@ -221,7 +221,7 @@ def test_an_interrupted_setup_resumes(manual_setup, home):
     environment = manual_setup.environment | {"PASSWORD": credentials["Password"], "PATH": f"{CAVEAU.parent}:/bin"}
     session = subprocess.run(["sh", "-c", script], env=environment, cwd=home, capture_output=True, text=True)
     assert session.stdout == "1", session.stderr
-    assert "requires a token for this, in addition to key shares" in (home / "refused").read_text()
+    assert "requires a token for this operation, in addition to key shares" in (home / "refused").read_text()
 
 
 def test_nothing_is_written_without_confirmation(manual_setup, home):

@@ -47,5 +47,5 @@ async def test_passwords_follow_a_policy(broker):
 async def test_a_missing_password_policy_is_named(broker):
     """The status must not be 404, because clients do not show the message of such a response."""
     await broker("update", "config/connection", password_policy="short")
-    with pytest.raises(InvalidRequest, match="there is no password policy 'short'"):
+    with pytest.raises(InvalidRequest, match="password policy 'short' does not exist"):
         await broker("read", "creds/web")

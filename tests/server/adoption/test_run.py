@@ -136,13 +136,13 @@ def test_a_store_with_data_is_rejected(old: OldData, tmp_path: Path) -> None:
 
 def test_wrong_keys_and_torn_files_leave_the_store_empty(old: OldData, tmp_path: Path) -> None:
     new = config(sqlite(tmp_path))
-    with pytest.raises(WrongKeys, match="not those of this data"):
+    with pytest.raises(WrongKeys, match="do not match this data"):
         migrate(old, new, tmp_path, OldData({}).shares)
     with pytest.raises(WrongKeys, match="2 different unseal keys are required, and 1 were given"):
         migrate(old, new, tmp_path, old.shares[:1] * 2)
     whole = old.snapshot(tmp_path / "torn.snap").read_bytes()
     (tmp_path / "torn.snap").write_bytes(whole[: len(whole) // 2])
-    with pytest.raises(Unreadable, match="not a whole snapshot"):
+    with pytest.raises(Unreadable, match="not a complete snapshot"):
         adopt(FileSource(tmp_path / "torn.snap"), new, lambda *_: old.shares, told=lambda *_: None)
     migrate(old, new, tmp_path)
 

@@ -114,7 +114,7 @@ def test_a_raft_directory_after_a_crash_with_auto_unseal(tmp_path: Path) -> None
     assert read_policy(new, "app") == 'path "second" {}'
     assert read_policy(new, "large").endswith('path "large" {}')
     (data / "raft" / "raft.db").unlink()
-    with pytest.raises(Unreadable, match="Copy the whole folder"):
+    with pytest.raises(Unreadable, match="Copy the whole directory"):
         migrate(home, config(sqlite(tmp_path / "other"), *new.seals))
 
 

@@ -81,9 +81,9 @@ async def test_failed_logins_and_denied_requests_are_counted(server):
         with pytest.raises(PermissionDenied):
             await server.call("read", f"kv-v2/data/{number}", token=token)
     assert await list_anomalies(server) == [
-        ("refusals", "token", "127.0.0.1", "3 requests were refused in 5 minutes, the last one for kv-v2/data/2; "
+        ("refusals", "token", "127.0.0.1", "3 requests were denied in 5 minutes, the last one for kv-v2/data/2; "
          "before, there were none"),
-        ("refusals", "", "10.0.0.9", "3 requests were refused in 5 minutes, the last one for "
+        ("refusals", "", "10.0.0.9", "3 requests were denied in 5 minutes, the last one for "
          "auth/userpass/login/eve; before, there were none"),
     ]  # fmt: skip
 
@@ -133,4 +133,4 @@ async def test_a_timeout_while_saving_the_state_is_logged(server, caplog, monkey
     monkeypatch.setattr("caveau.server.anomalies.watcher._SAVE_TIMEOUT_SECONDS", 0)
     with caplog.at_level(logging.INFO, "caveau"):
         await server.seal()
-    assert "was not stored: it took too long" in caplog.text
+    assert "failed to store the client baselines: timed out" in caplog.text

@@ -50,7 +50,7 @@ def test_entries_that_do_not_fit_the_index_are_sent_as_text(entry):
 def test_an_index_that_also_rejects_the_text_is_an_error():
     batch = ElasticsearchBatch([ENTRY])
     batch.handle_response(bulk_response(400))
-    with pytest.raises(EntryRejected, match="the collector rejects an entry: mapper_parsing_exception"):
+    with pytest.raises(EntryRejected, match="the collector rejected an entry: mapper_parsing_exception"):
         batch.handle_response(bulk_response(400))
 
 

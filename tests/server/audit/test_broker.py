@@ -106,7 +106,7 @@ async def test_device_lifecycle(audited, tmp_path):
         ({"type": "file", "options": {"file_path": "x", "prefix": "zz"}}, "prefixing is not allowed"),
         ({"type": "file", "options": {"file_path": "x", "format": "xml"}}, "unknown format type"),
         ({"type": "file", "options": {"file_path": "x", "filter": "nosuch == x"}}, "not a selector"),
-        ({"type": "file", "options": {"file_path": "x", "exclude": "{}"}}, "exclude is not"),
+        ({"type": "file", "options": {"file_path": "x", "exclude": "{}"}}, "exclude must be"),
         ({"type": "socket"}, "address is required"),
         ({"type": "socket", "options": {"address": "nowhere"}}, "HOST:PORT"),
         ({"type": "socket", "options": {"address": "localhost:" + "9" * 5000}}, "HOST:PORT"),
@@ -116,8 +116,8 @@ async def test_device_lifecycle(audited, tmp_path):
         ({"type": "syslog", "options": {"facility": "x"}}, "unknown facility"),
         ({"type": "syslog", "options": {"address": "/nonexistent"}}, "failed test message"),
         ({"type": "http"}, "uri is required"),
-        ({"type": "http", "options": {"uri": "ftp://x"}}, "uri is not"),
-        ({"type": "http", "options": {"uri": "http://x", "headers": "x"}}, "headers is not"),
+        ({"type": "http", "options": {"uri": "ftp://x"}}, "uri must have the form"),
+        ({"type": "http", "options": {"uri": "http://x", "headers": "x"}}, "headers must be"),
         ({"type": "http", "options": {"uri": "http://x", "format": "jsonx"}}, "send JSON"),
     ],
 )  # fmt: skip
@@ -249,7 +249,7 @@ async def test_a_hung_device_times_out(only, monkeypatch):
     monkeypatch.setattr(channel, "WRITE_TIMEOUT_SECONDS", 0.1)
     server, device = only
     device.gate.clear()
-    with pytest.raises(AuditFailed, match=r"did not finish within 0.1 seconds"):
+    with pytest.raises(AuditFailed, match=r"timed out after 0.1 seconds"):
         await server.call("read", "sys/mounts")
     monkeypatch.setattr(channel, "WRITE_TIMEOUT_SECONDS", 300)
     async with asyncio.timeout(20):  # Requests no longer wait for the hung device.

@@ -179,11 +179,11 @@ async def test_a_name_outside_the_name_constraints_does_not_block_the_others(ser
         first = await served_certificate(listener)
         names = first.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
         assert [name.value for name in names] == ["localhost", ipaddress.ip_address("127.0.0.1")]
-        assert "no certificate for new, 192.0.2.5: the name constraints" in caplog.text
+        assert "will not include new, 192.0.2.5: not permitted by the name constraints" in caplog.text
         await listener.reload(config(tmp_path, "localhost", "newer"))
         await renewer.renew_if_due()
         assert await served_certificate(listener) == first
-        assert "no certificate for newer: the name constraints" in caplog.text
+        assert "will not include newer: not permitted by the name constraints" in caplog.text
 
 
 async def test_a_reload_cancels_the_backoff(server, tmp_path, monkeypatch):
@@ -318,7 +318,7 @@ def test_a_broken_file_is_replaced(tmp_path):
 
 def test_an_unwritable_cache_directory_is_an_error(tmp_path):
     (tmp_path / "certificates").write_text("a file")
-    with pytest.raises(ConfigError, match=r"f:1: .*set tls_acme_cache_path to a folder"):
+    with pytest.raises(ConfigError, match=r"f:1: .*set tls_acme_cache_path to a directory"):
         load_or_create_pair(config(tmp_path))
 
 

@@ -310,7 +310,7 @@ class Rounds:
             return Operation(Kind.REFUSED, began, ended, expected=expected)
         if status != 503:
             round_.violations.append(f"{method} {key} of node {node}: {status} {text}")
-        if kind is Kind.READ or "not known" not in text:
+        if kind is Kind.READ or "may or may not have been stored" not in text:
             return None  # A definite failure, so it must not take effect.
         return Operation(kind, began, value=value, expected=expected)
 

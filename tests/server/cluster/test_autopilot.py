@@ -101,7 +101,7 @@ async def test_a_node_that_restarts_is_not_removed():
     cluster = Cluster()
     changes = {"cleanup_dead_servers": True, "min_quorum": 3, "dead_server_last_contact_threshold": 10.0}
     (warning,) = await cluster.autopilot.configure(changes)
-    assert "is 1m" in warning
+    assert "was raised to 1m" in warning
     assert (await cluster.autopilot.settings()).dead_server_last_contact_threshold == 60
 
 
@@ -120,7 +120,7 @@ async def test_half_of_the_voters_is_not_removed_however_silent():
     ("changes", "problem"),
     [
         ({"cleanup_dead_servers": True, "min_quorum": 2}, "should at least be 3"),
-        ({"max_trailing_logs": -1}, "not below zero"),
+        ({"max_trailing_logs": -1}, "must not be negative"),
     ],
 )
 async def test_invalid_settings_are_rejected(changes, problem):

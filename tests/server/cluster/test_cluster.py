@@ -107,12 +107,12 @@ async def test_a_join_token_is_single_use_and_expires(tmp_path):
         await b.seal.unseal(key)
         assert not b.seal.sealed
         for used in (token, token[:-2] + "AA"):
-            with pytest.raises(Exception, match=r"unknown, used, or too old|invalid answer"):
+            with pytest.raises(Exception, match=r"invalid, already used or expired|invalid answer"):
                 await c.join(a, token=used)
         a.clock.advance(61)
-        with pytest.raises(Exception, match="unknown, used, or too old"):
+        with pytest.raises(Exception, match="invalid, already used or expired"):
             await c.join(a, token=late)
-        with pytest.raises(InvalidRequest, match="no join token"):
+        with pytest.raises(InvalidRequest, match="invalid join token"):
             await c.join(a, token="hvs.abc")
         assert ids(a) == ["a", "b"]
 
@@ -123,7 +123,7 @@ async def test_concurrent_nodes_cannot_share_a_join_token(tmp_path):
         token = await a.cluster.admission.create_join_token(60)
         outcomes = await asyncio.gather(b.join(a, token=token), c.join(a, token=token), return_exceptions=True)
         assert len(ids(a)) == 2
-        assert ["unknown, used, or too old" in str(error) for error in outcomes if error] == [True]
+        assert ["invalid, already used or expired" in str(error) for error in outcomes if error] == [True]
 
 
 async def test_a_new_node_logs_clock_skew(tmp_path, caplog):
@@ -131,10 +131,10 @@ async def test_a_new_node_logs_clock_skew(tmp_path, caplog):
         key = await a.initialize()
         b.clock.now = a.clock.now + 3000
         await b.join(a, key)
-        assert "until both are right" not in caplog.text
+        assert "clock skew detected" not in caplog.text
         c.clock.now = a.clock.now - 4000
         await c.join(a, token=await a.cluster.admission.create_join_token(60))
-        assert f"it is {rfc3339(int(c.clock.now))} on this node, and {rfc3339(int(a.clock.now))} in" in caplog.text
+        assert f"is {rfc3339(int(c.clock.now))} on this node and {rfc3339(int(a.clock.now))} in" in caplog.text
 
 
 async def test_a_join_token_stays_valid_until_the_replaced_node_is_removed(tmp_path):
@@ -268,12 +268,12 @@ async def test_a_node_without_quorum_logs_the_unreachable_peers(tmp_path, caplog
         await until(lambda: "d" not in a.cluster.engine.status.connected)
         for _ in range(20):
             await a.cluster.run_maintenance()
-        assert "does not reach" not in caplog.text  # three of four are enough
+        assert "cannot reach" not in caplog.text  # three of four are enough
         await c.seal.seal()
         await until(lambda: len(a.cluster.missing_voters()) == 2)
         for _ in range(20):
             await a.cluster.run_maintenance()
-        assert caplog.text.count(f"does not reach c at {c.cluster.address}, d at {d.cluster.address}: start and") == 1
+        assert caplog.text.count(f"cannot reach c at {c.cluster.address}, d at {d.cluster.address}: start and") == 1
 
 
 async def test_leadership_moves_when_the_leader_steps_down_or_is_sealed(tmp_path):

@@ -61,14 +61,14 @@ def test_a_leader_with_a_full_disk_is_replaced_and_recovers_automatically(tmp_pa
             until(lambda: a.get("sys/health")[0] == 474)
             assert a.get("sys/health")[1]["ha_connection_healthy"] is False
             status, text = write(a, cluster.token, "refused")
-            assert (status, "goes on by itself once there is room" in text) == (503, True), text
-            assert "this node has stopped taking part in the cluster" in a.log
+            assert (status, "resumes automatically once there is free space" in text) == (503, True), text
+            assert "this node has stopped participating in the cluster" in a.log
             second = cluster.leader("b", "c")
             until(lambda: write(cluster.nodes[second], cluster.token, "after")[0] == 204)
         assert stored
         until(lambda: a.get("sys/health")[0] == 473)
         assert a.server.pid == pid
-        assert "there is room on the disk again" in a.log
+        assert "disk space is available again" in a.log
         until(lambda: a.get("kv/after", cluster.token)[0] == 200)  # It has found the leader.
         for name in stored:
             status, response = a.get(f"kv/{name}", cluster.token)
@@ -120,16 +120,16 @@ def test_corruption_is_reported_and_the_node_stays_down_until_it_rejoins(tmp_pat
         kill()
         append_torn_record(segments()[-1])
         c.start()
-        assert "torn before it was acknowledged, was cut off" in c.log
+        assert "truncated an incomplete, unacknowledged write" in c.log
         cluster.unseal("c")
         assert write(c, cluster.token, "torn")[0] == 204
         assert c.get("kv/torn", cluster.token)[0] == 200
 
-        damaged = "{} of the log of the cluster is damaged: .*"
+        damaged = "{} of the Raft log is damaged: .*"
         # The segment before the last one may have been deleted, because it was no longer needed.
-        missing = f"{damaged}it is missing|the log of this node is empty, but entry .* its end is lost"
+        missing = f"{damaged}it is missing|the log of this node is empty, but entry .* entries have been lost"
         for damage, message in (
-            (flip_bit, f"{damaged}which had been on disk, is not what it was"),
+            (flip_bit, f"{damaged}has changed since it was written"),
             (Path.unlink, missing),
         ):
             lengthen()

@@ -36,7 +36,7 @@ async def test_a_node_tries_to_join_again_after_any_failure(monkeypatch, caplog)
     (task,) = node._tasks
     await task
     assert "No space left on device" in caplog.text
-    assert caplog.messages[-1] == "this node has found a cluster, and joins it when it is unsealed"
+    assert caplog.messages[-1] == "this node has found a cluster and will join it once unsealed"
 
 
 async def test_an_initialized_node_stops_trying_to_join(tmp_path):

@@ -66,7 +66,7 @@ async def test_a_removed_node_is_denied(tmp_path, caplog):
         await nodes[2].stop()
         await nodes[0].cluster.remove("c")
         restarted = await start_node(nodes, 2, tmp_path)
-        await until(lambda: "no member of this cluster asked to be opened" in caplog.text)
+        await until(lambda: "denied a peer unseal request" in caplog.text)
         assert restarted.seal.sealed
         assert not nodes[0].unsealed_peers + nodes[1].unsealed_peers
 
@@ -87,7 +87,7 @@ async def test_a_removed_node_is_denied_when_another_has_its_id(tmp_path, caplog
 
         await asyncio.to_thread(file.write_bytes, removed)
         restarted = await start_node(nodes, 2, tmp_path / "new")
-        await until(lambda: "no member of this cluster asked to be opened" in caplog.text)
+        await until(lambda: "denied a peer unseal request" in caplog.text)
         assert restarted.seal.sealed
         await restarted.stop()
 
@@ -102,7 +102,7 @@ async def test_only_configured_nodes_take_part_in_peer_unseal(tmp_path, caplog):
         assert not await asyncio.to_thread((tmp_path / "a" / "peer.json").exists)
         await unconfigured.seal.unseal(key)
         restarted = await restart_node(nodes, 1, tmp_path)
-        await until(lambda: "no other member opens this node yet" in caplog.text)
+        await until(lambda: "no peer has unsealed this node yet" in caplog.text)
         assert restarted.seal.sealed
         await restarted.seal.unseal(key)
 
@@ -116,7 +116,7 @@ async def test_a_corrupt_or_expired_file_requires_manual_unseal(tmp_path, caplog
             await asyncio.to_thread(file.write_bytes, damaged)
             caplog.clear()
             restarted = await start_node(nodes, 1, tmp_path)
-            assert "cannot be read, so other members cannot open this node" in caplog.text
+            assert ", so peers cannot unseal this node" in caplog.text
             await restarted.stop()
         await asyncio.to_thread(file.write_bytes, intact)
         nodes[1] = late = await asyncio.to_thread(Member, "b", tmp_path, PEER)

@@ -56,14 +56,14 @@ async def test_one_of_three_nodes_recovers_alone(tmp_path, where, encoding):
     ("content", "message"),
     [
         (b"{", "unexpected end"),
-        ({}, "not a list"),
-        ([1], "not a list"),
+        ({}, "expected a list"),
+        ([1], "expected a list"),
         ([{"id": "../a", "address": "h:1"}], "an id"),
         ([{"id": "a"}], "an address"),
-        ([{"id": "a", "address": "h:1", "non_voter": 1}], "non_voter, true or false"),
-        ([{"id": "b", "address": "h:1"}], "this node, a, is not among the members"),
+        ([{"id": "a", "address": "h:1", "non_voter": 1}], "non_voter must be true or false"),
+        ([{"id": "b", "address": "h:1"}], "this node, a, is not listed as a member"),
         ([{"id": "a", "address": "h:1"}] * 2, "the same id"),
-        ([{"id": "a", "address": "h:1", "non_voter": True}], "needs a voter"),
+        ([{"id": "a", "address": "h:1", "non_voter": True}], "needs at least one voter"),
     ],
 )
 async def test_an_invalid_file_changes_nothing(tmp_path, content, message):

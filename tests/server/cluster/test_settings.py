@@ -32,17 +32,17 @@ def test_directives():
 @pytest.mark.parametrize(
     ("options", "problem"),
     [
-        ({}, "needs path"),
+        ({}, "requires path"),
         ({"path": "/d", "node_id": "a b"}, "node_id"),
         ({"path": "/d", "node_id": "a" * 65}, "node_id"),
         ({"path": "/d", "performance_multiplier": "11"}, "between 1 and 10"),
         ({"path": "/d", "performance_multiplier": "x"}, "could not convert"),
-        ({"path": "/d", "retry_join": '[{"leader_api_addr": "a", "auto_join": "b"}]'}, "either"),
-        ({"path": "/d", "retry_join": "[{}]"}, "either"),
+        ({"path": "/d", "retry_join": '[{"leader_api_addr": "a", "auto_join": "b"}]'}, "exactly one of"),
+        ({"path": "/d", "retry_join": "[{}]"}, "exactly one of"),
         ({"path": "/d", "retry_join": '[{"auto_join": "provider=k8s"}]'}, "DNS name"),
         ({"path": "/d", "retry_join": '[{"auto_join": "a", "auto_join_port": "70000"}]'}, "not a port"),
         ({"path": "/d", "retry_join": '[{"auto_join": "a", "auto_join_scheme": "ftp"}]'}, "http or https"),
-        ({"path": "/d", "retry_join": '[{"leader_api_addr": "a", "leader_client_cert": "b"}]'}, "go together"),
+        ({"path": "/d", "retry_join": '[{"leader_api_addr": "a", "leader_client_cert": "b"}]'}, "must be set together"),
         ({"path": "/d", "retry_join": '[{"leader_api_addr": "a", "leader_ca_cert_file": "/none"}]'}, "No such file"),
     ],
 )
@@ -55,8 +55,8 @@ def test_unknown_settings_are_ignored_with_a_warning(caplog):
     options = {"path": "/d", "pth": "x", "retry_join": '[{"leader_api_addr": "a", "color": "b"}]'}
     assert Settings.from_options(options).retry_join == (JoinTarget(leader_api_addr="a"),)
     assert caplog.messages == [
-        'storage "raft" has no setting pth, which is ignored',
-        "retry_join has no setting color, which is ignored",
+        'storage "raft": ignoring unknown setting pth',
+        "retry_join: ignoring unknown setting color",
     ]
 
 

@@ -434,7 +434,7 @@ async def test_write_whose_outcome_is_unknown(two):
     active.engine.outcome_unknown = True
     response = await write_secret(active, "2")
     assert response.status == 503
-    assert "not known" in response.errors[0]
+    assert "may or may not have been stored" in response.errors[0]
     two.set_leader(1)
     await two.wait_until_settled()
     assert [await read_value(node) for node in two.nodes] == ["2", "2"]

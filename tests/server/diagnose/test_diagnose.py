@@ -91,7 +91,7 @@ def test_an_address_that_is_taken(diagnosed):
         port = other.getsockname()[1]
         report = diagnosed(port=port)
         (attempt,) = find_checks(report, "Create Listeners")
-        assert (attempt.status, "another program listens there" in attempt.message) == ("error", True)
+        assert (attempt.status, "address already in use" in attempt.message) == ("error", True)
         assert attempt.advice == "Is the server running? Then use -skip=listener."
         skipped = diagnosed(port=port, skip=["listener"])
     assert skipped.worst == "ok"
@@ -102,7 +102,7 @@ def test_a_cluster_address_that_is_taken(diagnosed):
     with socket.create_server(("127.0.0.1", 0)) as other:
         taken = f'tls_disable = true\n cluster_address = "127.0.0.1:{other.getsockname()[1]}"'
         (attempt,) = find_checks(diagnosed(kind="raft", listener=taken), "Create Cluster Listeners")
-    assert (attempt.status, "another program listens there" in attempt.message) == ("error", True)
+    assert (attempt.status, "address already in use" in attempt.message) == ("error", True)
 
 
 @pytest.mark.parametrize(

@@ -127,7 +127,10 @@ async def test_forms(http):
         response = await http.request("POST", "/v1/kv-v1/f", wrong, content_type=FORM)
         assert (response.status, response.errors) == (400, ["error parsing form data"])
     response = await http.request("POST", "/v1/kv-v1/f", b"a=" + b"%41" * 400_000, content_type=FORM)
-    assert (response.status, response.errors) == (400, ["a form can have 1048576 bytes; send more data as JSON"])
+    assert (response.status, response.errors) == (
+        400,
+        ["form data is limited to 1048576 bytes; send larger requests as JSON"],
+    )
 
 
 async def test_patch_requires_the_merge_patch_content_type(http):

@@ -233,7 +233,7 @@ async def test_a_filter_selects_events(server, path_test):
     ("path", "data", "message"),
     [
         ("kv*", {}, "json must be true"),
-        ("kv*", {"json": "true", "filter": "operation =="}, "the expression must have a value"),
+        ("kv*", {"json": "true", "filter": "operation =="}, "invalid expression: expected a value"),
         ("kv*", {"json": "true", "filter": "operation matches '(a+)+$'"}, "invalid expression"),
         ("kv*", {"json": "true", "filter": "operation matches `(?=a)`"}, "invalid regular expression"),
         ("kv*", {"json": "true", "filter": r"operation matches `\pL{1000}`"}, "too large"),
@@ -293,7 +293,7 @@ async def test_a_client_that_is_too_slow_is_disconnected(server):
 
 
 async def test_anomaly_events_require_permission_to_read_anomalies(server):
-    finding = Finding(1_750_000_000.0, "refusals", "userpass-eve", "", "10.0.0.7", "40 requests were refused")
+    finding = Finding(1_750_000_000.0, "refusals", "userpass-eve", "", "10.0.0.7", "40 requests were denied")
     rule = 'path "sys/anomalies" {{ capabilities = ["read", "list", "subscribe"{}] subscribe_event_types = ["*"] }}'
     allowed = 'path "sys/events/subscribe/*" { capabilities = ["read"] }'
     await server.policy("with", allowed + rule.format(', "sudo"'))
@@ -313,7 +313,7 @@ async def test_anomaly_events_require_permission_to_read_anomalies(server):
             "modified": "false",
             "operation": "refusals",
             "path": "sys/anomalies",
-            "reason": "40 requests were refused",
+            "reason": "40 requests were denied",
         }
         with pytest.raises(TimeoutError):
             await other.socket.receive(0.1)

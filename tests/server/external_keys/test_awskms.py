@@ -143,7 +143,7 @@ async def test_the_servers_own_credentials_are_not_sent_elsewhere(aws, config):
     [
         ("keys/keys/a", {"kms_key_id": "alias/none"}, "AWS KMS answered NotFoundException"),
         ("keys/keys/a", {}, "missing required parameter 'kms_key_id'"),
-        ("a", {"plugin": "awskms", "access_key": "AKIAEXAMPLE"}, "access_key and secret_key go together"),
+        ("a", {"plugin": "awskms", "access_key": "AKIAEXAMPLE"}, "access_key and secret_key must be set together"),
         ("a", {"plugin": "awskms", "colour": "red"}, "unknown setting 'colour'"),
     ],
 )

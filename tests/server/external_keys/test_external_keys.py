@@ -143,7 +143,7 @@ async def test_invalid_settings_are_reported(server, path, body, problem):
 async def test_a_wrong_pin_is_tried_only_once(server):
     """HSM tokens lock after a few wrong PINs."""
     for _ in range(2):
-        with pytest.raises(InvalidRequest, match="refuses the PIN, which is not tried again"):
+        with pytest.raises(InvalidRequest, match="rejected the PIN; it will not be retried"):
             await server.call("update", f"{CONFIGS}/a", {**HSM, "pin": "00000"})
 
 

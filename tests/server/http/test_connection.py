@@ -123,7 +123,7 @@ async def test_a_handler_that_fails_returns_500_in_json(caplog):
     assert b" 500 " in response.splitlines()[0]
     assert response.endswith(b'{"errors":["internal error"]}\n')
     assert b"secret detail" not in response
-    assert "a request was not handled" in caplog.text
+    assert "failed to handle a request" in caplog.text
 
 
 def connections(listener: Listener) -> list[Connection]:

@@ -92,12 +92,12 @@ async def test_an_address_in_use_is_reported():
         taken = ListenerConfig(address=listener.address, tls_disable=True, origin="server.hcl:3")
         message = await asyncio.to_thread(bind_error, taken)
         assert message.startswith("server.hcl:3: cannot listen on ")
-        assert "another program listens there" in message
+        assert "address already in use" in message
 
 
 @pytest.mark.parametrize(
     ("number", "reason"),
-    [(errno.EACCES, "CAP_NET_BIND_SERVICE"), (errno.EADDRNOTAVAIL, "this machine has no such address")],
+    [(errno.EACCES, "CAP_NET_BIND_SERVICE"), (errno.EADDRNOTAVAIL, "the address is not assigned to this machine")],
 )
 def test_an_unusable_address_is_reported_with_the_reason(monkeypatch, number, reason):
     def fail(*_, **__):
@@ -575,9 +575,9 @@ def test_wrong_tls_files_say_what_is_wrong(authority, tmp_path):
         bind_error(config(cert=tmp_path / "no"))
         == f"f:1: tls_cert_file: {tmp_path}/no cannot be read: No such file or directory"
     )
-    assert f"is not the key of the certificate in {good.cert}" in bind_error(config(key=other.to_key))
-    assert "is encrypted; give a key without a passphrase" in bind_error(config(locked.cert, locked.key))
-    assert "holds no PEM certificates" in bind_error(config(tls_client_ca_file=str(good.key)))
+    assert f"does not match the certificate in {good.cert}" in bind_error(config(key=other.to_key))
+    assert "is encrypted; provide a key without a passphrase" in bind_error(config(locked.cert, locked.key))
+    assert "contains no PEM certificates" in bind_error(config(tls_client_ca_file=str(good.key)))
     pem, damaged = good.cert.read_text().strip(), tmp_path / "spoilt.pem"
     for content, reason in (((pem + pem).encode(), "lacks a line break"), (pem.encode("utf-16"), "save it as UTF-8")):
         damaged.write_bytes(content)
@@ -585,7 +585,7 @@ def test_wrong_tls_files_say_what_is_wrong(authority, tmp_path):
         assert reason in message
         assert reason in bind_error(config(tls_client_ca_file=str(damaged)))
     insecure = ("TLS_ECDHE_RSA_WITH_3DES_EDE_CBC_SHA",)
-    assert "all of these are insecure" in bind_error(config(tls_cipher_suites=insecure))
+    assert "all configured suites are insecure" in bind_error(config(tls_cipher_suites=insecure))
     assert "TLS_NULL is not one of TLS_AES_128" in bind_error(config(tls_cipher_suites=("TLS_NULL",)))
 
 
@@ -620,7 +620,7 @@ async def test_a_stale_unix_socket_is_replaced_and_a_live_one_is_not(tmp_path):
     with socket.socket(socket.AF_UNIX) as dead:
         dead.bind(config.address)
     async with serving(config) as listener:
-        assert "another program listens there" in await asyncio.to_thread(bind_error, config)
+        assert "address already in use" in await asyncio.to_thread(bind_error, config)
         reader, writer = await asyncio.open_unix_connection(config.address)
         writer.write(GET)
         assert (await reader.readline()).startswith(b"HTTP/1.1 200")
@@ -639,7 +639,7 @@ def test_a_datagram_socket_of_another_process_is_not_replaced(tmp_path):
     config = ListenerConfig(type="unix", address=str(tmp_path / "s"))
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as log:  # such as /dev/log
         log.bind(config.address)
-        assert "another program listens there" in bind_error(config)
+        assert "address already in use" in bind_error(config)
         assert (tmp_path / "s").exists()
 
 

@@ -31,7 +31,7 @@ async def test_an_id_in_the_body_must_match_the_name_in_the_path(server, kind):
     """Policies apply to the path, so the id of another entity in the body must not count."""
     ann, eve = [await getattr(server, kind)(name) for name in ("ann", "eve")]
     for name in ("eve", "new"):
-        with pytest.raises(InvalidRequest, match="does not belong to the name in the path"):
+        with pytest.raises(InvalidRequest, match="does not match the name in the path"):
             await server.write(f"{kind}/name/{name}", id=ann, policies=["x"])
     await server.write(f"{kind}/name/eve", id=eve, policies=["x"])
     assert not (await server.read(f"{kind}/id/{ann}"))["policies"]

@@ -91,10 +91,10 @@ async def test_a_failed_step_creates_nothing(server):
 
 async def test_names_that_are_taken_or_invalid(server):
     await add_user(server, "ann")
-    with pytest.raises(InvalidRequest, match="already a user called ann"):
+    with pytest.raises(InvalidRequest, match="a user named ann already exists"):
         await create(server, "Ann")
     await server.call("delete", "auth/userpass/users/ann")
-    with pytest.raises(InvalidRequest, match="already an entity"):
+    with pytest.raises(InvalidRequest, match="an entity named Ann already exists"):
         await create(server, "Ann")
     entity = (await server.call("read", "identity/entity/name/ann")).data["id"]
     await server.call("update", f"identity/entity/id/{entity}", {"name": "former"})

@@ -83,4 +83,4 @@ def test_the_first_retry_is_after_ten_seconds_and_each_varies_by_a_quarter():
 
 def test_every_failure_has_a_message():
     errors = [TimeoutError(), OSError("refused"), OSError()]
-    assert list(map(failure_message, errors)) == ["no answer within 60 seconds", "refused", "OSError"]
+    assert list(map(failure_message, errors)) == ["no response within 60 seconds", "refused", "OSError"]

@@ -157,7 +157,7 @@ async def test_the_reasons_for_which_a_renewal_is_rejected(db):
         (await add(db, "db/b", expire_time=now)).id: "lease expired",
         (await add(db, "db/c", renewable=False)).id: "lease is not renewable",
         (await add(db, "db/d", bound=now + 0.5)).id: "past the max TTL, cannot renew",
-        (await add(db, "gone/creds/e")).id: "there is no engine at gone/creds",
+        (await add(db, "gone/creds/e")).id: "no engine is mounted at gone/creds",
         lease_id((await token(db))[1]): "tokens cannot be renewed through this endpoint",
         lease_id((await token(db, renewable=False))[1]): "lease is not renewable",
     }
@@ -303,7 +303,7 @@ async def test_only_an_external_revocation_has_a_timeout(db, monkeypatch):
     monkeypatch.setattr(revocations, "EXTERNAL_TIMEOUT_SECONDS", 0)
     monkeypatch.setattr(db.users, "revoke", revoke)
     await db.tenant.revocations.revoke((await add(db, "db/a", "inner")).id)
-    with pytest.raises(RevocationFailed, match="failed to revoke entry: no answer within"):
+    with pytest.raises(RevocationFailed, match="failed to revoke entry: no response within"):
         await db.tenant.revocations.revoke((await add(db, "db/b")).id)
 
 

@@ -143,7 +143,7 @@ def test_a_file_that_cannot_be_rotated_still_gets_all_lines(tmp_path, monkeypatc
         LOG.info(letter)
     a, problem, b, c = (tmp_path / "a.log").read_text().splitlines()
     assert [line[-1] for line in (a, b, c)] == ["a", "b", "c"]
-    assert problem.endswith("cannot be rotated: Permission denied")
+    assert problem.endswith("so it will keep growing: Permission denied")
 
 
 def test_a_file_is_rotated_later_if_no_file_can_be_opened(tmp_path, monkeypatch):

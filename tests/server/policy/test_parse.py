@@ -268,6 +268,6 @@ def test_a_duplicate_key_causes_a_warning():
     """One of the two lines is usually a mistake, and the result may grant more than its author intended."""
     policy = parse_policy("p", 'path "a" { capabilities = ["create", "read"]\n capabilities = ["read"] }')
     assert policy.rules[0].capabilities == {"create", "read"}
-    assert "capabilities is given 2 times, and counts together" in policy.warnings[0]
+    assert "capabilities is specified 2 times: the values are combined" in policy.warnings[0]
     policy = parse_policy("p", 'path "a" { policy = "write"\n policy = "read" }')
-    assert "policy is given 2 times, and counts only with the last value" in policy.warnings[0]
+    assert "policy is specified 2 times: only the last value is used" in policy.warnings[0]

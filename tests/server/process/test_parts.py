@@ -33,8 +33,8 @@ def make_all(config) -> None:
     ("text", "problem"),
     [
         ('storage "consul" {}', 'f:4: storage "consul" is not installed; there are: inmem'),
-        ('storage "sqlite" { file = "a" }', 'f:4: storage "sqlite" needs path'),
-        ('storage "raft" { path = "a" node_id = "a b" }', "f:4: node_id: up to 64 letters"),
+        ('storage "sqlite" { file = "a" }', 'f:4: storage "sqlite" requires path'),
+        ('storage "raft" { path = "a" node_id = "a b" }', "f:4: node_id must consist of up to 64 letters"),
         (SQLITE + 'seal "alicloudkms" {}', 'f:5: seal "alicloudkms" is not installed; there are: '),
         (SQLITE + 'audit "file" "a" {}', "f:5: file_path is required"),
         (SQLITE + 'audit "smoke" "a" {}', 'f:5: audit "smoke" is not installed'),

@@ -358,7 +358,7 @@ def test_sighup_begins_to_get_certificates_by_acme(start, tmp_path, authority):
     acme = 'tls_acme_domains = ["localhost"]\n tls_acme_ca_directory = "pki"'
     config(file, "", f'{acme}\n tls_acme_cache_path = "{tmp_path}/certificates"')
     run.process.send_signal(signal.SIGHUP)
-    run.wait_for(lambda: "has no new certificate yet, and will try again: the server is sealed" in run.log)
+    run.wait_for(lambda: ", will retry: the server is sealed" in run.log)
     assert "the old certificates stay in use" not in run.log
     assert run.end() == 0
 
@@ -495,7 +495,7 @@ TCP = 'listener "tcp" {\n address = "127.0.0.1:0"\n tls_disable = 1\n}\n'
     [
         ('storage "consul" {}', 'server.hcl:5: storage "consul" is not installed; there are: inmem'),
         ('storage "inmem" {}\nseal "pkcs12" {}', 'server.hcl:6: seal "pkcs12" is not installed; there are: '),
-        ('storage "sqlite" {}', 'server.hcl:5: storage "sqlite" needs path'),
+        ('storage "sqlite" {}', 'server.hcl:5: storage "sqlite" requires path'),
         ('storage "sqlite" { path = "server.hcl/x" }', "Error: "),
         ('storage "inmem" {}\nlog_file = "/proc/nowhere/x"', "log_file: /proc/nowhere/x cannot be written"),
         ('storage "inmem" {}\npid_file = "/proc/nowhere/x"', "pid_file: /proc/nowhere/x cannot be written"),
@@ -536,7 +536,7 @@ def test_an_address_in_use_is_reported(fail):
     with socket.create_server(("127.0.0.1", 0)) as taken:
         address = f"127.0.0.1:{taken.getsockname()[1]}"
         stderr = fail("-dev", f"-dev-listen-address={address}")
-    assert f"-dev-listen-address: cannot listen on {address}: another program listens there" in stderr
+    assert f"-dev-listen-address: cannot listen on {address}: address already in use" in stderr
 
 
 def test_dev_persist_spares_the_store_of_a_server_that_is_just_starting(fail, tmp_path):
@@ -544,7 +544,7 @@ def test_dev_persist_spares_the_store_of_a_server_that_is_just_starting(fail, tm
         (tmp_path / name).touch()
     with socket.create_server(("127.0.0.1", 0)) as first:
         address = f"127.0.0.1:{first.getsockname()[1]}"
-        assert "another program listens there" in fail(f"-dev-persist={tmp_path}", f"-dev-listen-address={address}")
+        assert "address already in use" in fail(f"-dev-persist={tmp_path}", f"-dev-listen-address={address}")
     assert (tmp_path / "caveau.db").exists()
 
 

@@ -165,7 +165,7 @@ async def test_a_token_without_an_entity_is_denied_unless_self_authorization_is_
     requester = await people.token("ann")
     await people.group("managers", "ann")
     entityless = await server.token(["p"], at="auth/token/create-orphan")
-    with pytest.raises(PermissionDenied, match="use one with an entity"):
+    with pytest.raises(PermissionDenied, match="use a token with an entity"):
         await server.call("read", "kv-v1/a", token=entityless)
     await server.policy("p", RULES.replace("approvals = 1", "self_authorization = true"))
     token, accessor = assert_held(await server.call("read", "kv-v1/a", token=entityless))
@@ -343,7 +343,7 @@ async def test_an_approved_request_runs_once_even_if_many_unwrap_it(server, peop
 
 
 async def test_a_request_is_not_held_on_the_last_use_of_its_token(server, people):
-    with pytest.raises(PermissionDenied, match="has no use left"):
+    with pytest.raises(PermissionDenied, match="has no uses left"):
         await server.call("read", "kv-v1/a", token=await people.token("ann", num_uses=1))
 
 

@@ -133,7 +133,7 @@ async def test_a_subrequest_has_the_identity_and_the_transaction_of_its_parent(s
     ],
 )
 async def test_a_denied_subrequest_names_the_missing_capability(parent, op, path, needed):
-    with pytest.raises(PermissionDenied, match=f"this needs the capability {needed} for {path}$") as denial:
+    with pytest.raises(PermissionDenied, match=f"this request requires the capability {needed} for {path}$") as denial:
         await Subrequests(parent).ask(op, path)
     assert path in denial.value.hint
 

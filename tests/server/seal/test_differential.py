@@ -116,7 +116,7 @@ BUILD_KEYS = {"commit_date": "build_date"}
 MESSAGE_DIFFERENCES = {
     "root generation already in progress for this namespace": "root generation already in progress",
     "invalid key: failed to setup unseal key: crypto/aes: invalid key size 31": (
-        "unable to retrieve stored keys: invalid key: an unseal key has 32 bytes, not 31"
+        "unable to retrieve stored keys: invalid key: an unseal key must be 32 bytes, not 31"
     ),
 }
 VARYING_FIELDS = {"version", "build_date", "cluster_name", "cluster_id", "install_time", "encryptions", "otp_length"}

@@ -120,7 +120,7 @@ async def test_auto_unseal_without_recovery_shares(auto_node: Node) -> None:
     assert list(response) == ["keys", "keys_base64", "root_token"]
     assert (await auto_node.core.status())["n"] == 0
     attempt = await auto_node.root.init()
-    with pytest.raises(InvalidRequest, match="there is no recovery key"):
+    with pytest.raises(InvalidRequest, match="no recovery key is configured"):
         await auto_node.root.update("00" * 32, attempt["nonce"])
 
 

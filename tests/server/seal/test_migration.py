@@ -28,7 +28,7 @@ async def test_from_shares_to_a_key_and_back():
     after = Node(store, static_seal())
     assert not await after.core.auto_unseal()
     assert (await after.core.status())["migration"] is True
-    with pytest.raises(InvalidRequest, match="'static': give every key with 'migrate'"):
+    with pytest.raises(InvalidRequest, match="'static' is pending: submit every key with 'migrate'"):
         await submit_shares(after, keys)
     await submit_shares(after, keys, migrate=True)
     assert not after.core.sealed
@@ -41,7 +41,7 @@ async def test_from_shares_to_a_key_and_back():
     await restarted.core.seal()
     await submit_shares(restarted, keys)  # The same shares are now recovery shares.
     assert not restarted.core.sealed
-    with pytest.raises(InvalidRequest, match="configure the former, with disabled"):
+    with pytest.raises(InvalidRequest, match="configure the original seal, with disabled"):
         await submit_shares(Node(store, ShamirSeal()), keys, migrate=True)
 
     back = Node(store, ShamirSeal(), leaving=static_seal())
@@ -142,7 +142,7 @@ async def test_any_of_several_seals_unseals_the_server():
         down.reachable, up.reachable = False, True
         assert await Node(store, SealGroup({"one": one, "other": other})).core.auto_unseal()
     one.reachable = other.reachable = False
-    with pytest.raises(StoreError, match="no seal could open this server: one: the keeper cannot be reached; other:"):
+    with pytest.raises(StoreError, match="no seal could unseal this server: one: the keeper cannot be reached; other:"):
         await Node(store, SealGroup({"one": one, "other": other})).core.auto_unseal()
 
 
@@ -189,5 +189,5 @@ async def test_a_truncated_root_key_of_several_seals_is_rejected():
     await Node(store, SealGroup(seals)).init()
     whole = await store.get(STORED_ROOT)
     await store.commit({STORED_ROOT: whole[:-9]})
-    with pytest.raises(WrongSealKey, match="what is stored is damaged"):
+    with pytest.raises(WrongSealKey, match="the stored value is damaged"):
         await Node(store, SealGroup(seals)).core.auto_unseal()

@@ -267,7 +267,7 @@ async def test_a_barrier_rekey_with_auto_unseal_replaces_the_root_key(auto_node:
     response = await rekey(auto_node.rekey, keys[:2], secret_shares=3, secret_threshold=2)
     assert response["keys"] == []
     assert auto_node.core.barrier.keyring.root_key != before
-    with pytest.raises(InvalidRequest, match="keeps its own key"):
+    with pytest.raises(InvalidRequest, match="manages its own key"):
         await auto_node.rekey.init(secret_shares=1, secret_threshold=1, require_verification=True)
 
 
@@ -304,7 +304,7 @@ async def test_the_first_recovery_shares_need_a_token_and_no_shares(auto_node: N
     await initialize(auto_node.core)
     operation = auto_node.rekey_recovery
     assert (await operation.init(secret_shares=1, secret_threshold=1))["started"]  # Starting a rekey needs no token.
-    with pytest.raises(InvalidRequest, match="there is no recovery key"):
+    with pytest.raises(InvalidRequest, match="no recovery key is configured"):
         await operation.update("00" * 32, (await operation.status())["nonce"])
     operation.cancel()
     response = await operation.init(secret_shares=2, secret_threshold=2, by_token=True)

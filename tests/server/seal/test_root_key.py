@@ -72,7 +72,7 @@ async def test_nothing_authorizes_without_a_recovery_key():
     node = Node(InmemStore(), Kms("a"))
     await initialize(node.core)
     await node.core.root_key.replace()
-    with pytest.raises(WrongShares, match="there is no recovery key"):
+    with pytest.raises(WrongShares, match="no recovery key is configured"):
         await node.core.root_key.unwrap_with_shares(b"")
 
 
@@ -217,10 +217,12 @@ async def test_the_root_key_is_not_renewed_while_no_seal_is_reachable():
 
 async def test_a_missing_entry_or_seal_is_reported():
     node, _ = await unsealed_node(Kms("a"))
-    with pytest.raises(InvalidRequest, match="initialized with seal 'static', and the configuration names 'shamir'"):
+    with pytest.raises(
+        InvalidRequest, match="initialized with seal 'static', but the configuration specifies 'shamir'"
+    ):
         await Node(node.store, ShamirSeal()).core.root_key.needs_migration()
     await node.store.commit({STORED_ROOT: None})
-    with pytest.raises(StoreError, match="the store has lost 'core/stored-root'"):
+    with pytest.raises(StoreError, match="storage entry 'core/stored-root' is missing"):
         await node.core.root_key.read()
 
 

@@ -126,7 +126,7 @@ async def test_shares_that_cannot_be_combined(node: Node) -> None:
 
 async def test_single_key_of_the_wrong_size(node: Node) -> None:
     (key,) = await node.init(1, 1)
-    with pytest.raises(InvalidRequest, match="an unseal key has 32 bytes, not 31"):
+    with pytest.raises(InvalidRequest, match="an unseal key must be 32 bytes, not 31"):
         await node.core.unseal(key[:-2])
 
 
@@ -194,7 +194,7 @@ async def test_tampered_store_does_not_unseal(node: Node) -> None:
     assert stored is not None
     await node.store.commit({"core/keyring": stored[:-1] + bytes((stored[-1] ^ 1,))})
     await node.core.unseal(keys[0])
-    with pytest.raises(StoreError, match="root key does not open the keyring"):
+    with pytest.raises(StoreError, match="root key cannot decrypt the keyring"):
         await node.core.unseal(keys[1])
     assert node.core.sealed
 
@@ -231,7 +231,9 @@ async def test_store_of_another_seal(auto_node: Node) -> None:
     keys = await auto_node.init()
     other = Node(auto_node.store, ShamirSeal())
     assert (await other.core.status())["sealed"]
-    with pytest.raises(InvalidRequest, match="initialized with seal 'static', and the configuration names 'shamir'"):
+    with pytest.raises(
+        InvalidRequest, match="initialized with seal 'static', but the configuration specifies 'shamir'"
+    ):
         await other.core.unseal(keys[0])
 
 

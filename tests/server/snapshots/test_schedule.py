@@ -108,7 +108,7 @@ async def test_schedules_that_would_delete_each_others_snapshots_cause_a_warning
     assert await warnings("hourly", retain=24) == []
     assert await warnings("hourly", retain=24) == []
     (warning,) = await warnings("daily", retain=7)
-    assert warning.startswith("The schedule hourly has the same place and file_prefix")
+    assert warning.startswith("The schedule hourly has the same destination and file_prefix")
     assert await warnings("daily", retain=7, file_prefix="daily") == []
 
 
@@ -117,7 +117,9 @@ async def test_an_unwritable_directory_causes_a_warning(server: Server, tmp_path
     await asyncio.to_thread((tmp_path / "file").write_text, "")
     response = await server.call("update", f"{PATH}/config/usb", local(tmp_path / "file" / "out"))
     assert response is not None
-    assert response.warnings == [f"No snapshot can be stored there now: {tmp_path}/file/out: Not a directory."]
+    assert response.warnings == [
+        f"Snapshots cannot currently be stored at this destination: {tmp_path}/file/out: Not a directory."
+    ]
 
 
 async def test_a_store_that_was_migrated_from_postgresql_can_be_saved(server: Server, tmp_path: Path) -> None:
@@ -290,7 +292,7 @@ async def test_schedules_can_be_listed_shown_and_changed(server: Server, tmp_pat
     ("fields", "message"),
     [
         ({"interval": 59}, "interval must be at least 60 seconds"),
-        ({"retain": -1}, "retain must be 1 to"),
+        ({"retain": -1}, "retain must be between 1 and"),
         ({"storage_type": "azure-blob"}, "storage_type must be local or aws-s3"),
         ({"path_prefix": "out"}, "absolute"),
         ({"path_prefix": "/a/../b"}, "without '..'"),

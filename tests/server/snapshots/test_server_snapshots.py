@@ -194,7 +194,7 @@ async def test_a_seal_that_could_not_open_it_is_noticed_before_anything_changes(
     ]
     await lost.policy("mine", 'path "a" { capabilities = ["read"] }')
     content = await save(lost)
-    with pytest.raises(InvalidRequest, match="cannot open the snapshot"):
+    with pytest.raises(InvalidRequest, match="cannot decrypt the snapshot"):
         await restore(other, content, force=True)
     assert (await other.call("read", "sys/policy")).data["policies"] == ["default", "root"]
     await restore(new, content, force=True)
@@ -355,7 +355,7 @@ async def test_over_http(server: Server) -> None:
         assert denied.status == 403
         assert await value(server, "app") == "after"
         garbage = await client.request("POST", "/v1/sys/storage/raft/snapshot", b"garbage")
-        assert (garbage.status, "no snapshot" in garbage.errors[0]) == (400, True)
+        assert (garbage.status, "not a snapshot" in garbage.errors[0]) == (400, True)
         done = await client.request("POST", "/v1/sys/storage/raft/snapshot", content)
         assert done.status == 204
         assert await value(server, "app") == "before"

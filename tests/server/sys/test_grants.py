@@ -224,14 +224,14 @@ async def test_grants_follow_into_another_mount_but_not_into_a_copy(server, ann)
 async def test_a_grant_does_not_follow_into_a_folder_with_other_secrets(server, ann):
     await server.grant("ann", {"v2/family/": "reader"})
     response = await move(server, "v2/family", "v2/taxes")
-    assert response.warnings == ["The move reduces or removes the access that grants gave to: entity ann."]
+    assert response.warnings == ["The move reduces or removes the access granted to: entity ann."]
     assert not await server.allows(ann, "read", "v2/data/taxes/2026")
 
 
 async def test_an_editor_cannot_bring_a_grant_to_a_write_only_folder(server, ann):
     await server.grant("ann", {"v1/family/": "editor", "v1/inbox/": "writer"})
     response = await move(server, "v1/family", "v1/inbox/2027", ann)
-    assert response.warnings == ["The move reduces or removes the access that grants gave to: 1 user or group."]
+    assert response.warnings == ["The move reduces or removes the access granted to: 1 user or group."]
     assert not await server.allows(ann, "read", "v1/inbox/2027/wifi")
 
 

@@ -97,12 +97,12 @@ async def test_secrets_of_version_1_become_the_first_version(server):
 @pytest.mark.parametrize(
     ("source", "target", "problem"),
     [
-        ("kv-v2/none", "kv-v2/b", "there is no secret or folder at kv-v2/none"),
-        ("kv-v2/none/", "kv-v2/b", "there is no secret or folder at kv-v2/none"),
+        ("kv-v2/none", "kv-v2/b", "no secret or folder exists at kv-v2/none"),
+        ("kv-v2/none/", "kv-v2/b", "no secret or folder exists at kv-v2/none"),
         ("kv-v2/a", "kv-v2/taken", "a secret already exists at kv-v2/taken"),
         ("kv-v2/a", "kv-v2/a", "a secret already exists at kv-v2/a"),
         ("kv-v2/deep", "kv-v2/deep/er", "kv-v2/deep/ cannot be moved into itself"),
-        ("kv-v2/a", "kv-v2/x//y", "to: a name in the path is empty"),
+        ("kv-v2/a", "kv-v2/x//y", "to: the path contains an empty segment"),
         ("kv-v2/a", "none/b", "to must be the path of a secret with its mount"),
         ("kv-v2/a", "", "to must be the path of a secret with its mount"),
         ("kv-v2/a", "cubbyhole/b", "cubbyhole/ is a mount of type cubbyhole"),
@@ -142,7 +142,9 @@ async def test_a_reader_copies_what_they_can_read(server):
     await server.call("update", "kv-v2/metadata/team/db", {"custom_metadata": {"owner": "ops"}, "max_versions": 7})
     await server.call("update", "kv-v2/delete/team/db", {"versions": [1]})
     response = await server.call("update", "sys/copy", {"from": "kv-v2/team/db", "to": "kv-v2/own/"}, reader)
-    assert response.warnings == ["kv-v2/own/db lacks what you cannot read or write: its settings, version 1"]
+    assert response.warnings == [
+        "kv-v2/own/db was copied without the data that you cannot read or write: its settings, version 1"
+    ]
     assert (await value(server, "own/db", version=2), await value(server, "own/db")) == ("old", "present")
     copy = (await server.call("read", "kv-v2/metadata/own/db")).data
     assert copy["custom_metadata"] == {"owner": "ops"}  # Every read of the data returns it anyway.
@@ -158,7 +160,7 @@ async def test_nothing_is_lost_by_moving(server):
     reader = await server.token(["reader"])
     await write(server, "team/db", "withdrawn", "present")
     await server.call("update", "kv-v2/delete/team/db", {"versions": [1]})
-    with pytest.raises(PermissionDenied, match="would lose what you cannot read or write: version 1"):
+    with pytest.raises(PermissionDenied, match="would lose data that you cannot read or write: version 1"):
         await server.call("update", "sys/move", {"from": "kv-v2/team/db", "to": "kv-v2/own/"}, reader)
     await server.call("update", "sys/move", {"from": "kv-v2/team/db", "to": "kv-v2/own/"})
     await server.call("update", "kv-v2/undelete/own/db", {"versions": [1]})
@@ -275,7 +277,7 @@ async def test_every_secret_counts_towards_rate_limits(server):
 async def test_secrets_of_others_stay_where_they_are(server, owner):
     await write(server, "app", "one")
     for source in ("kv-v2/app", "kv-v2/none", "kv-v2/"):  # Whether or not the secret exists.
-        with pytest.raises(PermissionDenied, match=r"needs the capability (read|list) for kv-v2/(meta)?data/"):
+        with pytest.raises(PermissionDenied, match=r"requires the capability (read|list) for kv-v2/(meta)?data/"):
             await server.call("update", "sys/move", {"from": source, "to": "kv-v2/team/x"}, owner)
     await server.policy("never", 'path "sys/move" { capabilities = ["deny"] }')
     with pytest.raises(PermissionDenied):

@@ -61,7 +61,7 @@ async def test_arguments_can_follow_the_command(server):
         ({"command": ""}, "command"),
         ({"command": "absent"}, "No such file"), ({"command": "program -a", "args": ["b"]}, "args in command"),
         ({"version": "one"}, "semantic version"), ({"version": "v1.0.0+builtin.vault"}, "reserved"),
-        ({"oci_image": "x"}, "containers"),
+        ({"oci_image": "x"}, "containerized plugins"),
     ],
 )  # fmt: skip
 async def test_invalid_registrations_are_rejected(server, given, message):

@@ -45,7 +45,7 @@ async def test_only_what_is_configured_needs_no_token(setting, opened):
             assert (denial is None) == (operation in opened)
             if denial is not None:
                 assert str(denial) == "permission denied"
-                assert f'contain "{operation}"' in denial.hint
+                assert f'add "{operation}" to enable_unauthenticated_access' in denial.hint
     await server.core.stop()
 
 

@@ -52,7 +52,7 @@ async def test_who_has_a_policy(server, people):
     helpdesk = await server.token(["helpdesk"])
     response = await server.call("read", "sys/internal/acl/who-can", {"policy": "reads"}, helpdesk)
     assert response.data["holders"] == []
-    assert response.warnings == ["6 more have this policy, but you may not list them."]
+    assert response.warnings == ["6 more have this policy, but you do not have permission to list them."]
 
 
 async def test_templates_use_the_values_of_users_who_have_logged_in(server, people):
@@ -93,7 +93,9 @@ async def test_holders_that_the_caller_cannot_list_are_hidden(server, people):
     helpdesk = await server.token(["helpdesk"])
     response = await server.call("read", "sys/internal/acl/who-can", {"path": "kv-v2/data/app"}, helpdesk)
     assert [holder["name"] for holder in response.data["holders"]] == ["ann"]
-    assert response.warnings == ["4 more can do this, but you may not list them."]  # web, dev, eve and the root token
+    assert response.warnings == [
+        "4 more can do this, but you do not have permission to list them."
+    ]  # web, dev, eve and the root token
 
 
 async def test_names_that_a_filter_hides_in_lists_are_hidden_here_too(server, people):

@@ -229,7 +229,7 @@ async def test_the_audit_log_shows_who_gets_events_and_what_fails(server, receiv
     entries = [entry for entry in audited.entries() if entry["request"]["path"].startswith("sys/events/subscribe/")]
     assert [entry["type"] for entry in entries] == ["request", "response"] * 3
     metadata = {"webhook": HOOK, "receiver": receiver.url.removesuffix("/events")}
-    failing = {**metadata, "failure": "the receiver answered 500"}
+    failing = {**metadata, "failure": "the receiver returned status 500"}
     assert [entry["auth"]["metadata"] for entry in entries[::2]] == [metadata, failing, metadata]
     for entry in entries:
         assert entry["auth"]["policies"] == ["default", "user"]

@@ -144,7 +144,7 @@ async def test_a_410_response_disables_the_webhook(server, receiver, caplog):
         return not (await server.call("read", HOOK)).data["enabled"]
 
     await until(disabled)
-    assert "is disabled" in caplog.text
+    assert "was disabled" in caplog.text
     assert not server.tenant.namespaces.events.subscriptions
     await write(server, "b")
     await server.call("update", HOOK, {"enabled": True})
@@ -167,7 +167,7 @@ async def test_the_queue_is_bounded(server, monkeypatch, caplog):
         return (hook["pending"], hook["lost"]) == (3, 2)
 
     await until(full)
-    assert caplog.text.count("loses events") == 1
+    assert caplog.text.count("is dropping events") == 1
 
 
 @pytest.mark.parametrize(

@@ -38,7 +38,7 @@ async def test_writes_are_replicated_and_reads_are_linearizable_on_all_nodes(tmp
 async def test_a_follower_rejects_writes_and_names_the_leader(tmp_path: Path) -> None:
     async with cluster(tmp_path, "a", "b", long_timeouts=True) as two:
         await until(lambda: two.nodes["b"].leader is not None)
-        with pytest.raises(NotLeader, match=f"it is a at {two.address('a')}") as rejection:
+        with pytest.raises(NotLeader, match=f"the leader is a at {two.address('a')}") as rejection:
             await two.nodes["b"].propose({"k": b""})
         assert rejection.value.leader == Server("a", two.address("a"))
 
@@ -85,7 +85,7 @@ async def test_leadership_transfer_needs_no_election_timeout(tmp_path: Path) -> 
         assert not three.nodes["a"].is_leader
         assert not three.nodes["c"].leader_timed_out("a")
         await three.nodes["c"].propose({"k": b"v"})
-        with pytest.raises(MembershipRefused, match="not a voter that is connected"):
+        with pytest.raises(MembershipRefused, match="not a connected voter"):
             await three.nodes["c"].transfer_leadership("nobody")
 
 
@@ -156,7 +156,7 @@ async def test_a_learner_is_added_promoted_demoted_and_removed(tmp_path: Path) -
         with pytest.raises(MembershipRefused, match="not a member"):
             await leader.promote("x")
         await leader.promote("b")
-        with pytest.raises(MembershipRefused, match="let another node lead first"):
+        with pytest.raises(MembershipRefused, match="transfer leadership to another node first"):
             await leader.remove("a")
         await leader.demote("b")
         await asyncio.gather(leader.remove("b"), leader.remove("b"))  # as when two nodes forward the same request

@@ -95,7 +95,7 @@ async def test_a_leader_with_a_full_disk_steps_down_and_resumes_when_there_is_sp
         with suppress(OutcomeUnknown):  # the others may be quicker than the error
             await a.propose({"meanwhile": b"1"})
         await until(lambda: bool(a.status.failure))
-        assert "goes on by itself once there is room" in a.status.failure
+        assert "resumes automatically once there is free space" in a.status.failure
         assert three.listeners["a"].events[-1] == ("failed", a.status.failure)
         with pytest.raises(StoreError, match=os.strerror(error)):
             await a.propose({"refused": b"1"})
@@ -146,7 +146,7 @@ async def test_a_single_node_resumes_when_its_disk_has_space(tmp_path: Path, mon
                         break
                     acknowledged.add(f"{limit}/{i}")
                 assert not node.is_leader
-                with pytest.raises(StoreError, match="goes on by itself"):
+                with pytest.raises(StoreError, match="resumes automatically"):
                     await node.propose({"late": b""})
                 await asyncio.sleep(0.2)
                 assert node.status.failure
@@ -227,7 +227,7 @@ async def test_uncommitted_bytes_are_limited(tmp_path: Path, monkeypatch: pytest
                 writes.append(leader.propose({f"k{i}": bytes(10_000)}))
                 await asyncio.sleep(0)
 
-        with pytest.raises(Overloaded, match="wait to be committed already"):
+        with pytest.raises(Overloaded, match="already waiting to be committed"):
             await fill()
         assert 100 <= len(writes) <= 110
         assert leader._raft.log.size_bytes - size < 1_200_000
@@ -284,7 +284,7 @@ async def test_a_flipped_bit_in_the_log_is_an_error_at_start(tmp_path: Path) -> 
         segments(tmp_path)[-1].write_bytes(data)
 
     await asyncio.to_thread(flip)
-    with pytest.raises(StoreError, match=r"0000000000000001\.wal of the log of the cluster is damaged"):
+    with pytest.raises(StoreError, match=r"0000000000000001\.wal of the Raft log is damaged"):
         await Driver("a", tmp_path).open()
 
 
@@ -375,7 +375,8 @@ async def test_an_oversized_batch_fails_together_with_the_later_ones(tmp_path: P
         writes = [node.propose({"k": bytes(61 << 20)}), node.propose({"behind": b""})]
         results = await asyncio.gather(*writes, return_exceptions=True)
         assert all(
-            isinstance(result, StoreError) and "more than the cluster takes" in str(result) for result in results
+            isinstance(result, StoreError) and "exceeds the maximum Raft entry size" in str(result)
+            for result in results
         )
         await node.propose({"after": b""})
         assert await node.table.list("") == ["after"]
@@ -389,7 +390,7 @@ async def test_without_a_quorum_the_outcome_is_unknown_and_reads_fail(tmp_path: 
         await three.crash("c")
         with pytest.raises(OutcomeUnknown, match="leadership was lost"):
             await leader.propose({"k": b"w"})
-        with pytest.raises(NotLeader, match="none is known"):
+        with pytest.raises(NotLeader, match="no leader is currently known"):
             await leader.propose({"k": b"x"})
         with pytest.raises(NotLeader):
             await leader.read_index()

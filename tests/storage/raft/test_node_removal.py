@@ -67,7 +67,7 @@ async def test_a_node_that_the_quorum_needs_is_not_removed(
         )
         leader._raft.replication.progress["b"].last_contact -= 60
         monkeypatch.setattr(driver, "_QUORUM_TIMEOUT_SECONDS", 0)
-        with pytest.raises(MembershipRefused, match="no majority without node c, because it does not hear from b:"):
+        with pytest.raises(MembershipRefused, match="lose quorum without node c, because there is no response from b:"):
             await getattr(leader, change)("c")
         await leader.propose({"k": b"v"})
 

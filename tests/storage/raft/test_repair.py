@@ -35,7 +35,7 @@ async def test_the_last_survivor_becomes_a_single_node_cluster(tmp_path: Path) -
 
 
 def test_a_missing_directory_and_a_configuration_without_voters_are_rejected(tmp_path: Path) -> None:
-    with pytest.raises(StoreError, match="no node's directory"):
+    with pytest.raises(StoreError, match="Raft data directory not found"):
         repair.inspect(tmp_path / "nowhere")
-    with pytest.raises(StoreError, match="needs a voter"):
+    with pytest.raises(StoreError, match="needs at least one voter"):
         repair.force(tmp_path, [Server("a", "b:1", voter=False)])

@@ -28,7 +28,7 @@ async def test_a_node_that_lost_acknowledged_entries_stops_and_reports_why(tmp_p
         restored = await three.create_node("c")
         await restored.open()
         await until(lambda: bool(restored.status.failure))
-        assert f"had confirmed entry {last} to the leader a, but its log ends at entry" in restored.status.failure
+        assert f"acknowledged entry {last} to the leader a, but its log ends at entry" in restored.status.failure
         assert "was replaced by an older copy" in restored.status.failure
         await leader.propose({"after": b"v"})
 
@@ -63,4 +63,4 @@ async def test_backups_of_different_ages_are_detected(tmp_path: Path, newest_led
         for number in range(9):
             await leader.propose({"k": b"after", f"k{number}": b"after"})
         await (await three.create_node("c")).open()
-        await until(lambda: any("one of them is an old copy" in node.status.failure for node in three.nodes.values()))
+        await until(lambda: any("restored from an old copy" in node.status.failure for node in three.nodes.values()))

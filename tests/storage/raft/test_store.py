@@ -41,5 +41,5 @@ async def test_survives_reopening(tmp_path: Path) -> None:
 async def test_a_second_bootstrap_is_rejected(store: RaftStore, tmp_path: Path) -> None:
     await store.commit({"k": b""})
     await store.close()
-    with pytest.raises(StoreError, match="member of a cluster already"):
+    with pytest.raises(StoreError, match="already a member of a cluster"):
         await Driver("a", tmp_path / "raft").bootstrap("127.0.0.1:8201")

@@ -88,5 +88,5 @@ def test_credentials_that_only_the_configuration_names(kms, source, monkeypatch,
 
 
 def test_incomplete_credentials_are_rejected() -> None:
-    with pytest.raises(InvalidRequest, match="access_key and secret_key go together"):
+    with pytest.raises(InvalidRequest, match="access_key and secret_key must be set together"):
         AwsKmsSeal.from_config({"kms_key_id": "a", "access_key": "AKIAEXAMPLE"})

@@ -54,14 +54,14 @@ async def test_each_of_several_seals_can_unwrap():
         assert remaining.may_unwrap("multiseal", wrapped)
         assert await remaining.unwrap(wrapped) == ROOT
     assert not group("c").may_unwrap("multiseal", wrapped)
-    with pytest.raises(WrongSealKey, match="wrapped by 'a' and 'b', and the configuration has 'c'"):
+    with pytest.raises(WrongSealKey, match="wrapped by 'a' and 'b', but the configuration has 'c'"):
         await group("c").unwrap(wrapped)
 
 
 async def test_an_unreachable_seal_is_left_out_and_reported(caplog):
     degraded = group("a", b=FailingSeal())
     wrapped = await degraded.wrap(ROOT)
-    assert "the seal b cannot open this server for now: unreachable" in caplog.messages
+    assert "seal b is currently unable to unseal this server: unreachable" in caplog.messages
     assert await degraded.check_health(wrapped) == SealHealth(True, {"b": "unreachable"})
     assert await group("ab").check_health(wrapped) == SealHealth(False, {})
 
@@ -84,7 +84,7 @@ async def test_wrong_key_is_raised_only_if_no_failure_is_transient():
     wrapped = await group("ab").wrap(ROOT)
     with pytest.raises(WrongSealKey, match=r"a: .* has 'y'; b: .* has 'z'"):
         await group("", a=static("y"), b=static("z")).unwrap(wrapped)
-    with pytest.raises(StoreError, match=r"^no seal could open this server: a: .*; b: unreachable$"):
+    with pytest.raises(StoreError, match=r"^no seal could unseal this server: a: .*; b: unreachable$"):
         await group("", a=static("y"), b=FailingSeal()).unwrap(wrapped)
     with pytest.raises(StoreError, match=r"^unreachable$"):
         await group("", b=FailingSeal()).unwrap(wrapped)

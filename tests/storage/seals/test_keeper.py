@@ -35,7 +35,7 @@ async def test_the_stored_format_names_the_key():
     ("wrapped", "problem"),
     [
         (b"\x02\x00\x02v1cba", "not wrapped by this seal"),
-        (b"\x01\x00\x02v1", "cut short"),
+        (b"\x01\x00\x02v1", "truncated"),
         (b"\x01\x00\x01\xffcba", "unknown key"),
     ],
 )
@@ -47,7 +47,7 @@ async def test_a_damaged_value_is_rejected(wrapped, problem):
 async def test_nothing_is_wrapped_that_could_not_be_unwrapped():
     seal = ReversingSeal()
     seal.decrypt = lambda key, ciphertext: b"something else"
-    with pytest.raises(StoreError, match='seal "reversing" does not decrypt what it has encrypted'):
+    with pytest.raises(StoreError, match='seal "reversing" failed to decrypt its own ciphertext'):
         await seal.wrap(ROOT)
 
 
@@ -66,7 +66,7 @@ async def test_a_key_service_that_does_not_respond_times_out(monkeypatch):
     seal, finished = ReversingSeal(), threading.Event()
     seal.encrypt = lambda plaintext: finished.wait()
     try:
-        with pytest.raises(StoreError, match='seal "reversing" has had no answer for 0 seconds'):
+        with pytest.raises(StoreError, match='seal "reversing" timed out after 0 seconds'):
             await seal.wrap(ROOT)
     finally:
         finished.set()

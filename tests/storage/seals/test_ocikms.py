@@ -155,7 +155,7 @@ def test_the_example_of_oracles_documentation():
 @pytest.mark.parametrize(("changed", "problem"), [
     ({"auth_type_api_key": "false"}, "instance principals are not supported"),
     ({"auth_type_api_key": "perhaps"}, "auth_type_api_key: cannot parse"),
-    ({"crypto_endpoint": "house-crypto.kms"}, "crypto_endpoint is a URL"),
+    ({"crypto_endpoint": "house-crypto.kms"}, "crypto_endpoint must be a URL"),
 ])  # fmt: skip
 def test_invalid_settings_are_reported(changed, problem):
     valid = {"key_id": "ocid1.key", "crypto_endpoint": "https://house-crypto.kms", "auth_type_api_key": "true"}

@@ -45,7 +45,7 @@ def kms(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KmsFixture]:
             config={"lib": MODULE, "token_label": "caveau", "pin": PIN, "key_label": "first"},
             other_key={"key_label": "second"},
             failures={
-                "the token refuses the PIN": {"pin": "00000"},
+                "the token rejected the PIN": {"pin": "00000"},
                 "libsofthsm2.so has no such token: pulled out": {"token_label": "pulled out"},
                 "none.so: cannot open shared object file": {"lib": "/none.so"},
             },
@@ -84,7 +84,7 @@ async def test_other_mechanisms(kms, how):
 
 async def test_nothing_is_wrapped_that_the_token_would_not_decrypt(kms):
     """SoftHSM has OAEP with SHA-1 only."""
-    with pytest.raises(StoreError, match="does not decrypt"):
+    with pytest.raises(StoreError, match="failed to decrypt"):
         await (await create_seal(kms, key_label="pair", rsa_oaep_hash="sha256")).wrap(ROOT_KEY)
 
 
@@ -97,7 +97,7 @@ async def test_a_wrong_pin_is_tried_only_once(kms):
     """HSM tokens lock after a few wrong PINs."""
     hsm_seal = await create_seal(kms, pin="00000")
     for _ in range(2):
-        with pytest.raises(StoreError, match="refuses the PIN, which is not tried again before a restart"):
+        with pytest.raises(StoreError, match="rejected the PIN; it will not be retried until the server restarts"):
             await hsm_seal.wrap(ROOT_KEY)
 
 
@@ -105,8 +105,8 @@ async def test_a_wrong_pin_is_tried_only_once(kms):
     ({"token_label": ""}, "needs slot or token_label"),
     ({"key_label": ""}, "needs key_label or key_id"),
     ({"slot": "first"}, "invalid literal"),
-    ({"mechanism": "CKM_RSA_PKCS"}, "mechanism is one of AES_GCM, AES_CBC_PAD, RSA_PKCS_OAEP, not CKM_RSA_PKCS"),
-    ({"rsa_oaep_hash": "md5"}, "rsa_oaep_hash is one of sha1"),
+    ({"mechanism": "CKM_RSA_PKCS"}, "mechanism must be one of AES_GCM, AES_CBC_PAD, RSA_PKCS_OAEP, not CKM_RSA_PKCS"),
+    ({"rsa_oaep_hash": "md5"}, "rsa_oaep_hash must be one of sha1"),
     ({"key_id": "key 1"}, "non-hexadecimal"),
 ])  # fmt: skip
 def test_invalid_settings_are_reported(changed, problem):

@@ -44,13 +44,13 @@ async def test_without_a_key() -> None:
 
 @pytest.mark.parametrize("size", [0, 16, 31, 33])
 def test_key_of_the_wrong_size(size: int) -> None:
-    with pytest.raises(InvalidRequest, match=f"an unseal key has 32 bytes, not {size}"):
+    with pytest.raises(InvalidRequest, match=f"an unseal key must be 32 bytes, not {size}"):
         ShamirSeal(bytes(size))
 
 
 def test_settings_without_effect_are_reported(caplog: pytest.LogCaptureFixture) -> None:
     assert ShamirSeal.from_config({"key": "s3cret"}).type == "shamir"
-    assert caplog.messages == ['seal "shamir" has no setting key, which is ignored']
+    assert caplog.messages == ['seal "shamir": ignoring unknown setting key']
 
 
 def test_is_found_by_its_entry_point() -> None:

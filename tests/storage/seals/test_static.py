@@ -23,9 +23,9 @@ async def test_only_the_same_key_unwraps():
     wrapped = await seal().wrap(ROOT)
     assert ROOT not in wrapped
     assert await seal().unwrap(wrapped) == ROOT
-    with pytest.raises(WrongSealKey, match=r"another key '.*' than that in the configuration"):
+    with pytest.raises(WrongSealKey, match=r"configured key '.*' is not the key that sealed the store"):
         await seal(OTHER).unwrap(wrapped)
-    with pytest.raises(WrongSealKey, match="sealed with the key '2026', and the configuration has '2027'"):
+    with pytest.raises(WrongSealKey, match="sealed with the key '2026', but the configuration has '2027'"):
         await seal(OTHER, "2027").unwrap(wrapped)
 
 
@@ -78,11 +78,11 @@ def test_a_key_file_made_in_powershell(encoding, tmp_path):
 @pytest.mark.parametrize(("config", "problem"), [
     ({}, "needs current_key_id"),
     ({"current_key_id": "a"}, "needs current_key "),
-    ({"current_key_id": "a", "current_key": "c2hvcnQ="}, "current_key: a key has 32 bytes"),
-    ({"current_key_id": "a", "current_key": "/etc/unseal.key"}, "write file:///PATH"),
+    ({"current_key_id": "a", "current_key": "c2hvcnQ="}, "current_key: the key must be 32 bytes"),
+    ({"current_key_id": "a", "current_key": "/etc/unseal.key"}, "use file:///PATH"),
     ({"current_key_id": "a", "current_key": "file:///none/key"}, "/none/key: No such file"),
     ({"current_key_id": "a", "current_key": "env://NOT_THERE"}, "NOT_THERE is not in the environment"),
-    ({"current_key_id": "a", "current_key": KEY.hex(), "previous_key_id": "b"}, "go together"),
+    ({"current_key_id": "a", "current_key": KEY.hex(), "previous_key_id": "b"}, "must be set together"),
     ({"current_key_id": "a", "current_key": KEY.hex(), "previous_key_id": "a", "previous_key": KEY.hex()}, "different"),
 ])  # fmt: skip
 def test_invalid_settings_are_reported_without_the_key(config, problem):
@@ -104,20 +104,22 @@ async def test_the_environment_also_overrides_the_previous_key(monkeypatch):
 
 def test_an_unknown_setting_is_reported(caplog):
     seal(curent_key="x")
-    assert caplog.messages == ['seal "static" has no setting curent_key, which is ignored']
+    assert caplog.messages == ['seal "static": ignoring unknown setting curent_key']
 
 
-@pytest.mark.parametrize(("place", "hint"), [("short", "; for a key in a file, write file:///PATH"), ("env://K", "")])
+@pytest.mark.parametrize(
+    ("place", "hint"), [("short", "; to read the key from a file, use file:///PATH"), ("env://K", "")]
+)
 def test_only_a_key_without_a_scheme_gets_a_hint_about_files(monkeypatch, place, hint):
     monkeypatch.setenv("K", "short")
-    with pytest.raises(InvalidRequest, match=f"^previous_key: a key has 32 bytes, .* in base64{hint}$"):
+    with pytest.raises(InvalidRequest, match=f"^previous_key: the key must be 32 bytes, .* in base64{hint}$"):
         seal(previous_key_id="2025", previous_key=place)
 
 
 async def test_the_id_of_a_key_has_at_most_255_bytes():
     longest = seal(name="k" * 255)
     assert await longest.unwrap(await longest.wrap(ROOT)) == ROOT
-    with pytest.raises(InvalidRequest, match="255 bytes at most"):
+    with pytest.raises(InvalidRequest, match="at most 255 bytes"):
         seal(name="é" * 128)
 
 
@@ -130,7 +132,7 @@ async def test_a_damaged_key_id_is_an_unknown_key(wrapped):
 async def test_it_unwraps_what_the_static_seal_of_openbao_stored():
     ciphertext = b"n" * 12 + AESGCM(KEY).encrypt(b"n" * 12, ROOT, None)
     assert await seal().unwrap_old("2026", ciphertext) == ROOT
-    with pytest.raises(WrongSealKey, match="the old server had another key '2026'"):
+    with pytest.raises(WrongSealKey, match="the old server used a different key '2026'"):
         await seal(OTHER).unwrap_old("2026", ciphertext)
 
 

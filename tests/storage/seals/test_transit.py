@@ -40,7 +40,7 @@ def kms() -> Iterator[KmsFixture]:
             other_key={},
             failures={
                 "answered 403: (?s:.*)permission denied": {"token": revoked},
-                "the response was truncated": {"address": f"http://{truncating}"},
+                "the response is truncated": {"address": f"http://{truncating}"},
                 "cannot be reached: .*refused": {"address": f"http://{REFUSING_ADDRESS}"},
             },
             rotate_key=lambda: client.secrets.transit.rotate_key("unseal"),
@@ -67,7 +67,7 @@ async def test_an_endless_response_does_not_block_startup(monkeypatch) -> None:
     async with await asyncio.start_server(trickle, "127.0.0.1", 0) as server:
         port = server.sockets[0].getsockname()[1]
         transit_seal = transit.TransitSeal(f"http://127.0.0.1:{port}", "token", "unseal", "transit")
-        with pytest.raises(StoreError, match="cannot be reached: no complete answer"):
+        with pytest.raises(StoreError, match="cannot be reached: no complete response"):
             await asyncio.wait_for(transit_seal.unwrap(b"vault:v1:x"), 20)
         await asyncio.wait_for(disconnected.wait(), 20)
 

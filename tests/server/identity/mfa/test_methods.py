@@ -98,7 +98,7 @@ async def test_a_replaced_method_keeps_its_name_and_username_format(server):
     ("okta", OKTA | {"base_url": "x y"}, "error parsing given base_url"),
     ("okta", OKTA | {"org_name": "evil.example/"}, "error parsing given base_url"),
     ("pingid", {}, "settings_file_base64 is empty"),
-    ("pingid", {"settings_file_base64": "!!"}, "not text in base64"),
+    ("pingid", {"settings_file_base64": "!!"}, "must be base64-encoded text"),
     ("pingid", {"settings_file_base64": "Zm9v"}, "not in key=value format"),
     ("pingid", {"settings_file_base64": "YT1iCg=="}, 'unknown key "a"'),
     ("pingid", {"settings_file_base64": "dXNlX3NpZ25hdHVyZT1tYXliZQo="}, "error parsing use_signature"),

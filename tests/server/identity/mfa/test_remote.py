@@ -141,7 +141,7 @@ async def test_duo_can_allow_a_user_without_a_push(server, provider):
 
 
 @pytest.mark.parametrize(("result", "known", "why"), [
-    ("deny", "auth", "Duo denies access"), ("allow", "deny", "Duo denies access"), (None, None, "Duo denies access"),
+    ("deny", "auth", "Duo denied access"), ("allow", "deny", "Duo denied access"), (None, None, "Duo denied access"),
     ("allow", "enroll", "not enrolled"),
 ])  # fmt: skip
 async def test_duo_denies(server, provider, result, known, why):
@@ -153,7 +153,7 @@ async def test_duo_denies(server, provider, result, known, why):
 async def test_duo_with_a_wrong_key(server, provider):
     provider.respond = duo_handler()
     await enforce_method(server, "duo", **DUO | {"secret_key": "hush-wrong"})
-    assert "Duo answered with an error: status 401" in await denial_message(server)
+    assert "Duo returned an error: status 401" in await denial_message(server)
 
 
 async def test_a_user_gets_only_one_push_at_a_time(server, provider):
@@ -171,7 +171,7 @@ async def test_a_user_gets_only_one_push_at_a_time(server, provider):
     request = await server.begin()
     first = asyncio.create_task(server.validate(request))
     await pushed.wait()
-    assert "another login of the same user is waiting" in await denial_message(server)
+    assert "another login by the same user is already waiting" in await denial_message(server)
     confirmed.set()
     assert (await first).auth["client_token"]
     assert await server.log_in("m")
@@ -222,17 +222,17 @@ async def test_okta_finds_users_by_email(server, provider):
 async def test_okta_denies(server, provider, result):
     provider.respond = okta_handler("WAITING", result)
     await enforce_method(server, "okta", **OKTA)
-    assert "Okta denies access" in await denial_message(server)
+    assert "Okta denied access" in await denial_message(server)
 
 
 @pytest.mark.parametrize(("answers", "settings", "why"), [
     ({"factors": ({"id": "f1", "factorType": "push", "status": "PENDING_ACTIVATION"},)}, {}, "no Okta Verify push"),
-    ({"poll": "https://evil.example/t1"}, {}, "has another address"),
-    ({"poll": "https://acme.okta.com/api/v1/users/00u1/factors/f1.evil"}, {}, "has another address"),
-    ({}, {"username_format": "nobody"}, "Okta answered with an error: status 404"),
-    ({}, {"username_format": "../apps"}, "Okta answered with an error: status 404"),
+    ({"poll": "https://evil.example/t1"}, {}, "points to a different address"),
+    ({"poll": "https://acme.okta.com/api/v1/users/00u1/factors/f1.evil"}, {}, "points to a different address"),
+    ({}, {"username_format": "nobody"}, "Okta returned an error: status 404"),
+    ({}, {"username_format": "../apps"}, "Okta returned an error: status 404"),
     ({}, {"username_format": "{{identity.entity.metadata.none}}"}, "has no value for this entity"),
-    ({}, {"api_token": "hush-wrong"}, "Okta answered with an error: status 401"),
+    ({}, {"api_token": "hush-wrong"}, "Okta returned an error: status 401"),
 ])  # fmt: skip
 async def test_okta_login_is_denied_when_the_push_cannot_be_sent_or_polled(server, provider, answers, settings, why):
     provider.respond = okta_handler("WAITING", **answers)
@@ -277,8 +277,8 @@ async def test_pingid_confirms(server, provider):
 
 
 @pytest.mark.parametrize(("answers", "why"), [
-    ({"error": 30001}, "PingID denies access"),
-    ({"key": b"the key of somebody else " * 2}, "PingID answered with an error: status 200"),
+    ({"error": 30001}, "PingID denied access"),
+    ({"key": b"the key of somebody else " * 2}, "PingID returned an error: status 200"),
 ])  # fmt: skip
 async def test_pingid_denies(server, provider, answers, why):
     provider.respond = pingid_handler(**answers)
@@ -314,5 +314,5 @@ async def test_a_provider_with_an_untrusted_certificate_is_rejected(server, prov
     connector = TCPConnector(resolver=LocalResolver(provider.port))
     monkeypatch.setattr(remote, "HttpClient", lambda: HttpClient(connector=connector))
     await enforce_method(server, "duo", **DUO)
-    assert "no answer from the MFA provider" in await denial_message(server)
+    assert "no response from the MFA provider" in await denial_message(server)
     assert not provider.requests

@@ -61,9 +61,9 @@ async def test_an_unconfirmed_key_takes_effect_only_after_its_first_code(server)
     for wrong, problem in (
         ({}, "the code is wrong"),
         ({"code": server.code(app, 5)}, "the code is wrong"),
-        ({"code": server.code(app), "key": ""}, "the key does not fit"),
-        ({"code": server.code(app), "key": app.key[:8]}, "the key does not fit"),
-        ({"code": server.code(app), "key": "1" * 32}, "the key does not fit"),
+        ({"code": server.code(app), "key": ""}, "the key does not match the method"),
+        ({"code": server.code(app), "key": app.key[:8]}, "the key does not match the method"),
+        ({"code": server.code(app), "key": "1" * 32}, "the key does not match the method"),
     ):
         with pytest.raises(InvalidRequest, match=problem):
             await server.call("update", GENERATE, body | wrong, token)
@@ -87,7 +87,7 @@ async def test_of_two_devices_the_first_to_confirm_its_key_keeps_it(server):
     with pytest.raises(PermissionDenied):  # An unconfirmed key does not satisfy the enforcement.
         await server.log_in(f"phone:{server.code(app)}")
     await server.call("update", GENERATE, one | {"code": server.code(app)}, token)
-    with pytest.raises(InvalidRequest, match="your logins already ask"):
+    with pytest.raises(InvalidRequest, match="you already have a TOTP key"):
         await server.call("update", GENERATE, two | {"code": server.code(late)}, token)
     assert (await server.call("update", GENERATE, {"method_id": server.method, "confirm": True}, token)).data is None
     assert (await server.log_in(f"phone:{server.code(app, 1)}")).auth["client_token"]

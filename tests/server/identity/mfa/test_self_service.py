@@ -161,13 +161,13 @@ async def test_ineligible_tokens_cannot_enroll(server):
     await server.policy("p", 'path "auth/token/create" { capabilities = ["update"] }')
     token = await session(server)
     child = (await server.call("update", "auth/token/create", token=token)).auth["client_token"]
-    with pytest.raises(InvalidRequest, match="only the token of a login"):
+    with pytest.raises(InvalidRequest, match="only a token issued at login"):
         await enable(server, child)
     await server.call("update", "sys/auth/approle", {"type": "approle"})
     await server.call("update", "auth/approle/role/app", {"role_id": "app"})
     secret_id = (await server.call("update", "auth/approle/role/app/secret-id")).data["secret_id"]
     machine = await server.call("update", "auth/approle/login", {"role_id": "app", "secret_id": secret_id}, "")
-    with pytest.raises(InvalidRequest, match="not offered for logins through auth/approle/"):
+    with pytest.raises(InvalidRequest, match="not available for logins through auth/approle/"):
         await enable(server, machine.auth["client_token"])
     await server.policy("p", 'path "identity/mfa/self/*" { capabilities = ["deny"] }')
     with pytest.raises(PermissionDenied):
@@ -255,7 +255,7 @@ async def test_a_child_token_cannot_try_codes(server):
     app, codes = await enable(server, token)
     child = await server.token(["default"], by=token)
     for code in (*["000000"] * 5, codes[0]):
-        with pytest.raises(InvalidRequest, match="only the token of a login"):
+        with pytest.raises(InvalidRequest, match="only a token issued at login"):
             await server.call("update", SELF + "disable", {"current_code": code}, child)
     assert await logs_in(server, server.code(app)), "it has not used up the attempts of the user"
 

@@ -89,7 +89,7 @@ def test_the_log_is_replaced_from_the_first_conflict_on(node: Node) -> None:
 def test_a_conflict_with_a_committed_entry_stops_the_node(node: Node) -> None:
     node.receive_append(*(entry(index) for index in range(2, 6)), prev=1, prev_term=0, term=1, commit=4)
     node.run_cycle()
-    with pytest.raises(LogDiverged, match="another entry 4"):
+    with pytest.raises(LogDiverged, match="disagree on log entry 4"):
         node.receive_append(entry(4, 2), prev=3, prev_term=1, term=2)
 
 
@@ -383,7 +383,7 @@ def test_a_second_configuration_change_is_rejected_until_the_first_is_committed(
     node.raft.begin_cycle()
     assert not any(getattr(message, "entries", None) for _, message in node.sent)  # not before the leader's fsync
     assert AppendEntries in message_types(node.run_cycle())
-    assert [str(error) for error in responses] == ["the last change of the members is not finished: try again"]
+    assert [str(error) for error in responses] == ["the previous membership change is still in progress: try again"]
     assert {server.id for server in node.raft.log.configuration.servers} == set("abcd")
 
 

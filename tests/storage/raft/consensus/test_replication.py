@@ -343,7 +343,7 @@ def test_the_response_to_a_repeated_append_does_not_affect_the_next_one():
 )
 def test_a_leader_with_a_different_history_stops_the_node(entries, prev, prev_term, index):
     node = follower()
-    with pytest.raises(LogDiverged, match=f"the leader b has another entry {index} "):
+    with pytest.raises(LogDiverged, match=f"the leader b and this node disagree on log entry {index}:"):
         node.receive_append(*entries, prev=prev, prev_term=prev_term, term=2)
 
 
@@ -359,7 +359,7 @@ def test_a_follower_stops_only_if_it_has_really_lost_acknowledged_entries():
     node.step("b", MatchIndexCheck(term=1, match_index=5))
     node.step("c", MatchIndexCheck(term=0, match_index=6))
     assert node.run_cycle() == [("c", StaleTermResponse(term=1))]
-    with pytest.raises(LogDiverged, match="had confirmed entry 6 to the leader b, but its log ends at entry 5"):
+    with pytest.raises(LogDiverged, match="acknowledged entry 6 to the leader b, but its log ends at entry 5"):
         node.step("b", MatchIndexCheck(term=1, match_index=6))
 
 

@@ -219,7 +219,7 @@ def test_a_flipped_bit_is_detected(which: int, at: int) -> None:
     wal.close()
     name = sorted(n for n in disk.files if n.endswith(".wal"))[which]
     flip(disk, name, at)
-    with pytest.raises(StoreError, match=f"{name} of the log of the cluster is damaged"):
+    with pytest.raises(StoreError, match=f"{name} of the Raft log is damaged"):
         Wal(disk, SEGMENT_BYTES).open()
 
 

@@ -123,7 +123,7 @@ def test_a_missing_or_outdated_staging_file_is_reported(machine: SqliteStateMach
     with pytest.raises(StoreError, match="is missing"):
         opened(tmp_path)
     shutil.copy(short, staged)
-    with pytest.raises(StoreError, match="ends at entry 3, and 4 was in it"):
+    with pytest.raises(StoreError, match="ends at entry 3, but should contain entry 4"):
         opened(tmp_path)
 
 

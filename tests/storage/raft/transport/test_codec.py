@@ -92,12 +92,12 @@ def test_a_missing_or_mistyped_field_is_rejected(message, on_wire):
         ({"term": -1}, "term of append_entries"),
         ({"term": True}, "term of append_entries"),
         ({"type": ["append_entries"]}, "no type"),
-        ({"entries": [[b"x", 7]]}, "an entry is wrong"),
-        ({"entries": [[b"", 7, 2]]}, "an entry is wrong"),
-        ({"entries": ["x"]}, "an entry is wrong"),
-        ({"entries": [[b"x", 8, 2]]}, "do not follow"),
-        ({"entries": [[b"x", 7, 1]]}, "do not follow"),
-        ({"entries": [[b"x", 7, 4]]}, "do not follow"),
+        ({"entries": [[b"x", 7]]}, "invalid log entry"),
+        ({"entries": [[b"", 7, 2]]}, "invalid log entry"),
+        ({"entries": ["x"]}, "invalid log entry"),
+        ({"entries": [[b"x", 8, 2]]}, "not consecutive"),
+        ({"entries": [[b"x", 7, 1]]}, "not consecutive"),
+        ({"entries": [[b"x", 7, 4]]}, "not consecutive"),
     ],
 )
 def test_an_invalid_append_entries_is_rejected(change, reason):

@@ -151,7 +151,7 @@ async def test_a_rejected_certificate_is_logged_once(
     other = await start(await asyncio.to_thread(CertificateAuthority, elsewhere), "b")
     node.transport.set_peers([Server("b", other.address)])
     await until(lambda: caplog.text.count("cannot be reached") == 2)
-    assert caplog.text.count(f"node b at {other.address} is not accepted: certificate signature failure") == 1
+    assert caplog.text.count(f"certificate of node b at {other.address}: certificate signature failure") == 1
     await other.transport.close()
 
 
@@ -169,7 +169,7 @@ async def test_a_fragmented_frame_is_reassembled(ca: CertificateAuthority, node:
 
 def test_contexts_that_require_no_certificate_are_rejected() -> None:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    with pytest.raises(ValueError, match="must prove who they are"):
+    with pytest.raises(ValueError, match="must use mutual TLS"):
         TlsTransport(context, context)
 
 
