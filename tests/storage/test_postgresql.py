@@ -253,7 +253,7 @@ async def test_a_commit_with_an_unknown_outcome_raises_an_error(url: str, postgr
         commits.append(asyncio.ensure_future(store.commit({"other": b"behind"})))
         await asyncio.to_thread(postgresql.stop, "immediate")
         try:
-            with pytest.raises(OutcomeUnknown, match="not known"):
+            with pytest.raises(OutcomeUnknown, match="may or may not have been stored"):
                 await commits[0]
             with pytest.raises(StoreError):
                 await commits[1]
