@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import contextlib
-import grp
 import os
-import pwd
 import stat
-from collections.abc import Callable
 from pathlib import Path
 
 from ..framework.files import write_private
+from ..framework.owners import resolve_owner
 from ..server.config import ConfigError
 from .config import FileTemplateConfig
 
@@ -24,10 +22,9 @@ class Destination:
         self._config = config
         self._path = Path(config.destination)
         try:
-            self._user = _resolve_id(config.user, lambda name: pwd.getpwnam(name).pw_uid)
-            self._group = _resolve_id(config.group, lambda name: grp.getgrnam(name).gr_gid)
-        except KeyError as error:
-            raise ConfigError(f"{config.origin}: {error.args[0]}") from None
+            self._user, self._group = resolve_owner(config.user, config.group)
+        except ValueError as error:
+            raise ConfigError(f"{config.origin}: {error}") from None
 
     def write(self, content: bytes) -> bool:
         """Write the file, unless it has this content already. Returns whether its content or owner has changed. Raises
@@ -69,8 +66,3 @@ def format_error(error: Exception) -> str:
         name = error.filename2 or error.filename  # filename2 is the target of a rename
         return f"{name}: {error.strerror}" if name else error.strerror
     return str(error)
-
-
-def _resolve_id(name: str, find: Callable[[str], int]) -> int:
-    """Resolve a user or group name to its numeric ID with ``find``. An empty name gives -1, which means unchanged."""
-    return -1 if not name else int(name) if name.isdigit() else find(name)

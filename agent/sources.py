@@ -338,7 +338,9 @@ def _write_to_file(path: str, user: str, group: str, perms: str, *args: str) -> 
             origin="writeToFile", destination=path, user=user, group=group, perms=MODE.parse(perms)
         )
         Destination(config).write(text.encode(errors="surrogateescape"))
-    except (ValueError, ConfigError) as error:
+    except ConfigError as error:  # its message already starts with the origin
+        raise TemplateError(str(error)) from None
+    except ValueError as error:
         raise TemplateError(f"writeToFile: {error}") from None
     return ""
 

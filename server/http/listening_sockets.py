@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import errno
-import grp
 import os
-import pwd
 import socket
 import stat
 from pathlib import Path
 
+from ...framework.owners import resolve_owner
 from ..config import ConfigError, ListenerConfig, split_address
 
 BACKLOG = 1024
@@ -92,8 +91,7 @@ def _set_owner(path: Path, config: ListenerConfig) -> None:
     if not user and not group:
         return
     try:
-        uid = -1 if not user else int(user) if user.isdigit() else pwd.getpwnam(user).pw_uid
-        gid = -1 if not group else int(group) if group.isdigit() else grp.getgrnam(group).gr_gid
-    except KeyError as error:
-        raise OSError(errno.EINVAL, f"socket_user or socket_group: {error.args[0]}") from None
+        uid, gid = resolve_owner(user, group, "socket_")
+    except ValueError as error:
+        raise OSError(errno.EINVAL, str(error)) from None
     os.chown(path, uid, gid)

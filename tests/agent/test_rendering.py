@@ -349,3 +349,10 @@ def test_a_write_error_includes_the_path():
     )
     renamed = OSError(errno.EISDIR, "Is a directory", "/etc/app.1.new", None, "/etc/app")
     assert format_error(renamed) == "/etc/app: Is a directory"
+
+
+@pytest.mark.parametrize("directive", ["user", "group"])
+@pytest.mark.parametrize("name", ["no-such-name", "99999999999", "²"])
+def test_an_unknown_owner_is_reported_with_its_directive(directive, name) -> None:
+    with pytest.raises(ConfigError, match=f'^agent.hcl:6: {directive} "{name}" does not exist'):
+        Destination(FileTemplateConfig(origin="agent.hcl:6", destination="out", **{directive: name}))

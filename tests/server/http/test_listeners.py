@@ -645,4 +645,4 @@ def test_a_datagram_socket_of_another_process_is_not_replaced(tmp_path):
 
 def test_unknown_socket_owner(tmp_path):
     config = ListenerConfig(type="unix", address=str(tmp_path / "s"), socket_user="no-such-user")
-    assert "no-such-user" in bind_error(config)
+    assert 'socket_user "no-such-user" does not exist' in bind_error(config)
