@@ -59,6 +59,8 @@ class DevOptions:
 
 @dataclass(frozen=True, slots=True)
 class DevKeys:
+    """The keys of a dev server. With auto-unseal, ``unseal_key`` is the recovery key."""
+
     unseal_key: str = field(repr=False)
     root_token: str = field(repr=False)
     older_unseal_keys: tuple[str, ...] = field(default=(), repr=False)
@@ -145,8 +147,17 @@ async def _initialize_or_unseal(core: Core, options: DevOptions) -> DevKeys | No
 async def _initialize(core: Core, options: DevOptions) -> DevKeys:
     """Initialize with one key share, unseal, and mount the KV engine at ``secret/``."""
     root_token = options.root_token_id
-    init_result = await initialize(core.seal, secret_shares=1, secret_threshold=1, stay_open=True)
-    keys = DevKeys(init_result["keys_base64"][0], root_token or init_result["root_token"])
+    if core.seal.uses_shamir:
+        init_result = await initialize(core.seal, secret_shares=1, secret_threshold=1, stay_open=True)
+        share = init_result["keys_base64"][0]
+    elif core.config.first_requests:
+        raise ConfigError(
+            "-dev and the initialize blocks both initialize the server: remove them, or add -dev-skip-init"
+        )
+    else:
+        init_result = await initialize(core.seal, recovery_shares=1, recovery_threshold=1)
+        share = init_result["recovery_keys_base64"][0]
+    keys = DevKeys(share, root_token or init_result["root_token"])
     tenant = core.unsealed()
     if root_token:
         await tenant.create_root_token(root_token)
@@ -244,7 +255,7 @@ def remove_cluster_json(path: Path, url: str = "") -> None:
             path.unlink()
 
 
-def dev_banner(url: str, options: DevOptions, keys: DevKeys | None, *, in_memory: bool) -> str:
+def dev_banner(url: str, options: DevOptions, keys: DevKeys | None, *, in_memory: bool, auto_unseal: bool) -> str:
     """Format the dev mode startup message. It shows the unseal key and the root token, which is intended."""
     place = "in memory only" if in_memory else "on disk"
     lines = [
@@ -258,7 +269,8 @@ def dev_banner(url: str, options: DevOptions, keys: DevKeys | None, *, in_memory
     if options.ca_file:
         lines.append(f"    $ export VAULT_CACERT='{options.ca_file}'")
     if keys:
-        lines += ["", f"Unseal Key: {keys.unseal_key}", f"Root Token: {keys.root_token}"]
+        label = "Recovery Key" if auto_unseal else "Unseal Key"
+        lines += ["", f"{label}: {keys.unseal_key}", f"Root Token: {keys.root_token}"]
     return "\n".join([*lines, "", "Development mode should NOT be used in production installations!", ""])
 
 

@@ -396,16 +396,17 @@ class _Process:
             print_line(_COMPATIBILITY_BANNER)
         print_line("==> Caveau server started! Log data will stream in below:\n")
         if self.dev:
-            await asyncio.to_thread(self.announce_dev_server, self.dev, keys)
+            await asyncio.to_thread(self.announce_dev_server, self.dev, keys, auto_unseal=not core.seal.uses_shamir)
         elif not await core.seal.initialized():
             _log.info("this server is not initialized%s", _storage_path_hint(self.config))
 
-    def announce_dev_server(self, dev: DevOptions, keys: DevKeys | None) -> None:
+    def announce_dev_server(self, dev: DevOptions, keys: DevKeys | None, *, auto_unseal: bool) -> None:
         """Write the ``-dev-cluster-json`` file if it was requested, and print the dev mode banner."""
         if dev.cluster_json:
             write_cluster_json(dev.cluster_json, self.url, dev.ca_file, keys)
         store = self.config.storage
-        print_line(dev_banner(self.url, dev, keys, in_memory=store is None or store.type == "inmem"))
+        in_memory = store is None or store.type == "inmem"
+        print_line(dev_banner(self.url, dev, keys, in_memory=in_memory, auto_unseal=auto_unseal))
 
     async def initialize(self, core: Core) -> None:
         """Run the remaining self-initialization steps. Raises CaveauError if the server cannot be initialized."""

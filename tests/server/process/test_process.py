@@ -178,6 +178,20 @@ def test_dev_persist_survives_a_kill_at_its_first_start(start, tmp_path, wait_fo
 
 
 @pytest.mark.slow
+def test_dev_server_with_auto_unseal(start, tmp_path):
+    (tmp_path / "seal.hcl").write_text(f'seal "static" {{\n current_key_id = "1"\n current_key = "{"ab" * 32}"\n}}')
+    banners = []
+    for _ in range(2):
+        run = start(*DEV, f"-config={tmp_path}/seal.hcl", f"-dev-persist={tmp_path}/kept").started()
+        run.wait_for(lambda run=run: "Root Token" in run.out)
+        banners.append(re.search(r"^Recovery Key: \S{44}$", run.out, re.MULTILINE)[0])
+        assert get(port_of(run), "/v1/sys/seal-status")[1]["type"] == "static"
+        assert get(port_of(run), "/v1/sys/mounts/secret/tune", "root")[0] == 200
+        assert run.end() == 0
+    assert banners[0] == banners[1]
+
+
+@pytest.mark.slow
 def test_dev_persist_comes_back_with_data_and_token(start, tmp_path):
     flags = ("-dev-persist=" + str(tmp_path / "kept"), "-dev-listen-address=127.0.0.1:0", "-dev-cluster-json=c.json")
     first = start(*flags).started()
