@@ -116,7 +116,10 @@ def load_configuration(run: Invocation) -> DeclaredConfig:
         variables |= pairs.parse([f"{name}={value}" for name, value in run.flags.get_pairs("var").items()])
     except pairs.PairError as error:
         raise CommandError(f"-var: {error}", 1) from None
-    return load(Path(run.args[0]), variables, anywhere=True)
+    configuration = load(Path(run.args[0]), variables, anywhere=True)
+    for warning in configuration.warnings:
+        terminal.warn(warning)
+    return configuration
 
 
 def _format_change(change: Change) -> str:

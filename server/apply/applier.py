@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
@@ -12,6 +13,8 @@ from .entry import ConfigFilesError, Data, DeclaredConfig
 from .files import load
 from .plan import Change, Plan, Planner, Problem, fingerprint_values
 from .server_view import UnresolvedReference
+
+_log = logging.getLogger("caveau.server.apply")
 
 _FINGERPRINT_BATCH_SIZE = 200  # objects; after a crash, at most this many are written again
 
@@ -111,7 +114,10 @@ async def apply(api: Api, path: Path, *, anywhere: bool = False) -> None:
     Raises InvalidRequest with a list of all problems.
     """
     try:
-        applier = Applier(api, await asyncio.to_thread(load, path, anywhere=anywhere))
+        declared = await asyncio.to_thread(load, path, anywhere=anywhere)
+        for warning in declared.warnings:
+            _log.warning("%s: %s", path, warning)
+        applier = Applier(api, declared)
         plan = await applier.plan()
         problems = plan.problems + await applier.apply(plan)
     except (ConfigFilesError, ApiError) as error:

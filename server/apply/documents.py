@@ -98,7 +98,7 @@ def parse(name: str, text: str) -> Iterator[DocumentItem]:
     Raises ConfigFilesError if the document is invalid.
     """
     try:
-        if name.endswith(".hcl"):
+        if name.lower().endswith(".hcl"):
             for item in hcl.parse(text).items:
                 yield DocumentItem(item.key, to_plain(item.value), item.line, item.labels)
         elif hcl.is_json(text):

@@ -2,6 +2,9 @@
 
 Every ``.yaml``, ``.yml``, ``.hcl`` and ``.json`` file is read, including those in subdirectories. Hidden files are
 skipped, and so are files that are included as the value of a field, as in ``policy: "@shop.hcl"``.
+
+A file whose extension differs only in letter case, such as ``home.YAML``, is reported but not read. Existing
+directories may contain such files, and applying them unannounced could grant access or delete objects.
 """
 
 from __future__ import annotations
@@ -55,6 +58,7 @@ class _Reader:
         self._anywhere = anywhere
         self._parts: dict[Path, Sequence[DocumentItem]] = {}
         self._failed: dict[Path, ConfigFilesError] = {}
+        self._wrong_case: list[Path] = []
         self.external_links: list[str] = []
 
     def read_all(self) -> None:
@@ -64,6 +68,8 @@ class _Reader:
             for path in self._tree.files():
                 if single or path.name.endswith(_SUFFIXES):
                     self._read(path)
+                elif path.name.lower().endswith(_SUFFIXES):
+                    self._wrong_case.append(path)
         except OSError as error:
             raise ConfigFilesError(f"{error.filename} cannot be read: {error.strerror}") from None
         if not self._anywhere:
@@ -98,6 +104,7 @@ class _Reader:
         for path, error in self._failed.items():
             if path not in included:
                 raise error
+        warnings = self._check_skipped_files(included)
         parts = [
             (path, part) for path, file_parts in self._parts.items() if path not in included for part in file_parts
         ]
@@ -118,7 +125,23 @@ class _Reader:
                     if seen.setdefault(entry.path, origin) != origin:
                         raise ConfigFilesError(f"{origin}: {entry.path} is also in {seen[entry.path]}")
                 entries += new_entries
-        return DeclaredConfig(tuple(entries), variables, tuple(owned), tuple(tests), tuple(self.external_links))
+        return DeclaredConfig(
+            tuple(entries), variables, tuple(owned), tuple(tests), tuple(self.external_links), warnings
+        )
+
+    def _check_skipped_files(self, included: set[Path]) -> tuple[str, ...]:
+        """Return warnings about files that were not read. Raises ConfigFilesError if there are only such files."""
+        warnings = tuple(
+            f"{self._display_name(path)} is ignored because its extension is not in lower case. "
+            f"To apply it, rename it to {path.stem}{path.suffix.lower()}"
+            for path in self._wrong_case
+            if path not in included
+        )
+        if self._parts:
+            return warnings
+        if warnings:
+            raise ConfigFilesError("\n".join(warnings))
+        return (f"no configuration file was read. File names must end in one of {', '.join(_SUFFIXES)}",)
 
     def _entries(self, path: Path, part: DocumentItem, origin: str, variables: Mapping[str, Any]) -> Iterator[Entry]:
         """Yield the objects of a top-level item. A list declares several objects that are created at the same path."""

@@ -24,7 +24,7 @@ def decrypt_file(name: str, text: str) -> Iterator[DocumentItem]:
 
     References in the values are not expanded, because a secret may contain any text.
     """
-    format_ = _FORMATS.get(Path(name).suffix, "binary")
+    format_ = _FORMATS.get(Path(name).suffix.lower(), "binary")
     plain = _run_sops(name, "decrypt", "--input-type", format_, "--output-type", "json", "/dev/stdin", content=text)
     for part in parse(f"{name}.json", plain):
         yield part._replace(value=literal(part.value))

@@ -62,6 +62,7 @@ class Watcher:
         self._applied: FileStats | None = None
         self._deletions = PendingDeletions(clock, config)
         self._next_check = 0.0
+        self._logged_warnings: tuple[str, ...] = ()
         namespace = config.namespace.strip("/")
         self.status = WatchStatus(path=config.path, mode=config.mode, namespace=f"{namespace}/" if namespace else "")
         labels = {"folder": config.path}
@@ -106,6 +107,10 @@ class Watcher:
             declared = await asyncio.to_thread(read_files, self._config)
             if not declared.entries:
                 raise ConfigFilesError("no file describes anything. Is the folder mounted?")
+            for warning in declared.warnings:
+                if warning not in self._logged_warnings:
+                    _log.warning("%s: %s", self._config.path, warning)
+            self._logged_warnings = declared.warnings
             api = InternalApi(self._server.handle, token, self.status.namespace)
             applier = await asyncio.to_thread(Applier, api, declared, applied.append)  # sorts all objects
             plan = await applier.plan()

@@ -188,3 +188,22 @@ def test_errors_report_the_location_and_the_fix(caveau, at_server, tmp_path, tex
     assert result.code in (1, 2)
     assert message in result.err
     assert "hunter2" not in result.err
+
+
+def test_files_that_are_not_read_are_reported(caveau, at_server, tmp_path):
+    directory = tmp_path / "files"
+    directory.mkdir()
+    assert "no configuration file was read" in caveau("plan", str(directory)).err
+    (directory / "upper.HCL").write_text('"sys/mounts/upper" { type = "kv" }')
+    result = caveau("apply", str(directory))
+    assert result.code == 1
+    assert "rename it to upper.hcl" in result.err
+    assert "+ sys/mounts/upper" in caveau("plan", str(directory / "upper.HCL")).out
+
+    (directory / "lower.yaml").write_text("sys/policies/acl/lower: {policy: '@policy.HCL'}")
+    (directory / "policy.HCL").write_text('path "a" { capabilities = ["read"] }')
+    result = caveau("plan", str(directory))
+    assert result.code == 0
+    assert "upper" not in result.out
+    assert "upper.HCL is ignored" in result.err
+    assert "policy.HCL" not in result.err
