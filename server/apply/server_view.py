@@ -21,6 +21,7 @@ from .objects import (
     Resource,
     SecretResource,
 )
+from .root_ca import RootCaResource
 
 _MOUNT_TABLES: Final = ("sys/mounts/", "sys/auth/", "sys/audit/")
 _KV2_API_PATH: Final = re.compile(r"config|(data|metadata|detailed-metadata|delete|undelete|destroy|subkeys)(/.*)?")
@@ -41,6 +42,7 @@ class ServerView:
         self._referenced: dict[str, Data | None] = {}
         self._ids: dict[str, Mapping[str, Any]] = {}
         self._schema: ApiSchema | None = None
+        self._issuer_claims: dict[str, str] = {}  # see RootCaResource
 
     async def refresh(self) -> None:
         """Clear the caches and read the mount tables again."""
@@ -107,6 +109,8 @@ class ServerView:
         rest = path[len(point) + 1 :]
         if kind in ("kv-v1", "kv-v2", "cubbyhole") and not (kind == "kv-v2" and _KV2_API_PATH.fullmatch(rest)):
             return SecretResource(self.api, path, point, 2 if kind == "kv-v2" else 1)
+        if kind == "pki" and rest == "root/generate/internal" and fields.get("issuer_name"):
+            return RootCaResource(self.api, path, point, fields, self._issuer_claims)
         if read_path := CreateOnceResource.READ_PATHS.get(kind, {}).get(rest):
             name = fields.get("issuer_name") or "default"
             return CreateOnceResource(self.api, path, f"{point}/{read_path.format(issuer_name=name)}")

@@ -287,6 +287,27 @@ async def test_a_secret_that_is_only_on_the_server_is_not_removed(home: ApplyHar
     assert (await home.server.call("read", "auth/kubernetes/config")).data["token_reviewer_jwt_set"]
 
 
+async def test_an_unnamed_root_ca_is_named_instead_of_duplicated(home: ApplyHarness):
+    await home.file("a.yaml", "sys/mounts/ca: {type: pki}").apply()
+    await home.server.call("update", "ca/root/generate/internal", {"common_name": "Home", "key_type": "ec"})
+    settings = {"usage": "read-only,issuing-certificates", "ocsp_servers": ["http://ocsp.example"]}
+    await home.server.call("update", "ca/issuer/default", settings)
+    before = await home.read("ca/issuer/default")
+
+    def declare(**changes):
+        fields = {"common_name": "Home", "key_type": "ec", "issuer_name": "home", **changes}
+        return home.file("b.yaml", f"ca/root/generate/internal: {fields}")
+
+    for other in ({"common_name": "Work"}, {"key_type": "rsa"}, {"key_bits": 384}, {"permitted_dns_domains": "a.b"}):
+        assert await declare(**other).plan() == ["create ca/root/generate/internal"]
+    assert await declare().apply() == ["update ca/root/generate/internal: issuer_name"]
+    assert await home.read("ca/issuer/home") == {**before, "issuer_name": "home"}
+    assert len(await home.list("ca/issuers")) == 1
+    assert await home.plan() == []
+    assert await declare(issuer_name="next").apply() == ["create ca/root/generate/internal"]
+    assert len(await home.list("ca/issuers")) == 2
+
+
 async def test_a_ca_is_imported_once(home: ApplyHarness):
     await home.file("a.yaml", "sys/mounts/ca: {type: pki}").apply()
     generated = await home.server.call("update", "ca/root/generate/exported", {"common_name": "Home", "key_type": "ec"})
