@@ -289,7 +289,8 @@ async def test_a_secret_that_is_only_on_the_server_is_not_removed(home: ApplyHar
 
 async def test_an_unnamed_root_ca_is_named_instead_of_duplicated(home: ApplyHarness):
     await home.file("a.yaml", "sys/mounts/ca: {type: pki}").apply()
-    await home.server.call("update", "ca/root/generate/internal", {"common_name": "Home", "key_type": "ec"})
+    root = {"common_name": "Home", "key_type": "ec", "not_after": "9999-12-31T23:59:59Z"}
+    await home.server.call("update", "ca/root/generate/internal", root)
     settings = {"usage": "read-only,issuing-certificates", "ocsp_servers": ["http://ocsp.example"]}
     await home.server.call("update", "ca/issuer/default", settings)
     before = await home.read("ca/issuer/default")
