@@ -286,6 +286,8 @@ class Rekey:
         elif self._kind == "barrier":
             await core.root_key.replace_seal_key(operation.secret, operation.config, entries)
         else:
+            if core.root_key.on_unseal_key is not None:
+                await core.root_key.on_unseal_key(operation.secret)
             batch = {
                 RECOVERY_KEY: await core.mechanism.wrap(operation.secret),
                 SEAL_CONFIG: core.root_key.dump_config(operation.config),
