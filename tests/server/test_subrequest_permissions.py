@@ -144,7 +144,7 @@ async def contents(server: Server, mount: str) -> dict[str, dict[str, set[str]]]
         server.tenant.storage(server.tenant.store, f"{mount}/"),
     )
     async for name in engine.names(storage):
-        secret = await engine.find(storage, name)
+        secret = await engine.load_secret(storage, name)
         texts = {number: await engine.data(storage, name, int(number)) for number in secret.versions}
         markers[name] = {number: markers_in(text) for number, text in texts.items() if text}
     return markers

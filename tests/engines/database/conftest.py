@@ -16,9 +16,7 @@ from caveau.tests.server.harness import Server
 
 PLUGIN = "postgresql-database-plugin"
 CREATE = "CREATE ROLE \"{{name}}\" WITH LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'"
-open_server.__globals__["_load_plugin_class"](
-    PLUGIN
-)  # imports must not block the event loop of a test
+open_server.__globals__["_load_plugin_class"](PLUGIN)  # imports must not block the event loop of a test
 
 
 class Databases:

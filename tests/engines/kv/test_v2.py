@@ -170,14 +170,14 @@ async def test_a_mount_that_was_never_version_1_keeps_no_time_of_upgrade(kv2):
 
 async def test_a_secret_moved_while_it_is_read_is_found(upgraded):
     storage = _ConcurrentlyUpgradedView(upgraded)
-    secret = await upgraded.engine.find(storage, "a")
+    secret = await upgraded.engine.load_secret(storage, "a")
     assert secret.current_version == 1
     assert storage.moved
 
 
 async def test_data_moved_while_it_is_read_is_found(upgraded):
     storage = _ConcurrentlyUpgradedView(upgraded)
-    assert b'"at":"a"' in await upgraded.engine.data(storage, "a", 1)
+    assert b'"at":"a"' in await upgraded.engine.load_data(storage, "a", 1)
     assert storage.moved
 
 

@@ -123,19 +123,19 @@ async def test_identity_templates(ssh):
     await ssh.role(allowed_users="{{name}},dev-{{team}}", allowed_users_template=True, default_user="{{name}}",
                    default_user_template=True, default_extensions={"login@github.com": "{{name}}", "x": "{{none}}"},
                    default_extensions_template=True)  # fmt: skip
-    ssh.system.read_values = {"name": "ann", "team": "web"}
+    ssh.system.values = {"name": "ann", "team": "web"}
     certificate = await ssh.sign()
     assert certificate.valid_principals == [b"ann"]
     assert certificate.extensions == {b"login@github.com": b"ann"}
     assert (await ssh.sign(valid_principals="dev-web")).valid_principals == [b"dev-web"]
-    ssh.system.read_values = {"name": "ann,root"}
+    ssh.system.values = {"name": "ann,root"}
     with pytest.raises(PermissionDenied, match="forbidden value"):
         await ssh.sign(valid_principals="root")
     for name in ("root ", "\troot", "root\N{NO-BREAK SPACE}"):
-        ssh.system.read_values = {"name": name}
+        ssh.system.values = {"name": name}
         with pytest.raises(PermissionDenied, match="surrounding whitespace"):
             await ssh.sign(valid_principals="root")
-    ssh.system.read_values = {}  # a client without an entity
+    ssh.system.values = {}  # a client without an entity
     with pytest.raises(InvalidRequest, match="not configured"):
         await ssh.sign(valid_principals="{{name}}")
 

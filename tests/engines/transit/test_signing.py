@@ -235,10 +235,10 @@ def test_malformed_signature_is_an_error(mangled):
 @pytest.mark.parametrize("text", ["!!", "AA", "AA==\0", "é"])
 def test_invalid_base64_is_rejected(text):
     with pytest.raises(InvalidRequest, match="invalid base64 signature value"):
-        build_scheme().read(text)
+        build_scheme().decode_signature(text)
 
 
 @pytest.mark.parametrize("text", ["AAA=", "A/AA", "A+AA", "!", "A"])
 def test_jws_text_is_base64url_without_padding(text):
     with pytest.raises(InvalidRequest, match="invalid base64 signature value"):
-        build_scheme(marshaling="jws").read(text)
+        build_scheme(marshaling="jws").decode_signature(text)

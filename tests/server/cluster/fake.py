@@ -199,7 +199,7 @@ class Link:
         self.members = True
         self.connections = 0
 
-    def forwarding(self, protocol: Callable[[], asyncio.BaseProtocol]) -> None:
+    def set_forwarding_protocol(self, protocol: Callable[[], asyncio.BaseProtocol]) -> None:
         self._protocol = protocol
 
     async def listen(self) -> None:

@@ -575,7 +575,7 @@ def test_wrong_tls_files_say_what_is_wrong(authority, tmp_path):
         bind_error(config(cert=tmp_path / "no"))
         == f"f:1: tls_cert_file: {tmp_path}/no cannot be read: No such file or directory"
     )
-    assert f"does not match the certificate in {good.cert}" in bind_error(config(key=other.to_key))
+    assert f"does not match the certificate in {good.cert}" in bind_error(config(key=other.key))
     assert "is encrypted; provide a key without a passphrase" in bind_error(config(locked.cert, locked.key))
     assert "contains no PEM certificates" in bind_error(config(tls_client_ca_file=str(good.key)))
     pem, damaged = good.cert.read_text().strip(), tmp_path / "spoilt.pem"

@@ -142,7 +142,7 @@ async def test_a_renewal_stores_what_the_engine_returns(db, events, monkeypatch)
     db.clock.advance(10)
     now = db.clock.time()
     renewed, life = await db.tenant.leases.renew(entry.id, 1)
-    assert calls == [("renew", "creds/web", entry.id, "db/", entry.lease(), 1)]
+    assert calls == [("renew", "creds/web", entry.id, "db/", entry.to_lease(), 1)]
     changes = {"ttl": 7, "max_ttl": 900, "renewable": False, "internal": {"new": 1}, "last_renewal": now}
     assert renewed == replace(entry, expire_time=now + 1, due=now + 1, **changes) == await record(db, entry.id)
     assert (life.ttl, events) == (1, [("renew", entry.id)])
@@ -539,7 +539,7 @@ async def test_storage_only_leases_expire_in_one_transaction(db, codes, monkeypa
     monkeypatch.setattr(codes, "revoke", revoke)
     monkeypatch.setattr(db.store, "commit", lambda batch: commits.append(batch) or commit(batch))
     await db.reap()
-    assert calls == [("revoke", None, entry.lease()) for entry in due]
+    assert calls == [("revoke", None, entry.to_lease()) for entry in due]
     assert (len(commits), await keys(db)) == (1, before)
     assert db.tenant.expiry.record_keys["lease"]("codes%2Fa") == PREFIX + "lease/id/codes/a"
 

@@ -157,7 +157,7 @@ async def test_a_namespace_sees_only_lockouts_in_its_subtree(server):
     mount_accessor = mount.entry.accessor
 
     def seen(tenant):
-        return [(namespace.path, names) for namespace, names in tracker.locked(tenant.namespace)]
+        return [(namespace.path, names) for namespace, names in tracker.list_locked(tenant.namespace)]
 
     assert seen(root) == [
         ("", {mount_accessor: ["ann"]}),

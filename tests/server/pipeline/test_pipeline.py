@@ -441,7 +441,7 @@ async def test_a_request_that_always_conflicts_gives_up(slow):
     """If every attempt conflicts with another write, the request returns 503 and stores nothing."""
 
     async def write_concurrently(other):
-        other.write("a", b"x")
+        other.put("a", b"x")
 
     async def always_conflict(txn):
         await txn.get("a")

@@ -270,7 +270,7 @@ def test_an_expired_policy_or_rule_does_not_hide_the_following_ones():
 
 def test_which_paths_the_rules_distinguish():
     compiled = acl(rule("a/b", "read") + rule("c/*", "read"))
-    assert (compiled.names("a/b"), compiled.names("c/")) == (True, False)
+    assert (compiled.has_exact_rule("a/b"), compiled.has_exact_rule("c/")) == (True, False)
     assert (compiled.is_uniform("a/"), compiled.is_uniform("c/")) == (False, True)
     assert ACL([parse_policy("root", rule("a/b", "read"))], now=0).is_uniform("a/")
     assert not acl(rule("a/b", "")).grants_under("a/")

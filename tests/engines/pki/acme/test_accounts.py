@@ -60,7 +60,7 @@ async def test_a_new_key(acme):
         head = {"alg": "ES256", "url": url, "jwk": inner.jwk}
         return await client.post(url, inner.sign(head, {"account": client.kid, "oldKey": old, **changes}))
 
-    response = await change(other.to_key)
+    response = await change(other.key)
     assert (response.status, response.headers["Location"]) == (409, other.kid)
     assert (await change(new_key(), account=other.kid)).problem == "malformed"
     assert (await change(new_key(), oldKey=other.jwk)).problem == "malformed"
