@@ -66,7 +66,7 @@ def test_a_server_is_healthy_if_it_responds(dockerfile, monkeypatch):
     spec = spec_from_file_location("healthy", ROOT / "docker" / Path(script).name)
     check = module_from_spec(spec)
     spec.loader.exec_module(check)
-    monkeypatch.setattr(check, "SECONDS", 0.2)
+    monkeypatch.setattr(check, "TIMEOUT_SECONDS", 0.2)
     with Server("-dev-tls") as server:
         process = Path("/proc", str(server._process.pid))
         assert process in check.servers()

@@ -26,7 +26,7 @@ enable_unauthenticated_access = []
 # How long deleted secrets and disabled mounts can be restored.
 keep_deleted_for = "720h"
 
-# The first contents of a new server. If nobody can log in any more: docs/home.md, "A forgotten password".
+# The first contents of a new server. If nobody can log in any more: docs/home.md, "Forgotten password or lost phone".
 initialize "setup" {
   request "policy" {
     operation = "update"

@@ -272,7 +272,7 @@ class ServerConfig:
     cache_size: int = directive(NATURAL, 131072, example="262144")
     """size of the cache of decrypted entries, in units of 128 bytes (16 MiB by default)"""
     worker_processes: int = directive(NATURAL, 0, example="1")
-    """additional processes that answer requests: [More processors](server.md#more-processors)"""
+    """additional processes that answer requests: [Worker processes](server.md#worker-processes)"""
     raw_storage_endpoint: bool = directive(ANY_FLAG, False)
     """serve `sys/raw`, which reads and writes every entry behind the barrier, for repairs; always with `-dev`"""
     introspection_endpoint: bool = directive(ANY_FLAG, False)
