@@ -114,7 +114,7 @@ def measure_detector(count: int) -> None:
         if number % (count // 10) == 0:
             spent = (time.process_time() - before) / number * 1e6
             memory = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024
-            print(f"{number:>12,} requests: {memory:6.1f} MiB, {spent:.2f} us a request")
+            print(f"{number:>12,} requests: {memory:6.1f} MiB, {spent:.2f} us per request")
 
 
 def generate_audit_log(count: int) -> Iterator[bytes]:
@@ -143,7 +143,7 @@ def measure_report(count: int) -> None:
                 spent = process.cpu_times().user + process.cpu_times().system
                 rate = 2 * number / spent
                 print(
-                    f"{2 * number:>12,} entries, {size / 1e9:4.1f} GB: {memory:6.1f} MiB, {rate:,.0f} a second",
+                    f"{2 * number:>12,} entries, {size / 1e9:4.1f} GB: {memory:6.1f} MiB, {rate:,.0f} per second",
                     flush=True,
                 )
         output, _ = reader.communicate()
@@ -178,16 +178,20 @@ def measure_server(rounds: int = 8, seconds: int = 2) -> None:
                 sample = run(server, tokens[server.name], load, MANY_CONNECTIONS, seconds)
                 spent[server.name].append((server.cpu_seconds() - before) / (sample.rate * seconds) * 1e6)
     for name, values in spent.items():
-        print(f"{name:<8} {median(values):.1f} us of processor time a read ({min(values):.1f} to {max(values):.1f})")
+        print(f"{name:<8} {median(values):.1f} us of CPU time per read ({min(values):.1f} to {max(values):.1f})")
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--entries", type=int, help="measure time and memory with so many requests")
-    parser.add_argument("--report", type=int, help="the same for the command, with so many entries")
-    parser.add_argument("--server", action="store_true", help="measure the processor time of a read")
-    parser.add_argument("--seeds", type=int, nargs=2, default=(SEEDS.start, SEEDS.stop), help="the made days")
-    parser.add_argument("--show", action="store_true", help="show the findings that belong to no planted case")
+    parser.add_argument(
+        "--entries", type=int, help="measure the detector's CPU time and memory with this many requests"
+    )
+    parser.add_argument("--report", type=int, help="measure caveau audit report with this many log entries")
+    parser.add_argument("--server", action="store_true", help="measure the CPU time per read")
+    parser.add_argument(
+        "--seeds", type=int, nargs=2, default=(SEEDS.start, SEEDS.stop), help="seeds for the synthetic traffic"
+    )
+    parser.add_argument("--show", action="store_true", help="show the false positives")
     options = parser.parse_args()
     if options.entries:
         measure_detector(options.entries)

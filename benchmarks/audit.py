@@ -45,8 +45,8 @@ def measure(server: Server, log: Path, rounds: int, seconds: int) -> dict[tuple[
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--quick", action="store_true", help="2 rounds of 1 s a cell")
-    parser.add_argument("--check", action="store_true", help="exit with 1 when the target is missed")
+    parser.add_argument("--quick", action="store_true", help="run 2 rounds of 1 s per measurement")
+    parser.add_argument("--check", action="store_true", help="exit with status 1 if the target is missed")
     options = parser.parse_args()
     rounds, seconds = (2, 1) if options.quick else (5, 3)
     with tempfile.TemporaryDirectory() as directory:
@@ -59,7 +59,7 @@ def main() -> int:
         finally:
             server.stop()
     missed = False
-    print(f"{'':<28} {'without':>9} {'with':>9} {'ratio':>6}   processor us a request")
+    print(f"{'':<28} {'without':>9} {'with':>9} {'ratio':>6}   CPU us per request")
     for load, connections in CELLS:
         (plain, plain_us), (audited, audited_us) = (
             (median(sample[0] for sample in results[load.name, connections, on]),
@@ -70,7 +70,10 @@ def main() -> int:
         missed = missed or (not load.writes and connections == MANY_CONNECTIONS and ratio < TARGET)
         name = f"{load.name}, {connections} conn"
         print(f"{name:<28} {plain:>9.0f} {audited:>9.0f} {ratio:>6.2f}   {plain_us:.0f} -> {audited_us:.0f}")
-    print(f"target: reads at {MANY_CONNECTIONS} connections keep {TARGET:.2f}; {'missed' if missed else 'met'}")
+    print(
+        f"target: read throughput ratio of {TARGET:.2f} at {MANY_CONNECTIONS} connections; "
+        f"{'missed' if missed else 'met'}"
+    )
     return 1 if missed and options.check else 0
 
 

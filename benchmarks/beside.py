@@ -121,7 +121,7 @@ def operations(client: LoadClient, plan: Plan) -> Iterable[Operation]:
 
     yield Operation(f"delete a namespace with {plan.secrets[0]} secrets", fill_namespace, delete_namespace)
     yield Operation(
-        f"enable 20 mounts beside {plan.mounts}",
+        f"enable 20 mounts with {plan.mounts} existing",
         lambda: client.run_concurrently(
             lambda number: request("POST", f"sys/mounts/m/{number}", {"type": "kv"}), plan.mounts
         ),
@@ -184,11 +184,11 @@ def measure(client: LoadClient, probe: Probe, operation: Operation) -> bool:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description="Measure what a reader waits for beside large operations.")
-    parser.add_argument("--quick", action="store_true", help="smaller sizes")
-    parser.add_argument("--store", choices=STORES, default="raft", help="the physical store (default: raft)")
+    parser = argparse.ArgumentParser(description="Measure read latency during large operations.")
+    parser.add_argument("--quick", action="store_true", help="use smaller data sets")
+    parser.add_argument("--store", choices=STORES, default="raft", help="the storage backend (default: raft)")
     parser.add_argument("--dir", type=Path, metavar="DIR", help="put the store under DIR, on a disk")
-    parser.add_argument("--check", action="store_true", help="exit with 1 when a read waited for too long")
+    parser.add_argument("--check", action="store_true", help="exit with status 1 if a read exceeds the latency limit")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="caveau-bench-", dir=options.dir) as directory:
         server = Server(replace(CAVEAU, config=_config(options.store)), Path(directory) / "server")

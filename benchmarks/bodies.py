@@ -85,9 +85,9 @@ def measure(server: Server, directory: Path, rounds: int) -> bool:
                     scheduling_delay = slowest_read(probe, began, ended, ("self",))
                     met = met and added_latency <= MAX_ADDED_LATENCY_SECONDS
                     summary = ", ".join(f"{count}x {status}" for status, count in sorted(statuses.items()))
-                    print(f"{name:<16} {token_kind} token, {clients:2} at once {added_latency * 1000:+8.1f} ms   "
-                          f"machine {scheduling_delay * 1000:6.1f} ms   {summary}", flush=True)  # fmt: skip
-        print(f"memory: {server.memory()[1] / 1e6:.0f} MB at the end, of {MEMORY_MB}")
+                    print(f"{name:<16} {token_kind} token, {clients:2} clients {added_latency * 1000:+8.1f} "
+                          f"ms   machine {scheduling_delay * 1000:6.1f} ms   {summary}", flush=True)  # fmt: skip
+        print(f"memory: {server.memory()[1] / 1e6:.0f} MB at the end (limit: {MEMORY_MB} MB)")
         return met
     finally:
         probe.stop()
@@ -95,9 +95,9 @@ def measure(server: Server, directory: Path, rounds: int) -> bool:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--quick", action="store_true", help="each body once")
-    parser.add_argument("--dir", type=Path, help="disk of the store")
-    parser.add_argument("--check", action="store_true", help="exit with 1 when the target is missed")
+    parser.add_argument("--quick", action="store_true", help="send each body only once")
+    parser.add_argument("--dir", type=Path, help="directory for the store, on the disk to measure")
+    parser.add_argument("--check", action="store_true", help="exit with status 1 if the target is missed")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="caveau-bodies-", dir=options.dir) as directory:
         server = Server(_MEMORY_LIMITED_CAVEAU, Path(directory) / "caveau")

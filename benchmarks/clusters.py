@@ -258,10 +258,10 @@ def measure_outages(plan: Plan, clusters: list[Cluster]) -> list[Row]:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description="Compare integrated storage of Caveau and OpenBao on this machine.")
-    parser.add_argument("--quick", action="store_true", help="the bounded version")
-    parser.add_argument("--nodes", type=int, choices=(1, 3), help="only this size")
+    parser.add_argument("--quick", action="store_true", help="run a shorter benchmark")
+    parser.add_argument("--nodes", type=int, choices=(1, 3), help="measure only this cluster size")
     parser.add_argument("--dir", type=Path, metavar="DIR", help="put the stores under DIR, on a disk")
-    parser.add_argument("--check", action="store_true", help="exit with 1 when a target is missed")
+    parser.add_argument("--check", action="store_true", help="exit with status 1 if a target is missed")
     options = parser.parse_args()
     plan = QUICK if options.quick else FULL
     rows: list[Row] = []

@@ -203,7 +203,7 @@ def measure(plan: Plan, directory: Path, products: Sequence[Product] = (CAVEAU, 
         return Row(name, unit, values[CAVEAU.name], values[OPENBAO.name], target, **options)
 
     rows = [
-        row("first answer after exec", "ms", {n: median(startup_times[n]) * 1000 for n in NAMES}, 400, absolute=True)
+        row("first response after exec", "ms", {n: median(startup_times[n]) * 1000 for n in NAMES}, 400, absolute=True)
     ]
     for load, connections in plan.cells:
         label, concurrent = f"{load.name}, {connections} conn", connections == MANY_CONNECTIONS
@@ -251,17 +251,19 @@ def format_table(rows: list[Row]) -> str:
 def print_progress(done: int, total: int) -> None:
     """Print a progress indicator if stderr is a terminal."""
     if sys.stderr.isatty():
-        print(f"\rcell {done + 1} of {total} ", end="", file=sys.stderr, flush=True)
+        print(f"\rmeasurement {done + 1} of {total} ", end="", file=sys.stderr, flush=True)
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description="Compare Caveau with OpenBao on this machine.")
-    parser.add_argument("--quick", action="store_true", help="the bounded version that CI runs")
-    parser.add_argument("--json", type=Path, metavar="FILE", help="also write the figures to FILE")
+    parser.add_argument("--quick", action="store_true", help="run the shorter benchmark that CI uses")
+    parser.add_argument("--json", type=Path, metavar="FILE", help="also write the results to FILE")
     parser.add_argument("--dir", type=Path, metavar="DIR", help="put the stores under DIR, on a disk")
-    parser.add_argument("--check", action="store_true", help="exit with 1 when a target is missed")
-    parser.add_argument("--audited", action="store_true", help="both servers write an audit log; targets do not apply")
-    parser.add_argument("--workers", type=int, default=0, metavar="N", help="worker processes of Caveau")
+    parser.add_argument("--check", action="store_true", help="exit with status 1 if a target is missed")
+    parser.add_argument(
+        "--audited", action="store_true", help="enable audit logging on both servers; targets do not apply"
+    )
+    parser.add_argument("--workers", type=int, default=0, metavar="N", help="number of Caveau worker processes")
     options = parser.parse_args()
     products = [audited(product) if options.audited else product for product in (caveau(options.workers), OPENBAO)]
     plan = QUICK if options.quick else FULL
@@ -270,7 +272,7 @@ def main() -> int:
         facts = describe_machine(Path(directory)) | {"worker_processes": options.workers}
         print("  ".join(f"{name}={value}" for name, value in facts.items()))
         if facts["filesystem"] == "tmpfs":
-            print("warning: a durable write costs nothing on a tmpfs; use --dir", file=sys.stderr)
+            print("warning: fsync has no cost on a tmpfs; use --dir to choose a real disk", file=sys.stderr)
         began, stolen = time.monotonic(), stolen_seconds()
         rows = measure(plan, Path(directory), products)
         facts["stolen_percent"] = round(100 * (stolen_seconds() - stolen) / (time.monotonic() - began))

@@ -72,10 +72,12 @@ def measure(rounds: int, seconds: int, directory: Path) -> list[Row]:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description="Compare how fast Caveau and OpenBao create users in PostgreSQL.")
-    parser.add_argument("--quick", action="store_true", help="2 rounds of 2 s instead of 5 of 5 s")
+    parser = argparse.ArgumentParser(
+        description="Compare how fast Caveau and OpenBao issue dynamic PostgreSQL credentials."
+    )
+    parser.add_argument("--quick", action="store_true", help="run 2 rounds of 2 s instead of 5 rounds of 5 s")
     parser.add_argument("--dir", type=Path, metavar="DIR", help="put the stores and the database under DIR, on a disk")
-    parser.add_argument("--check", action="store_true", help="exit with 1 when a target is missed")
+    parser.add_argument("--check", action="store_true", help="exit with status 1 if a target is missed")
     options = parser.parse_args()
     rounds, seconds = (2, 2) if options.quick else (5, 5)
     with tempfile.TemporaryDirectory(prefix="caveau-bench-", dir=options.dir) as name:

@@ -43,12 +43,12 @@ def repeating(work: Callable[[], object]) -> Iterator[None]:
     try:
         yield
         if not thread.is_alive():
-            raise RuntimeError("the work beside the reads has failed")
+            raise RuntimeError("the background work failed")
     finally:
         stop.set()
         thread.join()
     if not done:
-        raise RuntimeError("the work beside the reads was never done")
+        raise RuntimeError("the background work never completed")
 
 
 def slowdown_rows(idle: list[float], busy: list[float], work: str) -> list[Row]:
@@ -59,17 +59,17 @@ def slowdown_rows(idle: list[float], busy: list[float], work: str) -> list[Row]:
     return [
         Row(f"{READ.name}, {MANY_CONNECTIONS} conn: p99", "ms", *(us / 1000 for us in idle)),
         Row(f"the same while {work}", "ms", *(us / 1000 for us in busy)),
-        Row("the second to the first", "x", *slower, MAX_SLOWDOWN, absolute=True),
+        Row("ratio of the two", "x", *slower, MAX_SLOWDOWN, absolute=True),
     ]
 
 
 def main(name: str, measure: Callable[[Plan, Path, int], list[Row]], full: Plan, quick: Plan, workers: int) -> int:
     """Run ``measure(plan, directory, workers)`` and print its rows. ``workers`` is the default of ``--workers``."""
     parser = argparse.ArgumentParser(description=f"Compare the {name} engines of Caveau and OpenBao on this machine.")
-    parser.add_argument("--quick", action="store_true", help="a short run, with less reliable figures")
+    parser.add_argument("--quick", action="store_true", help="run a shorter benchmark, with less reliable results")
     parser.add_argument("--dir", type=Path, metavar="DIR", help="put the stores under DIR, on a disk")
-    parser.add_argument("--workers", type=int, default=workers, metavar="N", help="worker processes of Caveau")
-    parser.add_argument("--check", action="store_true", help="exit with 1 when a target is missed")
+    parser.add_argument("--workers", type=int, default=workers, metavar="N", help="number of Caveau worker processes")
+    parser.add_argument("--check", action="store_true", help="exit with status 1 if a target is missed")
     options = parser.parse_args()
     with tempfile.TemporaryDirectory(prefix="caveau-bench-", dir=options.dir) as directory:
         facts = describe_machine(Path(directory)) | {"worker_processes": options.workers}

@@ -65,7 +65,7 @@ class Phase:
             if times.longest > MAX_STALL_SECONDS:
                 yield f"{self.name}: {kind} waited {times.longest * 1000:.0f} ms"
             if times.away > MAX_STALL_SECONDS or (times.errors and not self.may_fail):
-                yield f"{self.name}: {times.errors} errors of {kind} in {times.away * 1000:.0f} ms"
+                yield f"{self.name}: {times.errors} {kind} errors in {times.away * 1000:.0f} ms"
         for node, peak in self.rss.items():
             if peak > MAX_RSS_MB:
                 yield f"{self.name}: {node} had {peak:.0f} MB"
@@ -101,7 +101,9 @@ class Run:
         probe = Probe(ports, self.cluster.token, self.cluster.secrets, self.cluster.directory) if probed else None
         try:
             if probe is not None:
-                wait_until(lambda: all(len(probe.samples[kind]) > 5 * self.seconds for kind in KINDS), "the prober")
+                wait_until(
+                    lambda: all(len(probe.samples[kind]) > 5 * self.seconds for kind in KINDS), "the prober to start"
+                )
             with MemorySampler(self.cluster.nodes) as memory:
                 began = time.monotonic()
                 note = act()
@@ -152,7 +154,7 @@ class Run:
             saved.unlink(missing_ok=True)
             self.run_phase("snapshot saved", lambda: cluster.save_snapshot(saved), size)
         if is_selected("compaction"):
-            self.run_phase("log cut", self._force_compaction)
+            self.run_phase("log compaction", self._force_compaction)
         if is_selected("join"):
             self.run_phase("new node", self._join, size)
             self._leave()
@@ -171,7 +173,7 @@ class Run:
         """Assert that all nodes hold the same data, and nothing newer than the snapshot."""
         for number in random.sample(range(self.cluster.secrets), min(20, self.cluster.secrets)):
             values = {self.cluster.read(number, node) for node in self.cluster.nodes.values()}
-            assert len(values) == 1, f"nodes differ in {secret_name(number)}"
+            assert len(values) == 1, f"nodes have different values for {secret_name(number)}"
         for node in self.cluster.nodes.values():
             assert self.cluster.request(node, "GET", "kv/data/late")[0] == 404, f"{node.name} was not restored"
 
@@ -181,7 +183,7 @@ class Run:
         size = min(cluster.size() // 2, 128 << 20)
         asyncio.run(cluster.write(size, concurrency=4, pause=0.02))
         longest = max(cluster.log_size(node) for node in cluster.nodes.values())
-        assert longest < 128 << 20, f"the log has {longest} bytes"
+        assert longest < 128 << 20, f"the log was not compacted: {longest} bytes remain"
         return f"{size / 1e6:.0f} MB written, {longest / 1e6:.0f} MB of log left"
 
     def _join(self) -> str:
@@ -190,10 +192,10 @@ class Run:
         began = time.monotonic()
         new = cluster.join("n3")
         served = time.monotonic() - began
-        wait_until(lambda: self._is_voter("n3"), "the new node votes")
+        wait_until(lambda: self._is_voter("n3"), "the new node to become a voter")
         for number in (0, cluster.secrets // 2, cluster.secrets - 1):
             assert cluster.read(number, new) == cluster.read(number, cluster.leader())
-        return f"it served after {served:.1f} s"
+        return f"serving after {served:.1f} s"
 
     def _is_voter(self, node: str) -> bool:
         servers = self.cluster.call("GET", "sys/storage/raft/configuration")["data"]["config"]["servers"]
@@ -225,7 +227,7 @@ class Run:
         size = sum(file.stat().st_size for file in snapshot_dir.glob("*.snap"))
         for file in snapshot_dir.glob("*.snap"):
             remove_gradually(file)
-        return f"{size / 1e6:.0f} MB of file"
+        return f"{size / 1e6:.0f} MB file"
 
     def _restore_into_new_cluster(self, saved: Path, size: int) -> None:
         """Measure restoring the snapshot into a new single-node cluster."""
@@ -247,7 +249,7 @@ class Run:
                 assert fresh.read(0, node)
                 ended = time.monotonic()
             phase = Phase("restore into a new cluster", restored, size, memory.peak, {},
-                         f"it served {(ended - began - restored) * 1000:.0f} ms later")  # fmt: skip
+                         f"serving {(ended - began - restored) * 1000:.0f} ms later")  # fmt: skip
             self.phases.append(phase)
             print(phase, flush=True)
         finally:
@@ -264,18 +266,23 @@ class Run:
         node.start()
         startup_seconds = time.monotonic() - began
         cluster.unseal(node)
-        wait_until(lambda: cluster.request(node, "GET", f"kv/data/{secret_name(0)}")[0] == 200, "it reads")
-        return f"it answered after {startup_seconds:.2f} s and served after {time.monotonic() - began:.2f} s"
+        wait_until(
+            lambda: cluster.request(node, "GET", f"kv/data/{secret_name(0)}")[0] == 200,
+            "the restarted node to serve reads",
+        )
+        return f"first response after {startup_seconds:.2f} s, serving after {time.monotonic() - began:.2f} s"
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--size", type=int, default=1000, help="MB of values")
-    parser.add_argument("--dir", type=Path, help="disk of the stores")
-    parser.add_argument("--keep", type=Path, help="a folder that stays")
-    parser.add_argument("--only", help="idle,save,compaction,join,schedule,restore,new,restart: some of them")
-    parser.add_argument("--explain", action="store_true", help="say what the nodes did while a request waited long")
-    parser.add_argument("--json", type=Path, help="write the figures here")
+    parser.add_argument("--size", type=int, default=1000, help="total size of the secrets, in MB")
+    parser.add_argument("--dir", type=Path, help="directory for the stores, on the disk to measure")
+    parser.add_argument("--keep", type=Path, help="keep the cluster in this directory, or reuse the one in it")
+    parser.add_argument("--only", help="phases to run, from: idle,save,compaction,join,schedule,restore,new,restart")
+    parser.add_argument(
+        "--explain", action="store_true", help="print the stalls that the nodes logged during slow requests"
+    )
+    parser.add_argument("--json", type=Path, help="write the results to this file")
     args = parser.parse_args()
     with contextlib.ExitStack() as stack:
         if args.keep is None:
@@ -292,8 +299,8 @@ def main() -> int:
             cluster.start()
             cluster.fill(args.size * 1_000_000)
             cluster.save()
-            print(f"{args.size} MB in {cluster.secrets:,} secrets, written in {time.monotonic() - began:.0f} s; "
-                  f"the state has {cluster.size() / 1e6:.0f} MB", flush=True)  # fmt: skip
+            print(f"{args.size} MB in {cluster.secrets:,} secrets, written in {time.monotonic() - began:.0f} "
+                  f"s; state size {cluster.size() / 1e6:.0f} MB", flush=True)  # fmt: skip
         run = Run(cluster, min(args.size / 10, 10.0))
         run.run_all(set(args.only.split(",")) if args.only else None)
     missed = [text for phase in run.phases for text in phase.missed_targets()]

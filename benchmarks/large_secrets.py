@@ -44,10 +44,10 @@ def measure(server: Server, count: int, size: int) -> tuple[int, int]:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--quick", action="store_true", help="a tenth of the secrets")
+    parser.add_argument("--quick", action="store_true", help="write a tenth as many secrets")
     parser.add_argument("--dir", type=Path, metavar="DIR", help="put the stores under DIR, on a disk")
     parser.add_argument(
-        "--check", action="store_true", help=f"exit with 1 if Caveau has needed more than {MAX_RSS_MB} MB"
+        "--check", action="store_true", help=f"exit with status 1 if Caveau uses more than {MAX_RSS_MB} MB"
     )
     options = parser.parse_args()
     missed = False

@@ -77,7 +77,7 @@ class Figures:
         return [
             text
             for text, met in (
-                (f"open in under {MAX_UNSEAL_SECONDS:.0f} s", self.open_s < MAX_UNSEAL_SECONDS),
+                (f"ready in under {MAX_UNSEAL_SECONDS:.0f} s", self.open_s < MAX_UNSEAL_SECONDS),
                 (f"under {MAX_RSS_MB} MB", max(self.rss_open_mb, self.rss_end_mb) < MAX_RSS_MB),
                 (f"at least {MIN_REVOCATION_RATE} revocations/s", self.rate >= MIN_REVOCATION_RATE),
                 (f"p99 at most {MAX_SLOWDOWN:.0f}x", self.p99_during <= MAX_SLOWDOWN * self.p99_before),
@@ -216,22 +216,22 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--quick", action="store_true", help="20,000 leases")
     parser.add_argument("--leases", type=int, default=1_000_000)
-    parser.add_argument("--due", type=int, help="how many of them end; a twentieth when it is not given")
-    parser.add_argument("--dir", type=Path, help="disk of the store")
-    parser.add_argument("--json", type=Path, help="write the figures here")
-    parser.add_argument("--check", action="store_true", help="exit with 1 when a target is missed")
+    parser.add_argument("--due", type=int, help="number of leases that expire (default: 5 percent)")
+    parser.add_argument("--dir", type=Path, help="directory for the store, on the disk to measure")
+    parser.add_argument("--json", type=Path, help="write the results to this file")
+    parser.add_argument("--check", action="store_true", help="exit with status 1 if a target is missed")
     args = parser.parse_args()
     leases = 20_000 if args.quick else args.leases
     due = args.due or max(leases // 20, 5000)
     with tempfile.TemporaryDirectory(prefix="caveau-leases-", dir=args.dir) as scratch:
         figures = measure(leases, due, 4.0 if args.quick else 8.0, Path(scratch))
-    print(f"{figures.leases:,} leases, given in {figures.fill_s:.0f} s; {due:,} of them end")
-    print(f"  open after unseal      {figures.open_s:8.2f} s   (target: under {MAX_UNSEAL_SECONDS:.0f})")
+    print(f"{figures.leases:,} leases, issued in {figures.fill_s:.0f} s; {due:,} of them expire")
+    print(f"  ready after unseal     {figures.open_s:8.2f} s   (target: under {MAX_UNSEAL_SECONDS:.0f})")
     print(f"  resident memory        {figures.rss_open_mb:8.0f} MB, {figures.rss_end_mb:.0f} at the end "
           f"(target: under {MAX_RSS_MB})")  # fmt: skip
     print(f"  revocations            {figures.rate:8.0f} /s  (target: at least {MIN_REVOCATION_RATE})")
-    print(f"  p99 of a KV v2 read    {figures.p99_before:8.2f} ms, {figures.p99_during:.2f} while leases end "
-          f"(target: at most {MAX_SLOWDOWN:.0f}x)")  # fmt: skip
+    print(f"  p99 of a KV v2 read    {figures.p99_before:8.2f} ms, {figures.p99_during:.2f} while leases "
+          f"expire (target: at most {MAX_SLOWDOWN:.0f}x)")  # fmt: skip
     for missed in figures.missed_targets():
         print(f"  missed: {missed}")
     if args.json:

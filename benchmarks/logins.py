@@ -104,12 +104,12 @@ async def measure_pods(number: int, directory: Path) -> str:
         async def login(session: aiohttp.ClientSession, token: str) -> None:
             async with session.post(url, json={"role": "pod", "jwt": token}) as response:
                 if response.status != 200:
-                    raise RuntimeError(f"a pod was refused: {response.status} {await response.text()}")
+                    raise RuntimeError(f"pod login failed: {response.status} {await response.text()}")
             waited.append(time.perf_counter() - began)
 
         async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(limit=0)) as session:
             await asyncio.gather(*(login(session, token) for token in tokens))
-    return f"{number} pods were served: half within {median(waited):.1f} s, the last after {max(waited):.1f} s"
+    return f"{number} pods were served: median {median(waited):.1f} s, maximum {max(waited):.1f} s"
 
 
 def measure(rounds: int, seconds: int, directory: Path) -> list[Row]:
@@ -141,11 +141,11 @@ def measure(rounds: int, seconds: int, directory: Path) -> list[Row]:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(description="Compare the logins of Caveau with OpenBao's on this machine.")
-    parser.add_argument("--quick", action="store_true", help="2 rounds of 1 s instead of 5 of 4 s")
+    parser = argparse.ArgumentParser(description="Compare the login throughput of Caveau and OpenBao on this machine.")
+    parser.add_argument("--quick", action="store_true", help="run 2 rounds of 1 s instead of 5 rounds of 4 s")
     parser.add_argument("--dir", type=Path, metavar="DIR", help="put the stores under DIR, on a disk")
-    parser.add_argument("--check", action="store_true", help="exit with 1 when a target is missed")
-    parser.add_argument("--pods", type=int, metavar="NUMBER", help="let so many pods log in at once instead")
+    parser.add_argument("--check", action="store_true", help="exit with status 1 if a target is missed")
+    parser.add_argument("--pods", type=int, metavar="NUMBER", help="instead, log in this many pods concurrently")
     options = parser.parse_args()
     rounds, seconds = (2, 1) if options.quick else (5, 4)
     with tempfile.TemporaryDirectory(prefix="caveau-bench-", dir=options.dir) as directory:

@@ -58,7 +58,7 @@ def wait_until(condition: Callable[[], bool], description: str) -> None:
     deadline = time.monotonic() + _TIMEOUT_SECONDS
     while not condition():
         if time.monotonic() > deadline:
-            raise TimeoutError(description)
+            raise TimeoutError(f"timed out waiting for {description}")
         time.sleep(0.02)
 
 
@@ -97,9 +97,9 @@ class Cluster:
             status, response = self.request(node, "PUT", "sys/unseal", {"key": self.key})
             return status == 200 and not response["sealed"]
 
-        wait_until(unsealed, f"{node.name} is unsealed")
+        wait_until(unsealed, f"{node.name} to unseal")
         health = "sys/health?standbyok=true&perfstandbyok=true"
-        wait_until(lambda: self.request(node, "GET", health)[0] == 200, f"{node.name} serves")
+        wait_until(lambda: self.request(node, "GET", health)[0] == 200, f"{node.name} to serve requests")
 
     def stop(self) -> None:
         for node in self.nodes.values():
@@ -140,7 +140,7 @@ class Cluster:
             ]
             return len(leaders) == 1
 
-        wait_until(has_one_leader, "one leads")
+        wait_until(has_one_leader, "a leader to be elected")
         return leaders[0]
 
     def standby(self) -> Server:

@@ -171,7 +171,7 @@ def measure(plan: Plan, directory: Path, workers: int) -> list[Row]:
         label = f"{name}, {MANY_CONNECTIONS} conn"
         rows.append(Row(f"{label}: throughput", "req/s", *rate, target, at_least=True))
         rows.append(Row(f"{label}: p99", "ms", *p99))
-        rows.append(Row(f"{label}: processor time", "us/req", *spent))
+        rows.append(Row(f"{label}: CPU time", "us/req", *spent))
     return rows + many
 
 

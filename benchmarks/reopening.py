@@ -86,7 +86,7 @@ def transit_server(directory: Path) -> Iterator[str]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--rounds", type=int, default=10, help="kills for each seal")
+    parser.add_argument("--rounds", type=int, default=10, help="number of times the cluster is killed for each seal")
     rounds = parser.parse_args().rounds
     static = STATIC.format(key=os.urandom(32).hex())
     print(f"{'seal':<20}{'median s':>10}{'longest s':>11}")

@@ -118,9 +118,9 @@ async def drop_tables(url: str) -> None:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--seconds", type=float, default=3, help="of each run")
-    parser.add_argument("--dir", help="where the files go: the disk that is measured")
-    parser.add_argument("--postgresql", metavar="URL", help="of a scratch database")
+    parser.add_argument("--seconds", type=float, default=3, help="duration of each run")
+    parser.add_argument("--dir", help="directory for the stores, on the disk to measure")
+    parser.add_argument("--postgresql", metavar="URL", help="connection URL of a scratch database")
     options = parser.parse_args()
     with ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=options.dir)))
@@ -131,7 +131,7 @@ def main() -> int:
 
                 server = stack.enter_context(cluster(options.dir))
             except (FileNotFoundError, MissingExtra) as error:
-                print(f"postgresql is left out: {error}", file=sys.stderr)
+                print(f"skipping postgresql: {error}", file=sys.stderr)
                 kinds.remove("postgresql")
             else:
                 url = server.url(server.create_database())

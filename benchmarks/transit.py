@@ -108,7 +108,9 @@ def measure(plan: Plan, directory: Path, workers: int) -> list[Row]:
             )
             rows.append(Row(f"{label}: p99", "ms", *(us / 1000 for us in figures(name, connections, "p99"))))
     return rows + slowdown_rows(
-        figures("idle", MANY_CONNECTIONS, "p99"), figures("busy", MANY_CONNECTIONS, "p99"), "RSA-4096 keys are made"
+        figures("idle", MANY_CONNECTIONS, "p99"),
+        figures("busy", MANY_CONNECTIONS, "p99"),
+        "RSA-4096 keys are generated",
     )
 
 

@@ -66,7 +66,7 @@ class Zones(Cluster):
                 server.unseal()
                 self.call("POST", "sys/storage/raft/autopilot/configuration", {"server_stabilization_time": "1s"})
                 self.call("POST", "sys/mounts/kv", {"type": "kv"})
-        wait_until(self._is_complete, "three nodes vote")
+        wait_until(self._is_complete, "three nodes to become voters")
 
     def _is_complete(self) -> bool:
         servers = self.call("GET", "sys/storage/raft/configuration")["data"]["config"]["servers"]
@@ -113,7 +113,7 @@ def main(delay: float) -> None:
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--delay", type=float, default=10, help="milliseconds from zone to zone, one way")
+    parser.add_argument("--delay", type=float, default=10, help="one-way latency between zones, in milliseconds")
     try:
         main(parser.parse_args().delay)
     except KeyboardInterrupt:

@@ -95,7 +95,7 @@ class CommandProcess(ChildProcess):
             process.stdin.write(json.dumps(command).encode() + b"\n")
             line = await process.stdout.readline()
         if not line:
-            raise RuntimeError(f"the node has ended: {self.log_tail()}")
+            raise RuntimeError(f"the node process exited: {self.log_tail()}")
         response = json.loads(line)
         if "error" in response:
             raise RuntimeError(response["error"])

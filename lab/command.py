@@ -21,28 +21,59 @@ if TYPE_CHECKING:
 _MAX_NODES = 9
 _FLAGS = (
     Flag("nodes", "uint", f"Number of nodes, from 1 to {_MAX_NODES}.", default=3),
-    Flag("rtt", "duration", "Round trip time between two nodes, as ping shows it. The default is 1ms.",
-         default=1_000_000),
-    Flag("jitter", "duration", "How much the round trip time varies in both directions."),
-    Flag("loss", "string", "Percentage of the packets that the links lose, such as 1%."),
-    Flag("disk", "string", "A directory on the disk to study. The default is /var/tmp, because /tmp may be in memory.",
-         default="/var/tmp", placeholder="directory"),  # noqa: S108  # only the default
-    Flag("disk-delay", "duration", "Simulate a slower disk, whose syncs take this much longer."),
-    Flag("size", "uint", "Bytes that each commit writes.", default=256),
-    Flag("netem", "bool", "Let the kernel delay and lose packets, in network namespaces. This needs root. By "
-         "default, TCP relays simulate it."),
+    Flag(
+        "rtt",
+        "duration",
+        "Round-trip time between two nodes, as reported by ping. The default is 1ms.",
+        default=1_000_000,
+    ),
+    Flag("jitter", "duration", "Maximum amount by which the round-trip time varies, up or down."),
+    Flag("loss", "string", "Packet loss on the links, as a percentage such as 1%."),
+    Flag(
+        "disk",
+        "string",
+        "Directory on the disk to measure. The default is /var/tmp, because /tmp may be in memory.",
+        default="/var/tmp",  # noqa: S108
+        placeholder="directory",
+    ),  # only the default
+    Flag("disk-delay", "duration", "Simulate a slower disk by adding this delay to each fsync."),
+    Flag("size", "uint", "Number of bytes that each commit writes.", default=256),
+    Flag(
+        "netem",
+        "bool",
+        "Use the kernel's netem, in network namespaces, to delay and drop packets. Requires root. By "
+        "default, TCP relays simulate delay and loss.",
+    ),
     Flag("quick", "bool", "Measure for a shorter time."),
-    Flag("running", "bool", "Do not start a cluster. Study the last commits of the server at -address."),
-    Flag("csv", "string", "Write the measured commits to this file, one in each line, for a spreadsheet or a "
-         "notebook.", placeholder="file"),
-    Flag("seed", "uint", "Simulate the nodes of an experiment. The same seed gives the same run.", default=1),
-    Flag("runs", "uint", "Repeat an experiment this often. With -seed, each run has the next seed.", default=1),
-    Flag("program", "string", "Perform an experiment with servers of this program, and clients that ask them: caveau, "
-         "etcd, openbao or vault. Several of them, as in caveau,etcd, take turns and are compared."),
-    Flag("page", "string", "Write a page to this file that shows an experiment on a time line.", placeholder="file"),
-    Flag("compare", "bool", "Compare two reports of experiments, made with -format=json."),
-    Flag("pictures", "string", "Write pictures and a page with them to this directory.", placeholder="directory"),
-)  # fmt: skip
+    Flag("running", "bool", "Analyze the most recent commits of the server at -address instead of starting a cluster."),
+    Flag("csv", "string", "Write the measured commits to this CSV file, one per line.", placeholder="file"),
+    Flag(
+        "seed",
+        "uint",
+        "Run the experiment as a deterministic simulation with this seed. The same seed reproduces the same run.",
+        default=1,
+    ),
+    Flag(
+        "runs",
+        "uint",
+        "Number of times to run the experiment. With -seed, the seed is incremented for each run.",
+        default=1,
+    ),
+    Flag(
+        "program",
+        "string",
+        "Run the experiment against real servers and clients of this product: caveau, etcd, openbao or "
+        "vault. To compare products in alternating runs, separate them with commas, as in caveau,etcd.",
+    ),
+    Flag("page", "string", "Write an HTML timeline of the experiment to this file.", placeholder="file"),
+    Flag("compare", "bool", "Compare two experiment reports that were created with -format=json."),
+    Flag(
+        "pictures",
+        "string",
+        "Write charts, and an HTML page that shows them, to this directory.",
+        placeholder="directory",
+    ),
+)
 
 
 def lab(run: Invocation) -> int:
@@ -51,12 +82,12 @@ def lab(run: Invocation) -> int:
 
     if run.args and not run.flags.get_bool("compare"):
         if len(run.args) > 1:
-            raise CommandError("There can be one experiment at a time", 1)
+            raise CommandError("Only one experiment file can be specified.", 1)
         for name in ("running", "quick", "pictures"):
             if run.flags.is_set(name):
-                raise CommandError(f"-{name} is not for experiments in a file", 1)
+                raise CommandError(f"-{name} cannot be used with an experiment file.", 1)
     elif name := next((name for name in ("seed", "runs", "program", "page") if run.flags.is_set(name)), ""):
-        raise CommandError(f"-{name} is for experiments. Name a file with one: caveau lab -{name}=... failover.txt", 1)
+        raise CommandError(f"-{name} requires an experiment file, for example: caveau lab -{name}=... failover.txt", 1)
     if run.flags.get_bool("compare"):
         from .experiment_command import compare
 
@@ -92,7 +123,7 @@ def _run_study(run: Invocation, directory: Path | None) -> int:
         return run.print_data(asdict(findings))
     run.echo("\n\n".join(text))
     if page:
-        run.echo(f"\nThe pictures are in {page}.")
+        run.echo(f"\nOpen {page} to view the charts.")
     return 0
 
 
@@ -103,15 +134,19 @@ def _study_running_server(run: Invocation, directory: Path | None) -> int:
     from .commit import Commit
     from .text_report import describe_running_server
 
-    with run.on_error("Error reading the last commits"):
+    with run.on_error("Error reading recent commits"):
         try:
             traces = run.client.request_data("GET", "sys/storage/raft/commits")["commits"]
         except APIError as error:
             if error.status != 404:
                 raise
-            raise CommandError('This server has no commits to study, because it does not use storage "raft".') from None
+            raise CommandError(
+                'This server has no commits to analyze, because it does not use storage "raft".'
+            ) from None
     if not traces:
-        raise CommandError("This server has not led any commits. Ask the active node of the cluster.")
+        raise CommandError(
+            "This server has not committed any entries as the leader. Run the command against the active node."
+        )
     commits = [Commit.from_trace(trace) for trace in traces]
     text = describe_running_server(commits)
     page = None
@@ -125,7 +160,7 @@ def _study_running_server(run: Invocation, directory: Path | None) -> int:
         return run.print_data(traces)
     run.echo("\n\n".join(text))
     if page:
-        run.echo(f"\nThe picture is in {page}.")
+        run.echo(f"\nOpen {page} to view the chart.")
     return 0
 
 
@@ -178,7 +213,7 @@ def _run_cancellable(work: Coroutine[Any, Any, None]) -> None:
     except asyncio.CancelledError:
         raise CommandError("Stopped.", 1) from None
     except (RuntimeError, OSError) as error:
-        raise CommandError(f"The cluster could not be measured: {error}") from None
+        raise CommandError(f"Failed to measure the cluster: {error}") from None
 
 
 def _print_progress(text: str) -> None:
@@ -187,15 +222,15 @@ def _print_progress(text: str) -> None:
 
 LAB = Command(
     "lab", lab,
-    "Shows how long a write to a cluster takes on the network, on the disk, and in the program.\n\n"
-    "It starts a cluster on this machine, with links and disks like yours:\n\n"
+    "Measures the commit latency of a Raft cluster, and breaks it down into network, disk and processing "
+    "time.\n\nStart a local cluster that simulates your network latency and uses your disk:\n\n"
     "    $ caveau lab -nodes=3 -rtt=2ms -disk=/var/lib\n\n"
-    "Or it reads the last commits of a running server:\n\n"
+    "Analyze the most recent commits of a running server:\n\n"
     "    $ caveau lab -running\n\n"
-    "Or it performs an experiment of your own, which a file describes:\n\n"
+    "Run your own experiment from a file:\n\n"
     "    $ caveau lab -page=failover.html failover.txt\n\n"
-    "With -seed, it simulates the cluster, which is much faster, and finds rare cases:\n\n"
+    "Simulate the cluster with -seed, which is much faster and can find rare failures:\n\n"
     "    $ caveau lab -seed=1 -runs=1000 failover.txt",
-    summary="Measure how long a write to a cluster takes", usage="[options] [FILE]", arity=Arity(0, 2), flags=_FLAGS,
+    summary="Measure the commit latency of a Raft cluster", usage="[options] [FILE]", arity=Arity(0, 2), flags=_FLAGS,
     formats=True,
 )  # fmt: skip

@@ -19,9 +19,8 @@ SIGNIFICANCE_LEVEL = 0.05
 MIN_RUNS = 8
 """With fewer runs per group, the test can hardly reach significance after the correction."""
 METHOD = (
-    f"Mann-Whitney U test at {SIGNIFICANCE_LEVEL:.0%}, with Holm's correction for the number of measures. It assumes "
-    "that the runs"
-    " are independent of each other."
+    f"Mann-Whitney U test at {SIGNIFICANCE_LEVEL:.0%}, with Holm's correction for the number of metrics. "
+    "The test assumes that the runs are independent."
 )
 
 

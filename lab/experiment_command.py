@@ -62,12 +62,12 @@ def run_experiment(run: Invocation, disk_and_netem: Callable[[Invocation], tuple
     if not 1 <= count <= _MAX_RUNS:
         raise CommandError(f"-runs must be from 1 to {_MAX_RUNS:,}", 1)
     if count > 1 and page:
-        raise CommandError("-page shows a single run. Leave out -runs, or choose one of them with -seed", 1)
+        raise CommandError("-page shows a single run. Omit -runs, or select one run with -seed", 1)
     simulates, programs = run.flags.is_set("seed"), _programs(run)
     if simulates and run.flags.get_bool("netem"):
-        raise CommandError("-seed simulates the links too. Leave out -netem", 1)
+        raise CommandError("-seed cannot be combined with -netem, because it also simulates the links", 1)
     if simulates:
-        setup = {"simulated": "nodes, links and disks", "seed": f"from {run.flags.get_int('seed')} on"}
+        setup = {"simulated": "nodes, links and disks", "seed": f"starting at {run.flags.get_int('seed')}"}
         run_outcomes, last = _simulate(parsed, run.flags.get_int("seed"), count)
     else:
         setup = {
@@ -100,7 +100,7 @@ def run_experiment(run: Invocation, disk_and_netem: Callable[[Invocation], tuple
             )
         )
         if page:
-            run.echo(f"\nOpen {page} to see it happen.")
+            run.echo(f"\nOpen {page} to view the timeline.")
     else:
         run.print_data(run_report)
     return int(any(outcome.failed for outcome in run_outcomes))
@@ -114,11 +114,11 @@ def _programs(run: Invocation) -> list[str]:
 
     programs = list(dict.fromkeys(name.strip() for name in run.flags.get_string("program").split(",")))
     if not PROGRAMS.keys() >= set(programs):
-        raise CommandError(f"-program must be one of {', '.join(PROGRAMS)}, or several with commas between them", 1)
+        raise CommandError(f"-program must be one of {', '.join(PROGRAMS)}, or a comma-separated list of them", 1)
     if run.flags.is_set("seed"):
-        raise CommandError("-seed simulates nodes of Caveau. Leave out -program", 1)
+        raise CommandError("-seed cannot be combined with -program, because only Caveau nodes can be simulated", 1)
     if len(programs) > 1 and (run.flags.get_string("page") or run.flags.get_bool("netem")):
-        raise CommandError("-page and -netem are for one program at a time", 1)
+        raise CommandError("-page and -netem cannot be used with more than one -program", 1)
     return programs
 
 
@@ -212,7 +212,7 @@ def _describe_machine() -> dict[str, str]:
     """Describe this machine for the report."""
     load = ", ".join(f"{average:.1f}" for average in os.getloadavg())
     return {
-        "machine": f"{platform.system()} {platform.release()}, {platform.machine()}, {os.cpu_count()} processors",
+        "machine": f"{platform.system()} {platform.release()}, {platform.machine()}, {os.cpu_count()} CPUs",
         "Python": platform.python_version(),
         "load before": f"{load} (over 1, 5 and 15 minutes)",
     }
@@ -221,7 +221,7 @@ def _describe_machine() -> dict[str, str]:
 def compare(run: Invocation) -> int:
     """Compare two reports."""
     if len(run.args) != 2:
-        raise CommandError("-compare needs two reports: caveau lab -compare before.json after.json", 1)
+        raise CommandError("-compare needs two reports, for example: caveau lab -compare before.json after.json", 1)
     try:
         first, second = (load(Path(name)) for name in run.args)
     except (OSError, ValueError) as error:

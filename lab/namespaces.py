@@ -29,13 +29,13 @@ def unsupported_reason(link: Link) -> str:
     if not (shutil.which("ip") and shutil.which("tc")):
         return "no iproute2"
     if _is_firewalled():
-        return "a firewall that drops what goes over bridges, as Docker sets it up"
+        return "a firewall, such as Docker's, drops bridged traffic"
     probe = f"caveau-probe-{os.getpid()}"
     try:
         if _command_fails("ip", "netns", "add", probe):
-            return "no right to make network namespaces"
+            return "no permission to create network namespaces"
         if link.shaped and _command_fails(*_netem_command(probe, "lo", link)):
-            return "the kernel has no netem"
+            return "the kernel does not support netem"
     finally:
         _command_fails("ip", "netns", "del", probe)
     return ""
@@ -144,7 +144,9 @@ class Namespaces:
         """Apply new properties to the links. Raises RuntimeError if they differ in anything but being cut."""
         shapes = {replace(link, cut=False) for link in links.values()}
         if len(shapes) > 1:
-            raise RuntimeError("with -netem, all links are alike. Without it, each can have its own delay and loss")
+            raise RuntimeError(
+                "with -netem, all links must have the same delay and loss. Omit -netem to set them per link"
+            )
         for link in shapes - {self._link}:
             for node in range(self._nodes):
                 await _run(*_netem_command(self._name(node), "peers", link))

@@ -34,16 +34,18 @@ _STYLE: Any = {
     "axes.titlelocation": "left", "axes.titlesize": 11, "axes.titlepad": 24,
 }  # fmt: skip
 _ALT = {
-    "commit": "What the leader and a follower do during a commit",
-    "load": "What a commit waits for with more writers",
-    "faults": "How long a writer waits when something fails",
-    "prediction": "Measured and predicted times of all commits",
+    "commit": "Timeline of a commit on the leader and a follower",
+    "load": "Commit latency by number of writers",
+    "faults": "Longest write outage for each type of failure",
+    "prediction": "Measured and predicted commit latency",
 }
-_PAGE = """<!doctype html>
-<meta charset="utf-8"><meta name="viewport" content="width=device-width"><title>What a commit takes</title>
-<style>:root{color-scheme:light dark}body{font:16px/1.5 sans-serif;max-width:50rem;margin:2rem auto;padding:0 1rem}
-img{width:100%;margin:1rem 0}</style>
-"""
+_PAGE = (
+    "<!doctype html>\n"
+    '<meta charset="utf-8"><meta name="viewport" content="width=device-width"><title>Commit latency</title>\n'
+    "<style>:root{color-scheme:light dark}body{font:16px/1.5 sans-serif;max-width:50rem;margin:2rem "
+    "auto;padding:0 1rem}\n"
+    "img{width:100%;margin:1rem 0}</style>\n"
+)
 
 
 def draw(directory: Path, findings: Findings, text: Sequence[str]) -> Path:
@@ -127,7 +129,7 @@ def _draw_timeline(axes: Axes, commit: Commit, ping: float | None, *, single_wri
         for name, begins, length in pieces:
             axes.barh(y, length * 1000, left=begins * 1000, height=0.5, color=_COLOURS[name])
     axes.axvline(committed * 1000, color=_INK, linewidth=1, linestyle=":")
-    majority = "a majority has it on disk" if commit.round_trip else "it is on disk"
+    majority = "persisted on a quorum" if commit.round_trip else "persisted to disk"
     axes.annotate(
         majority, (committed * 1000, -0.5), xytext=(-4, 0), textcoords="offset points", ha="right", va="center"
     )
@@ -156,7 +158,7 @@ def _draw_loads(axes: Axes, findings: Findings) -> None:
     axes.invert_yaxis()
     axes.margins(x=0.1)
     axes.set_xlabel("milliseconds")
-    axes.set_title("What a commit waits for when many write at once")
+    axes.set_title("Commit latency with concurrent writers")
     _legend(axes, list(_COLOURS))
 
 
@@ -169,7 +171,7 @@ def _draw_faults(axes: Axes, findings: Findings) -> None:
     axes.invert_yaxis()
     axes.margins(x=0.1)
     axes.set_xlabel("milliseconds")
-    axes.set_title("The longest time that a writer waits", pad=8)
+    axes.set_title("Longest write outage", pad=8)
 
 
 def _draw_prediction(axes: Axes, forecast: Forecast) -> None:
@@ -177,13 +179,13 @@ def _draw_prediction(axes: Axes, forecast: Forecast) -> None:
     percent = range(101)
     for name, values, colour in (
         ("measured", forecast.measured, _COLOURS["network"]),
-        ("predicted from network and disk alone", forecast.predicted, _COLOURS["disk"]),
+        ("predicted from network and disk latency", forecast.predicted, _COLOURS["disk"]),
     ):
         axes.plot(percent, [quantile(values, q / 100) * 1000 for q in percent], color=colour, linewidth=2, label=name)
     axes.set_ylim(bottom=0)
     axes.set_xlim(0, 100)
-    axes.set_xlabel("commits, from the fastest to the slowest, in percent")
+    axes.set_xlabel("percentile of commits")
     axes.set_ylabel("milliseconds")
-    lost = f", if {forecast.loss * 100:g} % of the packets are lost" if forecast.loss else ""
-    axes.set_title(f"What commits take, measured and predicted{lost}", pad=8)
+    lost = f", with {forecast.loss * 100:g} % packet loss" if forecast.loss else ""
+    axes.set_title(f"Measured and predicted commit latency{lost}", pad=8)
     axes.legend(frameon=False, loc="upper left")

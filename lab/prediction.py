@@ -53,7 +53,7 @@ def quantile(values: Sequence[float], q: float) -> float:
     values.
     """
     if not values:
-        raise ValueError("there is no quantile of nothing")
+        raise ValueError("cannot compute a quantile without values")
     ordered = sorted(values)
     position = q * (len(ordered) - 1)
     below = int(position)

@@ -23,7 +23,7 @@ class Link:
 
     def __post_init__(self) -> None:
         if not (0 <= self.jitter <= self.delay and 0 <= self.loss < 1):
-            raise ValueError(f"no such link: {self}")
+            raise ValueError(f"invalid link parameters: {self}")
 
     @property
     def shaped(self) -> bool:

@@ -95,7 +95,7 @@ async def study(
         forecasts = [Forecast(site.link.loss, single.latencies, predict(parts))]
         waits = {_loss_label(site.link.loss): single.longest}
         if site.nodes > 1 and site.link.shaped and not site.link.loss:
-            progress("losing packets")
+            progress("simulating packet loss")
             load, lossy = await trials.measure_single_writer(
                 replace(effort, seconds=2 * effort.seconds), f"loss = {LOSS:%}"
             )
@@ -103,7 +103,7 @@ async def study(
             waits[_loss_label(LOSS)] = load.longest
         slow: dict[str, Load] = {}
         if site.nodes > 2:
-            progress("slowing disks")
+            progress("simulating slow disks")
             for role in ("follower", "leader"):
                 delay = f"disk-delay {role} = {(site.disk_delay + SLOW_DISK_SECONDS) * 1000:g}ms"
                 slow[role] = await trials.measure_load(effort.seconds / 2, delay)
@@ -117,7 +117,7 @@ async def study(
 
 def _loss_label(loss: float) -> str:
     """Return the label for a packet loss rate."""
-    return f"{loss * 100:g} % of the packets are lost" if loss else "nothing fails"
+    return f"{loss * 100:g} % packet loss" if loss else "no failure"
 
 
 def _site(base: Experiment) -> Site:
@@ -154,7 +154,7 @@ class _Trials:
                 return Load.from_run(run)
             if not nodes:
                 seconds *= 2  # too short for a single write
-        raise RuntimeError("this machine is too busy: it stands still for so long that the leader changes")
+        raise RuntimeError("this machine is too busy: it stalls for long enough to trigger leader elections")
 
     async def measure_single_writer(self, effort: Effort, *lines: str) -> tuple[Load, Baseline]:
         """Measure one writer, and the disk and network baseline.

@@ -61,8 +61,8 @@ def format_advice(commit: Commit, ping: float | None) -> str:
         return f"A disk that is twice as fast would save {duration(disk)}."
     qualifier = " at most" * (ping is None)  # without a ping, the round trip includes the followers' processing time
     return (
-        f"Disks that are twice as fast would save {duration(disk)}, and a network that is twice as fast"
-        f" {duration(network)}{qualifier}."
+        f"Disks that are twice as fast would save {duration(disk)}, and a network that is twice as fast "
+        f"would save {duration(network)}{qualifier}."
     )
 
 
@@ -82,17 +82,19 @@ def describe(findings: Findings) -> list[str]:
             duration(typical_commit(findings.slow[role].commits).latency) for role in ("follower", "leader")
         )
         paragraphs.append(
-            f"If the disk of one follower takes {duration(SLOW_DISK_SECONDS)} longer, a commit takes {follower}. If it "
-            "is the"
-            f" leader's disk, {leader}."
+            f"With {duration(SLOW_DISK_SECONDS)} of extra disk latency on one follower, a commit takes "
+            f"{follower}. With the same delay on the leader, it takes {leader}."
         )
     if "the leader dies" in findings.waits:
         follower, leader = (duration(findings.waits[f"{role} dies"]) for role in ("a follower", "the leader"))
-        paragraphs.append(f"When a follower dies, a writer waits {follower} at most. When the leader dies, {leader}.")
+        paragraphs.append(
+            f"When a follower dies, writes stall for at most {follower}. When the leader dies, they stall for {leader}."
+        )
     paragraphs += map(describe_forecast, findings.forecasts)
     if findings.busy:
         paragraphs.append(
-            "Other programs used this machine at the same time, so all times are too long, most of all the program's."
+            "Other processes were using this machine during the measurement, so all times are inflated, "
+            "especially the processing time."
         )
     return paragraphs
 
@@ -101,8 +103,8 @@ def describe_concurrency(load: Load, ping: float) -> str:
     """Describe the throughput and latency with many concurrent writers."""
     commit = typical_commit(load.commits)
     return (
-        f"{load.writers} writers at once make {load.rate:,.0f} commits per second. Each commit then takes"
-        f" {format_breakdown(commit.latency, latency_breakdown(commit, ping))}."
+        f"{load.writers} concurrent writers achieve {load.rate:,.0f} commits per second. Each commit "
+        f"then takes {format_breakdown(commit.latency, latency_breakdown(commit, ping))}."
     )
 
 
@@ -121,16 +123,16 @@ def describe_forecast(forecast: Forecast) -> str:
     """Compare the predicted latency with the measured one, and explain a large difference."""
     if not forecast.loss:  # omit the measured median, which can differ from the typical commit's latency
         expected = duration(quantile(forecast.predicted, 0.5))
-        return f"From separate measurements of network and disk, a commit would be expected to take {expected}."
+        return f"Separate measurements of the network and the disk predict a commit latency of {expected}."
     p99, limit = quantile(forecast.measured, 0.99), quantile(forecast.predicted, 0.99)
     text = (
-        f"If {forecast.loss * 100:g} % of the packets are lost, one commit in a hundred takes longer than"
-        f" {duration(p99)}. The prediction says {duration(limit)}."
+        f"With {forecast.loss * 100:g} % packet loss, the p99 commit latency is {duration(p99)}. The "
+        f"predicted p99 is {duration(limit)}."
     )
     if p99 > max(_MISPREDICTION_FACTOR * limit, _MIN_RETRANSMIT_SECONDS):
         text += (
-            " It misses that TCP sends a lost packet again only after some 200 ms, and that the following commits"
-            " wait for it."
+            " The prediction ignores that TCP retransmits a lost packet only after about 200 ms, which "
+            "also blocks the following commits."
         )
     return text
 
@@ -144,6 +146,6 @@ def describe_running_server(commits: Sequence[Commit]) -> list[str]:
         f"A commit takes {format_breakdown(commit.latency, parts)}.",
         format_bars(commit.latency, parts),
         format_advice(commit, None),
-        f"These are the last {len(commits)} commits. One in a hundred took longer than {duration(p99)}."
-        + " The network includes the program of the other nodes." * bool(commit.round_trip),
+        f"These results cover the last {len(commits)} commits. The p99 latency was {duration(p99)}."
+        + " The network time includes processing time on the followers." * bool(commit.round_trip),
     ]

@@ -123,7 +123,7 @@ def test_a_server_keeps_its_data_on_macos(macos: Path, tmp_path: Path) -> None:
         with urlopen(request) as response:
             assert json.load(response)["data"]["memory"]["total"]
         logged = server.log.read_text()
-        assert "macOS has no sockets" in logged
+        assert "macOS does not support the socket type" in logged
         assert "ERROR" not in logged
 
 

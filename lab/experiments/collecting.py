@@ -53,7 +53,7 @@ def collect(run: Run, rows: Iterable[Sequence[Any]], began: float, values: Seque
                 message = Message(*fields)
                 received[message.source, message.target].append(message)
             case "failed":
-                run.violations.append(Violation(f"{fields[1]} takes no part any more", 1, str(fields[2])))
+                run.violations.append(Violation(f"{fields[1]} has halted", 1, str(fields[2])))
     run.messages = sorted(
         (
             message._replace(sent=message.sent - began, received=message.received and message.received - began)
@@ -103,7 +103,7 @@ def _check_lost_writes(run: Run, values: Sequence[float]) -> list[Violation]:
         if write.entry:
             last[write.client] = max(last.get(write.client, 0.0), write.began)
     lost = sorted(began for writer, began in last.items() if values[writer] < began - 1e-6)
-    return [Violation("a write was acknowledged, and is lost", len(lost), f"at {lost[0]:.3f} s")] if lost else []
+    return [Violation("an acknowledged write was lost", len(lost), f"at {lost[0]:.3f} s")] if lost else []
 
 
 def _check_stale_reads(run: Run) -> list[Violation]:
@@ -123,4 +123,4 @@ def _check_stale_reads(run: Run) -> list[Violation]:
         return []
     first = min(stale_reads, key=lambda read: read.began)
     location = f"at {first.began:.3f} s on {first.node}"
-    return [Violation("a read found an older value than was acknowledged", len(stale_reads), location)]
+    return [Violation("a read returned a stale value", len(stale_reads), location)]

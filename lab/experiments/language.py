@@ -43,7 +43,7 @@ def parse_experiment(text: str, name: str = "", flags: Mapping[str, str] | None 
     ExperimentErrors.
     """
     if len(text) > _MAX_TEXT_LENGTH or text.count("\n") > _MAX_LINES:
-        raise ExperimentErrors(f"{name or 'this'} is too long for an experiment: it can have {_MAX_LINES} lines")
+        raise ExperimentErrors(f"{name or 'the text'} is too long for an experiment: the limit is {_MAX_LINES} lines")
     lines = [(f"{name}:{number}: ", line) for number, line in enumerate(text.splitlines(), 1)]
     lines += [(f"-{setting}: ", f"{setting} = {value}") for setting, value in (flags or {}).items()]
     return _Reader(text.strip()).read(lines)
@@ -85,12 +85,12 @@ class _Reader:
         last = max((event.at if event.until == inf else event.until for event in self._events), default=0.0)
         end = self._end or last + _DEFAULT_TAIL_SECONDS
         self._warnings += [
-            f"at {event.at:g}s: {event.statement.text}: the experiment has ended at {end:g}s"
+            f"at {event.at:g}s: {event.statement.text}: the experiment already ends at {end:g}s"
             for event in self._events
             if event.at >= end
         ]
         if self._measured >= end:
-            self._errors.append(f"at {self._measured:g}s: measure: the experiment has ended at {end:g}s")
+            self._errors.append(f"at {self._measured:g}s: measure: the experiment already ends at {end:g}s")
         for at, length, every, repeated in self._repeated:
             count = min(int((end - at) / every) + 1, _MAX_LINES)
             self._events += [Event(at + n * every, repeated, at + n * every + length) for n in range(1, count)]
@@ -108,7 +108,7 @@ class _Reader:
         )
         for expectation in experiment.expectations:
             if (keyword := MEASURES[expectation.measure].about) and keyword not in experiment.clients:
-                self._errors.append(f"{expectation.text}: there are no {keyword}")
+                self._errors.append(f"{expectation.text}: the experiment has no {keyword}")
         if self._errors:
             raise ExperimentErrors("\n".join(self._errors))
         return experiment
@@ -122,7 +122,9 @@ class _Reader:
             return
         for number in _DELAY_WITHOUT_UNIT.findall(line):
             if int(number):
-                self._warnings.append(f"{line}: {number} has no unit, and means seconds. Write {number}ms or {number}s")
+                self._warnings.append(
+                    f"{line}: {number} has no unit and is interpreted as seconds. Write {number}ms or {number}s"
+                )
         value = line.partition("=")[2].strip()
         if keyword == "nodes":
             self._nodes = parse_node_names(value)
@@ -148,11 +150,13 @@ class _Reader:
         when, colon, action = line.partition(":")
         time = _AT.fullmatch(when.strip())
         if not colon or not time:
-            raise StatementError("write the time, a colon, and what happens: at 5s for 3s every 10s: pause leader")
+            raise StatementError(
+                "expected a time, a colon and an action, for example: at 5s for 3s every 10s: pause leader"
+            )
         at = parse_seconds(time["at"])
         if (word := action.strip().lower()) in ("end", "measure"):
             if not at or time["long"] or time["every"]:
-                raise StatementError(f"write this as in: at 30s: {word}")
+                raise StatementError(f"expected a single time, for example: at 30s: {word}")
             if word == "end":
                 self._end = at
             else:
@@ -161,12 +165,13 @@ class _Reader:
         parsed = parse_statement(action.strip(), self._nodes)
         length = parse_seconds(time["long"]) if time["long"] else inf
         if length < inf and parsed.about in _ENDING_KEYWORDS:
-            raise StatementError(f"{parsed.about} ends something, and cannot last {time['long']}")
+            raise StatementError(f"{parsed.about} ends a fault, so it cannot last {time['long']}")
         if time["every"]:
             every = parse_seconds(time["every"])
             if every < _MIN_INTERVAL_SECONDS or not (length < every or parsed.about in _ENDING_KEYWORDS):
                 raise StatementError(
-                    f"what happens every {time['every']} must end before that: at 5s for 1s every 4s: pause n1"
+                    f"an event that repeats every {time['every']} must be shorter than that interval, "
+                    "for example: at 5s for 1s every 4s: pause n1"
                 )
             self._repeated.append((at, length, every, parsed))
         self._events.append(Event(at, parsed, at + length))
@@ -176,21 +181,21 @@ def _parse_timeout(keyword: str, text: str) -> float:
     """Parse an election or heartbeat timeout, in seconds."""
     seconds = parse_seconds(text, 60.0)
     if seconds < _MIN_INTERVAL_SECONDS:
-        raise StatementError(f"{keyword} is a time of at least {_MIN_INTERVAL_SECONDS * 1000:g}ms")
+        raise StatementError(f"{keyword} must be at least {_MIN_INTERVAL_SECONDS * 1000:g}ms")
     return seconds
 
 
 def _parse_expectation(line: str) -> Expectation:
     match = _EXPECT.fullmatch(line)
     if not match:
-        raise StatementError("write what is expected as in: expect wait < 2s")
+        raise StatementError("expected a metric, a comparison and a value, for example: expect wait < 2s")
     measure = MEASURES.get(match["measure"].lower())
     if measure is None:
-        raise StatementError(f"nobody measures {match['measure']!r}{suggestion(match['measure'], MEASURES)}")
+        raise StatementError(f"unknown metric {match['measure']!r}{suggestion(match['measure'], MEASURES)}")
     if measure.unit is SECONDS:
         value = parse_seconds(match["value"])
     elif match["value"].isdecimal():
         value = int(match["value"][:12])
     else:
-        raise StatementError(f"{match['measure']} is a number, not {match['value']}")
+        raise StatementError(f"{match['measure']} must be compared with a number, not {match['value']}")
     return Expectation(line, match["measure"].lower(), match["sign"].replace("==", "="), value)

@@ -90,15 +90,15 @@ def _median_read_latency(run: Run) -> float:
 
 
 MEASURES = {
-    "wait": Measure("the longest time that a writer waited for an answer, with all its attempts", SECONDS,
+    "wait": Measure("longest time that a writer waited for a response, including retries", SECONDS,
                     lambda run: _longest_wait(run.writing, run.writes)),
-    "median": Measure("how long an acknowledged write took, at the median", SECONDS, _latency_quantile(0.5)),
-    "p99": Measure("the time that one acknowledged write in a hundred exceeded", SECONDS, _latency_quantile(0.99)),
-    "read": Measure("how long a read took, at the median", SECONDS, _median_read_latency, "readers"),
-    "read-wait": Measure("the longest time that a reader waited for an answer, with all its attempts", SECONDS,
+    "median": Measure("median latency of acknowledged writes", SECONDS, _latency_quantile(0.5)),
+    "p99": Measure("99th percentile latency of acknowledged writes", SECONDS, _latency_quantile(0.99)),
+    "read": Measure("median latency of reads", SECONDS, _median_read_latency, "readers"),
+    "read-wait": Measure("longest time that a reader waited for a response, including retries", SECONDS,
                          lambda run: _longest_wait(run.reading, run.reads), "readers"),
     "writes": Measure("acknowledged writes", COUNT, lambda run: sum(write.entry > 0 for write in run.writes)),
-    "failed": Measure("writes that failed, or whose outcome their writer never learned", COUNT,
+    "failed": Measure("writes that failed or had an unknown outcome", COUNT,
                       lambda run: sum(not write.entry for write in run.writes)),
-    "elections": Measure("how often a node became the leader", COUNT, _count_elections, ""),
+    "elections": Measure("number of times a leader was elected", COUNT, _count_elections, ""),
 }  # fmt: skip

@@ -53,7 +53,7 @@ def summarize_runs(experiment: Experiment, outcomes: Sequence[Outcome], label: s
             failed.setdefault(failure, []).append(outcome.number)
     expected = [expectation.text for expectation in experiment.expectations]
     for failure, numbers in failed.items():
-        qualifier = "not in" if failure in expected else "in"
+        qualifier = "not met in" if failure in expected else "in"
         named = ", ".join(map(str, numbers[:_MAX_LISTED_RUNS])) + ", ..." * (len(numbers) > _MAX_LISTED_RUNS)
-        parts.append(f"{failure}: {qualifier} {len(numbers)} of them: {label} {named}")
+        parts.append(f"{failure}: {qualifier} {len(numbers)} of the runs: {label} {named}")
     return [part for part in parts if part]

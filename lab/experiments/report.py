@@ -34,7 +34,7 @@ def settings(experiment: Experiment, setup: Mapping[str, str]) -> dict[str, str]
         if action and when.lower().startswith("at"):
             values[when.strip()] = action.strip()
     return values | {
-        "election": f"{timeouts.election:g}s to {2 * timeouts.election:g}s of silence, longer if round trips are long",
+        "election": f"{timeouts.election:g}s to {2 * timeouts.election:g}s, longer if round-trip times are high",
         "heartbeat": f"{timeouts.heartbeat:g}s",
         **setup,
         "version": version(),
@@ -80,7 +80,7 @@ def load(path: Path) -> Report:
         if not runs:
             raise ValueError("it has no runs")
     except (AttributeError, KeyError, TypeError, ValueError) as error:
-        raise ValueError(f"{path} is not the report of an experiment, as -format=json prints it: {error!r}") from None
+        raise ValueError(f"{path} is not an experiment report created with -format=json: {error!r}") from None
     return {"settings": settings, "runs": runs}
 
 
@@ -91,7 +91,7 @@ def compare_reports(first: Report, second: Report) -> list[str]:
         for name in {**first["settings"], **second["settings"]}
         if first["settings"].get(name) != second["settings"].get(name)
     ]
-    different = "What is different:\n" + "\n".join(settings) if settings else ""
+    different = "Settings that differ:\n" + "\n".join(settings) if settings else ""
     return [
         part
         for part in (different, _format_differences({"first": first, "second": second}), *_method_notes(first, second))
@@ -125,7 +125,7 @@ def _format_differences(both: Mapping[str, Report]) -> str:
             fraction = max(difference.higher, 1 - difference.higher)
             verdict = f"{'higher' if difference.higher > 0.5 else 'lower'} in {fraction:.0%} of all pairs of runs"
         else:
-            verdict = "may be chance" if medians[0] != medians[1] else ""
+            verdict = "not significant" if medians[0] != medians[1] else ""
         columns = "".join(f"{format_measure(name, median):>10}" for median in medians)
         rows.append(f"    {name:<14}{columns}   {verdict}".rstrip())
     return "\n".join(rows)
@@ -136,4 +136,7 @@ def _method_notes(first: Report, second: Report) -> list[str]:
     counts = [len(entry["runs"]) for entry in (first, second)]
     if min(counts) >= MIN_RUNS:
         return [METHOD]
-    return [f"With {counts[0]} and {counts[1]} runs, chance can explain any difference. Add -runs=20.", METHOD]
+    return [
+        f"With {counts[0]} and {counts[1]} runs, no difference can be statistically significant. Add -runs=20.",
+        METHOD,
+    ]

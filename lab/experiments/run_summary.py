@@ -33,8 +33,10 @@ def describe_run(run: Run) -> list[str]:
     ]
     events = [f"    {at:>8.2f} s  {description}" for at, description in sorted(_events(run))]
     unmet = [
-        f"{expectation.text}: no, it is "
-        f"{format_measure(expectation.measure, MEASURES[expectation.measure].evaluate(run))}"
+        (
+            f"{expectation.text}: not met, measured "
+            f"{format_measure(expectation.measure, MEASURES[expectation.measure].evaluate(run))}"
+        )
         for expectation in unmet_expectations(run)
     ]
     parts = [experiment.title, "\n".join(events), "\n".join(figures), "\n".join([*unmet, *map(str, run.violations)])]
@@ -59,11 +61,11 @@ def _events(run: Run) -> Iterator[tuple[float, str]]:
     reported = set()  # deduplicates repeated vote requests and snapshot chunks
     for message in run.messages:
         if message.kind == "request":
-            description = f"{message.source} asks for votes in term {message.term}"
+            description = f"{message.source} starts an election at term {message.term}"
         elif message.kind == "vote":
             description = f"{message.source} votes for {message.target}"
         elif message.kind == "state":
-            description = f"{message.source} sends all data to {message.target}, which has missed too much"
+            description = f"{message.source} sends a snapshot to {message.target}, which is too far behind"
         else:
             continue
         if message.sent > 0 and (description, message.term, message.last) not in reported:
@@ -71,4 +73,4 @@ def _events(run: Run) -> Iterator[tuple[float, str]]:
             yield message.sent, description
     for turn in run.leader_changes:
         if turn.leader == turn.node:
-            yield turn.at, f"{turn.node} leads in term {turn.term}"
+            yield turn.at, f"{turn.node} becomes leader at term {turn.term}"

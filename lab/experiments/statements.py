@@ -54,24 +54,24 @@ def parse_statement(text: str, nodes: Group) -> Statement:
     keyword = first.lower()
     if keyword not in EXAMPLES:
         raise StatementError(
-            f"there is no statement {first!r}{suggestion(keyword, (*EXAMPLES, 'nodes', 'title', 'expect', 'at'))}"
+            f"unknown statement {first!r}{suggestion(keyword, (*EXAMPLES, 'nodes', 'title', 'expect', 'at'))}"
         )
     if (keyword in _FAULTS) == bool(equals and value):
         raise StatementError(
-            f"{keyword} {'has no' if equals and value else 'needs a'} value. Write {EXAMPLES[keyword]}"
+            f"{keyword} {'takes no' if equals and value else 'needs a'} value. Example: {EXAMPLES[keyword]}"
         )
     groups: tuple[Group, ...] = ()
     one_way = False
     if keyword in _LINK_KEYWORDS:
         groups, one_way = _parse_links(target, nodes)
         if one_way and keyword == "rtt":
-            raise StatementError("a round trip goes both ways: write | instead of ->")
+            raise StatementError("rtt applies to both directions: use | instead of ->")
     elif keyword in _NODE_KEYWORDS:
         groups = (_parse_group(target, nodes),) if target else ()
     elif target:
-        raise StatementError(f"{keyword} is for the whole cluster, not for {target}")
+        raise StatementError(f"{keyword} applies to the whole cluster and cannot be set for {target}")
     if keyword in _FAULTS and keyword != "heal" and not groups:
-        raise StatementError(f"{keyword} what? Write {EXAMPLES[keyword]}")
+        raise StatementError(f"{keyword} needs a target. Example: {EXAMPLES[keyword]}")
     if keyword in ("writers", "readers"):
         return Statement(keyword, text, clients=_parse_clients(keyword, value, nodes))
     return Statement(keyword, text, groups, one_way, _parse_value(keyword, value, all_links=not groups))
@@ -96,7 +96,7 @@ def parse_seconds(text: str, longest: float = 3600.0) -> float:
     try:
         seconds = durations.parse(text) / durations.SECOND
     except ValueError:
-        raise StatementError(f"{text!r} is not a time. Write 20ms, 1.5s or 2m") from None
+        raise StatementError(f"{text!r} is not a duration. Examples: 20ms, 1.5s, 2m") from None
     if not 0 <= seconds <= longest:
         raise StatementError(f"{text} is not between 0s and {longest:g}s")
     return seconds
@@ -106,7 +106,7 @@ def parse_size(text: str) -> int:
     """Parse a size and return it in bytes. Raises StatementError."""
     match = _SIZE.fullmatch(text)
     if not match:
-        raise StatementError(f"{text!r} is not a size. Write 256, 4KB or 512KB")
+        raise StatementError(f"{text!r} is not a size. Examples: 256, 4KB, 512KB")
     number = int(match[1]) << {"": 0, "K": 10, "M": 20}[match[2].upper()]
     if not 1 <= number <= _MAX_WRITE_BYTES:
         raise StatementError(f"{text} is not between 1 byte and {_MAX_WRITE_BYTES >> 10}KB")
@@ -120,11 +120,11 @@ def _parse_loss(text: str, *, all_links: bool) -> float:
     except ValueError:
         fraction = -1.0
     if not 0 <= fraction < 1:  # also if it is nan
-        raise StatementError(
-            f"{text!r} is not a percentage below 100%. Write 1%; if nothing is to arrive, use partition"
-        )
+        raise StatementError(f"{text!r} is not a percentage below 100%, such as 1%. To drop all packets, use partition")
     if all_links and fraction > _MAX_GLOBAL_LOSS:
-        raise StatementError(f"{text} is more than {_MAX_GLOBAL_LOSS:.0%} on all links: with that, no cluster works")
+        raise StatementError(
+            f"{text} exceeds the limit of {_MAX_GLOBAL_LOSS:.0%} for loss on all links, above which no cluster works"
+        )
     return fraction
 
 
@@ -134,11 +134,12 @@ def parse_node_names(text: str) -> Group:
     if len(names) == 1 and names[0].isdecimal():
         names = tuple(f"n{n}" for n in range(1, min(int(names[0][:9]), MAX_NODES + 1) + 1))
     if not 1 <= len(names) <= MAX_NODES:
-        raise StatementError(f"there can be 1 to {MAX_NODES} nodes")
+        raise StatementError(f"the number of nodes must be from 1 to {MAX_NODES}")
     for name in names:
         if not _NAME.fullmatch(name) or name.lower() in (*_ROLES, "others"):
             raise StatementError(
-                f"{name!r} cannot be the name of a node: it needs a letter and then letters, digits, - . or _"
+                f'invalid node name {name!r}: use a letter followed by letters, digits, "-", "." or "_", '
+                "and no role name"
             )
     if len(set(names)) < len(names):
         raise StatementError("two nodes have the same name")
@@ -154,10 +155,10 @@ def _parse_group(text: str, nodes: Group, *, others: bool = False) -> Group:
         elif word in nodes:
             names.append(word)
         elif word.lower() == "others":
-            raise StatementError("others are the other nodes of a link. Write followers, or their names")
+            raise StatementError('"others" can only be used for one side of a link. Use "followers" or node names')
         else:
             raise StatementError(
-                f"there is no node {word!r}. There are {', '.join(nodes)}, and the words {', '.join(_ROLES)}"
+                f"unknown node {word!r}. Use a node name ({', '.join(nodes)}) or a role ({', '.join(_ROLES)})"
             )
     return tuple(names)
 
@@ -169,7 +170,7 @@ def _parse_links(text: str, nodes: Group) -> tuple[tuple[Group, ...], bool]:
     text = text.replace("→", "->")
     one_way = "->" in text
     if one_way and ("|" in text or text.count("->") > 1):
-        raise StatementError("-> leads from one group of nodes to one other, and cannot be mixed with |")
+        raise StatementError("-> connects exactly two groups of nodes and cannot be mixed with |")
     groups = [_parse_group(part, nodes, others=True) for part in text.split("->" if one_way else "|")]
     if not all(groups):
         raise StatementError(f"there are no nodes on one side of {'->' if one_way else '|'}")
@@ -177,7 +178,7 @@ def _parse_links(text: str, nodes: Group) -> tuple[tuple[Group, ...], bool]:
         if len(groups[0]) > 1:
             names = " ".join(groups[0])
             raise StatementError(
-                f"which links? Write {' | '.join(groups[0])} for those between them, or {names} | others"
+                f"ambiguous links. Write {' | '.join(groups[0])} for the links between these nodes, or {names} | others"
             )
         groups.append(("others",))
     named = [name for group in groups for name in group]
@@ -192,11 +193,11 @@ def _parse_clients(keyword: str, text: str, nodes: Group) -> tuple[Clients, ...]
     for part in text.split(","):
         match = _CLIENTS.fullmatch(part.strip())
         if not match:
-            raise StatementError(f"{part.strip()!r} does not say what {keyword} do. Write {EXAMPLES[keyword]}")
+            raise StatementError(f"invalid group of {keyword}: {part.strip()!r}. Example: {EXAMPLES[keyword]}")
         if keyword == "writers" and match["on"]:
-            raise StatementError("all writes go to the leader: leave out 'on'")
+            raise StatementError("writers do not support 'on', because all writes go to the leader")
         if keyword == "readers" and match["size"]:
-            raise StatementError("readers read what the writers write: leave out 'of'")
+            raise StatementError("readers do not support 'of', because they read the values that the writers write")
         groups.append(
             Clients(
                 int(match["count"]),
@@ -206,7 +207,7 @@ def _parse_clients(keyword: str, text: str, nodes: Group) -> tuple[Clients, ...]
             )
         )
     if sum(group.count for group in groups) > _MAX_CLIENTS:
-        raise StatementError(f"there can be {_MAX_CLIENTS} {keyword} at most")
+        raise StatementError(f"at most {_MAX_CLIENTS} {keyword} are allowed")
     return tuple(groups)
 
 
@@ -214,4 +215,4 @@ def suggestion(word: str, words: Iterable[str]) -> str:
     """Return an error message suffix that suggests the closest of ``words``, or else lists them all."""
     choices = sorted(words)
     matches = get_close_matches(word, choices, 1)
-    return f": did you mean {matches[0]}?" if matches else f". There are {', '.join(choices)}"
+    return f": did you mean {matches[0]}?" if matches else f". Valid choices: {', '.join(choices)}"

@@ -100,4 +100,4 @@ def find_binary(name: str) -> str:
     """Return the path of a binary in PATH. Raises RuntimeError if it is not installed."""
     if path := shutil.which(name):
         return path
-    raise RuntimeError(f"{name} is not installed, or not in a directory of PATH")
+    raise RuntimeError(f"{name} is not installed, or is not in PATH")

@@ -50,7 +50,7 @@ class Servers:
     async def start(self) -> None:
         for number in range(len(self.nodes)):
             await self._launch(number)
-        async with _time_limit("do not form a cluster"):
+        async with _time_limit("did not form a cluster in time"):
             await _race(self._form(), *(self._fail_on_exit(number) for number in range(len(self.nodes))))
 
     async def stop(self) -> None:
@@ -75,7 +75,7 @@ class Servers:
         process = self._processes[number]
         while process.running or number in self._unavailable:
             await asyncio.sleep(_POLL_INTERVAL_SECONDS)
-        raise RuntimeError(f"{self._name(number)} has ended: {process.log_tail()}")
+        raise RuntimeError(f"{self._name(number)} exited: {process.log_tail()}")
 
     async def leader(self) -> str:
         await self._find_leader()
@@ -113,7 +113,7 @@ class Servers:
     async def recover(self) -> None:
         await asyncio.gather(*self._starting.values())
         self._starting.clear()
-        async with _time_limit("do not serve again"):
+        async with _time_limit("did not recover in time"):
             for number in range(len(self.nodes)):
                 await self._wait_until_serving(number)
             await self._find_leader()
@@ -130,7 +130,7 @@ class Servers:
         while not await self._is_serving(number):
             if self._clock() - since > _STUCK_SECONDS:
                 node = self._name(number)
-                print(f"{node} does not serve again by itself, and is restarted", file=sys.stderr, flush=True)
+                print(f"{node} did not recover automatically; restarting it", file=sys.stderr, flush=True)
                 await self.kill(node)
                 await self.restart(node)
                 await self._starting.pop(number)
@@ -240,7 +240,7 @@ class Servers:
 
     async def read_values(self, writers: Sequence[int]) -> list[float]:
         start_times: list[float] = []
-        async with _time_limit("do not answer"):
+        async with _time_limit("did not respond in time"):
             while len(start_times) < len(writers):
                 await self._find_leader()
                 try:

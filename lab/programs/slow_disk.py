@@ -61,7 +61,7 @@ def intercept_syncs() -> int:
     """
     machine = _MACHINES.get(os.uname().machine)
     if machine is None or sys.platform != "linux":
-        raise OSError(f"this works only with Linux on {' and '.join(_MACHINES)}")
+        raise OSError(f"only supported on Linux on {' and '.join(_MACHINES)}")
     fsync, fdatasync = machine.syncs
     steps = [
         (_LOAD, 0, 0, _ARCHITECTURE),

@@ -33,7 +33,7 @@ class SimulatedFile:
     def write(self, data: bytes, offset: int) -> None:
         assert not self._closed
         self._disk.begin_operation("write", len(data))
-        assert offset + len(data) <= self.size, "written beyond the file"
+        assert offset + len(data) <= self.size, "write past the end of the file"
         self._data.unsynced.append((offset, bytes(data)))
 
     def sync(self) -> None:
@@ -44,7 +44,7 @@ class SimulatedFile:
         self._data.unsynced.clear()
 
     def close(self) -> None:
-        assert not self._closed, "closed twice: the descriptor may be another file's by now"
+        assert not self._closed, "file closed twice: the descriptor may have been reused"
         self._closed = True
 
 

@@ -191,7 +191,7 @@ class SimulatedHost:
         self._wires.retire(self._names.index(self._name))
         self._state.crash(power=False)
         for result in self._pending_calls:
-            result.set_exception(RuntimeError("the node has ended"))
+            result.set_exception(RuntimeError("the node process exited"))
 
     def drain_rows(self) -> Iterable[Sequence[Any]]:
         rows = list(self._rows)

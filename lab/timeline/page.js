@@ -16,23 +16,23 @@ const isAlwaysDrawn = (message) => ELECTION_KINDS.has(message.kind) || message.k
 // Return the name of the Raft rule that a message illustrates, and a sentence that describes the message.
 
 function describeMessage(message) {
-  const entries = message.first === message.last ? `entry ${message.first}` : `the entries ${message.first} to ${message.last}`;
+  const entries = message.first === message.last ? `entry ${message.first}` : `entries ${message.first} to ${message.last}`;
   switch (message.kind) {
     case "append":
-      return message.last < message.first ? ["heartbeat", `${message.source} tells ${message.target} that it leads`] : ["append", `${message.source} sends ${entries} to ${message.target}`];
+      return message.last < message.first ? ["heartbeat", `${message.source} sends a heartbeat to ${message.target}`] : ["append", `${message.source} sends ${entries} to ${message.target}`];
     case "answer":
-      if (!message.yes) return ["refusal", `${message.target} is told by ${message.source} that its log does not fit`];
-      return message.last ? ["answer", `${message.source} tells ${message.target} that it has everything up to entry ${message.last}` + (message.fsync ? `; its disk took ${formatDuration(message.fsync)}` : "")]
-        : ["heartbeat", `${message.source} tells ${message.target} that it is there, while its disk writes`];
-    case "ask": return ["ask", `${message.source} hears no leader, and asks ${message.target}: would you vote for me in term ${message.term}?`];
-    case "would": return ["would", `${message.source} would ${message.yes ? "" : "not "}vote for ${message.target} in term ${message.term}`];
-    case "request": return ["request", `${message.source} is a candidate, and asks ${message.target} for its vote in term ${message.term}`];
-    case "vote": return ["vote", `${message.source} votes for ${message.target} in term ${message.term}`];
-    case "newer": return ["newer", `${message.source} tells ${message.target} that there is a term ${message.term}`];
-    case "take over": return ["take over", `${message.source} asks ${message.target} to lead`];
-    case "state": return ["state", `${message.source} sends a part of its state at entry ${message.last} to ${message.target}`];
-    case "read": return ["read", `${message.source} asks ${message.target} which entries a read has to include`];
-    default: return ["read", `${message.source} tells ${message.target} that reads have to include entry ${message.last}`];
+      if (!message.yes) return ["refusal", `${message.source} rejects entries from ${message.target} because their logs do not match`];
+      return message.last ? ["answer", `${message.source} acknowledges entries up to ${message.last} to ${message.target}` + (message.fsync ? `; fsync took ${formatDuration(message.fsync)}` : "")]
+        : ["heartbeat", `${message.source} sends a heartbeat response to ${message.target} while its disk write is in progress`];
+    case "ask": return ["ask", `${message.source} has not heard from a leader, and sends a PreVote request for term ${message.term} to ${message.target}`];
+    case "would": return ["would", `${message.source} ${message.yes ? "grants" : "rejects"} the PreVote request of ${message.target} for term ${message.term}`];
+    case "request": return ["request", `${message.source} is a candidate, and sends a vote request for term ${message.term} to ${message.target}`];
+    case "vote": return ["vote", `${message.source} votes for ${message.target} at term ${message.term}`];
+    case "newer": return ["newer", `${message.source} notifies ${message.target} of the higher term ${message.term}`];
+    case "take over": return ["take over", `${message.source} transfers leadership to ${message.target}`];
+    case "state": return ["state", `${message.source} sends a chunk of its snapshot at index ${message.last} to ${message.target}`];
+    case "read": return ["read", `${message.source} sends a ReadIndex request to ${message.target}`];
+    default: return ["read", `${message.source} returns read index ${message.last} to ${message.target}`];
   }
 }
 
@@ -44,36 +44,36 @@ for (const message of messages) {
   addEvent(message.sent, rule, text + (message.received && message.received - message.sent < 0.05 ? "" : delivery), rule === "heartbeat" || (message.kind === "answer" && !message.fsync), message);
 }
 for (const [since, until, text] of data.faults) {
-  addEvent(since, "fault", `From now on: ${text}`);
-  if (until < END_SECONDS) addEvent(until, "fault", `No longer: ${text}`);
+  addEvent(since, "fault", `Fault starts: ${text}`);
+  if (until < END_SECONDS) addEvent(until, "fault", `Fault ends: ${text}`);
 }
 const leaders = new Set(data.leader ? [data.leader] : []);
 for (const [at, node, term, leader] of data.turns) {
-  if (leader === node) addEvent(at, "lead", `${node} leads in term ${term}`);
-  else if (leader) addEvent(at, "follow", `${node} follows ${leader} in term ${term}`);
-  else if (leaders.has(node)) addEvent(at, "alone", `${node} no longer leads`);
-  else addEvent(at, "request", `${node} knows no leader in term ${term}`);
+  if (leader === node) addEvent(at, "lead", `${node} becomes leader at term ${term}`);
+  else if (leader) addEvent(at, "follow", `${node} becomes a follower of ${leader} at term ${term}`);
+  else if (leaders.has(node)) addEvent(at, "alone", `${node} steps down`);
+  else addEvent(at, "request", `${node} has no leader at term ${term}`);
   if (leader === node) leaders.add(node); else leaders.delete(node);
 }
 const entriesByLeaderAndIndex = new Map(data.entries.map((entry) => [`${entry[1]} ${entry[0]}`, entry]));
 for (const [index, leader, logged, synced, committed] of data.entries) {
   const waited = committed - synced;
-  let reason = `the disk of ${leader} was the last`;
-  if (synced === logged) reason = `a majority of the others had it on disk before ${leader}`;
-  else if (waited > 0.00005) reason = `${leader} had it on its disk ${formatDuration(waited)} before, and waited for the majority`;
+  let reason = `the disk write on ${leader} finished last`;
+  if (synced === logged) reason = `a quorum of followers persisted it before ${leader}`;
+  else if (waited > 0.00005) reason = `${leader} persisted it, and then waited ${formatDuration(waited)} for a quorum`;
   addEvent(committed, "commit", `Entry ${index} is committed: ${reason}`);
 }
 for (const [client, node, began, ended, entry] of data.writes) {
-  if (!entry) { addEvent(ended, "failed", `Writer ${client} learns that ${node} could not commit its write, after ${formatDuration(ended - began)}`); continue; }
+  if (!entry) { addEvent(ended, "failed", `Writer ${client} gets an error because ${node} could not commit its write, after ${formatDuration(ended - began)}`); continue; }
   const timings = entriesByLeaderAndIndex.get(`${node} ${entry}`);
   if (!timings) continue;
   const [, , logged, synced, committed] = timings;
-  const parts = [["to get into the log", logged - began], ["for the leader's disk", synced - logged], ["for the majority", committed - synced], ["to be applied", ended - committed]];
+  const parts = [["to be appended to the log", logged - began], ["for the leader's disk", synced - logged], ["for a quorum", committed - synced], ["to be applied", ended - committed]];
   const waits = parts.filter(([, time]) => time > (ended - began) / 50).map(([what, time]) => `${formatDuration(time)} ${what}`);
-  addEvent(ended, "reply", `Writer ${client} gets its answer from ${node} after ${formatDuration(ended - began)}: ${waits.join(", ")}`);
+  addEvent(ended, "reply", `Writer ${client} gets a response from ${node} after ${formatDuration(ended - began)}: ${waits.join(", ")}`);
 }
 for (const [client, node, began, ended, entry] of data.reads) {
-  addEvent(ended, entry ? "read" : "failed", `Reader ${client - 1000000} ${entry ? "gets its answer" : "gets no answer"} from ${node} after ${formatDuration(ended - began)}`, true);
+  addEvent(ended, entry ? "read" : "failed", `Reader ${client - 1000000} ${entry ? "gets a response" : "gets no response"} from ${node} after ${formatDuration(ended - began)}`, true);
 }
 events.sort((a, b) => a.at - b.at);
 
@@ -171,7 +171,7 @@ function draw() {
     context.fillRect(timeToX(at), AXIS_HEIGHT - 5, 1, 5); context.fillText(`${at.toFixed(digits)} s`, Math.min(timeToX(at) + 3, width - 45), AXIS_HEIGHT - 8);
   }
   context.fillStyle = colour("cursor"); context.fillRect(timeToX(cursorTime) - 1, 0, 2, height);
-  $("hint").textContent = (crowded ? "Enlarge to see all messages: these are only those of elections, and copies of all data. " : "") + (data.every > 1 ? `This run was so busy that only one of ${data.every} entries is shown.` : "");
+  $("hint").textContent = (crowded ? "Only election and snapshot messages are shown. Zoom in to see all messages. " : "") + (data.every > 1 ? `This run has too many entries to display, so only 1 in ${data.every} is shown.` : "");
 }
 
 // The event list, and the state of the nodes at the cursor.
@@ -210,7 +210,7 @@ function renderNodeStates() {
       if (!lastIndex && message.source === node && (message.kind === "append" || (message.kind === "answer" && message.yes))) lastIndex = message.last;
       if (!commitIndex && message.kind === "append" && (message.source === node || (message.target === node && message.received && message.received <= cursorTime))) commitIndex = message.commit;
     }
-    return [node, outage ? outage.what : `${span.role} in term ${span.term}`, lastIndex ? `log: ${lastIndex}` : "", commitIndex ? `committed: ${commitIndex}` : ""];
+    return [node, outage ? outage.what : `${span.role} at term ${span.term}`, lastIndex ? `last index: ${lastIndex}` : "", commitIndex ? `commit index: ${commitIndex}` : ""];
   });
   renderTable($("nodes"), rows);
 }

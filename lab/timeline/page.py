@@ -23,7 +23,7 @@ def write(path: Path, run: Run, settings: Mapping[str, str]) -> None:
     """Write the timeline page of a run to ``path``. ``settings`` are shown on the page."""
     parts = files(__package__)
     page = parts.joinpath("page.html").read_text()
-    title = run.experiment.title or "An experiment with Raft"
+    title = run.experiment.title or "Raft experiment"
     for name, content in {
         "title": html.escape(title),
         "style": parts.joinpath("page.css").read_text(),

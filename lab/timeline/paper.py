@@ -19,90 +19,96 @@ class Rule(NamedTuple):
 RULES = {
     "append": Rule(
         "5.3 Log replication",
-        "The leader adds a client's command to its log as a new entry, and sends it to all other servers at once.",
+        "The leader appends a client's command to its log as a new entry, and sends the entry to all "
+        "followers in parallel.",
     ),
     "heartbeat": Rule(
         "5.2 Leader election",
-        "A leader regularly sends messages without entries, so that no other server starts an election.",
+        "The leader periodically sends heartbeats (AppendEntries without entries), so that no follower "
+        "starts an election.",
     ),
     "answer": Rule(
         "5.3 Log replication",
-        "A follower adds the entries to its own log. Figure 2: it answers only when they are on its disk.",
+        "A follower appends the entries to its log. It responds only after it has persisted them to disk (Figure 2).",
     ),
     "refusal": Rule(
         "5.3 Log replication",
-        "A follower refuses entries if it lacks the one before them, or has another there. The leader then goes back in"
-        " its log, to where both agree.",
+        "A follower rejects entries if the preceding entry is missing from its log or has a different "
+        "term. The leader then backtracks to the last index at which both logs match.",
     ),
     "commit": Rule(
         "5.3 Log replication",
-        "An entry is committed as soon as the leader that created it knows it on a majority of the servers.",
+        "An entry is committed once the leader that created it has replicated it to a quorum (a majority "
+        "of the servers).",
     ),
     "reply": Rule(
         "5.3 Log replication",
-        "The leader applies a committed entry to its state machine, and gives the result to the client.",
+        "The leader applies a committed entry to its state machine, and returns the result to the client.",
     ),
     "failed": Rule(
         "8 Client interaction",
-        "A client whose leader fails sends its command again, to another server. The first attempt may have succeeded"
-        " all the same.",
+        "If the leader fails, the client retries its command on another server. The first attempt may "
+        "still have succeeded.",
     ),
     "ask": Rule(
         "9.6 of the dissertation: Preventing disruptions when a server rejoins the cluster",
-        "Before it starts an election, a server asks the others whether they would vote for it. So a server that was"
-        " cut off does not depose a working leader when it comes back.",
+        "Before it starts an election, a server sends PreVote requests to check that it could win. This "
+        "keeps a server that was partitioned from disrupting a healthy leader when it rejoins.",
         DISSERTATION,
     ),
     "would": Rule(
         "9.6 of the dissertation: Preventing disruptions when a server rejoins the cluster",
-        "A server agrees only if it has not heard from a leader for a while, and if the other one's log is as complete"
-        " as its own.",
+        "A server grants a PreVote only if it has not recently heard from a leader, and if the "
+        "requester's log is at least as up to date as its own.",
         DISSERTATION,
     ),
     "request": Rule(
         "5.2 Leader election",
-        "A follower that hears from no leader for its election timeout begins a new term, votes for itself, and asks"
-        " all others for their votes.",
+        "If a follower hears from no leader within its election timeout, it increments its term, votes "
+        "for itself, and sends RequestVote to all other servers.",
     ),
     "vote": Rule(
         "5.2 Leader election, and 5.4.1 Election restriction",
-        "A server votes for a single candidate in each term: the first whose log is at least as complete as its own.",
+        "A server votes for a single candidate in each term: the first whose log is at least as up to date as its own.",
     ),
     "lead": Rule(
         "5.2 Leader election",
-        "A candidate with the votes of a majority leads in this term. There can be no second one.",
+        "A candidate that receives votes from a quorum becomes the leader. Each term has at most one leader.",
     ),
     "follow": Rule(
-        "5.2 Leader election", "A server that hears from a leader of its own term, or a later one, follows it."
+        "5.2 Leader election",
+        "A server becomes a follower when it hears from a leader whose term is at least as high as its own.",
     ),
     "alone": Rule(
         "6.2 of the dissertation: Routing requests to the leader",
-        "A leader that reaches no majority for an election timeout steps down, so that its clients can ask others.",
+        "A leader that cannot reach a quorum for an election timeout steps down (CheckQuorum), so that "
+        "its clients can retry on other servers.",
         DISSERTATION,
     ),
     "newer": Rule(
         "5.1 Raft basics",
-        "Servers exchange their terms. One that hears of a later term goes on in it as a follower, and requests from an"
-        " earlier term are refused.",
+        "Every message includes the sender's term. A server that sees a higher term adopts it and "
+        "becomes a follower. Requests with a stale term are rejected.",
     ),
     "state": Rule(
         "7 Log compaction",
-        "If the leader no longer has the entries that a follower needs, it sends a snapshot of its state instead.",
+        "If the leader has already compacted the entries that a follower needs, it sends a snapshot "
+        "instead (InstallSnapshot).",
     ),
     "read": Rule(
         "6.4 of the dissertation: Processing read-only queries more efficiently",
-        "A follower can answer a read itself. It asks the leader which entries are committed, and waits until it has"
-        " applied them.",
+        "A follower can serve a linearizable read. It requests the commit index from the leader "
+        "(ReadIndex), and waits until it has applied the log up to that index.",
         DISSERTATION,
     ),
     "take over": Rule(
         "3.10 of the dissertation: Leadership transfer extension",
-        "A leader can ask another server to start an election at once.",
+        "To transfer leadership, the leader instructs another server to start an election immediately (TimeoutNow).",
         DISSERTATION,
     ),
     "fault": Rule(
         "2 Replicated state machines",
-        "Whatever is delayed, lost or cut off, no wrong result is returned. The cluster works as long as any majority"
-        " of its servers runs and can communicate.",
+        "Raft never returns an incorrect result, regardless of delays, packet loss or partitions. The "
+        "cluster is available as long as a majority of its servers are running and can communicate.",
     ),
 }

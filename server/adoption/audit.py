@@ -31,7 +31,10 @@ async def migrate_audit_devices(root: OldNamespace) -> None:
                 root.retire(api_path, str(error))
                 continue
             if not is_writable:
-                root.retire(api_path, "its file cannot be written: requests are refused until one of the devices works")
+                root.retire(
+                    api_path,
+                    "its log file cannot be written: requests are rejected until at least one audit device works",
+                )
             salt = root.server.barrier.get(f"audit/{device['uuid']}/salt") or secrets.token_bytes(32)
             entry = Entry(
                 device["path"],

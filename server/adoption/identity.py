@@ -57,7 +57,7 @@ async def _deduplicate_entity(old: OldNamespace, txn: Transaction, entity: Entit
         if other is None:
             entity = entity.with_alias(alias)
         else:
-            reason = f"entity {other.id} has the same alias, and gets the logins"
+            reason = f"entity {other.id} has the same alias, so logins map to that entity"
             old.retire(f"identity/entity-alias/id/{alias.id}", reason)
     return entity
 
@@ -69,7 +69,7 @@ def _migrate_totp_secrets(old: OldNamespace, txn: Transaction, old_entity: proto
         storage_key = f"sys/mfa/totpkeys/{method}/{id_}"
         stored = old.json(storage_key) or old.server.barrier.json(storage_key)
         if stored is None:
-            old.retire(f"identity/entity/id/{id_}", f"it has no key for the MFA method {method}")
+            old.retire(f"identity/entity/id/{id_}", f"its TOTP key for MFA method {method} is missing")
         else:
             totp = Totp(stored["key"], **_totp_parameters(secret.totp_secret))
             old.tenant.identity.mfa.secrets(method).put(txn, id_, Secret(totp))
@@ -122,7 +122,7 @@ def _unique_name(old: OldNamespace, kind: str, new: Entity | Group, other: Entit
     """
     if other is None:
         return new.name
-    reason = f"its id is added to its name, since {other.id} has the same name"
+    reason = f"its ID was appended to its name, because {other.id} has the same name"
     old.retire(f"identity/{kind}/id/{new.id}", reason)
     return f"{new.name}-{new.id}"
 
@@ -247,4 +247,6 @@ def _convert_mfa_settings(method: proto.MfaConfig) -> Settings:
                 username_format=method.username_format,
             )
         case other:
-            raise InvalidRequest(f"there are no methods of type {other} here; logins that need it are refused")
+            raise InvalidRequest(
+                f"MFA methods of type {other} are not supported; logins that require this method are denied"
+            )

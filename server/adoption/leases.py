@@ -32,7 +32,9 @@ async def migrate_leases(old: OldNamespace) -> None:
         without_mount.update(entry.path for entry in entries if old.tenant.router.match(entry.id) is None)
     for path, count in without_mount.items():
         old.retire(
-            path, f"nothing here can revoke what was issued for its {count} leases; they will be listed as irrevocable"
+            path,
+            f"the credentials of its {count} leases cannot be revoked without the mount; they will be "
+            "listed as irrevocable",
         )
 
 

@@ -75,7 +75,7 @@ async def _migrate_mount(namespace: OldNamespace, old: OldMountData) -> None:
         await _migrate_builtin_mount(old, tenant)
         return
     if old.entry.get("tainted"):
-        report.retire(api_path, "its removal or its move was not finished on the old server")
+        report.retire(api_path, "the old server had not finished disabling or moving this mount")
         return
     if old.type == "agent_registry" and not any(old.keys("")):  # Vault enables it automatically
         report.record_expired(api_path)
@@ -97,14 +97,14 @@ async def _migrate_mount(namespace: OldNamespace, old: OldMountData) -> None:
         if finish_disable is not None:
             await finish_disable()
         await preserve_unsupported_mount(
-            namespace, old, str(error) or f"this version has no {old.type} that can take over data"
+            namespace, old, str(error) or f"this version of Caveau cannot migrate {old.type} mounts"
         )
     else:
         report.migrated[api_path] = await writer.count_below()
         for area in old.unread_areas():
-            report.retire(api_path + area, "this version does not know this data")
+            report.retire(api_path + area, "this version of Caveau does not recognize this data")
         if old.unknown_settings:
-            report.retire(api_path, f"this server does not have its settings {', '.join(old.unknown_settings)}")
+            report.retire(api_path, f"these settings are not supported: {', '.join(old.unknown_settings)}")
 
 
 async def _migrate_builtin_mount(old: OldMountData, tenant: Tenant) -> None:

@@ -23,20 +23,21 @@ async def migrate_child_namespaces(parent: OldNamespace, get_shares: ShareProvid
         stored = parent.json(f"core/namespaces/{uuid}")
         path, prefix = stored["path"], f"namespaces/{uuid}/"
         if stored.get("tainted"):
-            report.retire(path, "its removal was not finished on the old server")
+            report.retire(path, "the old server had not finished deleting this namespace")
             continue
         child_server = server
         if server.copy.get(f"{prefix}core/keyring") is not None:
             barrier = open_namespace(server.copy, server.barrier, get_shares, path, prefix)
             if barrier is None:
                 report.retire(
-                    path, "it has its own seal: give its unseal keys with -namespace-keys-file to take it over"
+                    path, "it has its own seal: to migrate it, provide its unseal keys with -namespace-keys-file"
                 )
                 continue
-            report.retire(path, "it has no seal of its own here: the seal of the server protects it")
+            report.retire(path, "it no longer has its own seal, and is protected by the server's seal instead")
             if stored.get("manually_sealed") and not stored.get("unlock_key"):
                 report.retire(
-                    path, f"somebody had sealed it, so it is locked here: open it with `caveau namespace unlock {path}`"
+                    path,
+                    f"it was sealed manually, so it is now locked: unlock it with `caveau namespace unlock {path}`",
                 )
                 stored = {**stored, "unlock_key": secrets.token_urlsafe()}
             child_server = OldServer(server.copy, barrier, server)

@@ -33,7 +33,7 @@ class NewMountWriter:
     async def put(self, key: str, value: bytes) -> None:
         """Buffer an entry, and flush if the batch is full. A key that is not valid UTF-8 is skipped and reported."""
         if not key.isascii() and any("\ud800" <= character <= "\udfff" for character in key):
-            self.retire("", f"an entry whose name is not UTF-8 is left out: {key!a}")
+            self.retire("", f"skipped an entry whose name is not valid UTF-8: {key!a}")
             return
         self._pending[self._prefix + key] = value
         self._size += len(value)

@@ -56,8 +56,8 @@ def open_server(copy: EntryCopy, get_shares: ShareProvider, seals: Sequence[Open
         return opened
     if not seals:
         raise WrongKeys(
-            f'the old server was unsealed by seal "{config["type"]}": name its configuration, with that seal, in '
-            "-old-config"
+            f'the old server used auto-unseal with seal "{config["type"]}": pass its configuration file, '
+            "including that seal block, with -old-config"
         )
     return asyncio.run(_decrypt_with_seals(copy, seals))
 
@@ -66,7 +66,7 @@ async def _decrypt_with_seals(copy: EntryCopy, seals: Sequence[OpensOldData]) ->
     """Decrypt the root key, and the recovery key if there is one, with the old server's auto-unseal seals."""
     wrapped = copy.get("core/hsm/barrier-unseal-keys")
     if wrapped is None:
-        raise WrongKeys("there is no root key: is this the data of an initialized server?")
+        raise WrongKeys("root key not found: check that the data is from an initialized server")
     (root,) = json.loads(await decrypt_with_seals(wrapped, seals))
     barrier = OldBarrier(copy, b64decode(root))
     recovery = copy.get("core/recovery-key")
@@ -128,7 +128,7 @@ def _try_shares(copy: EntryCopy, provided: Sequence[bytes], prefix: str, share_c
         key = combine_unseal_key(shares)
         barrier = OldBarrier(copy, unwrap_root_key(copy, key, prefix), prefix)
     except (ValueError, InvalidRequest):  # for example shares of different lengths
-        raise WrongKeys("the unseal keys do not belong together") from None
+        raise WrongKeys("the unseal keys are not from the same set of key shares") from None
     return DecryptedServer(barrier, ExistingKey(key, share_config))
 
 
@@ -155,5 +155,5 @@ def _parse_share(text: str) -> bytes:
     except InvalidRequest:
         share = b""
     if not 16 <= len(share) <= 33:
-        raise InvalidRequest("an unseal key is not complete, or encrypted with PGP: decrypt it first")
+        raise InvalidRequest("an unseal key is truncated or PGP-encrypted: provide the complete, decrypted key")
     return share

@@ -28,7 +28,9 @@ async def migrate_policies(old: OldNamespace) -> None:
             try:
                 stored = _convert_policy(name, old.json(f"sys/policy/{name}"))
             except InvalidRequest as problem:
-                raise InvalidRequest(f"{problem}. Whoever has this policy may do what only it denies") from None
+                raise InvalidRequest(
+                    f"{problem}. Its deny rules no longer apply to tokens that have this policy"
+                ) from None
             if stored.policy.expiration is None or stored.policy.expiration > tenant.clock.time():
                 async with old.transaction() as txn:
                     tenant.policies.save(txn, stored)
@@ -38,18 +40,18 @@ async def migrate_policies(old: OldNamespace) -> None:
             if any(rule.mfa_methods for rule in stored.policy.rules):
                 old.retire(
                     path,
-                    "its mfa_methods have no effect, as in the free editions of Vault and OpenBao: require a second "
-                    "factor for logins instead (identity/mfa/login-enforcement)",
+                    "its mfa_methods have no effect, as in the free editions of Vault and OpenBao: use "
+                    "login MFA instead (identity/mfa/login-enforcement)",
                 )
             if old.server.is_vault and name != "default" and _USER_CONTROLLED_TEMPLATE.search(stored.text):
                 old.retire(
                     path,
-                    "a rule does not apply to users for whom the value of its template would add a wildcard (* or +), "
-                    "unless you write the policy with allow_wildcards_in_identity_templates",
+                    "a templated rule does not apply to users whose template value contains a wildcard "
+                    "(* or +), unless you write the policy with allow_wildcards_in_identity_templates",
                 )
     for kind in ("rgp", "egp"):
         for name in old.keys(f"sys/policy-{kind}/"):
-            old.retire(f"sys/policies/{kind}/{name}", "there are no Sentinel policies here")
+            old.retire(f"sys/policies/{kind}/{name}", "Sentinel policies are not supported")
 
     async def migrate_password_policy(txn: Transaction, name: str, old_policy: Mapping[str, Any]) -> None:
         tenant.passwords.put(txn, name, old_policy["policy"], old_policy.get("entropy_source") or "")

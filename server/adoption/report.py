@@ -90,9 +90,9 @@ class Report:
                 else ""
             )
             raise StoreError(
-                "these were read, but are missing in the new store: "
-                f"{', '.join(self._missing[:_MAX_LISTED_MISSING])}{more}. This "
-                "is an error in Caveau. The old data is unchanged"
+                "objects were read from the old server but are missing in the new store: "
+                f"{', '.join(self._missing[:_MAX_LISTED_MISSING])}{more}. This is a bug in Caveau. The "
+                "old data is unchanged"
             )
 
     def record_migrated(self, path: str, entries: int) -> None:

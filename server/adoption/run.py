@@ -52,7 +52,7 @@ def adopt(
     """
     destination = config.storage
     if destination is None or destination.type == "inmem":
-        raise InvalidRequest('the configuration needs a storage block that keeps data, such as storage "raft"')
+        raise InvalidRequest('the configuration needs a persistent storage backend, such as storage "raft"')
     destination_dir = Path(destination.options.get("path") or "/dev/null")
     existing_files = set(destination_dir.rglob("*"))
     if not dry_run:
@@ -64,8 +64,8 @@ def adopt(
             opened = open_server(copy, get_shares, seals)
             if copy.get(_EARLY_KEY) is not None and copy.get(_LATE_KEY) is None:
                 raise Unreadable(
-                    'the old data has no tokens, so it is not complete: "operator migrate" was interrupted while it '
-                    "wrote this copy. Use the storage from which it copied"
+                    'the old data is incomplete (it has no tokens): "operator migrate" was interrupted '
+                    "while writing this copy. Use the source storage of that migration instead"
                 )
             old = OldServer(copy, opened.barrier)
             report = asyncio.run(_build_store(old, opened.existing, replace(config, storage=staging), get_shares, told))
@@ -73,8 +73,9 @@ def adopt(
             if (nodes := store.node_count()) > 1:
                 report.retire(
                     "sys/storage/raft",
-                    f"this is the directory of one of {nodes} nodes. Unless that was the last leader, the latest "
-                    "changes can be missing: compare the date of the last write with that of the other directories",
+                    f"this data directory belongs to one of {nodes} nodes. Unless that node was the last "
+                    "leader, recent changes may be missing: compare the time of the last write with that "
+                    "of the other nodes",
                 )
             report.unseal_summary = _describe_unsealing(opened, config)
         if not dry_run:
@@ -87,11 +88,11 @@ def _describe_unsealing(opened: DecryptedServer, config: ServerConfig) -> str:
     """Return a sentence that tells the operator how the new server is unsealed."""
     seal_types = [seal.type for seal in config.seals if seal.is_auto_unseal and not seal.disabled]
     if not seal_types:
-        return f"The {opened.shares_label} of the old server open the new one."
-    auto_unseal = f"The new server opens by itself, with seal {' or '.join(seal_types)}."
+        return f"Unseal the new server with the {opened.shares_label} of the old server."
+    auto_unseal = f"The new server auto-unseals with seal {' or '.join(seal_types)}."
     if opened.existing is None:
         return f"{auto_unseal} There are no recovery keys."
-    return f"{auto_unseal} The {opened.shares_label} of the old one are its recovery keys."
+    return f"{auto_unseal} Its recovery keys are the {opened.shares_label} of the old server."
 
 
 def _chown_new_files(directory: Path, existing_files: Collection[Path]) -> None:
@@ -131,8 +132,8 @@ async def _build_store(
         core = Core(replace(config, audits=()), physical, seal)
         if existing is None and core.seal.uses_shamir:
             raise InvalidRequest(
-                "nobody has keys of the old server, so the new one also needs a seal that opens by itself: add a seal "
-                "block to its configuration"
+                "the old server has no unseal or recovery keys, so the new server must also use "
+                "auto-unseal: add a seal block to its configuration"
             )
         stack.push_async_callback(core.stop)
         await initialize(core.seal, existing=existing, with_token=False, stay_open=True)

@@ -104,7 +104,10 @@ async def _migrate_quota(root: OldNamespace, txn: Transaction, name: str, stored
     else:
         group = stored.get("group_by") or "ip"
         if group not in GROUPS:
-            root.retire(f"sys/quotas/rate-limit/{name}", f"it counts by address, since {group} is unknown here")
+            root.retire(
+                f"sys/quotas/rate-limit/{name}",
+                f"grouping by {group} is not supported, so the quota counts requests per IP address",
+            )
         quota = RateLimit(
             **scope,
             rate=float(stored["rate"]),
@@ -131,7 +134,7 @@ async def migrate_plugins(root: OldNamespace) -> None:
 
 async def _migrate_plugin(kind: Kind, txn: Transaction, path: str, stored: Mapping[str, Any]) -> None:
     if stored.get("oci_image"):
-        raise InvalidRequest("plugins do not run in containers here: register its program")
+        raise InvalidRequest("containerized plugins are not supported: register the plugin binary instead")
     args, environment = (tuple(stored.get(name) or ()) for name in ("args", "env"))
     registration = catalog.PluginRegistration(stored["command"], b64decode(stored["sha256"]).hex(), args, environment)
     await catalog.register(txn, kind, stored["name"], stored.get("version") or "", registration)

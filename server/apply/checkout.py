@@ -31,7 +31,7 @@ def update_in_progress(directory: Path) -> str:
     git = _find_git_dir(directory)
     for step in [git / name for name in _GIT_OPERATION_FILES] if git else ():
         if os.path.exists(step):
-            return f"a Git command is not finished: there is {step}"
+            return f"a Git operation is in progress: found {step}"
     return next(_find_partial_files(directory), "")
 
 
@@ -60,7 +60,7 @@ def _find_partial_files(directory: Path) -> Iterator[str]:
     for parent, subdirs, names in os.walk(directory):
         for name in (*subdirs, *names):
             if _PARTIAL_FILE_NAME.fullmatch(name):
-                yield f"a file is being copied: there is {os.path.join(parent, name)}"
+                yield f"a file copy is in progress: found {os.path.join(parent, name)}"
         subdirs[:] = [name for name in subdirs if not name.startswith(".")]
 
 
@@ -68,7 +68,10 @@ def _find_empty_dirs(directory: Path) -> Iterator[str]:
     """Yield a message for each empty directory, which may be a mount point with nothing mounted."""
     for parent, subdirs, names in os.walk(directory):
         if not subdirs and not names:
-            yield f"{parent} is empty, as if something were not mounted there. If it is not needed, remove it"
+            yield (
+                f"{parent} is empty, which may mean that a volume is not mounted. Remove the directory if it "
+                "is not needed"
+            )
         subdirs[:] = [name for name in subdirs if not name.startswith(".")]
 
 

@@ -41,7 +41,7 @@ class Loader(getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[mis
             key.tag = "tag:yaml.org,2002:str"
             is_merged = not node.start_mark.index <= key.start_mark.index < node.end_mark.index
             if key.value in seen_keys and not is_merged:
-                raise yaml.constructor.ConstructorError(None, None, f"{key.value} is given twice", key.start_mark)
+                raise yaml.constructor.ConstructorError(None, None, f"duplicate key {key.value}", key.start_mark)
             seen_keys |= set() if is_merged else {key.value}
         mapping: dict[Any, Any] = super().construct_mapping(node, deep)
         return mapping
@@ -112,7 +112,7 @@ def parse(name: str, text: str) -> Iterator[DocumentItem]:
         line = f":{error.problem_mark.line + 1}" if error.problem_mark else ""
         raise ConfigFilesError(f"{name}{line}: {error.problem or error}") from None
     except RecursionError:
-        raise ConfigFilesError(f"{name}: it has too many levels") from None
+        raise ConfigFilesError(f"{name}: the document is nested too deeply") from None
     except (ValueError, yaml.YAMLError, TypeError) as error:
         raise ConfigFilesError(f"{name}: {error}") from None
 
@@ -127,7 +127,7 @@ def _parse_yaml(text: str) -> Iterator[DocumentItem]:
             if isinstance(document, yaml.ScalarNode) and not document.value:
                 continue  # nothing but comments
             if not isinstance(document, yaml.MappingNode):
-                raise ValueError("it must contain paths, and the fields of an object for each of them")
+                raise ValueError("the document must be a mapping from API paths to the fields of each object")
             loader.flatten_mapping(document)
             for key, node in document.value:
                 value = loader.construct_object(node, deep=True)

@@ -123,7 +123,7 @@ class _Reader:
                 new_entries = list(self._entries(path, part, origin, variables))
                 for entry in new_entries[:1]:
                     if seen.setdefault(entry.path, origin) != origin:
-                        raise ConfigFilesError(f"{origin}: {entry.path} is also in {seen[entry.path]}")
+                        raise ConfigFilesError(f"{origin}: {entry.path} is already declared in {seen[entry.path]}")
                 entries += new_entries
         return DeclaredConfig(
             tuple(entries), variables, tuple(owned), tuple(tests), tuple(self.external_links), warnings
@@ -147,16 +147,16 @@ class _Reader:
         """Yield the objects of a top-level item. A list declares several objects that are created at the same path."""
         if part.key == "path" and part.labels:
             raise ConfigFilesError(
-                f'{origin}: this is a policy. Name the file where the policy is: policy = "@{path.name}"'
+                f'{origin}: this file is a policy. Reference it from a policy object: policy = "@{path.name}"'
             )
         if "/" not in part.key.strip("/") or part.labels:
             raise ConfigFilesError(
-                f"{origin}: {part.key} is neither the path of an object nor one of {', '.join(_SECTIONS)}"
+                f"{origin}: {part.key} must be the API path of an object, or one of {', '.join(_SECTIONS)}"
             )
         api_path = str(expand_references(part.key, lambda name: _lookup_variable(variables, name, origin))).strip("/")
         for fields in part.value if isinstance(part.value, list) else [part.value or {}]:
             if not isinstance(fields, dict):
-                raise ConfigFilesError(f"{origin}: {api_path} needs fields, such as type: kv")
+                raise ConfigFilesError(f"{origin}: {api_path} must be a mapping of fields, such as type: kv")
             yield Entry(api_path, self._expand_includes(path, fields, origin), origin)
 
     # -- variables ---------------------------------------------------------------------------------
@@ -169,7 +169,9 @@ class _Reader:
         for path, part in parts:
             if part.key == "variables":
                 if not isinstance(part.value, dict):
-                    raise ConfigFilesError(f"{self._display_name(path)}:{part.line}: variables need names and values")
+                    raise ConfigFilesError(
+                        f"{self._display_name(path)}:{part.line}: variables must be a mapping of names to values"
+                    )
                 declared |= part.value
         used = {name for _, part in parts for name in referenced_names([part.key, part.value]) if not is_object(name)}
         if unknown := sorted(overrides.keys() - declared.keys() - used):
@@ -199,13 +201,13 @@ class _Reader:
             return value[1:]
         for file in self._included_files(path, value):
             # The value may be a password, so it must not appear in error messages.
-            error_prefix = f"{origin}: {field} begins with @, so it names a file, which"
+            error_prefix = f"{origin}: {field} starts with @, so it refers to a file, but that file"
             try:
                 return Literal(self._read_text(file, error_prefix))
             except OutsideTree:
-                raise ConfigFilesError(f"{error_prefix} is outside of the folder") from None
+                raise ConfigFilesError(f"{error_prefix} is outside the configuration directory") from None
             except ConfigFilesError as error:
-                raise ConfigFilesError(f"{error}. If no file is meant, begin with \\@") from None
+                raise ConfigFilesError(f"{error}. For a literal @, start the value with \\@") from None
         return value
 
     def _read_text(self, path: Path, name: str, *, anywhere: bool = False) -> str:
@@ -226,7 +228,7 @@ class _Reader:
         except OSError as error:
             raise ConfigFilesError(f"{name} cannot be read: {error.strerror}") from None
         except UnicodeDecodeError:
-            raise ConfigFilesError(f"{name} is not text") from None
+            raise ConfigFilesError(f"{name} is not a text file") from None
 
     def _display_name(self, path: Path) -> str:
         """Return the path to show in messages: relative to the root directory, or only the file name if outside it."""
@@ -244,7 +246,7 @@ def _parse_owned_paths(value: Any, origin: str) -> list[str]:
     """Parse the ``owns`` section into a list of path prefixes."""
     paths = value if isinstance(value, list) else [value]
     if not all(isinstance(path, str) for path in paths):
-        raise ConfigFilesError(f"{origin}: owns is a list of paths, such as sys/policies/acl")
+        raise ConfigFilesError(f"{origin}: owns must be a list of paths, such as sys/policies/acl")
     return [path.strip("/") for path in paths]
 
 
@@ -252,6 +254,6 @@ def _parse_tests(value: Any, variables: Mapping[str, Any], origin: str) -> Itera
     """Parse the ``tests`` section into one entry per test subject."""
     value = expand_references(value, lambda name: _lookup_variable(variables, name, origin))
     if not isinstance(value, dict) or not all(isinstance(subject_rules, dict) for subject_rules in value.values()):
-        raise ConfigFilesError(f"{origin}: tests name who is meant, and what they may do")
+        raise ConfigFilesError(f"{origin}: tests must be a mapping from each subject to what it can and cannot do")
     for subject, rules in value.items():
         yield Entry(subject, rules, origin)

@@ -19,7 +19,9 @@ from .references import map_strings
 _NOT_FOUND_STATUSES: Final = (400, 404)
 """The status codes with which servers report that an object does not exist."""
 
-_NOT_READABLE_MESSAGE: Final = "this is a command and not an object, since it cannot be read. Run it with: caveau write"
+_NOT_READABLE_MESSAGE: Final = (
+    "this path cannot be read, so it is an operation and not an object. Run it with: caveau write"
+)
 
 
 _AUDIT_DEVICE_FIELDS: Final = ("type", "description", "options", "local")
@@ -90,7 +92,11 @@ class Resource:
         for name in read_only:
             secret_field = name.removesuffix("_set")  # the server returns only whether the secret is set
             if secret_field != name and actual.get(name) and secret_field not in fields:
-                raise ApiError(f"this would remove its {secret_field}, which is in no file: add it there", 400)
+                raise ApiError(
+                    f"this write would remove the object's {secret_field}, which is not declared: add it to "
+                    "the configuration files",
+                    400,
+                )
         invalidated = {
             other for name, others in _DEPENDENT_FIELDS.items() for other in others
             if fields.get(name) and not is_equivalent(fields[name], actual.get(name))
@@ -233,7 +239,11 @@ class MountResource(Resource):
             if lockout := (fields.get("config") or {}).get("user_lockout_config"):  # Vault accepts it only in a tune
                 await self._tune({"user_lockout_config": lockout})
         elif "type" in (changed := self.changed_fields(fields, actual)):
-            raise ApiError(f"it has the type {actual.get('type')}. Remove it first, with its data", 400)
+            raise ApiError(
+                f"the existing mount has type {actual.get('type')}. To change the type, first disable the "
+                "mount, which deletes its data",
+                400,
+            )
         elif self.path.startswith("sys/audit/"):  # audit devices cannot be updated
             await self._replace_audit_device(
                 {**fields, "options": {**(actual.get("options") or {}), **(fields.get("options") or {})}}, actual

@@ -66,12 +66,16 @@ class PendingDeletions:
             missing_since = since.get(change.name, now)
             if change.loses == "data":
                 deferred.append(
-                    DeferredDeletion(change.name, "its data could not be restored, so only you can delete it")
+                    DeferredDeletion(
+                        change.name, "its data could not be restored after deletion, so it must be deleted manually"
+                    )
                 )
             elif too_many:
                 deferred.append(
                     DeferredDeletion(
-                        change.name, f"more than {max_deletions} objects are in no file, so only you can delete them"
+                        change.name,
+                        f"more than {max_deletions} objects are missing from the files, so they must be "
+                        "deleted manually",
                     )
                 )
             elif doubt:

@@ -69,7 +69,7 @@ class PermissionTests:
         for expected, operation, path in _parse_assertions(test):
             decision = acl.allow(operation, self._server.api_path(operation, path))
             verb = "can" if decision.allowed else "cannot"
-            reason = self._explain(decision) or f"no rule of {', '.join(subject.policies)} is about it"
+            reason = self._explain(decision) or f"no rule in {', '.join(subject.policies)} matches the path"
             failure = f"{test.origin}: {test.path} {verb} {operation} {path}: {reason}"
             yield "" if decision.allowed == expected else failure
 
@@ -168,12 +168,12 @@ class SubjectResolver:
             return Subject(tuple(_parse_names(test.path)))
         fields = self.objects.get(test.path)
         if fields is None:
-            raise ConfigFilesError(f"{test.origin}: {test.path} is in no file")
+            raise ConfigFilesError(f"{test.origin}: {test.path} is not declared in any file")
         if test.path.startswith("identity/"):
             return self._identity_subject(test.path, ())
         login = _AUTH_ROLE_PATH.fullmatch(test.path)
         if login is None:
-            raise ConfigFilesError(f"{test.origin}: {test.path} is neither a user nor a role, an entity or a group")
+            raise ConfigFilesError(f"{test.origin}: {test.path} is not a user, role, entity or group")
         token_policies = _parse_names(
             fields.get("token_policies") or fields.get("policies") or fields.get("value") or ()
         )

@@ -189,7 +189,7 @@ def sort_into_stages(entries: Iterable[Entry]) -> list[list[Entry]]:
     try:
         paths = list(TopologicalSorter(dependencies).static_order())
     except CycleError as error:
-        raise ConfigFilesError(f"these objects refer to each other in a circle: {', '.join(error.args[1])}") from None
+        raise ConfigFilesError(f"circular reference between these objects: {', '.join(error.args[1])}") from None
     order: dict[str, tuple[int, int]] = {}
     for path in paths:
         latest = max((order[dependency] for dependency in dependencies[path]), default=(0, -1))

@@ -66,7 +66,7 @@ def split(name: str) -> tuple[str, str]:
     """Split a reference to an object into its path and field. Raises ConfigFilesError if it has no field."""
     path, dot, field = name.rpartition(".")
     if not dot or "/" in field or not field:
-        raise ConfigFilesError(f"${{{name}}} lacks the name of a field, such as ${{{name}.id}}")
+        raise ConfigFilesError(f"${{{name}}} is missing a field name, as in ${{{name}.id}}")
     return path.strip("/"), field
 
 
@@ -89,5 +89,5 @@ def expand_references(value: Any, lookup: Callable[[str], Any]) -> Any:
 def _format_scalar(name: str, value: Any) -> str:
     """Format a value for interpolation into a string. Raises ConfigFilesError if it is null, a list or a mapping."""
     if isinstance(value, dict | list) or value is None:
-        raise ConfigFilesError(f"${{{name}}} is not a text, so nothing else can stand beside it")
+        raise ConfigFilesError(f"${{{name}}} is not a scalar value, so it cannot be interpolated into a string")
     return str(value).lower() if isinstance(value, bool) else str(value)

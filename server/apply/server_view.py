@@ -141,7 +141,7 @@ class ServerView:
         if data is None:
             raise UnresolvedReference(path)
         if field not in data:
-            raise ConfigFilesError(f"{path} has no {field}, but {', '.join(sorted(data))}")
+            raise ConfigFilesError(f"{path} has no field {field}; available fields: {', '.join(sorted(data))}")
         return data[field]
 
 

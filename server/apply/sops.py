@@ -43,10 +43,10 @@ def _run_sops(name: str, *args: str, content: str = "") -> str:
             input=content.encode(), capture_output=True, timeout=_TIMEOUT_SECONDS, check=False,
         )  # fmt: skip
     except FileNotFoundError:
-        raise ConfigFilesError(f"{name} needs the program sops, which is not installed") from None
+        raise ConfigFilesError(f"{name} requires the sops binary, which is not installed") from None
     except subprocess.TimeoutExpired:
-        raise ConfigFilesError(f"{name}: sops has not answered within {_TIMEOUT_SECONDS} seconds") from None
+        raise ConfigFilesError(f"{name}: sops timed out after {_TIMEOUT_SECONDS} seconds") from None
     if result.returncode:
         reason = result.stderr.decode(errors="replace").strip()
-        raise ConfigFilesError(f"{name}: sops cannot {args[0]} it:\n{reason}")
+        raise ConfigFilesError(f"{name}: sops failed to {args[0]} the file:\n{reason}")
     return result.stdout.decode()

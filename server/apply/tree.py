@@ -18,7 +18,7 @@ _DIRECTORY_FLAGS: Final = getattr(os, "O_PATH", os.O_RDONLY) | os.O_DIRECTORY | 
 _FILE_FLAGS: Final = os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW | os.O_CLOEXEC  # do not block on a FIFO
 
 EXTERNAL_LINK_MESSAGE: Final = (
-    "it is a link out of the folder, which is not followed. Copy what it leads to into the folder"
+    "symlinks that point outside the configuration directory are not followed. Copy the target into the directory"
 )
 
 
@@ -78,7 +78,7 @@ class Tree:
         handle = self._open_beneath(path)
         try:
             if not stat.S_ISREG(os.fstat(handle).st_mode):
-                raise OSError(errno.EINVAL, "it is not a file")
+                raise OSError(errno.EINVAL, "not a regular file")
             with open(handle, "rb", closefd=False) as file:
                 return file.read(max_bytes + 1)
         finally:

@@ -106,7 +106,9 @@ class Watcher:
             token = await self._server.unsealed().create_internal_token("apply", _TOKEN_TTL_SECONDS)
             declared = await asyncio.to_thread(read_files, self._config)
             if not declared.entries:
-                raise ConfigFilesError("no file describes anything. Is the folder mounted?")
+                raise ConfigFilesError(
+                    "the configuration files declare no objects: check that the directory is mounted"
+                )
             for warning in declared.warnings:
                 if warning not in self._logged_warnings:
                     _log.warning("%s: %s", self._config.path, warning)
@@ -158,7 +160,7 @@ class Watcher:
     def _report_deferred(self, deferred: list[DeferredDeletion]) -> None:
         """Log and publish the deletions that are scheduled or are waiting for an operator."""
         for deletion in deferred[:_MAX_LISTED_NAMES]:
-            _log.warning("%s: no file describes %s", self.status.path, deletion)
+            _log.warning("%s: missing from the configuration files: %s", self.status.path, deletion)
         details = {"changes": str(len(deferred)), "names": _format_names(deferred), "modified": "false"}
         if until := max(deletion.until for deletion in deferred):
             details["deleted_after"] = rfc3339(int(until))
@@ -167,7 +169,7 @@ class Watcher:
     def _report_changes(self, kind: str, changes: list[Change]) -> None:
         """Log changes and publish them as an event of type ``kind``: ``change`` or ``drift``."""
         names = _format_names(changes)
-        outcome = "applied" if kind == "change" else "mended" if self._applies_changes else "the server differs"
+        outcome = "applied" if kind == "change" else "drift corrected" if self._applies_changes else "drift detected"
         _log.info("%s: %s: %s", self.status.path, outcome, names)
         self._publish_event(
             kind, {"changes": str(len(changes)), "names": names, "modified": str(self._applies_changes).lower()}

@@ -42,27 +42,33 @@ def problems(listener: ListenerConfig) -> Iterable[str]:
     directory, domains = listener.tls_acme_ca_directory, listener.tls_acme_domains
     if bool(directory) != bool(domains):
         yield (
-            "tls_acme_domains, the names of this server, and tls_acme_ca_directory, the URL of an ACME server's "
-            "directory or the path of a pki mount of this one, belong together"
+            "tls_acme_domains (the server's names) and tls_acme_ca_directory (an ACME directory URL, or "
+            "the path of a pki mount on this server) must be set together"
         )
     elif domains and listener.tls_cert_file != listener.tls_key_file:
-        yield "tls_cert_file and tls_acme_domains contradict each other: where is the certificate to come from?"
+        yield "tls_cert_file and tls_acme_domains are mutually exclusive: set only one certificate source"
     elif domains and not listener.tls_cert_file:
-        yield "tls_acme_cache_path must be set: a folder for the certificate and its key"
+        yield "tls_acme_cache_path must be set to a directory for the certificate and its key"
     if any("*" in name for name in domains):
-        yield "tls_acme_domains: names with a star need a proof by DNS: let an ACME client write tls_cert_file"
+        yield (
+            "tls_acme_domains: wildcard names require the dns-01 challenge: use an external ACME client and "
+            "set tls_cert_file"
+        )
     if any("/" in name or name.count(":") == 1 for name in domains):  # an IPv6 address has more colons
-        yield "tls_acme_domains: names and addresses are written without https:// and without a port"
+        yield "tls_acme_domains: specify names and addresses without https:// and without a port"
     if not all(name.isascii() for name in domains):
-        yield "tls_acme_domains: names that are not ASCII are written in their encoded form, xn--..."
+        yield "tls_acme_domains: specify non-ASCII names in Punycode (xn--...)"
     if is_remote(listener):
         server = urlsplit(directory)
         if server.scheme != "https" and server.hostname not in ("127.0.0.1", "::1", "localhost"):
-            yield "tls_acme_ca_directory: an ACME server is reached by https://"
+            yield "tls_acme_ca_directory: the URL must start with https://"
         if listener.tls_acme_disable_http_challenge and listener.tls_acme_disable_alpn_challenge:
-            yield "tls_acme_disable_http_challenge and tls_acme_disable_alpn_challenge leave no way to prove a name"
+            yield (
+                "tls_acme_disable_http_challenge and tls_acme_disable_alpn_challenge cannot both be set: at "
+                "least one challenge type is required"
+            )
         if bool(listener.tls_acme_eab_key_id) != bool(listener.tls_acme_eab_mac_key):
-            yield "tls_acme_eab_key_id and tls_acme_eab_mac_key belong together"
+            yield "tls_acme_eab_key_id and tls_acme_eab_mac_key must be set together"
 
 
 def is_remote(listener: ListenerConfig) -> bool:

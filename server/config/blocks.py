@@ -97,7 +97,7 @@ class BlockReader:
         value is only a warning.
         """
         if item.labels:
-            self.add_problem(item.line, f"{item.key} takes no label")
+            self.add_problem(item.line, f"{item.key} does not accept a label")
             return
         value = item.value
         if isinstance(value, list) and len(value) == 1 and isinstance(value[0], Block):

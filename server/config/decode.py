@@ -147,7 +147,8 @@ class _Decoder(BlockReader):
             if name.lower().startswith(_RESERVED_HEADER_PREFIX)
         }:
             text = (
-                f"custom_response_headers: {name} is left out, since {_RESERVED_HEADER_PREFIX} is for the server's own"
+                f"custom_response_headers: {name} is ignored, because the prefix "
+                f"{_RESERVED_HEADER_PREFIX} is reserved for the server"
             )
             self.notices.append(("warn", with_location(self.source, line, text)))
         return {
@@ -189,7 +190,7 @@ class _Decoder(BlockReader):
     def read_registration(self, type_: str, block: Block, line: int) -> RegistrationConfig | None:
         if type_ == "kubernetes":
             return RegistrationConfig(**self.read_fields(RegistrationConfig, block, "service_registration", {}))
-        text = f'service_registration "{type_}": services are registered at Kubernetes only'
+        text = f'service_registration "{type_}": only "kubernetes" is supported'
         self.notices.append(("warn", with_location(self.source, line, text)))
         return None
 

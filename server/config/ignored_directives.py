@@ -27,51 +27,51 @@ def _build_table(**levels: dict[str, str]) -> IgnoredDirectives:
     }
 
 
-_BELONGS_IN_LISTENER: Final = "it belongs in the telemetry block of a listener"
+_BELONGS_IN_LISTENER: Final = "this setting belongs in the telemetry block of a listener"
 SERVER: Final = _build_table(
     debug={
-        "disable_mlock": "memory is not locked; use encrypted swap, or none",
-        "disable_sealwrap entropy": "the barrier encrypts all entries, and the seal does not encrypt any a second time",
-        "enable_multiseal": "several seals can be configured without it",
-        "disable_performance_standby replication": "there are no performance standbys or replication",
-        "license license_path reporting license_entitlement": "this server needs no licence",
-        "remove_irrevocable_lease_after": "irrevocable leases stay until they can be revoked",
-        "sentinel disable_sentinel_trace": "Sentinel is not part of this server",
-        "disable_indexing imprecise_lease_role_tracking": "leases are always indexed, and their roles are always known",
-        "disable_printable_check": "paths with non-printable characters are always refused",
+        "disable_mlock": "Caveau does not lock memory; encrypt or disable swap",
+        "disable_sealwrap entropy": "seal wrapping is not supported; the barrier encrypts all entries",
+        "enable_multiseal": "multiple seals can be configured without this setting",
+        "disable_performance_standby replication": "performance standbys and replication are not supported",
+        "license license_path reporting license_entitlement": "Caveau does not require a license",
+        "remove_irrevocable_lease_after": "irrevocable leases are kept until they can be revoked",
+        "sentinel disable_sentinel_trace": "Sentinel is not supported",
+        "disable_indexing imprecise_lease_role_tracking": "leases are always indexed and tracked by role",
+        "disable_printable_check": "paths with non-printable characters are always rejected",
         "detect_deadlocks enable_post_unseal_trace post_unseal_trace_directory": (
-            "the server uses no locks between requests, and writes no trace of its start"
+            "requests do not share locks, and the server does not write a startup trace"
         ),
-        "cluster_cipher_suites": "nodes only use TLS 1.3 among themselves, which has no weak suites",
-        "disable_ssct_tokens": "tokens do not contain the state of the store",
+        "cluster_cipher_suites": "cluster connections always use TLS 1.3, which has no weak cipher suites",
+        "disable_ssct_tokens": "server-side consistent tokens are not used",
         "plugin_tmpdir plugin_auto_download plugin_auto_register plugin_download_behavior plugin_download_max_size "
-        "plugin_oci_auth": "plugins are registered programs or Python packages, and do not run in containers",
-        "request_limiter adaptive_overload_protection": "requests are limited by quotas",
-        "experiments feature_flags": "there are no features to switch on",
-        "allow_unauthenticated_workflows": "workflows are not part of this server",
+        "plugin_oci_auth": "plugins are registered binaries or Python packages, and do not run in containers",
+        "request_limiter adaptive_overload_protection": "use quotas to limit requests",
+        "experiments feature_flags": "Caveau has no feature flags",
+        "allow_unauthenticated_workflows": "workflows are not supported",
     },
     warn={
-        "administrative_namespace_path": (
-            "only the root namespace can use the paths that this would open to another one"
-        ),
+        "administrative_namespace_path": ("privileged system paths are available only in the root namespace"),
         "observations": "use the audit log and sys/metrics instead",
-        "cloud": "the server is not linked to HCP",
+        "cloud": "linking to HCP is not supported",
         "unauthenticated_metrics_access": _BELONGS_IN_LISTENER,
-        "api_proxy auto_auth cache vault": "this is for an agent or a proxy, not for a server",
+        "api_proxy auto_auth cache vault": "this setting is for an agent or a proxy, not for a server",
         "plugin plugins": (
-            "auth methods and engines such as ldap are part of Caveau, and programs made for Vault are registered "
-            "with plugin register"
+            "auth methods and secrets engines such as ldap are built in; register external plugins with "
+            '"caveau plugin register"'
         ),
     },
 )
 
 LISTENER: Final = _build_table(
     debug={
-        "tls_prefer_server_cipher_suites": "the server's order of cipher suites is always preferred",
-        "purpose enable_quit agent_api proxy_api disable_request_limiter": "only role limits what a listener serves",
-        "tls_auto_reload tls_auto_reload_interval": "certificates are read again on SIGHUP",
-        "tls_acme_test_ca_directory": "certificates always come from the server in tls_acme_ca_directory",
-        "tls_acme_key_type": "certificates by ACME always have EC keys",
+        "tls_prefer_server_cipher_suites": "the server's cipher suite order is always preferred",
+        "purpose enable_quit agent_api proxy_api disable_request_limiter": (
+            "only the role setting restricts what a listener serves"
+        ),
+        "tls_auto_reload tls_auto_reload_interval": "certificates are reloaded on SIGHUP",
+        "tls_acme_test_ca_directory": "certificates are always requested from tls_acme_ca_directory",
+        "tls_acme_key_type": "ACME certificates always use EC keys",
     },
     warn={
         "profiling.unauthenticated_in_flight_request_access": (
@@ -81,12 +81,14 @@ LISTENER: Final = _build_table(
         "cors_enabled cors_allowed_origins cors_allowed_headers": (
             "CORS is configured through the API, at sys/config/cors"
         ),
-        "tls_acme_alpn_challenge_port": "the listener itself answers these challenges: forward port 443 to it",
+        "tls_acme_alpn_challenge_port": (
+            "the listener serves tls-alpn-01 challenges on its own port: forward port 443 to it"
+        ),
     },
     error={
         "chroot_namespace": "a listener cannot be restricted to a namespace",
         "x_forwarded_for_client_cert_keep_not_forwarded x_forwarded_for_client_cert_keep_unauthorized": (
-            "the header with a client's certificate is only accepted from an authorized proxy"
+            "the client certificate header is only accepted from an authorized proxy"
         ),
     },
 )
@@ -99,7 +101,7 @@ TELEMETRY: Final = _build_table(
         "circonus_check_force_metric_activation circonus_check_id circonus_check_instance_id "
         "circonus_check_search_tag circonus_check_tags circonus_submission_interval circonus_submission_url "
         "stackdriver_debug_logs stackdriver_location stackdriver_namespace stackdriver_project_id": (
-            "metrics are not pushed: let Prometheus or an agent read sys/metrics"
+            "pushing metrics is not supported: scrape sys/metrics with Prometheus or an agent"
         ),
     },
 )

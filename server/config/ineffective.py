@@ -15,27 +15,27 @@ from .model import SHARE_OPERATIONS, ServerConfig, TelemetryConfig
 Reasons = dict[str, tuple[str, str]]
 
 SERVER: Final[Reasons] = {
-    "ha_storage": ("warn", "this node serves alone; nothing is stored there"),
-    "unsafe_cross_namespace_identity": ("debug", "identities stay in their namespace"),
+    "ha_storage": ("warn", "a separate HA storage backend is not used; nothing is stored in it"),
+    "unsafe_cross_namespace_identity": ("debug", "identities are restricted to their namespace"),
 }
 WITHOUT_RAFT: Final[Reasons] = {
-    "cluster_addr": ("debug", "this node serves alone"),
-    "disable_clustering": ("debug", "this node serves alone"),
-    "disable_standby_reads": ("debug", "this node serves alone"),
+    "cluster_addr": ("debug", "this node is not part of a Raft cluster"),
+    "disable_clustering": ("debug", "this node is not part of a Raft cluster"),
+    "disable_standby_reads": ("debug", "this node is not part of a Raft cluster"),
     "enable_response_header_raft_node_id": ("debug", "this node is not part of a Raft cluster"),
 }
 """Directives without effect if the store is not raft."""
 WITH_TRACING: Final[Reasons] = {
-    "worker_processes": ("warn", "otlp_endpoint asks for traces, and other processes make none"),
+    "worker_processes": ("warn", "otlp_endpoint enables tracing, which worker processes do not support"),
 }
 MACOS: Final[Reasons] = {
-    "worker_processes": ("warn", "macOS has no sockets of the kind that they need"),
+    "worker_processes": ("warn", "macOS does not support the socket type that worker processes require"),
 }
 TELEMETRY: Final[Reasons] = {
-    "add_mount_point_rollback_metrics": ("debug", "attempts to undo interrupted work are always measured by mount"),
+    "add_mount_point_rollback_metrics": ("debug", "rollback metrics are always reported per mount"),
 }
 LISTENER: Final[Reasons] = {
-    "cluster_address": ("debug", "this node serves alone"),
+    "cluster_address": ("debug", "this node is not part of a Raft cluster"),
 }
 
 _URL = re.compile(r"https?://[^/]", re.IGNORECASE)
@@ -73,11 +73,14 @@ def unauthenticated_access_warning(config: ServerConfig) -> str:
 def _value_warnings(config: ServerConfig, source: str) -> Iterator[str]:
     """Yield a warning for each value that is unsafe or does not behave as written."""
     if config.api_addr and not _URL.match(config.api_addr):
-        yield f"{source}: api_addr: {config.api_addr!r} is no URL, so clients cannot use it: write https://HOST:PORT"
+        yield (f"{source}: api_addr: {config.api_addr!r} is not a URL, so clients cannot use it: use https://HOST:PORT")
     for name in config.enable_unauthenticated_access or ():
         if name not in SHARE_OPERATIONS:
             names = " and ".join(SHARE_OPERATIONS)
-            yield f"{source}: enable_unauthenticated_access: {name[:64]!r} opens nothing: the names are {names}"
+            yield (
+                f"{source}: enable_unauthenticated_access: {name[:64]!r} is unknown and has no effect: valid "
+                f"values are {names}"
+            )
     for listener in config.listeners:
         origin, depth = listener.origin, listener.max_json_depth
         if listener.proxy_protocol_behavior and listener.type == "unix":
@@ -89,12 +92,11 @@ def _value_warnings(config: ServerConfig, source: str) -> Iterator[str]:
             )
         if listener.tls_min_version < "tls12" and not listener.tls_disable:
             yield (
-                f"{origin}: tls_min_version = {listener.tls_min_version} acts as tls12: older versions are insecure "
-                "and "
-                "not offered"
+                f"{origin}: tls_min_version = {listener.tls_min_version} is treated as tls12: older "
+                "versions are insecure and not supported"
             )
         if not 0 <= depth <= MAX_DEPTH:
-            yield f"{origin}: max_json_depth = {depth} acts as {MAX_DEPTH}, which is as much as there is"
+            yield f"{origin}: max_json_depth = {depth} is treated as {MAX_DEPTH}, which is the maximum"
 
 
 def _non_default_notices(config: Any, defaults: Any, reasons: Reasons, source: str) -> Iterator[tuple[str, str]]:

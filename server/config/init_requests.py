@@ -39,26 +39,28 @@ def parse_init_requests(block: str, content: Block, source: str, line: int) -> I
     Raises ValueError or HclError.
     """
     if unknown := sorted({item.key for item in content.items} - {"request", APPLY}):
-        raise ValueError(f'initialize "{block}" holds request blocks, not {", ".join(unknown)}')
+        raise ValueError(f'initialize "{block}" may only contain request blocks and apply, not {", ".join(unknown)}')
     for (name,), request, request_line in content.blocks("request", 1):
         label = f'initialize "{block}", request "{name}"'
         if not (_NAME.fullmatch(block) and _NAME.fullmatch(name)):
-            raise ValueError(f"{label}: names have letters, digits, _ and - only")
+            raise ValueError(f"{label}: names may only contain letters, digits, _ and -")
         fields = to_plain(request)
         if unknown := sorted(set(fields) - set(_FIELDS)):
             raise ValueError(f"{label}: no such field: {', '.join(unknown)}")
         if missing := [required for required in ("operation", "path") if not fields.get(required)]:
             raise ValueError(f"{label} needs {missing[0]}")
         if isinstance(fields["operation"], str) and fields["operation"] not in OPERATIONS:
-            raise ValueError(f"{label}: operation is one of {', '.join(OPERATIONS)}")
+            raise ValueError(f"{label}: operation must be one of {', '.join(OPERATIONS)}")
         for reference in find_references(fields):
             eval_source = reference["eval_source"]
             if eval_source not in SOURCES:
-                raise ValueError(f"{label}: eval_source is one of {', '.join(SOURCES)}, not {eval_source}")
+                raise ValueError(f"{label}: eval_source must be one of {', '.join(SOURCES)}, not {eval_source}")
         yield InitRequest(block=block, name=name, fields=fields, origin=f"{source}:{request_line or line}")
     for item in content.all(APPLY):
         if not isinstance(item.value, str) or not item.value:
-            raise ValueError(f'initialize "{block}": apply is the path of a folder with files that describe the server')
+            raise ValueError(
+                f'initialize "{block}": apply must be the path of a directory with declarative configuration'
+            )
         yield InitRequest(block=block, name=APPLY, fields={APPLY: item.value}, origin=f"{source}:{item.line}")
 
 

@@ -37,121 +37,128 @@ class ListenerConfig:
     forwarded: bool = False  # whether its requests come from another process, which adds headers to them
 
     address: str = directive(ADDRESS, "", example='"0.0.0.0:8200"')
-    """HOST:PORT, 127.0.0.1:8200 where unset; for unix, the path of the socket"""
+    """Address to listen on, as HOST:PORT. Defaults to `127.0.0.1:8200`. For a Unix listener, the path of the socket."""
     cluster_address: str = directive(ADDRESS, "", example='"10.0.0.1:8201"')
-    """HOST:PORT for other nodes of a [cluster](cluster.md); where unset, one port above `address`"""
+    """Address to listen on for other [cluster](cluster.md) nodes, as HOST:PORT. Defaults to `address` with the port
+    increased by one."""
     role: str = directive(choice("default", "metrics_only", **{"": "default"}), "default", example='"metrics_only"')
-    """`default`, or `metrics_only`, which serves `sys/health` and `sys/metrics` only"""
+    """Either `default`, or `metrics_only` to serve only `sys/health` and `sys/metrics`."""
     max_connections: int = directive(NATURAL, 0, example="1000")
-    """maximum number of connections; 0: as many as the process's limit on open files allows, less a reserve"""
+    """Maximum number of connections. 0 means the process's open file limit, minus a reserve."""
 
     tls_disable: bool = directive(FLAG, False)
-    """use plain HTTP: anyone on the network path can read tokens and secrets"""
+    """If true, the listener uses plain HTTP. Anyone on the network path can then read tokens and secrets."""
     tls_cert_file: str = directive(TEXT, "", example='"/etc/caveau/tls.crt"', reloads=True)
-    """PEM file with the server's certificate, followed by its chain"""
+    """PEM file with the server certificate, followed by its chain."""
     tls_key_file: str = directive(TEXT, "", example='"/etc/caveau/tls.key"', reloads=True)
-    """PEM file with the certificate's key, without a passphrase"""
+    """PEM file with the certificate's private key, which must not have a passphrase."""
     tls_client_ca_file: str = directive(TEXT, "", example='"/etc/caveau/clients.crt"', reloads=True)
-    """PEM file with the CAs for `tls_require_and_verify_client_cert`; the system's where unset"""
+    """PEM file with the CA certificates for `tls_require_and_verify_client_cert`. Defaults to the system trust
+    store."""
     tls_min_version: str = directive(TLS_VERSION, "tls12", example='"tls13"')
-    """tls12 or tls13; older versions act as tls12"""
+    """Minimum TLS version: `tls12` or `tls13`. Older versions are treated as `tls12`."""
     tls_max_version: str = directive(TLS_VERSION, "tls13", example='"tls12"')
-    """tls12 or tls13"""
+    """Maximum TLS version: `tls12` or `tls13`."""
     tls_cipher_suites: tuple[str, ...] = directive(STRINGS, (), example='["TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"]')
-    """suites for TLS 1.2, by their IANA or Go names; OpenSSL's defaults where unset"""
+    """Cipher suites for TLS 1.2, by IANA or Go name. If unset, OpenSSL's defaults apply."""
     tls_key_exchange_preferences: tuple[str, ...] = directive(STRINGS, (), example='["X25519", "CurveP256"]')
-    """allowed key exchanges, in order of preference: `X25519MLKEM768`, `X25519`, `CurveP256`, `CurveP384` or
-    `CurveP521`; OpenSSL's defaults where unset. With `tls_require_and_verify_client_cert`, only one is offered"""
+    """Allowed key exchanges, in order of preference: `X25519MLKEM768`, `X25519`, `CurveP256`, `CurveP384` or
+    `CurveP521`. If unset, OpenSSL's defaults apply. With `tls_require_and_verify_client_cert`, only one key exchange is
+    offered."""
     tls_require_and_verify_client_cert: bool = directive(FLAG, False)
-    """refuse the connections of clients without a valid certificate"""
+    """If true, connections without a valid client certificate are rejected (mutual TLS)."""
     tls_disable_client_certs: bool = directive(FLAG, False)
-    """never ask clients for certificates, not even for [logins with them](logins.md#machines-tls-certificates)"""
+    """If true, the listener never requests client certificates, not even for the [TLS certificate auth
+    method](logins.md#machines-tls-certificates)."""
 
     tls_acme_domains: tuple[str, ...] = directive(
         STRINGS, (), example='["vault.example.org", "10.0.0.1"]', reloads=True
     )
-    """names and addresses of the server, for [a certificate by ACME](server.md#certificates-by-acme)"""
+    """Domain names and IP addresses to request an [ACME certificate](server.md#certificates-by-acme) for."""
     tls_acme_ca_directory: str = directive(
         TEXT, "", example='"https://acme-v02.api.letsencrypt.org/directory"', reloads=True
     )
-    """who issues it: URL of an ACME server's directory, or path of a pki mount of this server"""
+    """CA that issues the certificate: an ACME directory URL, or the path of a PKI mount on this server."""
     tls_acme_ca_root: str = directive(TEXT, "", example='"/etc/caveau/acme-ca.crt"', reloads=True)
-    """PEM file with the CAs that the ACME server's own certificate is verified with; the system's where unset"""
+    """PEM file with the CA certificates that verify the ACME server's TLS certificate. Defaults to the system trust
+    store."""
     tls_acme_cache_path: str = directive(TEXT, "", example='"/var/lib/caveau/certificates"', reloads=True)
-    """folder for the certificate and its key; where unset, `certificates` beside the store"""
+    """Directory in which the certificate and its key are stored. Defaults to `certificates`, next to the storage
+    data."""
     tls_acme_email: str = directive(TEXT, "", example='"admin@example.org"', reloads=True)
-    """contact address for the account at the ACME server"""
+    """Contact email address for the ACME account."""
     tls_acme_eab_key_id: str = directive(TEXT, "", example='"kid-1"', reloads=True)
-    """key id of an external account binding"""
+    """Key ID for external account binding (EAB)."""
     tls_acme_eab_mac_key: str = directive(TEXT, "", secret=True, example='"YS1rZXktZnJvbS10aGUtQ0E"', reloads=True)
-    """key of an external account binding, in base64 for URLs"""
+    """MAC key for external account binding, base64url-encoded."""
     tls_acme_challenge_host: str = directive(TEXT, "", example='"10.0.0.1"', reloads=True)
-    """address to open for http-01; all where unset"""
+    """Address to listen on for http-01 challenges. Defaults to all addresses."""
     tls_acme_http_challenge_port: int = directive(NATURAL, 80, example="8080", reloads=True)
-    """port to open for http-01"""
+    """Port to listen on for http-01 challenges."""
     tls_acme_disable_http_challenge: bool = directive(FLAG, False, reloads=True)
-    """prove names by tls-alpn-01 only"""
+    """If true, only the tls-alpn-01 challenge is used."""
     tls_acme_disable_alpn_challenge: bool = directive(FLAG, False, reloads=True)
-    """prove names by http-01 only"""
+    """If true, only the http-01 challenge is used."""
 
     http_read_header_timeout: float = directive(SECONDS, 10.0, example='"5s"', forwarded=0.0)
-    """time limit for receiving the headers of a request"""
+    """Timeout for reading the request headers."""
     http_read_timeout: float = directive(SECONDS, 30.0, example='"2m"', forwarded=0.0)
-    """time limit for receiving a whole request"""
+    """Timeout for reading the entire request."""
     http_write_timeout: float = directive(SECONDS, 0.0, example='"1m"')
-    """time limit for sending an answer"""
+    """Timeout for writing the response."""
     http_idle_timeout: float = directive(SECONDS, 300.0, example='"90s"')
-    """how long an idle connection stays open"""
+    """How long an idle connection is kept open."""
 
     # Below zero: no limit. Zero: the default, as in Vault.
     max_request_size: int = directive(BYTES, 32 * MIB, example='"64MiB"', forwarded=-1)
-    """maximum size of a request body in bytes; below zero: no limit"""
+    """Maximum size of a request body, in bytes. A negative value disables the limit."""
     max_unauthenticated_request_size: int = directive(BYTES, MIB, example='"64KiB"', forwarded=-1)
-    """the same for requests that need no token, such as logins"""
+    """Maximum body size of unauthenticated requests such as logins, in bytes. A negative value disables the limit."""
     max_request_duration: float = directive(SECONDS, 0.0, example='"5m"')
-    """time limit for a request; `default_max_request_duration` where unset"""
+    """Request timeout. Defaults to `default_max_request_duration`."""
     max_request_json_memory: int = directive(BYTES, 32 * MIB + MIB // 2, example='"64MiB"', forwarded=-1)
-    """maximum size of the JSON of a request: the bytes of its text, and 16 for each value"""
+    """Maximum size of a JSON body, counted as the bytes of its text plus 16 bytes per value."""
     max_request_json_strings: int = directive(INTEGER, 1_000_000, example="5000", forwarded=-1)
-    """maximum number of strings in the JSON of a request, keys included; here and in the rows below, a value below
-    zero means no limit"""
+    """Maximum number of strings in a JSON body, including keys. A negative value disables the limit."""
     max_json_depth: int = directive(INTEGER, 500, example="100", forwarded=-1)
-    """maximum depth of nested arrays and objects; values above 500 and "no limit" act as 500, with a note in the
-    log"""
+    """Maximum nesting depth of JSON arrays and objects. Negative values and values above 500 are treated as 500, and a
+    warning is logged."""
     max_json_string_value_length: int = directive(BYTES, MIB, example='"4MiB"', forwarded=-1)
-    """maximum size of a string in bytes, or of a whole body that is a form and not JSON"""
+    """Maximum size of a JSON string, or of an entire form-encoded body, in bytes. A negative value disables the
+    limit."""
     max_json_object_entry_count: int = directive(INTEGER, 10_000, example="500", forwarded=-1)
-    """maximum number of entries in an object"""
+    """Maximum number of entries in a JSON object. A negative value disables the limit."""
     max_json_array_element_count: int = directive(INTEGER, 10_000, example="500", forwarded=-1)
-    """maximum number of elements in an array"""
+    """Maximum number of elements in a JSON array. A negative value disables the limit."""
     max_json_token: int = directive(INTEGER, -1, example="20000", forwarded=-1)
-    """maximum number of tokens in the JSON of a request: strings, other values, brackets, commas and colons; below
-    zero: no limit"""
+    """Maximum number of JSON tokens (strings, other values, brackets, commas and colons) in a body. A negative value
+    disables the limit."""
     max_token_header_size: int = directive(BYTES, 0, example='"8KiB"', forwarded=-1)
-    """maximum length of a token in a header; 0 or below: as long as a header may be"""
+    """Maximum length of a client token in a header. If 0 or negative, only the general header size limit applies."""
     require_request_header: bool = directive(FLAG, False)
-    """refuse requests without `X-Vault-Request: true`, which other sites cannot make a browser send"""
+    """If true, requests without the `X-Vault-Request: true` header are rejected. Other websites cannot make a browser
+    send this header."""
 
     proxy_protocol_behavior: str = directive(
         choice("", "use_always", "allow_authorized", "deny_unauthorized"), "", example='"deny_unauthorized"'
     )
-    """whether load balancers name the addresses of clients with the [PROXY protocol](#proxy-protocol):
-    `use_always`, `allow_authorized` or `deny_unauthorized`"""
+    """Enables the [PROXY protocol](#proxy-protocol), with which load balancers pass on client addresses: `use_always`,
+    `allow_authorized` or `deny_unauthorized`."""
     proxy_protocol_authorized_addrs: tuple[Network, ...] = directive(NETWORKS, (), example='["10.0.0.0/28"]')
-    """addresses or networks of the load balancers that are trusted"""
+    """IP addresses or CIDR ranges of the trusted load balancers."""
 
     x_forwarded_for_authorized_addrs: tuple[Network, ...] = directive(
         NETWORKS, (), example='["10.0.0.0/8", "::1"]', forwarded=()
     )
-    """addresses or networks of proxies whose `X-Forwarded-For` header is trusted"""
+    """IP addresses or CIDR ranges of the proxies whose `X-Forwarded-For` header is trusted."""
     x_forwarded_for_hop_skips: int = directive(NATURAL, 0, example="1")
-    """number of addresses at the end of the header that belong to proxies"""
+    """Number of proxy addresses to skip at the end of the `X-Forwarded-For` header."""
     x_forwarded_for_reject_not_authorized: bool = directive(FLAG, True)
-    """refuse requests with the header from any other address"""
+    """If true, requests with an `X-Forwarded-For` header are rejected unless they come from a trusted proxy."""
     x_forwarded_for_reject_not_present: bool = directive(FLAG, True)
-    """refuse requests without the header"""
+    """If true, requests without an `X-Forwarded-For` header are rejected."""
     x_forwarded_for_client_cert_header: str = directive(TEXT, "", example='"X-Client-Cert"', forwarded="")
-    """header in which a proxy passes on the client's certificate"""
+    """Name of the header in which a proxy forwards the client certificate."""
     x_forwarded_for_client_cert_decoders: tuple[str, ...] = directive(
         CERT_DECODERS,
         (),
@@ -159,7 +166,7 @@ class ListenerConfig:
         "x_forwarded_for_client_cert_header_decoders",
         example='["URL", "PEM"]',
     )
-    """how to decode that header, such as URL, BASE64"""
+    """Decoders to apply to the client certificate header, such as `URL` and `BASE64`."""
 
     custom_response_headers: Mapping[str, Mapping[str, str]] = directive(
         RESPONSE_HEADERS,
@@ -168,41 +175,41 @@ class ListenerConfig:
         reloads=True,
         forwarded=EMPTY_MAPPING,
     )
-    """additional response headers by status: `default`, `2xx`, `404`"""
+    """Additional response headers, keyed by `default`, a status class such as `2xx`, or a status code such as `404`."""
     redact_addresses: bool = directive(FLAG, False)
-    """omit addresses from `sys/leader`"""
+    """If true, addresses are omitted from `sys/leader`."""
     redact_cluster_name: bool = directive(FLAG, False)
-    """omit the cluster's name from `sys/health` and `sys/seal-status`"""
+    """If true, the cluster name is omitted from `sys/health` and `sys/seal-status`."""
     redact_version: bool = directive(FLAG, False)
-    """omit the version and build date from `sys/health` and `sys/seal-status`"""
+    """If true, the version and build date are omitted from `sys/health` and `sys/seal-status`."""
     disable_unauthed_rekey_endpoints: bool = directive(FLAG, False)
-    """do not serve `sys/rekey/*` and `sys/rekey-recovery-key/*`, which key shares authorize instead of tokens;
-    `sys/rotate/root/*` and `sys/rotate/recovery/*` remain"""
+    """If true, disables `sys/rekey/*` and `sys/rekey-recovery-key/*`, which are authorized by key shares instead of
+    tokens. `sys/rotate/root/*` and `sys/rotate/recovery/*` remain available."""
     disable_unauthed_generate_root_endpoints: bool = directive(FLAG, False)
-    """do not serve `sys/generate-root/*`; `sys/generate-root-token/*` remains"""
+    """If true, disables `sys/generate-root/*`. `sys/generate-root-token/*` remains available."""
     disable_replication_status_endpoints: bool = directive(FLAG, False)
-    """do not serve `sys/replication/status`, which only says that there is no replication"""
+    """If true, disables `sys/replication/status`, which only reports that replication is not enabled."""
     unauthenticated_metrics_access: bool = directive(FLAG, False, "telemetry.unauthenticated_metrics_access")
-    """serve `sys/metrics` without a token, and while sealed"""
+    """If true, `sys/metrics` is available without a token, even while the server is sealed."""
     metrics_only: bool = directive(FLAG, False, "telemetry.metrics_only")
-    """the same as `role = "metrics_only"`"""
+    """Equivalent to `role = "metrics_only"`."""
     metrics_path: str = directive(TEXT, "", "telemetry.metrics_path", example='"/metrics"')
-    """another path for `/v1/sys/metrics`, on a listener that serves metrics only"""
+    """Alternative path for `/v1/sys/metrics` on a metrics-only listener."""
     disallow_metrics: bool = directive(FLAG, False, "telemetry.disallow_metrics")
-    """do not serve `sys/metrics`"""
+    """If true, the listener does not serve `sys/metrics`."""
     unauthenticated_pprof_access: bool = directive(FLAG, False, "profiling.unauthenticated_pprof_access")
-    """the same for `sys/pprof/*`"""
+    """If true, `sys/pprof/*` is available without a token, even while the server is sealed."""
     unauthenticated_in_flight_requests_access: bool = directive(
         FLAG, False, "inflight_requests_logging.unauthenticated_in_flight_requests_access"
     )
-    """the same for `sys/in-flight-req`"""
+    """If true, `sys/in-flight-req` is available without a token, even while the server is sealed."""
 
     socket_mode: int = directive(OCTAL, 0o600, example='"0660"')
-    """mode of a unix socket, in octal digits"""
+    """Permissions of the Unix socket, in octal."""
     socket_user: str = directive(TEXT, "", example='"caveau"')
-    """its owner, by name or number"""
+    """Owner of the Unix socket, as a user name or UID."""
     socket_group: str = directive(TEXT, "", example='"www-data"')
-    """its group, by name or number"""
+    """Group of the Unix socket, as a group name or GID."""
 
     @property
     def scheme(self) -> str:

@@ -57,7 +57,7 @@ def decode_each(
 def _find_files(paths: tuple[str, ...], check_permissions: bool) -> Iterable[Path]:
     """Yield each configuration file once, in the given order. Files in a directory are sorted by name."""
     if "" in paths:  # not the current directory
-        raise ConfigError("-config is empty: name a file or a directory")
+        raise ConfigError("-config is empty: specify a file or a directory")
     seen: set[Path] = set()
     for path in map(Path, paths):
         files = [path]
@@ -66,7 +66,7 @@ def _find_files(paths: tuple[str, ...], check_permissions: bool) -> Iterable[Pat
                 _check_permissions(path)
             files = sorted(filter(_is_configuration, path.iterdir()))
             if not files:
-                raise ConfigError(f"{path}: the directory holds no .hcl or .json file")
+                raise ConfigError(f"{path}: the directory contains no .hcl or .json file")
         for file in files:
             if (real := file.resolve()) not in seen:
                 seen.add(real)
@@ -87,7 +87,7 @@ def _read_file(file: Path, check_permissions: bool) -> str:
     except FileNotFoundError:
         raise ConfigError(f"{file}: no such file; -config takes a file or a directory") from None
     except UnicodeDecodeError:
-        raise ConfigError(f"{file}: is neither UTF-8 nor UTF-16 text with a byte order mark") from None
+        raise ConfigError(f"{file}: the file must be UTF-8, or UTF-16 with a byte order mark") from None
     except OSError as error:
         raise ConfigError(f"{file}: cannot be read: {error.strerror}") from None
 
@@ -96,9 +96,9 @@ def _check_permissions(path: Path) -> None:
     """Raise ConfigError unless only root and this user can modify ``path`` (VAULT_ENABLE_FILE_PERMISSIONS_CHECK)."""
     info = path.stat()
     if info.st_uid not in (0, os.getuid()):
-        raise ConfigError(f"{path}: belongs to user {info.st_uid}; let it belong to root or to the server's user")
+        raise ConfigError(f"{path}: belongs to user {info.st_uid}, but must be owned by root or by the server's user")
     if info.st_mode & (stat.S_IWGRP | stat.S_IWOTH):
-        raise ConfigError(f"{path}: group or others may write to it; run: chmod go-w {path}")
+        raise ConfigError(f"{path}: writable by group or others; run: chmod go-w {path}")
 
 
 def _merge_documents(documents: list[dict[str, Any]], sources: tuple[str, ...]) -> ServerConfig:
@@ -235,9 +235,9 @@ def check(config: ServerConfig, *, check_addresses: bool = True) -> ServerConfig
     problems += _seal_problems(config)
     if config.first_requests and not any(seal.is_auto_unseal for seal in config.active_seals):
         origin = config.first_requests[0].origin
-        problems.append(f"{origin}: initialize needs a seal that opens by itself, such as static or transit")
+        problems.append(f'{origin}: initialize requires auto-unseal, such as seal "static" or "transit"')
     if len({(request.block, request.name) for request in config.first_requests}) < len(config.first_requests):
-        problems.append(f"{source}: two requests of initialize blocks have one name")
+        problems.append(f"{source}: two requests in initialize blocks have the same name")
     for unknown in set(config.asked_again) - {request.path for request in config.first_requests}:
         problems.append(f"-initialize-again={unknown}: the initialize blocks have no such request")
     problems += _audit_problems(config)
@@ -253,18 +253,21 @@ def check(config: ServerConfig, *, check_addresses: bool = True) -> ServerConfig
 def _seal_problems(config: ServerConfig) -> Iterable[str]:
     active = config.active_seals
     if len(active) > 1 and not all(seal.is_auto_unseal for seal in active):
-        yield f'{active[1].origin}: seal "shamir" stands alone: set disabled = "true" in the others, or leave it out'
+        yield (
+            f'{active[1].origin}: seal "shamir" cannot be combined with other seals: remove it, or set '
+            'disabled = "true" in the others'
+        )
     names = [seal.name or seal.type for seal in active]
     for seal, name in zip(active, names, strict=True):
         if names.count(name) > 1:
-            yield f"{seal.origin}: two seals are called {name!r}: give each a name"
+            yield f"{seal.origin}: two seals are named {name!r}: give each a unique name"
     if len(config.seals) > 1 and not active and not config.has_peer_unseal:
-        yield f"{config.seals[0].origin}: every seal is disabled: leave one active"
+        yield f"{config.seals[0].origin}: every seal is disabled: enable at least one"
     for peer in config.seals:
         if peer.type == PEER and (config.storage is None or config.storage.type != "raft"):
-            yield f'{peer.origin}: seal "peer" needs storage "raft": members of a cluster open each other'
+            yield (f'{peer.origin}: seal "peer" needs storage "raft", because the nodes of a cluster unseal each other')
         if peer.type == PEER and peer.options:
-            yield f'{peer.origin}: seal "peer" has no setting {", ".join(sorted(peer.options))}'
+            yield f'{peer.origin}: seal "peer" does not support {", ".join(sorted(peer.options))}'
 
 
 def unresolved_templates(config: ServerConfig) -> Iterable[str]:
@@ -286,7 +289,7 @@ def _audit_problems(config: ServerConfig) -> Iterable[str]:
         if not path:
             yield f"{audit.origin}: the path of an audit device is empty"
         elif path in seen:
-            yield f"{audit.origin}: an audit device at {path} is declared already, at {seen[path]}"
+            yield f"{audit.origin}: an audit device at {path} is already declared at {seen[path]}"
         seen[path] = audit.origin
 
 
@@ -294,7 +297,7 @@ def listener_problems(listener: ListenerConfig) -> Iterable[str]:
     """Yield an error for each missing or contradictory setting of a listener."""
     if listener.type == "unix":
         if not listener.address:
-            yield "a unix listener needs an address, the path of its socket"
+            yield "a unix listener needs an address: set it to the socket path"
         return
     for name in ("address", "cluster_address"):
         text = getattr(listener, name)
@@ -305,17 +308,20 @@ def listener_problems(listener: ListenerConfig) -> Iterable[str]:
     if listener.proxy_protocol_behavior not in ("", "use_always") and not listener.proxy_protocol_authorized_addrs:
         yield f"proxy_protocol_behavior = {listener.proxy_protocol_behavior} needs proxy_protocol_authorized_addrs"
     if listener.x_forwarded_for_client_cert_header and not listener.x_forwarded_for_authorized_addrs:
-        yield "x_forwarded_for_client_cert_header needs x_forwarded_for_authorized_addrs: who may send it?"
+        yield (
+            "x_forwarded_for_client_cert_header needs x_forwarded_for_authorized_addrs, which lists the "
+            "proxies that may send the header"
+        )
     if listener.tls_disable:
         return
     yield from acme.problems(listener)
     missing = [name for name in ("tls_cert_file", "tls_key_file") if not getattr(listener, name)]
     if missing and not listener.tls_acme_domains:
-        yield f"{' and '.join(missing)} must be set, or tls_disable = true to speak plain HTTP"
+        yield f"{' and '.join(missing)} must be set, or tls_disable = true to use plain HTTP"
     if listener.tls_disable_client_certs and listener.tls_require_and_verify_client_cert:
-        yield "tls_disable_client_certs and tls_require_and_verify_client_cert contradict each other"
+        yield "tls_disable_client_certs and tls_require_and_verify_client_cert are mutually exclusive"
     if listener.tls_max_version < "tls12":
-        yield f"tls_max_version {listener.tls_max_version} is insecure and not offered: use tls12 or tls13"
+        yield f"tls_max_version {listener.tls_max_version} is insecure and not supported: use tls12 or tls13"
     elif listener.tls_min_version > listener.tls_max_version:
         yield f"tls_min_version {listener.tls_min_version} is above tls_max_version {listener.tls_max_version}"
 

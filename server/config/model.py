@@ -72,17 +72,17 @@ class AuditConfig:
     """An audit device. Its type and path are the labels of the block, unless the block contains them."""
 
     type: str = directive(TEXT, "", example='"file"')
-    """the type, if it does not stand next to `audit`"""
+    """Type of the audit device, if it is not given as a block label."""
     path: str = directive(TEXT, "", example='"main"')
-    """the path, if it does not stand next to `audit`"""
+    """Path of the audit device, if it is not given as a block label."""
     description: str = directive(TEXT, "", example='"for the auditors"')
-    """a description"""
+    """Human-readable description of the audit device."""
     local: bool = directive(FLAG, False)
-    """shown, but without effect"""
+    """Shown when audit devices are listed, but otherwise ignored."""
     options: Mapping[str, str] = directive(
         OPTIONS, EMPTY_MAPPING, secret=True, example='{ file_path = "/var/log/caveau/audit.log" }'
     )
-    """the [options](audit.md) of the device"""
+    """[Options](audit.md) of the audit device."""
     origin: str = field(default="", compare=False)
 
 
@@ -95,46 +95,46 @@ class UserLockoutConfig:
     """When a user is locked out after failed logins. See ``ServerConfig.user_lockout``."""
 
     lockout_threshold: int = directive(NATURAL, 5, example="10")
-    """number of failed logins in a row after which a user is locked out"""
+    """Number of consecutive failed logins after which a user is locked out."""
     lockout_duration: float = directive(SECONDS, 900.0, example='"1h"')
-    """how long a lockout lasts"""
+    """How long a user stays locked out."""
     lockout_counter_reset: float = directive(SECONDS, 900.0, example='"10m"')
-    """time without a failed login after which counting starts again"""
+    """Time without a failed login after which the failure counter is reset."""
     disable_lockout: bool = directive(FLAG, False)
-    """never lock out"""
+    """If true, users are never locked out."""
     is_final: bool = False  # whether tuning a mount cannot override ``disable_lockout``
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TelemetryConfig:
     usage_gauge_period: str = directive(PERIOD, "10m", example='"1h"')
-    """how often tokens, entities, and leases by expiry time are counted; `none`: never"""
+    """Interval at which the token, entity and lease expiration gauges are collected. `none` disables them."""
     maximum_gauge_cardinality: int = directive(NATURAL, 500, example="1000")
-    """maximum number of namespaces, and of expiry times of leases, that are counted separately"""
+    """Maximum number of namespaces, and of lease expiration buckets, that are reported separately."""
     disable_hostname: bool = directive(FLAG, False)
-    """omit the host's name from the names of gauges"""
+    """If true, gauge names do not include the hostname."""
     enable_hostname_label: bool = directive(FLAG, False)
-    """add the host's name to every series, as the label `host`"""
+    """If true, every series has a `host` label with the hostname."""
     metrics_prefix: str = directive(TEXT, "vault", example='"caveau"')
-    """prefix of every metric's name"""
+    """Prefix for all metric names."""
     lease_metrics_epsilon: float = directive(SECONDS, HOURS, example='"10m"')
-    """leases are counted by expiry time, rounded to a multiple of this; 0: not at all"""
+    """Width of the buckets in which leases are counted by expiration time. 0 disables these metrics."""
     num_lease_metrics_buckets: int = directive(NATURAL, 168, example="24")
-    """number of such multiples that are counted; 0: none"""
+    """Number of lease expiration buckets. 0 disables these metrics."""
     add_lease_metrics_namespace_labels: bool = directive(FLAG, False)
-    """count these leases separately for each namespace"""
+    """If true, the lease expiration metrics are reported per namespace."""
     add_mount_point_rollback_metrics: bool = directive(FLAG, False)
-    """*no effect yet*: `rollback.attempt` is always measured by mount"""
+    """Has *no effect yet*: `rollback.attempt` is always reported per mount."""
     filter_default: bool = directive(FLAG, True)
-    """include metrics that no entry of `prefix_filter` matches"""
+    """If true, metrics that match no `prefix_filter` rule are included."""
     prefix_filter: tuple[str, ...] = directive(STRINGS, (), example='["+vault.token", "-vault.expire"]')
-    """`+vault.token` includes metrics with this prefix, `-vault.expire` excludes them; the longest prefix
-    decides"""
+    """Rules that include (`+vault.token`) or exclude (`-vault.expire`) metrics by prefix. The longest matching prefix
+    wins."""
     prometheus_retention_time: float = directive(SECONDS, 24 * HOURS, example="0")
-    """0 turns metrics for Prometheus off; any other value has no effect: unused metrics are [kept for a
-    day](telemetry.md)"""
+    """0 disables Prometheus metrics. Other values are ignored: unused metrics are always [kept for a
+    day](telemetry.md)."""
     otlp_endpoint: str = directive(COLLECTOR, "", example='"http://127.0.0.1:4318"')
-    """URL of an OpenTelemetry collector that receives [traces](telemetry.md)"""
+    """URL of the OpenTelemetry collector to send [traces](telemetry.md) to."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -142,9 +142,10 @@ class RegistrationConfig:
     """The Kubernetes pod that the server labels with its state. Empty values are detected from inside the pod."""
 
     namespace: str = directive(TEXT, "", example='"vault"')
-    """the namespace of the pod; where unset, `VAULT_K8S_NAMESPACE` or that of its service account"""
+    """Kubernetes namespace of the pod. Defaults to `VAULT_K8S_NAMESPACE`, or else the namespace of the pod's service
+    account."""
     pod_name: str = directive(TEXT, "", example='"vault-0"')
-    """the name of the pod; where unset, `VAULT_K8S_POD_NAME` or the name of the host"""
+    """Name of the pod. Defaults to `VAULT_K8S_POD_NAME`, or else the hostname."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -152,13 +153,13 @@ class AnomalyDetectionConfig:
     """The thresholds for anomaly detection. Counts are per five minutes."""
 
     disabled: bool = directive(FLAG, False)
-    """do not look for unusual requests"""
+    """If true, anomaly detection is disabled."""
     learning_period: float = directive(SECONDS, 72 * HOURS, example='"7d"')
-    """how long a client must be known before its rate, its paths and its networks can be unusual"""
+    """How long a client is observed before its request rate, paths and networks can be reported as unusual."""
     min_requests: int = directive(NATURAL, 100, example="500")
-    """a client with fewer requests in five minutes has no unusual rate"""
+    """Minimum number of requests in five minutes before a client's request rate can be reported as unusual."""
     min_refusals: int = directive(NATURAL, 20, example="50")
-    """a client with fewer refused requests in five minutes has no unusual number of them"""
+    """Minimum number of denied requests in five minutes before a client's denials can be reported as unusual."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -167,20 +168,21 @@ class ApplyConfig:
 
     path: str
     mode: str = directive(choice("mend", "report"), "mend", example='"report"')
-    """`mend` changes the server as the files say, and `report` only shows how it differs"""
+    """`mend` reconciles the server with the files. `report` only reports drift."""
     interval: float = directive(SECONDS, 300.0, example='"1m"')
-    """time between two comparisons while the files do not change"""
+    """Interval between drift checks while the files are unchanged."""
     delete_after: float = directive(SECONDS, HOURS, example='"1d"')
-    """how long something with data in it must be [missing](apply.md#what-is-missing-in-the-folder) in the files
-    before it is deleted"""
+    """How long an object that holds data must be [missing](apply.md#what-is-missing-in-the-folder) from the files
+    before it is deleted."""
     delete_at_most: int = directive(NATURAL, 10, example="3")
-    """while more objects than this are missing, none is deleted"""
+    """Maximum number of objects to delete automatically. If more objects are missing from the files, none are
+    deleted."""
     namespace: str = directive(TEXT, "", example='"team"')
-    """the [namespace](namespaces.md) that the files describe"""
+    """[Namespace](namespaces.md) that the files are applied to."""
     variables: Mapping[str, str] = directive(OPTIONS, EMPTY_MAPPING, secret=True, example='{ domain = "example.org" }')
-    """values of variables in the files"""
+    """Values for the variables in the files."""
     variable_files: tuple[str, ...] = directive(STRINGS, (), example='["secrets.yaml"]')
-    """files with such values, which can be encrypted with SOPS"""
+    """Files that contain variable values. They can be encrypted with SOPS."""
     origin: str = field(default="", compare=False)
 
 
@@ -208,97 +210,101 @@ class ServerConfig:
     anomaly_detection: AnomalyDetectionConfig = AnomalyDetectionConfig()
 
     api_addr: str = directive(ADDRESS, "", example='"https://vault.example.org:8200"')
-    """URL that the server gives to clients; where unset, that of the first listener"""
+    """URL that the server advertises to clients. Defaults to the URL of the first listener."""
     cluster_addr: str = directive(ADDRESS, "", example='"https://10.0.0.1:8201"')
-    """URL at which other nodes of a [cluster](cluster.md) reach this one; where unset, the host of `api_addr` with
-    the port of `cluster_address`"""
+    """URL that the server advertises to the other nodes of a [cluster](cluster.md). Defaults to the host of `api_addr`
+    with the port of `cluster_address`."""
     cluster_name: str = directive(TEXT, "", example='"home"')
-    """name of the cluster, set at initialization; random where unset"""
+    """Name of the cluster, which is set at initialization. Defaults to a random name."""
     disable_clustering: bool = directive(FLAG, False)
-    """accept no connections from other nodes"""
+    """If true, the server accepts no connections from other nodes."""
     disable_standby_reads: bool = directive(ANY_FLAG, False)
-    """on a standby of a [cluster](cluster.md#reads-and-writes-on-standbys), forward reads too"""
+    """If true, a [standby node](cluster.md#reads-and-writes-on-standbys) forwards reads to the active node, as it does
+    writes."""
 
     default_lease_ttl: float = directive(MAX_SECONDS, 768 * HOURS, example='"24h"')
-    """lifetime of tokens and leases that have no setting of their own"""
+    """Default TTL of tokens and leases."""
     max_lease_ttl: float = directive(MAX_SECONDS, 768 * HOURS, example='"90d"')
-    """longest lifetime, including renewals"""
+    """Maximum TTL of tokens and leases, including renewals."""
     default_max_request_duration: float = directive(MAX_SECONDS, 90.0, example='"45s"')
-    """time limit for a request, unless its listener sets one"""
+    """Request timeout for listeners that do not set `max_request_duration`."""
     keep_deleted_for: float = directive(SECONDS, 0.0, example='"30d"')
-    """how long disabled mounts and deleted secrets can be [restored](kv.md#restore-a-deleted-secret)"""
+    """How long disabled mounts and deleted secrets can be [restored](kv.md#restore-a-deleted-secret)."""
     max_total_request_size: int = directive(POSITIVE_BYTES, 0, example='"256MiB"')
-    """maximum size of [all request bodies together](limits.md#how-much-memory-request-bodies-may-take), in bytes;
-    0: an eighth of the memory, at most 512 MiB"""
+    """Maximum [combined size of all request bodies](limits.md#how-much-memory-request-bodies-may-take) in memory, in
+    bytes. 0 means one eighth of the memory, up to 512 MiB."""
 
     log_level: str = directive(LOG_LEVEL, "", example='"debug"', reloads=True)
-    """trace, debug, info (the level where unset), warn or error"""
+    """Log level: `trace`, `debug`, `info`, `warn` or `error`. Defaults to `info`."""
     log_format: str = directive(LOG_FORMAT, "standard", example='"json"')
-    """standard or json"""
+    """Log format: `standard` or `json`."""
     log_file: str = directive(TEXT, "", example='"/var/log/caveau/caveau.log"')
-    """file to which the log is written, in addition to standard error"""
+    """File to write the log to, in addition to standard error."""
     log_rotate_duration: float = directive(SECONDS, 24 * HOURS, example='"7d"')
-    """age at which the log file is rotated"""
+    """Age at which the log file is rotated."""
     log_rotate_bytes: int = directive(POSITIVE_BYTES, 0, example='"10MB"')
-    """size at which the log file is rotated; 0: never"""
+    """Size at which the log file is rotated. 0 disables rotation by size."""
     log_rotate_max_files: int = directive(INTEGER, 0, example="5")
-    """number of rotated files to keep; 0: all, below zero: none"""
+    """Number of rotated log files to keep. 0 keeps all of them, and a negative value keeps none."""
     log_requests_level: str = directive(
         choice("off", "trace", "debug", "info", "warn", "error", **{"": "off"}), "off", example='"info"', reloads=True
     )
-    """log each completed request at this level: id, method, path, status, time, address"""
+    """Level at which each completed request is logged, with its ID, method, path, status, duration and client
+    address."""
 
     pid_file: str = directive(TEXT, "", example='"/run/caveau/caveau.pid"')
-    """file that holds the process id while the server runs"""
+    """File that holds the process ID (PID) while the server is running."""
     pid_file_mode: int = directive(OCTAL, 0o644, example='"0640"')
-    """mode of that file, in octal digits"""
+    """Permissions of the PID file, in octal."""
     plugin_directory: str = directive(TEXT, "", example='"/etc/vault/plugins"')
-    """folder with [programs made for Vault](vault-plugins.md), which can be registered as plugins"""
+    """Directory from which [external plugins](vault-plugins.md) can be registered."""
     plugin_file_uid: int = directive(NATURAL, 0, example="1001")
-    """owner of that folder and its programs, if it is not the server's user; checked with
-    `VAULT_ENABLE_FILE_PERMISSIONS_CHECK=true`"""
+    """UID that owns the plugin directory and binaries, if it is not the server's user. Checked only if
+    `VAULT_ENABLE_FILE_PERMISSIONS_CHECK=true`."""
     plugin_file_permissions: int = directive(OCTAL, 0, example='"0775"')
-    """mode of that folder and its programs, if others than their owner may change them; checked with the same
-    variable"""
+    """Permissions of the plugin directory and binaries, if users other than the owner can write to them. Checked only
+    if `VAULT_ENABLE_FILE_PERMISSIONS_CHECK=true`."""
     namespace_files_directory: str = directive(TEXT, "", example='"/etc/caveau/shared"')
-    """folder with files of this server, such as CA certificates, that mounts in all
-    [namespaces](namespaces.md#files-of-the-server) may use"""
+    """Directory of server files, such as CA certificates, that mounts in any
+    [namespace](namespaces.md#files-of-the-server) may use."""
 
     ui: bool = directive(ANY_FLAG, False)
-    """serve the [web page](web.md), and the one on which users log in to [applications](oidc.md); a dev server
-    always does"""
+    """If true, the server serves the [web UI](web.md) and the login page of the [OIDC provider](oidc.md). Always
+    enabled in dev mode."""
     disable_cache: bool = directive(ANY_FLAG, False)
-    """decrypt an entry every time it is read"""
+    """If true, the read cache is disabled, and entries are decrypted on every read."""
     cache_size: int = directive(NATURAL, 131072, example="262144")
-    """size of the cache of decrypted entries, in units of 128 bytes (16 MiB by default)"""
+    """Size of the cache of decrypted entries, in units of 128 bytes. The default equals 16 MiB."""
     worker_processes: int = directive(NATURAL, 0, example="1")
-    """additional processes that answer requests: [Worker processes](server.md#worker-processes)"""
+    """Number of additional [worker processes](server.md#worker-processes) that handle requests."""
     raw_storage_endpoint: bool = directive(ANY_FLAG, False)
-    """serve `sys/raw`, which reads and writes every entry behind the barrier, for repairs; always with `-dev`"""
+    """If true, enables `sys/raw`, which can read and write any entry behind the barrier for repairs. Always enabled in
+    dev mode."""
     introspection_endpoint: bool = directive(ANY_FLAG, False)
-    """serve `sys/internal/inspect/router/...`; always with `-dev`"""
+    """If true, enables `sys/internal/inspect/router/...`. Always enabled in dev mode."""
     enable_response_header_hostname: bool = directive(ANY_FLAG, False)
-    """add the host's name to every answer, in the header `X-Vault-Hostname`"""
+    """If true, every response includes the hostname in the `X-Vault-Hostname` header."""
     enable_response_header_raft_node_id: bool = directive(ANY_FLAG, False)
-    """add the id of the [cluster](cluster.md) node to every answer, in the header `X-Vault-Raft-Node-Id`"""
+    """If true, every response includes the [Raft](cluster.md) node ID in the `X-Vault-Raft-Node-Id` header."""
     # Allowed by default, as in Vault. OpenBao denies it by default.
     unsafe_allow_api_audit_creation: bool = directive(FLAG, True)
-    """allow `sys/audit` to enable [audit devices](audit.md); if false, only this file can"""
+    """If true, [audit devices](audit.md) can be enabled through `sys/audit`. If false, they can only be declared in the
+    configuration file."""
     allow_audit_log_prefixing: bool = directive(ANY_FLAG, False)
-    """allow the option `prefix` for audit devices"""
+    """If true, audit devices may use the `prefix` option."""
     unsafe_cross_namespace_identity: bool = directive(ANY_FLAG, False)
-    """*no effect yet*: entities and groups stay in their namespace"""
+    """Has *no effect yet*: entities and groups are always restricted to their namespace."""
     namespaces_with_server_credentials: tuple[str, ...] = directive(STRINGS, (), example='["team", "ops/eu"]')
-    """[namespaces](namespaces.md#credentials-for-clouds) whose mounts may use the server's own credentials for
-    clouds, and external plugins, such as `["team"]`; `"*"` for all"""
+    """[Namespaces](namespaces.md#credentials-for-clouds) whose mounts may use external plugins and the server's own
+    cloud credentials. `"*"` allows all namespaces."""
     plugins_for_all_namespaces: tuple[str, ...] = directive(STRINGS, (), example='["kerberos"]')
-    """names of [external plugins](vault-plugins.md#namespaces) that every namespace may use"""
+    """Names of the [external plugins](vault-plugins.md#namespaces) that every namespace may use."""
     # Vault 2 requires a token by default. Like older versions, Caveau requires none unless this is set.
     enable_unauthenticated_access: tuple[str, ...] | None = directive(
         STRINGS, None, example='["generate-root"]', reloads=True
     )
-    """what [key shares authorize without a token](seal.md#with-or-without-a-token): `"rekey"`, `"generate-root"`,
-    both where unset, or nothing: `[]`"""
+    """Operations that [require only key shares and no token](seal.md#with-or-without-a-token): `"rekey"` and
+    `"generate-root"`. Defaults to both. Set `[]` to always require a token."""
 
     @property
     def active_seals(self) -> tuple[SealConfig, ...]:

@@ -49,9 +49,9 @@ def render(text: str, places: InterfaceAddresses | None = None) -> str:
             continue
         value = _evaluate(node, addresses)
         if not isinstance(value, str):
-            raise ValueError(f'{node.source} gives no text: let it end with | attr "address"')
+            raise ValueError(f'{node.source} does not produce a string: end it with | attr "address"')
         if " " in value:
-            raise ValueError(f"{node.source} gives {value}: choose one of them")
+            raise ValueError(f"{node.source} produces several addresses ({value}): select one of them")
         if ":" in value and not rendered.endswith("["):
             value = f"[{value}]"  # an IPv6 address needs brackets before a port and in a URL
         rendered += value or node.source
@@ -107,7 +107,7 @@ def _parse(text: str) -> list[nodes.Text | nodes.Action]:
     if tree.definitions or len(body) != len(tree.nodes):
         raise _not_a_pipeline(text)
     if any(isinstance(node, nodes.Text) and "{{" in node.text for node in body):
-        raise ValueError("a template has no end: }} is missing")
+        raise ValueError("unterminated template: }} is missing")
     return body
 
 
@@ -142,12 +142,14 @@ def _operand_text(operand: nodes.Expression, action: nodes.Action) -> str:
 
 
 def _not_a_pipeline(source: str) -> ValueError:
-    return ValueError(f"{source.strip()[:128]!r} is no chain of functions")
+    return ValueError(f"{source.strip()[:128]!r} is not a pipeline of functions")
 
 
 def _unknown_function(name: str, *, is_first: bool) -> ValueError:
     known_names = ", ".join(_SOURCES if is_first else _STEPS)
-    return ValueError(f"{name[:64]!r} is no function to {'begin' if is_first else 'go on'} with: {known_names}")
+    return ValueError(
+        f"{name[:64]!r} is not a function that can {'start' if is_first else 'continue'} a pipeline: use {known_names}"
+    )
 
 
 def _shorthand(pipeline: str) -> Callable[..., InterfaceAddresses | str]:
@@ -243,8 +245,8 @@ def _matches(place: InterfaceAddress, selector: str, pattern: str) -> bool:
             case "flag" | "flags":
                 return _has_flags(place, alternatives)
     except (KeyError, ValueError):
-        raise ValueError(f"{pattern[:64]!r} is nothing to choose by {selector}") from None
-    raise ValueError(f"there is nothing to choose by {selector[:64]!r}")
+        raise ValueError(f"{pattern[:64]!r} is not a valid value for the selector {selector}") from None
+    raise ValueError(f"unknown selector {selector[:64]!r}")
 
 
 @lru_cache(maxsize=32)  # so that the warning is not repeated for every address
@@ -291,7 +293,7 @@ def _sorted(places: InterfaceAddresses, orders: str) -> InterfaceAddresses:
     for order in reversed(orders.lower().split(",")):
         name = order.strip().lstrip("+-")
         if name not in _SORT_KEYS:
-            raise ValueError(f"there is no order by {name[:64]!r}: use {', '.join(_SORT_KEYS)}")
+            raise ValueError(f"unknown sort key {name[:64]!r}: use {', '.join(_SORT_KEYS)}")
         places = sorted(places, key=_SORT_KEYS[name], reverse=order.strip().startswith("-"))
         if name in ("address", "size"):  # IPv4 and IPv6 addresses are not comparable by these
             places = sorted(places, key=_SORT_KEYS["type"])
@@ -312,7 +314,7 @@ _ATTRIBUTES: Final[dict[str, Callable[[InterfaceAddress], str]]] = {
 def _attribute_values(places: InterfaceAddresses, attribute: str) -> list[str]:
     """Return an attribute of each address as text. Raises ValueError for an unknown attribute."""
     if attribute.lower() not in _ATTRIBUTES:
-        raise ValueError(f"an address has no {attribute[:64]!r}: use {', '.join(_ATTRIBUTES)}")
+        raise ValueError(f"unknown address attribute {attribute[:64]!r}: use {', '.join(_ATTRIBUTES)}")
     return [_ATTRIBUTES[attribute.lower()](place) for place in places]
 
 
@@ -320,7 +322,7 @@ def _parse_int(text: str) -> int:
     try:
         return int(text)
     except ValueError:
-        raise ValueError(f"{text[:64]!r} is no number") from None
+        raise ValueError(f"{text[:64]!r} is not a number") from None
 
 
 _STEPS: Final[dict[str, tuple[int, Callable[..., InterfaceAddresses | str]]]] = {

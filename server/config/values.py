@@ -82,7 +82,7 @@ def _collector(raw: Value) -> str:
     """Validate the URL of an OpenTelemetry collector."""
     text = _text(raw)
     if text and not re.match(r"https?://[^/]", text):
-        raise ValueError("write the URL of a collector, such as http://127.0.0.1:4318")
+        raise ValueError("expected the URL of a collector, such as http://127.0.0.1:4318")
     return text
 
 
@@ -113,7 +113,7 @@ def _networks(raw: Value) -> tuple[Network, ...]:
     try:
         return tuple(ipaddress.ip_network(_without_port(text), strict=False) for text in _strings(raw))
     except ValueError as error:
-        raise ValueError(f"{error}: write addresses or CIDR ranges such as 10.0.0.0/8") from None
+        raise ValueError(f"{error}: expected IP addresses or CIDR ranges, such as 10.0.0.0/8") from None
 
 
 _TLS_VERSION = re.compile(r"(?:tls)?v?1[._]?([0-3])")
@@ -155,7 +155,7 @@ def _cert_decoders(raw: Value) -> tuple[str, ...]:
 def _octal(raw: Value) -> int:
     text = f"{raw:o}" if isinstance(raw, Octal) else _text(raw)
     if not re.fullmatch(r"0?o?[0-7]{1,4}", text):
-        raise ValueError('write the mode as octal digits, such as "0600"')
+        raise ValueError('expected an octal file mode, such as "0600"')
     return int(text.lstrip("0o") or "0", 8)
 
 
@@ -218,26 +218,26 @@ def _response_headers(raw: Value) -> Headers:
     for status, headers in table.items():
         if not _STATUS.fullmatch(status):
             raise ValueError(
-                f'{status[:32]!r} is no status: use "default", a class such as "2xx" or a code such as "204"'
+                f'{status[:32]!r} is not an HTTP status: use "default", a class such as "2xx" or a code such as "204"'
             )
         if isinstance(headers, list) and len(headers) == 1:
             headers = headers[0]
         if not isinstance(headers, dict):
-            raise ValueError(f"{status!r} must hold header names with their values")
+            raise ValueError(f"{status!r} must be a map of header names to values")
         result[status] = MappingProxyType({_header_name(name): _header_value(v) for name, v in headers.items()})
     return MappingProxyType(result)
 
 
 def _header_name(name: str) -> str:
     if not _HEADER.fullmatch(name):
-        raise ValueError(f"{name[:64]!r} is no HTTP header name")
+        raise ValueError(f"{name[:64]!r} is not a valid HTTP header name")
     return name
 
 
 def _header_value(raw: Any) -> str:
     value = "; ".join(_text(item) for item in (raw if isinstance(raw, list) else [raw]))
     if re.search(r"[\x00-\x08\x0a-\x1f\x7f]", value):
-        raise ValueError("a header value cannot hold control characters")
+        raise ValueError("a header value cannot contain control characters")
     return value
 
 
@@ -268,7 +268,7 @@ def split_address(text: str) -> tuple[str, int]:
     """Return host and port. The host ``""`` means every address, IPv4 and IPv6. Raises ValueError."""
     form = _ADDRESS_PATTERN.fullmatch(text)
     if form is None:
-        raise ValueError(f"{text[:64]!r} is no address: write HOST:PORT, and an IPv6 address as [ADDRESS]:PORT")
+        raise ValueError(f"{text[:64]!r} is not a valid address: use HOST:PORT, or [ADDRESS]:PORT for IPv6")
     port = int(form["port"] or DEFAULT_PORT)
     if port > 65535:
         raise ValueError(f"port {port} is out of range")

@@ -18,7 +18,7 @@ _EXPIRY_WARNING_PERIOD = timedelta(days=30)
 def check(result: Check, listener: ListenerConfig, now: datetime | None = None) -> None:
     """Check a listener's certificate chain, names and key file permissions, and record the findings in ``result``."""
     if listener.tls_acme_domains and not Path(listener.tls_cert_file).exists():
-        result.message = "The server gets a certificate when it runs."
+        result.message = "The server obtains its certificate through ACME when it runs."
         return
     try:
         server_context(listener)
@@ -42,7 +42,7 @@ def check(result: Check, listener: ListenerConfig, now: datetime | None = None) 
         result.add("Check Names", WARNING, "The certificate has no subjectAltName.", advice)
     mode = Path(listener.tls_key_file).stat().st_mode
     if mode & (stat.S_IRWXO | stat.S_IWGRP):
-        message = f"{listener.tls_key_file} is accessible for other users: {stat.filemode(mode)}."
+        message = f"{listener.tls_key_file} is accessible to other users: {stat.filemode(mode)}."
         result.add("Check Key Permissions", WARNING, message, f"Run: chmod 600 {listener.tls_key_file}")
 
 
@@ -55,9 +55,16 @@ def _check_validity(
     if now < begin:
         result.add("Check Validity", ERROR, f"{label} {subject} is not valid before {begin:%Y-%m-%d %H:%M} UTC.")
     elif now > end:
-        result.add("Check Validity", ERROR, f"{label} {subject} has expired on {end:%Y-%m-%d %H:%M} UTC.", "Renew it.")
+        result.add(
+            "Check Validity", ERROR, f"{label} {subject} expired on {end:%Y-%m-%d %H:%M} UTC.", "Renew the certificate."
+        )
     elif end - now < warning_period:
-        result.add("Check Validity", WARNING, f"{label} {subject} expires in {(end - now).days} days.", "Renew it.")
+        result.add(
+            "Check Validity",
+            WARNING,
+            f"{label} {subject} expires in {(end - now).days} days.",
+            "Renew the certificate.",
+        )
     else:
         result.add("Check Validity", message=f"{label} {subject} is valid until {end:%Y-%m-%d}.")
 

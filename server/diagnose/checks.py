@@ -56,7 +56,7 @@ def run(paths: Collection[str], skip: Collection[str] = (), *, thorough: bool = 
         return root
     _check_telemetry(root.add("Check Telemetry"), config)
     if "storage" in skip:
-        root.add("Check Storage", SKIPPED, "as told by -skip")
+        root.add("Check Storage", SKIPPED, "skipped with -skip")
     else:
         storage.check(root.add("Check Storage"), config)
     _check_seal(root, config, skip)
@@ -68,7 +68,7 @@ def run(paths: Collection[str], skip: Collection[str] = (), *, thorough: bool = 
         _check_declarative_config(root.add(f"Check Files in {apply_config.path}"), apply_config)
     _check_redirect_address(root, config)
     if "listener" in skip:
-        root.add("Start Listeners", SKIPPED, "as told by -skip")
+        root.add("Start Listeners", SKIPPED, "skipped with -skip")
     else:
         _check_listeners(root.add("Start Listeners"), config)
     return root
@@ -79,7 +79,7 @@ def _check_system(result: Check) -> None:
     result.add("Check Versions", message=f"Python {platform.python_version()}, {ssl.OPENSSL_VERSION}.")
     _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
     if hard_limit != resource.RLIM_INFINITY and hard_limit < _MIN_OPEN_FILES:
-        advice = "Raise it: LimitNOFILE of the systemd unit, or nofile in limits.conf."
+        advice = "Raise the limit with LimitNOFILE in the systemd unit, or nofile in limits.conf."
         result.add("Check Open File Limits", WARNING, f"Open file limits are set to {hard_limit}.", advice)
     else:
         limit_text = "unlimited" if hard_limit == resource.RLIM_INFINITY else hard_limit
@@ -109,7 +109,7 @@ def _check_telemetry(result: Check, config: ServerConfig) -> None:
         result.status, result.message = WARNING, "prometheus_retention_time is 0: metrics are served as JSON only."
         result.advice = "Remove this setting if you use Prometheus."
     else:
-        result.message = "Metrics are served at sys/metrics, as JSON and for Prometheus."
+        result.message = "Metrics are served at sys/metrics, in JSON and Prometheus formats."
     try:
         if (traces := tracing(config)) is not None:
             traces.close()
@@ -128,7 +128,7 @@ def _check_declarative_config(result: Check, config: ApplyConfig) -> None:
     except ConfigFilesError as error:
         result.status, result.message = ERROR, str(error)
     else:
-        result.message = "They are valid."
+        result.message = "The files are valid."
 
 
 def _check_plugins(result: Check, config: ServerConfig) -> None:
@@ -139,7 +139,7 @@ def _check_plugins(result: Check, config: ServerConfig) -> None:
     except InvalidRequest as error:
         result.status, result.message = WARNING, str(error)
     else:
-        result.message = f"Programs in {directory} can be registered."
+        result.message = f"Plugins in {directory} can be registered."
 
 
 def _check_seal(root: Check, config: ServerConfig, skip: Collection[str]) -> None:
@@ -153,11 +153,11 @@ def _check_seal(root: Check, config: ServerConfig, skip: Collection[str]) -> Non
     root.add("Create Vault Server Configuration Seals", message=f"The seal is {seal.type}.")
     result = root.add("Check Autounseal Encryption")
     if "autounseal" in skip:
-        result.status, result.message = SKIPPED, "as told by -skip"
+        result.status, result.message = SKIPPED, "skipped with -skip"
     elif isinstance(seal, ShamirSeal):
         result.status, result.message = SKIPPED, "A server with a Shamir seal is unsealed manually."
     else:
-        advice = "Another seal can still unseal the server. Repair this one."
+        advice = "Another seal can still unseal the server, but this seal should be fixed."
         try:
             for name, reason in asyncio.run(_probe_seal(seal)).items():
                 result.add(f"Check Seal {name}", WARNING, reason, advice)
@@ -173,7 +173,7 @@ async def _probe_seal(seal: SealGroup) -> Mapping[str, str]:
     try:
         wrapped = await seal.wrap(_SEAL_TEST_VALUE)
         if await seal.unwrap(wrapped) != _SEAL_TEST_VALUE:
-            raise StoreError("The seal does not decrypt what it has encrypted.")
+            raise StoreError("The seal failed to decrypt a test value that it had encrypted.")
         return (await seal.check_health(wrapped)).failures
     finally:
         await seal.close()
@@ -232,9 +232,9 @@ def _check_bindable(result: Check, name: str, listener: ListenerConfig) -> None:
     try:
         probe.bind()
     except ConfigError as error:
-        advice = "Is the server running? Then use -skip=listener." if "already in use" in str(error) else ""
+        advice = "If the server is already running, use -skip=listener." if "already in use" in str(error) else ""
         result.add(name, ERROR, str(error), advice)
     else:
-        result.add(name, message=f"{listener.type} {listener.address} is free.")
+        result.add(name, message=f"{listener.type} {listener.address} is available.")
     finally:
         probe.close()

@@ -38,7 +38,7 @@ def check(result: Check, config: ServerConfig) -> None:
         result.add("Create Storage Backend", ERROR, str(error))
         return
     assert config.storage is not None
-    result.add("Create Storage Backend", message=f"The store is {config.storage.type}.")
+    result.add("Create Storage Backend", message=f"The storage backend is {config.storage.type}.")
     path = config.storage.options.get("path")
     file = physical.file if isinstance(physical, SqliteStore) else None
     try:
@@ -81,7 +81,7 @@ def _check_directory(result: Check, path: Path, file: Path | None) -> bool:
     """
     directory = file.parent if file else path
     if not directory.is_dir():
-        advice = "The server creates it, if it has permission."
+        advice = "The server creates the directory if it has permission to do so."
         result.add("Check Storage Directory", WARNING, f"{directory} does not exist yet.", advice)
         return False
     owner = directory.stat().st_uid
@@ -105,12 +105,13 @@ def _check_directory(result: Check, path: Path, file: Path | None) -> bool:
         return False
     if state := max(directory.glob("state-*.sqlite3"), default=None):
         result.add(
-            "Check Storage Access", message="The directory has a cluster node, whose log only the server can open."
+            "Check Storage Access",
+            message="The directory contains Raft data, and only the server can open the Raft log.",
         )
         _check_raft_state(result, state)
         return False
     if file is None or not file.exists():
-        result.add("Check Storage Access", message="There is no store yet. The server creates one.")
+        result.add("Check Storage Access", message="The store does not exist yet. The server will create it.")
         return False
     return True
 
@@ -148,7 +149,7 @@ def _rate_latency(seconds: float, operation: str) -> tuple[str, str, str]:
     """Return the status, message and advice for a measured latency."""
     message = f"{operation} took {seconds * 1000:.1f} ms (median of {_ROUNDS})."
     if seconds > _SLOW_SECONDS:
-        return WARNING, message, "Every write of the server waits for this: use a faster disk."
+        return WARNING, message, "This latency is added to every write. Use a faster disk."
     return OK, message, ""
 
 
@@ -156,7 +157,7 @@ def check_disk_usage(parent: Check, name: str, path: Path) -> None:
     """Add a check to ``parent`` that warns if the disk that holds ``path`` is nearly full."""
     usage = shutil.disk_usage(path)
     if usage.free < _MIN_FREE_BYTES or usage.free < usage.total * _MIN_FREE_FRACTION:
-        advice = "If the disk is full, the server refuses all writes. Free some space."
+        advice = "If the disk is full, the server rejects all writes. Free up disk space."
         message = f"{path} has {usage.free >> 20} MB left, {usage.free / usage.total:.0%} of the disk."
         parent.add(name, WARNING, message, advice)
     else:

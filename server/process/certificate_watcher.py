@@ -26,7 +26,7 @@ async def watch(listeners: Sequence[Listener], on_reloaded: Callable[[], None]) 
             try:
                 await listener.reload()
             except ConfigError as error:  # perhaps only one of the files has been replaced so far
-                _log.error("%s keeps its old certificate: %s", listener.url, error)
+                _log.error("%s failed to reload its certificate and keeps the old one: %s", listener.url, error)
             else:
-                _log.info("%s has a new certificate", listener.url)
+                _log.info("%s loaded a new certificate", listener.url)
                 on_reloaded()

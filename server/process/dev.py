@@ -84,7 +84,9 @@ def dev_config(config: ServerConfig, address: str, *, persist: Path | None, tls:
     store = config.storage or StorageConfig(type="inmem")
     if persist:
         if config.storage:
-            raise ConfigError(f"{config.storage.origin}: -dev-persist has its own store: remove the storage block")
+            raise ConfigError(
+                f"{config.storage.origin}: -dev-persist cannot be combined with a storage block: remove the block"
+            )
         store = StorageConfig(type="sqlite", options={"path": str(persist / _STORE_FILE)})
     telemetry = replace(config.telemetry, disable_hostname=True)
     return replace(
@@ -123,7 +125,8 @@ async def _initialize_or_unseal(core: Core, options: DevOptions) -> DevKeys | No
         if directory:
             if await core.seal.barrier.initialized():
                 raise ConfigError(
-                    f"{directory}: has data but no {_KEYS_FILE}; use another directory, or -dev-skip-init to unseal it"
+                    f"{directory}: contains data but no {_KEYS_FILE}; use another directory, or use "
+                    "-dev-skip-init and unseal manually"
                 )
             await asyncio.to_thread(_write_private, directory / _INIT_MARKER_FILE, {})
         keys = await _initialize(core, options)
@@ -140,7 +143,7 @@ async def _initialize_or_unseal(core: Core, options: DevOptions) -> DevKeys | No
             await core.seal.unseal_with_shares(decode_share(key))
             await asyncio.to_thread(_save_unseal_key, directory, decode_share(key))
             return replace(saved_keys, unseal_key=key)
-    _log.warning("%s has no key for this data: unseal it with 'caveau operator unseal'", directory / _KEYS_FILE)
+    _log.warning("%s has no unseal key for this data: unseal it with 'caveau operator unseal'", directory / _KEYS_FILE)
     return None
 
 
@@ -188,7 +191,7 @@ async def _seed(core: Core, token: str, options: DevOptions) -> None:
             await api.write(api_path, body)
         except ApiError as error:
             hint = "" if mount == "secret" else " (a new server has only the mount secret/)"
-            raise ConfigError(f"-dev-seed: {path} cannot be stored: {error}{hint}") from None
+            raise ConfigError(f"-dev-seed: failed to write {path}: {error}{hint}") from None
 
 
 def _save_keys(keys: DevKeys, directory: Path) -> None:
@@ -224,7 +227,7 @@ def read_keys(directory: Path) -> DevKeys | None:
     path = directory / _KEYS_FILE
     try:
         if path.stat().st_mode & 0o077:
-            raise ConfigError(f"{path}: others can read it; run: chmod 600 {path}")
+            raise ConfigError(f"{path}: readable by other users; run: chmod 600 {path}")
         stored = orjson.loads(path.read_bytes())
         return DevKeys(
             str(stored["unseal_key"]), str(stored["root_token"]), tuple(map(str, stored.get("older_unseal_keys", ())))
@@ -259,8 +262,8 @@ def dev_banner(url: str, options: DevOptions, keys: DevKeys | None, *, in_memory
     """Format the dev mode startup message. It shows the unseal key and the root token, which is intended."""
     place = "in memory only" if in_memory else "on disk"
     lines = [
-        "WARNING! This is a dev server. It unseals itself with a single key, and keeps",
-        f"its data {place}. Do not give it secrets that matter.",
+        "WARNING! This is a dev server. It is unsealed automatically with a single key, and keeps",
+        f"its data {place}. Do not use it for real secrets.",
         "",
         "To use it with a client, run:",
         "",
@@ -281,9 +284,9 @@ async def register_plugins(core: Core, token: str) -> None:
         try:
             await api.write(f"sys/plugins/catalog/{name}", {"command": name, "sha256": sha256})
         except ApiError as error:
-            _log.warning("%s is not registered as a plugin: %s", name, error)
+            _log.warning("failed to register plugin %s: %s", name, error)
         else:
-            _log.info("%s is registered as a plugin", name)
+            _log.info("registered plugin %s", name)
 
 
 def _plugin_binaries(directory: Path) -> Iterator[tuple[str, str]]:

@@ -35,4 +35,4 @@ def write_certificates(directory: Path, address: str, extra_names: tuple[str, ..
         write_private(directory / CERT_FILE, server_certificate.public_bytes(Encoding.PEM), 0o644)
         write_private(directory / KEY_FILE, key_pem(key))
     except OSError as error:
-        raise ConfigError(f"{directory}: certificates cannot be written there: {error.strerror}") from None
+        raise ConfigError(f"{directory}: failed to write certificates: {error.strerror}") from None

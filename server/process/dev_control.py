@@ -52,7 +52,7 @@ class _ParentPipe(asyncio.Protocol):
 
     def connection_lost(self, error: Exception | None) -> None:
         if not self._ended.is_set():
-            print_line("==> Standard input was closed, which ends a server with -dev-control")
+            print_line("==> Standard input was closed; shutting down because -dev-control is set")
             self._ended.set()
 
 
@@ -119,9 +119,7 @@ class DevControl:
                     fault.remaining -= 1
                 await asyncio.sleep(sum(fault.delay for fault in faults))
                 if statuses := [fault.status for fault in faults if fault.status]:
-                    return HttpResponse(
-                        statuses[-1], orjson.dumps({"errors": ["this failure was asked for by a test"]})
-                    )
+                    return HttpResponse(statuses[-1], orjson.dumps({"errors": ["this failure was injected by a test"]}))
             async with self._resetting:  # wait for a reset instead of finding the server sealed
                 self._in_progress += 1
             try:
@@ -171,7 +169,9 @@ class DevControl:
         """Advance the clock by the ``seconds`` in ``body``, and expire everything that is then due."""
         seconds = body.get("seconds") if isinstance(body, dict) else None
         if not isinstance(seconds, int | float) or not 0 <= seconds <= _MAX_CLOCK_OFFSET_SECONDS - self._clock.ahead:
-            raise InvalidRequest("seconds is a number, not below 0, and in total at most 100 years")
+            raise InvalidRequest(
+                "seconds must be a non-negative number, and the total offset must not exceed 100 years"
+            )
         self._clock.ahead += seconds
         while self._core.namespaces is not None and await self._core.namespaces.reaper.reap():
             pass
@@ -216,11 +216,11 @@ class _Fault:
             path, status, delay = str(spec.get("path", "*")), int(spec.get("status", 0)), float(spec.get("delay", 0))
             times = int(spec.get("times", -1))
         except (AttributeError, TypeError, ValueError):
-            raise InvalidRequest("path is a text, status, delay and times are numbers") from None
+            raise InvalidRequest("path must be a string, and status, delay and times must be numbers") from None
         if unknown := spec.keys() - {"path", "status", "delay", "times"}:
-            raise InvalidRequest(f"there is no {min(unknown)}, only path, status, delay and times")
+            raise InvalidRequest(f"unknown field {min(unknown)}: valid fields are path, status, delay and times")
         if status and not 400 <= status <= 599:
-            raise InvalidRequest("status is between 400 and 599")
+            raise InvalidRequest("status must be between 400 and 599")
         if not 0 <= delay <= _MAX_DELAY_SECONDS:
-            raise InvalidRequest(f"delay is at most {_MAX_DELAY_SECONDS:g} seconds")
+            raise InvalidRequest(f"delay must be between 0 and {_MAX_DELAY_SECONDS:g} seconds")
         return cls(path.removeprefix("/").removeprefix("v1/"), status, delay, times)

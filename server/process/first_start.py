@@ -42,17 +42,17 @@ async def first_start(core: Core) -> None:
         try:
             await initialize(core.seal, entries={_PROGRESS_KEY: b"{}"}, with_token=False)
         except StoreError as error:
-            raise StoreError(f"the server cannot be initialized: {error}") from error
+            raise StoreError(f"failed to initialize the server: {error}") from error
         _log.info("initialized automatically, as configured")
     if core.seal.sealed or (not to_repeat and await core.physical.get(_PROGRESS_KEY) is None):
         return
     if not requests:
         _log.warning(
-            "the automatic initialization was not completed, and the configuration no longer has its requests:"
-            " put them back if nobody can log in. Completed requests are not repeated"
+            "the automatic initialization was not completed, and its requests are no longer in the "
+            "configuration: restore them if nobody can log in. Completed requests are not repeated"
         )
     elif not await _wait_until_active(core):
-        _log.error("the automatic initialization is not complete: restart this node when it can be the active one")
+        _log.error("the automatic initialization is not complete: restart this node when it can become the active node")
     else:
         raw = await core.unsealed().store.get(_PROGRESS_KEY)
         progress = {"done": [request.path for request in requests]} if raw is None else orjson.loads(raw)
@@ -60,7 +60,7 @@ async def first_start(core: Core) -> None:
         try:
             await _InitRequestRunner(core, requests, progress).run()
         except CaveauError as error:
-            _log.error("%s. Correct the configuration, and start the server again to continue there", error)
+            _log.error("%s. Fix the configuration and restart the server to resume from this request", error)
         if to_repeat:  # a user who forgot a password has probably been locked out
             await core.lockout.unlock_all()
 
@@ -115,7 +115,7 @@ class _InitRequestRunner:
                     await store.run(self._interrupt)
                 raise InvalidRequest(f'initialize "{request.block}", request "{request.name}": {error}') from None
         await store.run(self._complete)
-        _log.info("the requests of the initialize blocks are complete")
+        _log.info("completed all requests in the initialize blocks")
 
     async def _create_root_token(self, txn: View) -> None:
         """Create the temporary root token, and store it with the progress."""
@@ -156,7 +156,7 @@ class _InitRequestRunner:
             except CaveauError as error:
                 if resolved.get("allow_failure") not in (True, "true"):
                     raise
-                _log.warning("%s failed, which is allowed: %s", name, error)
+                _log.warning("%s failed; continuing because failure is allowed: %s", name, error)
         await self._core.unsealed().store.change({_PROGRESS_KEY: progress})
         self._progress = orjson.loads(progress)
 
@@ -178,7 +178,7 @@ class _InitRequestRunner:
             raise InvalidRequest(f"operation must be one of {', '.join(OPERATIONS)}")
         data, raw_headers = resolved.get("data") or {}, resolved.get("headers") or {}
         if not isinstance(data, dict) or not isinstance(raw_headers, dict):
-            raise InvalidRequest("data and headers are maps: { name = value }")
+            raise InvalidRequest("data and headers must be maps, such as { name = value }")
         headers = {
             key: str(value[0] if isinstance(value, list) and value else value) for key, value in raw_headers.items()
         }
@@ -211,7 +211,7 @@ class _InitRequestRunner:
             case "env":
                 name = str(value.get("env_var", ""))
                 if name not in os.environ and value.get("require_present") in (True, "true"):
-                    raise InvalidRequest(f"{name} is not in the environment")
+                    raise InvalidRequest(f"environment variable {name} is not set")
                 return _warn_trailing_newline(f"the variable {name}", os.environ.get(name, ""))
             case "file":
                 path = str(value.get("path", ""))
@@ -219,18 +219,18 @@ class _InitRequestRunner:
                     raw = await asyncio.to_thread(Path(path).read_bytes)
                     return _warn_trailing_newline(path, raw.decode())
                 except (OSError, UnicodeDecodeError) as error:
-                    reason = getattr(error, "strerror", "it is not text")
+                    reason = getattr(error, "strerror", "not a text file")
                     raise InvalidRequest(f"{path} cannot be read: {reason}") from None
             case source:
                 earlier = self._resolved_requests if source == "request" else self._progress["answers"]
                 name = f"{value.get('initialize_name')}/{value.get(f'{source}_name')}"
                 if name not in earlier:
-                    raise InvalidRequest(f"there is no {source} of {name} in this start")
+                    raise InvalidRequest(f"no {source} of {name} is available since the server started")
                 selected: Any = earlier[name]
                 selector = value.get("field_selector", [])
                 for key in selector if isinstance(selector, list) else [selector]:
                     if not isinstance(selected, dict) or key not in selected:
-                        raise InvalidRequest(f"the {source} of {name} has no {key}")
+                        raise InvalidRequest(f"the {source} of {name} has no field {key}")
                     selected = selected[key]
                 return selected
 
@@ -240,7 +240,10 @@ def _warn_trailing_newline(source: str, text: str) -> str:
     password.
     """
     if text.endswith("\n") and text.count("\n") == 1:
-        _log.warning("%s ends with a line break, which becomes part of the value. Remove it from a password", source)
+        _log.warning(
+            "%s ends with a newline, which becomes part of the value. If the value is a password, remove the newline",
+            source,
+        )
     return text
 
 

@@ -76,8 +76,8 @@ async def check(physical: Physical) -> None:
     marker = await _read_marker(physical)
     if marker is not None and marker.get("adoption"):
         raise StoreError(
-            "the data of the old server was not taken over completely: run `caveau operator adopt` again, which starts "
-            "from the beginning"
+            "the migration from the old server did not complete: run `caveau operator adopt` again, "
+            "which starts from the beginning"
         )
     if marker is not None:
         raise StoreError(
@@ -104,11 +104,13 @@ async def run(
         source_marker, destination_marker = await _read_marker(source), await _read_marker(destination)
         if destination_marker is None:
             if source_marker is not None:
-                raise StoreError("the source is part of another migration: finish that, or abandon it with -reset")
+                raise StoreError(
+                    "the source is part of another migration: finish that migration, or abandon it with -reset"
+                )
             if await destination.list("", limit=1):
                 raise StoreError("the destination is not empty: use an empty store")
             if not await source.list("", limit=1):
-                raise StoreError("the source is empty: does its configuration name the right place?")
+                raise StoreError("the source is empty: check its location in the configuration")
             destination_marker = {"id": secrets.token_hex(16), "after": ""} | (
                 {"adoption": True} if plan.adoption else {}
             )
@@ -117,7 +119,9 @@ async def run(
         if source_marker is None and not destination_marker["after"]:
             await source.commit({MARKER_KEY: orjson.dumps({"id": destination_marker["id"]})})
         elif source_marker is None or source_marker["id"] != destination_marker["id"]:
-            raise StoreError("the destination is part of another migration: finish that, or abandon it with -reset")
+            raise StoreError(
+                "the destination is part of another migration: finish that migration, or abandon it with -reset"
+            )
         copied = 0
         async for keys in _key_batches(source, start or "", destination_marker["after"]):
             entries = await _read_entries(source, keys, parallel)
@@ -155,8 +159,8 @@ async def _verify_copy(source: Physical, destination: Physical, start: str) -> C
     if missing:
         kinds = ", ".join(f"{number:,} of {number + counts[kind]:,} {kind}" for kind, number in missing.items())
         raise StoreError(
-            f"the destination lacks {kinds}, such as {', '.join(examples)}: is its disk damaged, or did something else "
-            "write there? Start again with -reset"
+            f"the destination is missing {kinds}, such as {', '.join(examples)}: its disk may be "
+            "damaged, or another process may have written to it. Start again with -reset"
         )
     return counts
 
@@ -180,7 +184,7 @@ async def prepare(destination: StorageConfig, cluster_addr: str) -> None:
         if (await _read_marker(store) or {}).get("adoption"):
             await _clear(store)
         if await store.list("", limit=1):
-            raise StoreError("the store of the new server is not empty: name another one in its configuration")
+            raise StoreError("the store of the new server is not empty: configure an empty one")
 
 
 async def _clear(store: Physical) -> int:
@@ -273,5 +277,5 @@ async def _read_entries(store: Physical, keys: Sequence[str], parallel: int) -> 
     values = {key: value for entries in parts for key, value in entries.items()}
     entries = {key: value for key in keys if (value := values.get(key)) is not None}
     if len(entries) != len(keys):
-        raise StoreError("an entry of the source is listed, but cannot be read: is the store damaged?")
+        raise StoreError("a listed entry cannot be read from the source: the store may be corrupt")
     return entries

@@ -36,8 +36,8 @@ def make_store(store: StorageConfig | None, *, waits: bool = True) -> Physical:
             and not any(directory.glob("*.sqlite3"))
         ):
             raise InvalidRequest(
-                f"{directory} has data of Vault or OpenBao: name another path, and take over this data with "
-                f"`caveau operator adopt -config=FILE {directory}`, as docs/moving.md shows"
+                f"{directory} contains Vault or OpenBao data: configure a different path, and migrate "
+                f"this data with `caveau operator adopt -config=FILE {directory}` (see docs/moving.md)"
             )
         physical: Physical = _load_factory("storage", store.type).from_config(options)
         return physical
@@ -128,7 +128,7 @@ def _load_factory(kind: str, type_: str) -> Any:
     type_ = _STORAGE_ALIASES.get(type_, type_) if kind == "storage" else type_
     if plugins.find(kind, type_) is None:
         installed = ", ".join(sorted(plugins.installed(kind)))
-        raise InvalidRequest(f'{kind} "{type_}" is not installed; there are: {installed}')
+        raise InvalidRequest(f'{kind} "{type_}" is not installed; available types: {installed}')
     return plugins.load(kind, type_)
 
 

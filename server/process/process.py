@@ -56,7 +56,7 @@ _UNSEAL_RETRY_SECONDS = 2.0, 60.0  # initial and maximum backoff
 _STANDBY_DELAY_SECONDS = 3.0  # how long to wait for the HA lock before serving as a standby
 _GC_TUNING_DELAY_SECONDS = 1.0  # delays ``memory.tune_gc``, so that the first requests do not wait for it
 _COMPATIBILITY_BANNER = (  # Testcontainers and similar tools wait for these lines, and time out without them
-    "For programs that wait for the message of another server:\n"
+    "For tools that wait for the startup message of Vault or OpenBao:\n"
     "==> Vault server started! Log data will stream in below:\n"
     "==> OpenBao server started! Log data will stream in below:"
 )
@@ -362,7 +362,7 @@ class _Process:
         from ...storage.inmem import InmemStore
         from .dev_control import DevControl, watch_parent_exit
 
-        assert isinstance(self.physical, InmemStore), "-dev-control is refused for other stores"
+        assert isinstance(self.physical, InmemStore), "-dev-control is rejected for other storage backends"
         self.control = DevControl(core, self.physical)
         self.parent = await watch_parent_exit(self.shutdown_requested)
 
@@ -375,7 +375,7 @@ class _Process:
         try:
             await core.start()
         except CaveauError as error:
-            _log.error("the server could not be unsealed; it will be tried again: %s", error)
+            _log.error("the server could not be unsealed; retrying: %s", error)
             self.tasks.spawn(self.retry_unseal(core))
         await self.initialize(core)
         if self.dev:
@@ -383,7 +383,7 @@ class _Process:
             if keys and self.dev.store_token:  # before clients can use an old token
                 await asyncio.to_thread(self.dev.store_token, keys.root_token)
         elif core.seal.storage_type == "inmem":
-            _log.warning('storage "inmem" loses everything when the server ends; it is for development')
+            _log.warning('storage "inmem" loses all data when the server stops; use it only for development')
         if not self.dev and (warning := unauthenticated_access_warning(self.config)):
             _log.warning("%s", warning)
         if not self.serving:
@@ -428,7 +428,7 @@ class _Process:
     async def watch_storage_lock(self, store: ExclusiveStore, core: Core) -> None:
         """Wait until the storage lock is lost, then seal and shut down, because cached data may be stale."""
         self.deposed = await store.deposed()
-        _log.error("sealing the server and stopping it: %s", self.deposed)
+        _log.error("sealing the server and shutting down: %s", self.deposed)
         try:
             await core.stop()
         finally:
@@ -461,7 +461,7 @@ class _Process:
             try:
                 await reload(core, self.listeners, partial(self.create_handler, core), self.restart_workers)
             except Exception:
-                _log.exception("the reload was cut off: send SIGHUP again")
+                _log.exception("the reload did not complete: send SIGHUP again")
             self.start_certificate_renewal(core)
 
 
@@ -478,7 +478,7 @@ def _ensure_certificate(listener: Listener) -> None:
     pair = load_or_create_pair(listener.config)
     if pair.is_temporary:
         _log.warning(
-            "%s shows a temporary certificate, signed by itself, until it gets one; its SHA-256 fingerprint is %s",
+            "%s is serving a temporary self-signed certificate until one is issued; its SHA-256 fingerprint is %s",
             listener.url,
             pair.fingerprint,
         )

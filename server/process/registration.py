@@ -47,7 +47,7 @@ class Registration:
     async def run(self) -> None:
         """Poll the server's state and update the labels, until cancelled."""
         while True:
-            await tasks.retry_until_success(self._update, "the labels of the pod were not changed", *_RETRY_SECONDS)
+            await tasks.retry_until_success(self._update, "failed to update the pod labels", *_RETRY_SECONDS)
             await asyncio.sleep(_POLL_INTERVAL_SECONDS)
 
     async def _update(self) -> None:
@@ -79,7 +79,10 @@ class Registration:
             async with asyncio.timeout(_DEREGISTER_TIMEOUT_SECONDS):
                 await self._patch_labels({**self._applied_labels, "vault-active": "false", "vault-sealed": "true"})
         except (CaveauError, TimeoutError) as error:
-            _log.warning("the labels of the pod still say that the server runs: %s", str(error) or "no answer in time")
+            _log.warning(
+                "failed to update the pod labels at shutdown, so they still show a running server: %s",
+                str(error) or "request timed out",
+            )
 
     async def _labels(self) -> Mapping[str, str]:
         """Return the labels that describe the server's current state."""
@@ -102,10 +105,13 @@ class Registration:
         host, port = (os.environ.get(f"KUBERNETES_SERVICE_{name}", "") for name in ("HOST", "PORT"))
         api_address = join_address(host, int(port) if port.isdecimal() else 443)
         if not host:
-            raise Unavailable("KUBERNETES_SERVICE_HOST is not set: the server does not run in a pod")
+            raise Unavailable("KUBERNETES_SERVICE_HOST is not set: the server is not running in a pod")
         ca_pem, token = await pod_file("ca.crt"), await pod_file("token")
         if not (ca_pem and token):
-            raise Unavailable(f"{SERVICE_ACCOUNT_DIRECTORY} has no token and CA certificate: does the pod mount them?")
+            raise Unavailable(
+                f"the service account token or CA certificate is missing from {SERVICE_ACCOUNT_DIRECTORY}: "
+                "check that the pod mounts them"
+            )
         namespace = self._config.namespace or (await pod_file("namespace")).strip()
         pod = self._config.pod_name or socket.gethostname()
         url = f"https://{api_address}/api/v1/namespaces/{quote(namespace, safe='')}/pods/{quote(pod, safe='')}"
@@ -118,8 +124,10 @@ class Registration:
                     "PATCH", url, headers=headers, body=body, timeout=_REQUEST_TIMEOUT_SECONDS, retries=None
                 )
         except (TransportError, TimeoutError) as error:
-            raise Unavailable(f"the API server cannot be reached: {str(error) or 'no answer in time'}") from None
+            raise Unavailable(
+                f"failed to connect to the Kubernetes API server: {str(error) or 'request timed out'}"
+            ) from None
         if response.status >= 300:
             reason = str((parse_object(response.body) or {}).get("message") or "no reason given")[:255]
-            raise Unavailable(f"the API server answered {response.status}: {reason}")
+            raise Unavailable(f"the Kubernetes API server returned {response.status}: {reason}")
         self._applied_labels = labels

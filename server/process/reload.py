@@ -59,7 +59,7 @@ async def reload(
     try:
         await asyncio.to_thread(logs.reopen)
     except OSError as error:
-        _log.error("reload: the log file cannot be opened: %s", error.strerror)
+        _log.error("reload: failed to open the log file: %s", error.strerror)
     core.config = replace(old, **reloadable_settings(new), audits=new.audits)
     if (warning := unauthenticated_access_warning(core.config)) and warning != unauthenticated_access_warning(old):
         _log.warning("reload: %s", warning)

@@ -21,7 +21,7 @@ def test_every_phase_completes_with_all_data_intact(tmp_path: Path) -> None:
     assert results_file.exists(), result.stdout + result.stderr
     phases = json.loads(results_file.read_text())
     assert [phase["name"] for phase in phases] == [
-        "idle", "snapshot saved", "log cut", "new node", "scheduled snapshot", "restore",
+        "idle", "snapshot saved", "log compaction", "new node", "scheduled snapshot", "restore",
         "restore into a new cluster", "restart",
     ]  # fmt: skip
     for phase in phases:

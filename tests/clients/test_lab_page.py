@@ -17,23 +17,26 @@ def test_election_timeline(chromium, accessible, tmp_path):
     write(tmp_path / "run.html", simulate_run(experiment, 1), {"seed": "1", "<i>disk</i>": "<i>fast</i>"})
     chromium.open(f"file://{tmp_path}/run.html")
     chromium.wait_for_text(TITLE)
-    chromium.wait_for_text("From now on: partition n1 | n2 n3")
+    chromium.wait_for_text("Fault starts: partition n1 | n2 n3")
     accessible()
-    chromium.click("Step")
-    assert chromium.run(CURRENT) != "From now on: partition n1 | n2 n3"
-    event_texts = chromium.run("return list.map((event) => event.text)")
-    for part in ("could not commit its write", "n1 no longer leads", "would you vote for me", "is a candidate",
-                 "votes for", "leads in term 2", "gets its answer"):  # fmt: skip
+    chromium.click("Step forward")
+    assert chromium.run(CURRENT) != "Fault starts: partition n1 | n2 n3"
+    event_texts = chromium.run("return listedEvents.map((event) => event.text)")
+    for part in ("could not commit its write", "n1 steps down", "sends a PreVote request", "is a candidate",
+                 "votes for", "becomes leader at term 2", "gets a response"):  # fmt: skip
         assert any(part in line for line in event_texts), f"{part}: {event_texts}"
     chromium.wait_for_text("Raft, section 5.")
-    chromium.run("choose(list.findIndex((event) => event.rule === 'vote')); zoom(0.01)")
+    chromium.run("selectEvent(listedEvents.findIndex((event) => event.rule === 'vote')); zoom(0.01)")
     chromium.run("return new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))")
-    middle = "const [a, b, c, d] = ends(list[shown].message); show(0); pick((a + c) / 2, (b + d) / 2)"
-    chromium.run(f"{middle}; return shown")
+    middle = (
+        "const [a, b, c, d] = messageEndpoints(listedEvents[selectedIndex].message); renderEventList(0); "
+        "selectAtPoint((a + c) / 2, (b + d) / 2)"
+    )
+    chromium.run(f"{middle}; return selectedIndex")
     chromium.wait_for_text("A server votes for a single candidate in each term")
     view_width = "return view.to - view.from"
     before = chromium.run(view_width)
-    chromium.click("Enlarge")
+    chromium.click("Zoom in")
     assert chromium.run(view_width) < before * 0.6
     chromium.click("Play")
     chromium.click("Stop")
@@ -48,5 +51,5 @@ def test_state_transfer_is_drawn_among_many_messages(chromium, tmp_path):
     experiment = parse_experiment("writers = 1, 2 of 512KB every 20ms\nat 100ms for 1s: kill n3\nat 2s: end")
     write(tmp_path / "run.html", simulate_run(experiment, 1), {})
     chromium.open(f"file://{tmp_path}/run.html")
-    chromium.wait_for_text("Enlarge to see all messages")
-    assert set(chromium.run("return drawn.map((message) => message.kind)")) == {"state"}
+    chromium.wait_for_text("Zoom in to see all messages")
+    assert set(chromium.run("return drawnMessages.map((message) => message.kind)")) == {"state"}

@@ -55,13 +55,13 @@ def rows(cls: type[Any]) -> Iterator[tuple[str, str, str, str]]:
     meanings = field_docstrings(cls)
     for name, (field, kind) in directives(cls).items():
         assert field.name in meanings, f"{cls.__name__}.{field.name}: write what it means below it"
-        meaning = meanings[field.name] + ". SIGHUP applies a change" * field.metadata["reloads"]
+        meaning = meanings[field.name] + " Reloaded on SIGHUP." * field.metadata["reloads"]
         example = f"`{field.metadata['example']}`" if field.metadata["example"] else ""
         if (first := (field.metadata["names"] or (name,))[0]) != name:
-            meaning = f"another name for `{first}`"
+            meaning = f"Alias for `{first}`."
         yield f"`{name}`", format_default(field, kind), example, meaning
 
 
 def table(cls: type[Any]) -> str:
     lines = "".join(f"| {' | '.join(cells)} |\n" for cells in rows(cls))
-    return f"| name | default | example | meaning |\n|---|---|---|---|\n{lines}"
+    return f"| Name | Default | Example | Description |\n|---|---|---|---|\n{lines}"

@@ -26,7 +26,7 @@ def test_a_running_cluster(capsys, tmp_path):
     output = capsys.readouterr().out
     assert code == 0
     assert output.startswith("A commit takes 5.1 ms: 4.0 on the network, 1.0 on the disk, 0.1 waiting")
-    assert "a network that is twice as fast 2.0 ms at most." in output
+    assert "a network that is twice as fast would save 2.0 ms at most." in output
     assert "the last 3 commits" in output
     assert "A commit takes" in (tmp_path / "commit.svg").read_text()
     assert stub.requests[0].path == "/v1/sys/storage/raft/commits"
@@ -54,7 +54,7 @@ def test_csv_output(tmp_path):
 def test_a_standby_has_no_commit_traces(capsys):
     with serving(StubResponse(200, {"data": {"commits": []}})) as stub:
         assert main(["lab", "-running", f"-address={stub.address}"]) == 2
-    assert "Ask the active node" in capsys.readouterr().err
+    assert "Run the command against the active node" in capsys.readouterr().err
 
 
 def test_a_server_without_a_cluster(capsys):
@@ -118,7 +118,7 @@ def test_a_simulated_experiment(capsys, failover, tmp_path):
     assert main(["lab", "-seed=1", f"-page={page}", f"-csv={table}", "-rtt=20ms", str(failover)]) == 0
     output = capsys.readouterr().out
     assert output.startswith("A failure\n\n        0.10 s  kill n1\n")
-    assert "leads in term 2" in output
+    assert "becomes leader at term 2" in output
     assert "<title>A failure</title>" in page.read_text()
     with table.open(newline="") as file:
         assert min(float(row["latency_ms"]) for row in csv.DictReader(file)) > 20
@@ -127,7 +127,7 @@ def test_a_simulated_experiment(capsys, failover, tmp_path):
 def test_a_failed_expectation(capsys, failover):
     failover.write_text(FAILOVER.format(0))
     assert main(["lab", "-seed=1", str(failover)]) == 1
-    assert "expect elections = 0: no, it is 1" in capsys.readouterr().out
+    assert "expect elections = 0: not met, measured 1" in capsys.readouterr().out
 
 
 def test_files_with_windows_encodings(capsys, tmp_path):
@@ -194,22 +194,25 @@ def process_states(*selectors: object) -> dict[int, str]:
 @pytest.mark.parametrize(
     ("arguments", "cause"),
     [
-        (["failover.txt"], "failover.txt:2: there is no statement 'hello'"),
+        (["failover.txt"], "failover.txt:2: unknown statement 'hello'"),
         (["nothing.txt"], "nothing.txt cannot be read"),
-        (["-nodes=99", "failover.txt"], "-nodes: there can be 1 to 9 nodes"),
+        (["-nodes=99", "failover.txt"], "-nodes: the number of nodes must be from 1 to 9"),
         (["-runs=0", "-seed=1", "fine.txt"], "-runs must be from 1"),
         (["-runs=2", "-seed=1", "-page=a.html", "fine.txt"], "-page shows a single run"),
-        (["-quick", "fine.txt"], "-quick is not for experiments in a file"),
+        (["-quick", "fine.txt"], "-quick cannot be used with an experiment file"),
         (["-seed=1"], "-seed is for experiments"),
         (["-program=etcd"], "-program is for experiments"),
         (["-program=zookeeper", "fine.txt"], "-program must be one of caveau, etcd, openbao, vault"),
-        (["-program=etcd", "-seed=1", "fine.txt"], "Leave out -program"),
-        (["-program=etcd,", "fine.txt"], "or several with commas between them"),
-        (["-program=caveau,etcd", "-page=a.html", "fine.txt"], "-page and -netem are for one program at a time"),
-        (["-netem", "-seed=1", "fine.txt"], "Leave out -netem"),
+        (["-program=etcd", "-seed=1", "fine.txt"], "-seed cannot be combined with -program"),
+        (["-program=etcd,", "fine.txt"], "or a comma-separated list of them"),
+        (
+            ["-program=caveau,etcd", "-page=a.html", "fine.txt"],
+            "-page and -netem cannot be used with more than one -program",
+        ),
+        (["-netem", "-seed=1", "fine.txt"], "-seed cannot be combined with -netem"),
         (["-compare", "fine.txt"], "-compare needs two reports"),
-        (["-compare", "fine.txt", "fine.txt"], "fine.txt is not the report of an experiment"),
-        (["fine.txt", "fine.txt"], "one experiment at a time"),
+        (["-compare", "fine.txt", "fine.txt"], "fine.txt is not an experiment report"),
+        (["fine.txt", "fine.txt"], "Only one experiment file"),
     ],
 )
 def test_invalid_experiment_arguments_are_rejected(capsys, tmp_path, monkeypatch, arguments, cause):

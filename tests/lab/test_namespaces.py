@@ -35,7 +35,7 @@ def test_relays_are_used_on_request():
 
 
 async def test_the_kernel_shapes_all_links_alike():
-    with pytest.raises(RuntimeError, match="all links are alike"):
+    with pytest.raises(RuntimeError, match="all links must have the same delay and loss"):
         await Namespaces(2, Link()).set_links({(0, 1): Link(0.01), (1, 0): Link(0.02, cut=True)})
 
 

@@ -78,5 +78,5 @@ def test_incomplete_parts_are_rejected(parts):
 def test_quantiles():
     assert [quantile([4.0, 1.0, 3.0, 2.0], q) for q in (0, 0.5, 1)] == [1.0, 2.5, 4.0]
     assert quantile([7.0], 0.99) == 7.0
-    with pytest.raises(ValueError, match="nothing"):
+    with pytest.raises(ValueError, match="without values"):
         quantile([], 0.5)

@@ -24,7 +24,7 @@ async def test_three_nodes_behind_links(tmp_path):
     assert [forecast.loss for forecast in findings.forecasts] == [0.0, 0.01]
     assert all(quantile(forecast.predicted, 0.5) >= 0.03 for forecast in findings.forecasts)
     assert list(findings.waits) == [
-        "nothing fails", "1 % of the packets are lost", "a follower dies", "the leader dies",
+        "no failure", "1 % packet loss", "a follower dies", "the leader dies",
     ]  # fmt: skip
     assert findings.waits["the leader dies"] > 0.1  # the minimum time that followers wait
     assert set(findings.slow) == {"follower", "leader"}

@@ -18,7 +18,7 @@ SLOW = {"leader": replace(COMMIT, latency=0.0254), "follower": COMMIT}
 LOSSY = Forecast(0.01, [0.005] * 97 + [0.2] * 3, [0.005] * 100)
 FINDINGS = Findings(
     Site(), False, 0.004, LOADS, [Forecast(0.0, [0.0051], [0.0049]), LOSSY],
-    {"nothing fails": 0.009, "a follower dies": 0.012, "the leader dies": 0.64},
+    {"no failure": 0.009, "a follower dies": 0.012, "the leader dies": 0.64},
     {whose: Load(1, 100.0, [commit.latency], 0.03, [commit]) for whose, commit in SLOW.items()},
 )  # fmt: skip
 
@@ -27,24 +27,30 @@ def test_the_summary_comes_first():
     first, picture, advice, crowd, loads, slow, faults, *_ = describe(FINDINGS)
     assert first == "A commit takes 5.1 ms: 4.0 on the network, 0.9 on the disk, 0.2 in the program."
     assert [line.split()[0] for line in picture.splitlines()] == ["network", "disk", "program"]
-    assert advice == "Disks that are twice as fast would save 0.45 ms, and a network that is twice as fast 2.0 ms."
-    assert crowd.startswith("64 writers at once make 12,800 commits per second.")
+    assert (
+        advice
+        == "Disks that are twice as fast would save 0.45 ms, and a network that is twice as fast would save 2.0 ms."
+    )
+    assert crowd.startswith("64 concurrent writers achieve 12,800 commits per second.")
     assert loads.splitlines()[-1].split() == ["64", "12,800", "32.0", "5.1", "ms", "5.1", "ms"]
     assert slow == (
-        "If the disk of one follower takes 20 ms longer, a commit takes 5.1 ms. If it is the leader's disk, 25 ms."
+        "With 20 ms of extra disk latency on one follower, a commit takes 5.1 ms. With the same delay on "
+        "the leader, it takes 25 ms."
     )
-    assert faults == "When a follower dies, a writer waits 12.0 ms at most. When the leader dies, 640 ms."
+    assert (
+        faults == "When a follower dies, writes stall for at most 12.0 ms. When the leader dies, they stall for 640 ms."
+    )
 
 
 def test_only_one_commit_latency_is_reported():
     forecast = replace(FINDINGS.forecasts[0], measured=[0.0047])
     text = " ".join(describe(replace(FINDINGS, forecasts=[forecast])))
-    assert "a commit would be expected to take 4.9 ms." in text
+    assert "predict a commit latency of 4.9 ms." in text
     assert "4.7 ms" not in text
 
 
 def test_prediction_errors_are_explained():
-    assert "TCP sends a lost packet again" in describe(FINDINGS)[-1]
+    assert "TCP retransmits a lost packet" in describe(FINDINGS)[-1]
     right = replace(LOSSY, measured=LOSSY.predicted)
     assert "TCP" not in describe(replace(FINDINGS, forecasts=[right]))[-1]
     busy = replace(LOSSY, measured=[0.005] * 97 + [0.012] * 3)  # too short for a retransmission
@@ -52,7 +58,7 @@ def test_prediction_errors_are_explained():
 
 
 def test_a_busy_machine_is_mentioned():
-    assert "Other programs" in describe(replace(FINDINGS, busy=True))[-1]
+    assert "Other processes" in describe(replace(FINDINGS, busy=True))[-1]
 
 
 @pytest.mark.slow

@@ -101,7 +101,7 @@ def test_paths_of_failures_as_people_write_them(caveau, client, path):
 
 
 def test_failure_with_an_unknown_field_is_rejected(caveau):
-    with pytest.raises(RuntimeError, match="there is no code, only path, status, delay and times"):
+    with pytest.raises(RuntimeError, match="unknown field code: valid fields are path, status, delay and times"):
         caveau.write("sys/dev/fail", {"code": 503})
 
 
@@ -155,7 +155,7 @@ def test_time_passes(caveau, client):
     assert len(accessors()) == len(before) + 1
     caveau.advance(1800)
     assert accessors() == before
-    with pytest.raises(RuntimeError, match="seconds is a number"):
+    with pytest.raises(RuntimeError, match="seconds must be a non-negative number"):
         caveau.advance(-1)
     assert client.sys.read_health_status(method="GET")["server_time_utc"] >= start + 3599
     caveau.reset()
@@ -249,7 +249,7 @@ def test_server_reports_that_closed_stdin_stopped_it():
     flags = ["-dev-control", "-dev-no-store-token", "-dev-listen-address=127.0.0.1:0"]
     command = [sys.executable, "-m", "caveau", "server", "-dev", *flags]
     result = subprocess.run(command, input="", capture_output=True, text=True)
-    assert "Standard input was closed, which ends a server with -dev-control" in result.stdout
+    assert "Standard input was closed; shutting down because -dev-control is set" in result.stdout
 
 
 def test_server_exits_with_its_parent_process(tmp_path):

@@ -111,7 +111,7 @@ def test_nothing_is_deleted_in_the_middle_of_a_checkout(caveau, at_server, tmp_p
     (tmp_path / ".git").mkdir()
     (tmp_path / ".git" / "index.lock").write_text("")
     rejected = caveau("apply", str(tmp_path))
-    assert (rejected.code, "a Git command is not finished" in rejected.err) == (1, True)
+    assert (rejected.code, "a Git operation is in progress" in rejected.err) == (1, True)
     assert caveau("kv", "get", "-field=a", "old/kept").out.strip() == "b"
     assert caveau("apply", "-yes", str(tmp_path)).code == 0
 
@@ -167,18 +167,19 @@ def test_apply_and_export_work_with_openbao(caveau, monkeypatch, tmp_path):
     ("text", "message"),
     [
         ("shop/db: {a: b", "a.yaml:2: did not find expected ',' or '}'"),
-        ("shop/db:\n  a: b\n  a: c", "a.yaml:3: a is given twice"),
-        ("\nshop: {a: b}", "a.yaml:2: shop is neither the path of an object nor one of owns, tests, variables"),
-        ("shop/db: [a, b]", "a.yaml:1: shop/db needs fields"),
+        ("shop/db:\n  a: b\n  a: c", "a.yaml:3: duplicate key a"),
+        ("\nshop: {a: b}", "a.yaml:2: shop must be the API path of an object, or one of owns, tests, variables"),
+        ("shop/db: [a, b]", "a.yaml:1: shop/db must be a mapping of fields"),
         (
             "shop/db: {pin: '@hunter2'}",
-            "a.yaml:1: pin begins with @, so it names a file, which cannot be read: No such file or directory. "
-            "If no file is meant, begin with \\@",
+            "a.yaml:1: pin starts with @, so it refers to a file, but that file cannot be read: No such "
+            "file or directory. "
+            "For a literal @, start the value with \\@",
         ),
         ("shop/db: {a: '${team}'}", "the variable team has no value"),
         ("nowhere/db: {a: b}", "nothing is mounted at nowhere/. Add sys/mounts/nowhere to the files"),
         ("sys/policies/acl/x: {policy: 'path'}", "! sys/policies/acl/x (a.yaml:1): "),
-        ("shop/a: {b: '${shop/c.d}'}\nshop/c: {d: '${shop/a.b}'}", "these objects refer to each other in a circle"),
+        ("shop/a: {b: '${shop/c.d}'}\nshop/c: {d: '${shop/a.b}'}", "circular reference between these objects"),
     ],
 )
 def test_errors_report_the_location_and_the_fix(caveau, at_server, tmp_path, text, message):

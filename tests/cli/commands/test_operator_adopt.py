@@ -56,7 +56,7 @@ def test_a_mistyped_key_is_prompted_for_again(caveau, command, old, monkeypatch)
     result = caveau(*flags, snapshot, typed="")
     assert result.code == 0
     message = " ".join(result.err.split())
-    for problem in ("an unseal key is not complete", "You have already entered this key", "One of these keys is wrong"):
+    for problem in ("an unseal key is truncated", "You have already entered this key", "One of these keys is wrong"):
         assert problem in message
     assert next(typed, None) is None
 
@@ -96,7 +96,7 @@ def test_the_report(caveau, command, old, tmp_path):
     assert ["empty/", "empty"] in map(str.split, result.out.splitlines())
     message = " ".join(result.out.split())
     assert "last written on 2025-06-15 at 15:06:40 UTC. If the old server was used after that, the source is" in message
-    assert "opens by itself, with seal static. The unseal keys of the old one are its recovery keys." in message
+    assert "auto-unseals with seal static. Its recovery keys are the unseal keys of the old server." in message
 
 
 def test_errors(caveau, command, old, tmp_path):

@@ -72,7 +72,7 @@ def test_writes_without_stage_timings_are_exported_as_csv(tmp_path):
 
 def test_a_snapshot_transfer_is_reported_once():
     parts = [("sent", "state", "n1", "n3", START + at, 0.0, 1, 0, 900, 0, True, 0.0) for at in (5.0, 5.1)]
-    assert "\n".join(describe_run(build_run(*parts))).count("5.00 s  n1 sends all data to n3") == 1
+    assert "\n".join(describe_run(build_run(*parts))).count("5.00 s  n1 sends a snapshot to n3") == 1
     assert "5.10 s" not in "\n".join(describe_run(build_run(*parts)))
 
 
@@ -82,7 +82,7 @@ def test_a_stale_read():
     (violation,) = build_run(
         write_row(0.5, 0.9), write_row(1.0, 2.0), read_row(2.2, 0.5), read_row(2.1, 0.5)
     ).violations
-    assert str(violation) == "a read found an older value than was acknowledged: at 2.100 s on n2, and 1 more"
+    assert str(violation) == "a read returned a stale value: at 2.100 s on n2, and 1 more"
 
 
 def test_a_lost_write():
@@ -90,7 +90,7 @@ def test_a_lost_write():
     # the second was not acknowledged
     assert build_run(write_row(1.0, 2.0), write_row(2.5, 3.0, 0), values=(START + 1.0,)).violations == []
     (violation,) = build_run(write_row(1.0, 2.0), write_row(2.5, 3.0), values=(START + 1.0,)).violations
-    assert str(violation) == "a write was acknowledged, and is lost: at 2.500 s"
+    assert str(violation) == "an acknowledged write was lost: at 2.500 s"
 
 
 def test_messages_and_when_they_arrived():

@@ -6,9 +6,9 @@ from caveau.lab.experiments.outcomes import Outcome, summarize_runs
 
 def test_summary_lists_violations_across_runs():
     experiment = parse_experiment("expect wait < 1s")
-    stale, expected = "a read found an older value than was acknowledged", "expect wait < 1s"
+    stale, expected = "a read returned a stale value", "expect wait < 1s"
     outcomes = [Outcome(1, {"wait": 2.0}, [expected, stale]), Outcome(2, {"wait": 0.5}, [])]
     assert summarize_runs(experiment, outcomes, "run")[-2:] == [
-        f"{expected}: not in 1 of them: run 1",
-        f"{stale}: in 1 of them: run 1",
+        f"{expected}: not met in 1 of the runs: run 1",
+        f"{stale}: in 1 of the runs: run 1",
     ]

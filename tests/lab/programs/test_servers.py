@@ -89,19 +89,19 @@ def test_clients_fail_over_to_another_node(tmp_path):
 
 def test_lost_writes_are_detected(tmp_path):
     run, _ = run_fake_experiment(tmp_path, "writers = 1 every 5ms\nat 50ms: end\n", forgets=True)
-    assert [wrong.description for wrong in run.violations] == ["a write was acknowledged, and is lost"]
+    assert [wrong.description for wrong in run.violations] == ["an acknowledged write was lost"]
 
 
 def test_a_server_that_does_not_recover_is_restarted(capsys, monkeypatch, tmp_path):
     monkeypatch.setattr("caveau.lab.programs.servers._STUCK_SECONDS", 0.0)
     run, _ = run_fake_experiment(tmp_path, "writers = 1 every 5ms\nat 50ms: end\n", stuck=2)
     assert run.violations == []
-    assert capsys.readouterr().err == "n3 does not serve again by itself, and is restarted\n"
+    assert capsys.readouterr().err == "n3 did not recover automatically; restarting it\n"
 
 
 def test_a_server_that_cannot_start(monkeypatch, tmp_path):
     monkeypatch.setattr(FakeProgram, "command", lambda self, node: ["sh", "-c", "echo no such flag >&2"])
-    with pytest.raises(RuntimeError, match="has ended: no such flag"):
+    with pytest.raises(RuntimeError, match="exited: no such flag"):
         run_fake_experiment(tmp_path, "at 50ms: end\n")
 
 
@@ -115,7 +115,7 @@ def test_servers_are_run_alternately_and_compared(capsys, tmp_path):
     output = capsys.readouterr().out
     assert ["median", "of", "caveau", "etcd"] in [line.split() for line in output.splitlines()]
     assert "etcd fails in 2 of 2 runs: expect elections > 5" in output
-    assert "With 2 and 2 runs, chance can explain any difference" in output
+    assert "With 2 and 2 runs, no difference can be statistically significant" in output
     rows = [line.split(",")[:2] for line in table.read_text().splitlines()]
     assert rows == [["program", "run"], ["caveau", "1"], ["caveau", "2"], ["etcd", "1"], ["etcd", "2"]]
 

@@ -42,5 +42,5 @@ def test_unsupported_platform(monkeypatch):
 
     monkeypatch.setattr(slow_disk, "_MACHINES", {"riscv64": slow_disk.Machine(0, 0, (0, 0))})
     monkeypatch.setattr(slow_disk, "exit_with_parent", lambda: None)
-    with pytest.raises(SystemExit, match="disk-delay cannot be used here: this works only with Linux on riscv64"):
+    with pytest.raises(SystemExit, match="disk-delay cannot be used here: only supported on Linux on riscv64"):
         slow_disk.main("0.1", "true")

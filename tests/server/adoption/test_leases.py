@@ -88,7 +88,7 @@ async def test_leases_without_an_engine_are_reported(db):
     report = await adopt(db, lease("nomad/creds/ops/" + "l" * 24) | lease("nomad/creds/ops/" + "m" * 24))
     assert [(skipped.path, skipped.reason) for skipped in report.warnings] == [
         ("nomad/creds/ops",
-         "nothing here can revoke what was issued for its 2 leases; they will be listed as irrevocable"),
+         "the credentials of its 2 leases cannot be revoked without the mount; they will be listed as irrevocable"),
     ]  # fmt: skip
 
 

@@ -83,7 +83,7 @@ async def test_invalid_and_unsupported_policies_are_reported(server: Server) -> 
         "sys/policies/egp/sentinel",
         "sys/policies/password/broken",
     ]  # fmt: skip
-    assert report.warnings[0].reason.endswith("Whoever has this policy may do what only it denies")
+    assert report.warnings[0].reason.endswith("Its deny rules no longer apply to tokens that have this policy")
     with pytest.raises(NotFound):
         await server.call("read", "sys/policies/acl/broken")
     await server.call("read", "sys/policies/acl/templated")

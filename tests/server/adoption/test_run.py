@@ -149,7 +149,7 @@ def test_wrong_keys_and_torn_files_leave_the_store_empty(old: OldData, tmp_path:
 
 def test_the_copy_of_an_interrupted_migration_is_rejected(old: OldData, tmp_path: Path) -> None:
     old.put("core/cluster/local/info", {"name": "vault-cluster-1"})  # This entry is copied before tokens and policies.
-    with pytest.raises(Unreadable, match="it is not complete"):
+    with pytest.raises(Unreadable, match="the old data is incomplete"):
         migrate(old, config(sqlite(tmp_path)), tmp_path)
 
 

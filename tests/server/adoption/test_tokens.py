@@ -237,9 +237,10 @@ async def test_invalid_batch_tokens_are_rejected(server, text):
 async def test_partially_migrated_tokens_are_reported(server):
     report = await adopt(server, token(ID, policies=["control-group"]) | token(CUSTOM_ID, inline_policy="path {}"))
     assert {skipped.path: skipped.reason for skipped in report.warnings} == {
-        f"auth/token/accessors/{accessor(ID)}": "it stands for a request that waits for approvals, which must be made "
+        f"auth/token/accessors/{accessor(ID)}": "the token belongs to a pending control group request, "
+        "which must be submitted "
         "again",
-        f"auth/token/accessors/{accessor(CUSTOM_ID)}": "the token is taken over without its inline policy",
+        f"auth/token/accessors/{accessor(CUSTOM_ID)}": "the token was migrated without its inline policy",
     }
     assert report.migrated == {"auth/token/": 1}
 

@@ -282,7 +282,7 @@ async def test_a_secret_that_is_only_on_the_server_is_not_removed(home: ApplyHar
     await home.server.call("update", "sys/auth/kubernetes", {"type": "kubernetes"})
     await home.server.call("update", "auth/kubernetes/config", config)
     home.file("cluster.yaml", "auth/kubernetes/config: {kubernetes_host: 'https://127.0.0.1:2'}")
-    with pytest.raises(ApiError, match="would remove its token_reviewer_jwt"):
+    with pytest.raises(ApiError, match="would remove the object's token_reviewer_jwt"):
         await home.apply()
     assert (await home.server.call("read", "auth/kubernetes/config")).data["token_reviewer_jwt_set"]
 
@@ -342,13 +342,13 @@ async def test_missing_permission_to_compare_passwords_is_reported(home: ApplyHa
 async def test_a_command_path_is_rejected(home: ApplyHarness):
     home.file("a.yaml", "sys/mounts/ca: {type: pki}")
     await home.apply()
-    with pytest.raises(ApiError, match=r"ca/intermediate/generate/internal .*this is a command and not an object"):
+    with pytest.raises(ApiError, match=r"ca/intermediate/generate/internal .*it is an operation and not an object"):
         await home.file("b.yaml", "ca/intermediate/generate/internal: {common_name: Home}").apply()
 
 
 async def test_a_mount_keeps_its_type(home: ApplyHarness):
     await home.file("a.yaml", "sys/mounts/a: {type: kv}\na/b: {c: d}").apply()
-    with pytest.raises(ApiError, match="it has the type kv"):
+    with pytest.raises(ApiError, match="the existing mount has type kv"):
         await home.file("a.yaml", "sys/mounts/a: {type: pki}").apply()
     assert await home.read("a/b") == {"c": "d"}
     with pytest.raises(InvalidRequest):

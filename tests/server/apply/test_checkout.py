@@ -15,7 +15,7 @@ from caveau.server.apply.checkout import git_head_stamp, incomplete_reason
 def test_a_file_that_is_being_copied(tmp_path: Path, name: str):
     (tmp_path / "people").mkdir()
     (tmp_path / "people" / name).write_text("")
-    assert incomplete_reason(tmp_path) == f"a file is being copied: there is {tmp_path}/people/{name}"
+    assert incomplete_reason(tmp_path) == f"a file copy is in progress: found {tmp_path}/people/{name}"
 
 
 @pytest.mark.parametrize("name", [

@@ -60,7 +60,8 @@ async def test_a_mount_that_could_not_be_restored_is_left_to_an_operator(tmp_pat
     await watched.change((SHOP[0], ""))
     status = await watched.wait(minutes=75)
     assert (status["state"], pending_deletions(status)) == (
-        "different", {"sys/mounts/shop": "its data could not be restored, so only you can delete it"},
+        "different", {"sys/mounts/shop": "its data could not be restored after deletion, so it must be "
+        "deleted manually"},
     )  # fmt: skip
     assert await exists(server, "shop/data/order")
     await server.call("delete", "sys/mounts/shop")  # This is how an operator confirms the deletion.
@@ -132,7 +133,8 @@ async def test_bulk_deletions_are_left_to_an_operator(tmp_path: Path):
     await watched.change(*((name, "") for name, _ in people))
     status = await watched.wait(minutes=75)
     assert pending_deletions(status) == {
-        f"auth/userpass/users/{number}": "more than 3 objects are in no file, so only you can delete them"
+        f"auth/userpass/users/{number}": "more than 3 objects are missing from the files, so they must be "
+        "deleted manually"
         for number in range(4)
     }
     await server.call("delete", "auth/userpass/users/0")
@@ -197,11 +199,14 @@ def _worktree(directory: Path) -> Path:
 @pytest.mark.parametrize(
     ("sign", "reason"),
     [
-        (lambda directory: _git_state_file(directory, "index.lock"), "a Git command is not finished"),
-        (lambda directory: _git_state_file(directory, "rebase-merge"), "a Git command is not finished"),
-        (_worktree, "a Git command is not finished"),
-        (lambda directory: directory / ".shop.yaml.x7Kp2q", "a file is being copied"),  # The temporary file of rsync.
-        (lambda directory: directory / ".syncthing.shop.yaml.tmp", "a file is being copied"),
+        (lambda directory: _git_state_file(directory, "index.lock"), "a Git operation is in progress"),
+        (lambda directory: _git_state_file(directory, "rebase-merge"), "a Git operation is in progress"),
+        (_worktree, "a Git operation is in progress"),
+        (
+            lambda directory: directory / ".shop.yaml.x7Kp2q",
+            "a file copy is in progress",
+        ),  # The temporary file of rsync.
+        (lambda directory: directory / ".syncthing.shop.yaml.tmp", "a file copy is in progress"),
     ],
     ids=["checkout", "rebase", "git-sync", "rsync", "syncthing"],
 )
@@ -215,7 +220,7 @@ async def test_nothing_is_deleted_while_files_are_being_replaced(tmp_path: Path,
     await watched.change((SHOP[0], ""), (guests[0], ""))
     pending = pending_deletions(await watched.wait(minutes=75))
     assert pending.keys() == {"sys/mounts/shop", "sys/policies/acl/friends"}
-    assert all(message.startswith(f"{reason}: there is {file}") for message in pending.values())
+    assert all(message.startswith(f"{reason}: found {file}") for message in pending.values())
     await asyncio.to_thread(file.unlink)
     # Its grace period starts now.
     assert pending_deletions(await watched.wait(minutes=15)).keys() == {"sys/mounts/shop"}
@@ -228,7 +233,7 @@ async def test_an_empty_subdirectory_blocks_deletions(tmp_path: Path):
     await watched.change(("people/ann.yaml", ""))
     status = await watched.wait(minutes=75)
     assert (
-        "people is empty, as if something were not mounted there"
+        "people is empty, which may mean that a volume is not mounted"
         in pending_deletions(status)["auth/userpass/users/ann"]
     )
 
@@ -250,8 +255,8 @@ def _nothing_but_owns(directory: Path) -> None:
 @pytest.mark.parametrize(
     ("damage", "problem"),
     [
-        (_unmount, "no file describes anything. Is the folder mounted?"),
-        (_nothing_but_owns, "no file describes anything"),
+        (_unmount, "the configuration files declare no objects: check that the directory is mounted"),
+        (_nothing_but_owns, "the configuration files declare no objects"),
         (_add_syntax_error, "home.yaml:"),
         (lambda directory: directory.rename(directory.parent / "away"), "cannot be read: No such file"),
     ],

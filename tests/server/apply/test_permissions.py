@@ -74,17 +74,17 @@ async def test_permission_tests_agree_with_the_server(people: ApplyHarness):
     [
         ("shop: {can: {delete: shop/db}}",
          'shop cannot delete shop/db: the rule "shop/data/*" of shop (policies.yaml:2) does not grant it'),
-        ("shop: {can: {list: shop/}}", "shop cannot list shop/: no rule of shop is about it"),
+        ("shop: {can: {list: shop/}}", "shop cannot list shop/: no rule in shop matches the path"),
         ("shop: {cannot: {read: shop/db}}",
          'shop can read shop/db: the rule "shop/data/*" of shop (policies.yaml:2) grants it'),
         ("typo: {cannot: {read: shop/db}}", "typo has the policy typo, which does not exist"),
-        ("auth/userpass/users/eve: {can: {read: shop/db}}", "auth/userpass/users/eve is in no file"),
-        ("sys/mounts/shop: {can: {read: shop/db}}", "sys/mounts/shop is neither a user nor a role"),
+        ("auth/userpass/users/eve: {can: {read: shop/db}}", "auth/userpass/users/eve is not declared in any file"),
+        ("sys/mounts/shop: {can: {read: shop/db}}", "sys/mounts/shop is not a user, role, entity or group"),
         ("shop: {can: {write: shop/db}}", "write is not one of create, delete, list, patch, read, scan, update"),
         ("shop: {may: {read: shop/db}}", "a test has the form"),
         ("shop: {can: read}", "a test has the form"),
         ("shop: {can: {read: {}}}", "a test has the form"),
-        ("shop: [read]", "tests name who is meant"),
+        ("shop: [read]", "tests must be a mapping from each subject"),
     ],
 )  # fmt: skip
 async def test_nothing_is_written_if_a_test_fails(people: ApplyHarness, test: str, message: str):

@@ -92,7 +92,7 @@ def test_an_error_that_follows_from_the_link_names_it_too(folder: Path):
     (folder / "home.yaml").write_text("shop/own: {a: '${domain}'}")
     _relative_link(folder)
     with pytest.raises(
-        ConfigFilesError, match=r"the variable domain has no value\ndb.yaml: it is a link out of the folder"
+        ConfigFilesError, match=r"the variable domain has no value\ndb.yaml: symlinks that point outside"
     ):
         load(folder)
 
@@ -100,7 +100,7 @@ def test_an_error_that_follows_from_the_link_names_it_too(folder: Path):
 def test_a_value_cannot_come_from_a_link_either(folder: Path):
     (folder / "key.pem").symlink_to("../other/db.yaml")
     (folder / "home.yaml").write_text("shop/own: {a: '@key.pem'}")
-    with pytest.raises(ConfigFilesError, match="outside of the folder"):
+    with pytest.raises(ConfigFilesError, match="outside the configuration directory"):
         load(folder)
 
 
@@ -135,7 +135,7 @@ def test_link_loops_and_pipes_are_rejected_without_blocking(folder: Path):
         load(folder)
     (folder / "a.yaml").unlink()
     os.mkfifo(folder / "a.yaml")
-    with pytest.raises(ConfigFilesError, match=r"a.yaml cannot be read: it is not a file"):
+    with pytest.raises(ConfigFilesError, match=r"a.yaml cannot be read: not a regular file"):
         load(folder)
 
 

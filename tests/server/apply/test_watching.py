@@ -98,7 +98,7 @@ async def test_the_files_cannot_reveal_others_on_the_machine(watched: WatchedDir
     await asyncio.to_thread((tmp_path / "unseal.key").write_text, "key")
     await watched.check_out(FILES + 'shop/key: {key: "@../unseal.key"}\n')
     assert (await watched.poll())["problems"] == [
-        "home.yaml:6: key begins with @, so it names a file, which is outside of the folder"
+        "home.yaml:6: key starts with @, so it refers to a file, but that file is outside the configuration directory"
     ]
 
 

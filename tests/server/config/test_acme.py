@@ -37,20 +37,20 @@ def test_acme_directives_are_ignored_without_tls(tmp_path):
 @pytest.mark.parametrize(
     ("lines", "cause"),
     [
-        ([REQUIRED[0]], "belong together"),
-        ([REQUIRED[1]], "belong together"),
-        ([*REQUIRED, 'tls_cert_file = "a"', 'tls_key_file = "b"'], "contradict each other"),
-        (['tls_acme_domains = ["*.lan"]', REQUIRED[1]], "names with a star"),
+        ([REQUIRED[0]], "must be set together"),
+        ([REQUIRED[1]], "must be set together"),
+        ([*REQUIRED, 'tls_cert_file = "a"', 'tls_key_file = "b"'], "are mutually exclusive"),
+        (['tls_acme_domains = ["*.lan"]', REQUIRED[1]], "wildcard names"),
         (['tls_acme_domains = ["https://vault.lan/"]', REQUIRED[1]], "without https://"),
         (['tls_acme_domains = ["::1", "vault.lan:8200"]', REQUIRED[1]], "without a port"),
         (['tls_acme_domains = ["bücher.lan"]', REQUIRED[1]], "xn--"),
-        ([REQUIRED[0], 'tls_acme_ca_directory = "http://ca.lan/directory"'], "reached by https"),
+        ([REQUIRED[0], 'tls_acme_ca_directory = "http://ca.lan/directory"'], "must start with https"),
         (
             [REQUIRED[0], CA, "tls_acme_disable_http_challenge = true",
              "tls_acme_disable_alpn_challenge = true"],
-            "no way to prove a name",
+            "at least one challenge type is required",
         ),
-        ([REQUIRED[0], CA, 'tls_acme_eab_key_id = "x"'], "belong together"),
+        ([REQUIRED[0], CA, 'tls_acme_eab_key_id = "x"'], "must be set together"),
     ],
 )  # fmt: skip
 def test_contradicting_directives_are_rejected(tmp_path, lines, cause):

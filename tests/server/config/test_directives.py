@@ -112,24 +112,26 @@ def test_unsupported_directives_report_the_reason(name, level, frame):
         ("cache_size = -1", "f:1: cache_size: cannot be negative"),
         ("cache_size = true", "f:1: cache_size: expected an integer, got boolean"),
         ('log_level = "loud"', "f:1: log_level: must be one of trace, debug, info, warn, error; got 'loud'"),
-        ('pid_file_mode = "rw"', 'f:1: pid_file_mode: write the mode as octal digits, such as "0600"'),
-        ("pid_file_mode = 888", 'f:1: pid_file_mode: write the mode as octal digits, such as "0600"'),
+        ('pid_file_mode = "rw"', 'f:1: pid_file_mode: expected an octal file mode, such as "0600"'),
+        ("pid_file_mode = 888", 'f:1: pid_file_mode: expected an octal file mode, such as "0600"'),
         ('max_total_request_size = "-1MB"', "f:1: max_total_request_size: cannot parse '-1MB' as int"),
         ('listener "tcp" {\n tls_max_version = "ssl3"\n}', "f:2: tls_max_version: must be tls12 or tls13"),
         ('listener "tcp" {\n x_forwarded_for_authorized_addrs = "vault"\n}', "f:2: x_forwarded_for_authorized_addrs: "),
         ('listener "tcp" {\n x_forwarded_for_hop_skips = -1\n}', "f:2: x_forwarded_for_hop_skips: cannot be negative"),
         ('listener "tcp" {\n x_forwarded_for_client_cert_decoders = "rot13"\n}', "'ROT13' is not one of URL, "),
-        ('listener "tcp" {\n custom_response_headers { "20" = { "A" = "b" } }\n}', "'20' is no status"),
-        ('listener "tcp" {\n custom_response_headers { "200" = "b" }\n}', "'200' must hold header names"),
+        ('listener "tcp" {\n custom_response_headers { "20" = { "A" = "b" } }\n}', "'20' is not an HTTP status"),
+        ('listener "tcp" {\n custom_response_headers { "200" = "b" }\n}', "'200' must be a map of header names"),
         (
             'listener "tcp" {\n custom_response_headers { "200" = { "A" = "b\\r\\nC: d" } }\n}',
-            "a header value cannot hold control characters",
+            "a header value cannot contain control characters",
         ),
-        ('listener "tcp" {\n custom_response_headers { "200" = { "A B" = "b" } }\n}', "'A B' is no HTTP header name"),
+        ('listener "tcp" {\n custom_response_headers { "200" = { "A B" = "b" } }\n}', "'A B' is not a valid "
+        "HTTP header name"),
         ('telemetry {\n usage_gauge_period = "often"\n}', "f:2: usage_gauge_period: invalid duration 'often'"),
         ('telemetry {\n usage_gauge_period = "-1s"\n}', "f:2: usage_gauge_period: a duration cannot be negative"),
-        ('telemetry {\n otlp_endpoint = "127.0.0.1:4318"\n}', "f:2: otlp_endpoint: write the URL of a collector"),
-        ('api_addr = "http://{{ GetPublicIp }}"', "f:1: api_addr: 'GetPublicIp' is no function to begin with"),
+        ('telemetry {\n otlp_endpoint = "127.0.0.1:4318"\n}', "f:2: otlp_endpoint: expected the URL of a collector"),
+        ('api_addr = "http://{{ GetPublicIp }}"', "f:1: api_addr: 'GetPublicIp' is not a function that can "
+        "start a pipeline"),
         ('listener "http" {}', 'f:1: listener "http": must be "tcp" or "unix"'),
         ("listener = 3", 'f:1: listener must be a block: listener "TYPE" { ... }'),
         ("telemetry = 3", "f:1: telemetry must be a block: telemetry { ... }"),
@@ -180,7 +182,7 @@ def test_misspelt_directives_that_protect_the_server_are_errors(text, message):
         ("qqq = 1", 'f:1: unknown directive "qqq"'),
         ('listener "tcp" {\n tls_handshake_timeout = "10s"\n}', 'f:2: unknown directive "tls_handshake_timeout" in'),
         ("telemetry {\n disable_hostnam = true\n}", 'f:2: unknown directive "disable_hostnam" in telemetry; did'),
-        ('plugin "auth" "ldap" {}', "f:1: plugin: auth methods and engines such as ldap are part of Caveau"),
+        ('plugin "auth" "ldap" {}', "f:1: plugin: auth methods and secrets engines such as ldap are built in"),
         ("ui = true\nui = true", "f:2: ui is given twice; the first is on line 1"),
     ],
 )
@@ -246,5 +248,6 @@ def test_reserved_headers_are_dropped_from_custom_response_headers():
     [notice] = document["notices"]
     assert notice == (
         "warn",
-        "f:1: custom_response_headers: X-Vault-Index is left out, since x-vault- is for the server's own",
+        "f:1: custom_response_headers: X-Vault-Index is ignored, because the prefix x-vault- is reserved "
+        "for the server",
     )

@@ -47,23 +47,23 @@ def test_directives_without_effect_are_logged_with_the_reason():
         sources=("f",), listeners=(listener,), disable_clustering=True, ha_storage=StorageConfig(type="inmem")
     )
     assert list(ineffective_directives(config)) == [
-        ("warn", "f: ha_storage has no effect: this node serves alone; nothing is stored there"),
-        ("debug", "f: disable_clustering has no effect: this node serves alone"),
-        ("debug", "f:3: cluster_address has no effect: this node serves alone"),
+        ("warn", "f: ha_storage has no effect: a separate HA storage backend is not used; nothing is stored in it"),
+        ("debug", "f: disable_clustering has no effect: this node is not part of a Raft cluster"),
+        ("debug", "f:3: cluster_address has no effect: this node is not part of a Raft cluster"),
     ]
     assert list(ineffective_directives(ServerConfig(listeners=(ListenerConfig(),)))) == []
 
 
 def test_worker_processes_with_tracing_cause_a_warning():
     config = ServerConfig(sources=("f",), worker_processes=1, telemetry=TelemetryConfig(otlp_endpoint="http://a"))
-    message = "f: worker_processes has no effect: otlp_endpoint asks for traces, and other processes make none"
+    message = "f: worker_processes has no effect: otlp_endpoint enables tracing, which worker processes do not support"
     assert ("warn", message) in list(ineffective_directives(config))
 
 
 @pytest.mark.parametrize(("depth", "told"), [(500, False), (501, True), (1, False), (0, False), (-1, True)])
 def test_a_json_depth_above_the_maximum_causes_a_warning(depth, told):
     config = ServerConfig(listeners=(ListenerConfig(origin="f:3", max_json_depth=depth),))
-    lines = [("warn", f"f:3: max_json_depth = {depth} acts as 500, which is as much as there is")]
+    lines = [("warn", f"f:3: max_json_depth = {depth} is treated as 500, which is the maximum")]
     assert list(ineffective_directives(config)) == (lines if told else [])
 
 
@@ -73,10 +73,13 @@ def test_a_json_depth_above_the_maximum_causes_a_warning(depth, told):
 def test_an_api_addr_that_clients_cannot_use_causes_a_warning(address, told):
     """Such a server has always been able to start, so this is only a warning."""
     warnings = [text for level, text in ineffective_directives(ServerConfig(api_addr=address)) if level == "warn"]
-    assert any("write https://HOST:PORT" in text for text in warnings) == told
+    assert any("use https://HOST:PORT" in text for text in warnings) == told
 
 
 def test_a_misspelt_operation_of_key_shares_causes_a_warning():
     config = ServerConfig(sources=("f",), enable_unauthenticated_access=("rekey", "generate_root"))
-    message = "f: enable_unauthenticated_access: 'generate_root' opens nothing: the names are rekey and generate-root"
+    message = (
+        "f: enable_unauthenticated_access: 'generate_root' is unknown and has no effect: valid values "
+        "are rekey and generate-root"
+    )
     assert [text for level, text in ineffective_directives(config) if level == "warn"] == [message]

@@ -235,9 +235,9 @@ def test_missing_and_unreadable_files(write, tmp_path):
     missing = str(tmp_path / "missing.hcl")
     assert problems(missing) == f"{missing}: no such file; -config takes a file or a directory"
     (tmp_path / "empty").mkdir()
-    assert "holds no .hcl or .json file" in problems(str(tmp_path / "empty"))
+    assert "contains no .hcl or .json file" in problems(str(tmp_path / "empty"))
     (tmp_path / "latin.hcl").write_bytes(b'cluster_name = "\xe9"')
-    assert "is neither UTF-8 nor UTF-16 text" in problems(str(tmp_path / "latin.hcl"))
+    assert "must be UTF-8, or UTF-16" in problems(str(tmp_path / "latin.hcl"))
 
 
 def test_an_empty_configuration_says_what_to_add(write):
@@ -250,14 +250,17 @@ def test_an_empty_configuration_says_what_to_add(write):
     ("text", "message"),
     [
         ('default_lease_ttl = "800h"', "default_lease_ttl is larger than max_lease_ttl"),
-        ('seal "transit" {}\nseal "transit" {}', "server.hcl:7: two seals are called 'transit': give each a name"),
-        ('seal "shamir" {}\nseal "transit" {}', 'seal "shamir" stands alone'),
+        (
+            'seal "transit" {}\nseal "transit" {}',
+            "server.hcl:7: two seals are named 'transit': give each a unique name",
+        ),
+        ('seal "shamir" {}\nseal "transit" {}', 'seal "shamir" cannot be combined with other seals'),
         ('seal "peer" {}', 'seal "peer" needs storage "raft"'),
         ('seal "a" {\ndisabled = true\n}\nseal "b" {\ndisabled = true\n}', "every seal is disabled"),
         ('listener "unix" {}', "a unix listener needs an address"),
         ('listener "tcp" {}', "tls_cert_file and tls_key_file must be set, or tls_disable = true"),
         ('listener "tcp" {\n tls_cert_file = "c"\n}', "server.hcl:7: tls_key_file must be set"),
-        ('listener "tcp" {\n tls_disable = 1\n address = "a:b:c"\n}', "'a:b:c' is no address"),
+        ('listener "tcp" {\n tls_disable = 1\n address = "a:b:c"\n}', "'a:b:c' is not a valid address"),
         ('listener "tcp" {\n tls_disable = 1\n address = "h:99999"\n}', "port 99999 is out of range"),
         (
             'listener "tcp" {\n tls_disable = 1\n address = "{{ GetInterfaceIP `none0` }}:8200"\n}',
@@ -275,14 +278,14 @@ def test_an_empty_configuration_says_what_to_add(write):
         (
             'listener "tcp" {\n tls_cert_file = "c"\n tls_key_file = "k"\n tls_disable_client_certs = true\n'
             " tls_require_and_verify_client_cert = true\n}",
-            "contradict each other",
+            "are mutually exclusive",
         ),
         (
             'listener "tcp" {\n tls_disable = 1\n x_forwarded_for_client_cert_header = "Client-Cert"\n}',
             "needs x_forwarded_for_authorized_addrs",
         ),
         ('audit "file" "/" {}', ":7: the path of an audit device is empty"),
-        ('audit "file" "a" {}\naudit "socket" "a/" {}', ":8: an audit device at a is declared already, at "),
+        ('audit "file" "a" {}\naudit "socket" "a/" {}', ":8: an audit device at a is already declared at "),
     ],
 )
 def test_the_merged_configuration_is_validated(write, text, message):
@@ -371,6 +374,6 @@ def test_old_versions_of_tls_are_replaced_with_a_warning(write):
     config = check(load([write(f'storage "inmem" {{}}\n{listener}tls_min_version = "tls10"\n}}')], {}))
     [(level, text)] = ineffective_directives(config)
     assert level == "warn"
-    assert "tls_min_version = tls10 acts as tls12" in text
+    assert "tls_min_version = tls10 is treated as tls12" in text
     message = problems(write(f'storage "inmem" {{}}\n{listener}tls_max_version = "tls11"\n}}'))
-    assert "tls_max_version tls11 is insecure and not offered" in message
+    assert "tls_max_version tls11 is insecure and not supported" in message

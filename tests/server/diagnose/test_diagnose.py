@@ -82,7 +82,7 @@ def test_settings_without_effect_are_warned_of(diagnosed):
     report = diagnosed(text='telemetry {\n statsd_address = "127.0.0.1:8125"\n}')
     (warning,) = find_checks(report, "Check Directive")
     assert "statsd_address" in warning.message
-    assert "metrics are not pushed" in warning.message
+    assert "pushing metrics is not supported" in warning.message
     assert report.worst == "warn"
 
 
@@ -92,7 +92,7 @@ def test_an_address_that_is_taken(diagnosed):
         report = diagnosed(port=port)
         (attempt,) = find_checks(report, "Create Listeners")
         assert (attempt.status, "address already in use" in attempt.message) == ("error", True)
-        assert attempt.advice == "Is the server running? Then use -skip=listener."
+        assert attempt.advice == "If the server is already running, use -skip=listener."
         skipped = diagnosed(port=port, skip=["listener"])
     assert skipped.worst == "ok"
     assert find_checks(skipped, "Start Listeners")[0].status == "skipped"
@@ -168,14 +168,14 @@ def test_a_certificate_that_the_server_gets_itself(diagnosed, data):
     report = diagnosed(listener=acme)
     assert (report.worst, find_checks(report, "Check Listener TLS")[0].message) == (
         "ok",
-        "The server gets a certificate when it runs.",
+        "The server obtains its certificate through ACME when it runs.",
     )
     assert list(data.iterdir()) == []
 
 
 @pytest.mark.parametrize(
     ("days", "status", "text"), [(0, "ok", "is valid until"), (-2, "error", "not valid before"),
-                                 (20_000, "error", "has expired on")]
+                                 (20_000, "error", "expired on")]
 )  # fmt: skip
 def test_certificate_validity_period(tls, days, status, text):
     report = Check("Check Listener TLS")
@@ -212,7 +212,7 @@ def test_a_directory_that_others_can_read(diagnosed, data):
 
 def test_a_missing_store_is_not_created(diagnosed, data):
     report = diagnosed()
-    assert "There is no store yet" in find_checks(report, "Check Storage Access")[0].message
+    assert "The store does not exist yet" in find_checks(report, "Check Storage Access")[0].message
     assert list(data.iterdir()) == []
     data.rmdir()
     assert find_checks(diagnosed(), "Check Storage Directory")[0].status == "warn"
@@ -223,7 +223,7 @@ def test_nothing_is_created_in_a_directory_whose_name_has_a_dot(diagnosed, data)
     directory = data / "v1.0"
     directory.mkdir(mode=0o700)
     report = diagnosed(path=directory)
-    assert "There is no store yet" in find_checks(report, "Check Storage Access")[0].message
+    assert "The store does not exist yet" in find_checks(report, "Check Storage Access")[0].message
     assert list(directory.iterdir()) == []
 
 
@@ -298,7 +298,7 @@ def test_declarative_configuration_is_checked(diagnosed, tmp_path):
     files = tmp_path / "home.yaml"
     files.write_text("""sys/policies/acl/shop: {policy: 'path "shop" { capabilities = ["read"] }'}""")
     (check,) = find_checks(diagnosed(text=f'apply "{files}" {{}}'), f"Check Files in {files}")
-    assert (check.status, check.message) == ("ok", "They are valid.")
+    assert (check.status, check.message) == ("ok", "The files are valid.")
     files.write_text(files.read_text() + "\ntests: {shop: {cannot: {read: shop}}}")
     (check,) = find_checks(diagnosed(text=f'apply "{files}" {{}}'), f"Check Files in {files}")
     assert (check.status, check.message.split(": ")[1]) == ("error", "shop can read shop")

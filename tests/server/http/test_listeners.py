@@ -311,7 +311,7 @@ async def test_an_externally_renewed_certificate_is_used_without_a_signal(
     async with serving(tls()) as listener:
         watching = asyncio.create_task(certificate_watcher.watch([listener], renewed.set))
         await asyncio.to_thread(server_pair.cert.write_text, "rubbish")
-        await until(lambda: "keeps its old certificate" in caplog.text)
+        await until(lambda: "failed to reload its certificate" in caplog.text)
         assert (await send_get(listener, client_context(authority))).startswith(b"HTTP/1.1 200")
         newer = (await asyncio.to_thread(authority.issue, "server")).serial  # Overwrites the listener's files.
         await renewed.wait()

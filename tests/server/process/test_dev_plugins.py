@@ -22,6 +22,6 @@ async def test_every_working_plugin_is_registered(directory, caplog):
     await register_plugins(server.core, server.root)
     catalog = (await server.call("read", "sys/plugins/catalog")).data["detailed"]
     assert [(plugin["type"], plugin["name"]) for plugin in catalog if "sha256" in plugin] == [("secret", "rooms")]
-    assert "broken is not registered" in caplog.text
+    assert "failed to register plugin broken" in caplog.text
     await server.call("update", "sys/mounts/rooms", {"type": "rooms"})
     await server.seal()

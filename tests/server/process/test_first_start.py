@@ -185,7 +185,7 @@ async def test_a_new_server_is_ready_for_its_users_and_nobody_else(config, monke
 async def test_a_failed_request_is_retried_at_the_next_start(config, monkeypatch, caplog):
     store = InmemStore()
     server = await ServerProcess(config, store).start()
-    assert 'initialize "people", request "admin": ADMIN_PASSWORD is not in the environment' in caplog.text
+    assert 'initialize "people", request "admin": environment variable ADMIN_PASSWORD is not set' in caplog.text
     with pytest.raises(Exception, match="invalid username or password"):
         await server.login()
     await server.core.stop()
@@ -282,7 +282,7 @@ async def test_a_request_of_the_wrong_type_does_not_stop_the_server(configured, 
     request = f'initialize "a" {{ request "b" {{ operation = "update" path = "sys/auth/x" {field} }} }}'
     config = await asyncio.to_thread(configured, BASE + request)
     server = await ServerProcess(config, InmemStore()).start()
-    assert 'initialize "a", request "b": data and headers are maps' in caplog.text
+    assert 'initialize "a", request "b": data and headers must be maps' in caplog.text
     await server.core.stop()
 
 
@@ -304,7 +304,7 @@ async def test_a_password_file_that_ends_with_a_line_break(configured, tmp_path,
     source = 'eval_source = "env", eval_type = "string", env_var = "ADMIN_PASSWORD", require_present = true'
     text = (BASE + REQUESTS).replace(source, f'eval_source = "file", path = "{file}"')
     server = await ServerProcess(await asyncio.to_thread(configured, text), InmemStore()).start()
-    assert f"{file} ends with a line break" in caplog.text
+    assert f"{file} ends with a newline" in caplog.text
     login = await server.ask("update", "auth/userpass/login/admin", password="hunter2\r\n")
     assert login.auth is not None  # OpenBao also keeps the line break.
     await server.core.stop()
@@ -312,12 +312,12 @@ async def test_a_password_file_that_ends_with_a_line_break(configured, tmp_path,
 
 @pytest.mark.parametrize(("text", "problem"), [
     ('initialize "a" { request "b" { path = "x" } }', "needs operation"),
-    ('initialize "a" { request "b" { operation = "do" path = "x" } }', "operation is one of"),
+    ('initialize "a" { request "b" { operation = "do" path = "x" } }', "operation must be one of"),
     ('initialize "a" { request "b" { operation = "read" path = "x" colour = 1 } }', "no such field: colour"),
-    ('initialize "a" { x = 1 }', "holds request blocks, not x"),
+    ('initialize "a" { x = 1 }', "may only contain request blocks and apply, not x"),
     ('initialize "a" { request "b" { operation = "read" path = { eval_source = "cel" } } }', "not cel"),
     ('initialize "a" { request "b" { operation = "read" path = "x" } request "b" { operation = "read" path = "x" } }',
-     "one name"),
+     "have the same name"),
 ])  # fmt: skip
 def test_invalid_requests_are_rejected_before_the_start(configured, text, problem):
     with pytest.raises(ConfigError, match=problem):
@@ -326,5 +326,5 @@ def test_invalid_requests_are_rejected_before_the_start(configured, text, proble
 
 def test_self_initialization_requires_auto_unseal(configured):
     without_seal = BASE[: BASE.index("seal")]
-    with pytest.raises(ConfigError, match="needs a seal that opens by itself"):
+    with pytest.raises(ConfigError, match="requires auto-unseal"):
         configured(without_seal + REQUESTS)

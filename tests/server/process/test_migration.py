@@ -93,7 +93,7 @@ async def test_entries_missing_from_the_destination_are_reported(
         return {key: value for key, value in (await read(*arguments)).items() if key != lost}
 
     monkeypatch.setattr(migration, "_read_entries", read_less)
-    with pytest.raises(StoreError, match=f"lacks 1 of 300 entries of secrets engines, such as {lost}"):
+    with pytest.raises(StoreError, match=f"is missing 1 of 300 entries of secrets engines, such as {lost}"):
         await migration.run(migration_plan)
     async with opened(migration_plan.destination) as store:
         with pytest.raises(StoreError, match="not finished"):

@@ -32,10 +32,10 @@ def make_all(config) -> None:
 @pytest.mark.parametrize(
     ("text", "problem"),
     [
-        ('storage "consul" {}', 'f:4: storage "consul" is not installed; there are: inmem'),
+        ('storage "consul" {}', 'f:4: storage "consul" is not installed; available types: inmem'),
         ('storage "sqlite" { file = "a" }', 'f:4: storage "sqlite" requires path'),
         ('storage "raft" { path = "a" node_id = "a b" }', "f:4: node_id must consist of up to 64 letters"),
-        (SQLITE + 'seal "alicloudkms" {}', 'f:5: seal "alicloudkms" is not installed; there are: '),
+        (SQLITE + 'seal "alicloudkms" {}', 'f:5: seal "alicloudkms" is not installed; available types: '),
         (SQLITE + 'audit "file" "a" {}', "f:5: file_path is required"),
         (SQLITE + 'audit "smoke" "a" {}', 'f:5: audit "smoke" is not installed'),
         (
@@ -96,5 +96,5 @@ def test_a_directory_with_vault_data_is_rejected(configured, tmp_path, store, fi
     config = configured(LISTENER + f'storage "{store}" {{ path = "data" }}')
     (tmp_path / "data" / file).parent.mkdir(parents=True)
     (tmp_path / "data" / file).touch()
-    with pytest.raises(ConfigError, match=r"data has data of Vault or OpenBao: .*caveau operator adopt"):
+    with pytest.raises(ConfigError, match=r"data contains Vault or OpenBao data: .*caveau operator adopt"):
         make_store(config.storage)

@@ -213,7 +213,7 @@ def test_dev_persist_comes_back_with_data_and_token(start, tmp_path):
     keys.unlink()
     lost = start(*flags)
     assert lost.process.wait(120) == 1
-    assert "has data but no dev-keys.json" in lost.log
+    assert "contains data but no dev-keys.json" in lost.log
 
 
 @pytest.mark.slow
@@ -486,7 +486,7 @@ def fail(capsys, monkeypatch, tmp_path):
         (["-dev", "-dev-plugin-dir=x"], "-dev-plugin-dir: x is not a directory"),
         (["-dev", "-log-level=loud"], "-log-level: must be one of trace, debug, info, warn, error"),
         (["-dev", "-log-rotate-duration=soon"], "-log-rotate-duration: invalid duration 'soon'"),
-        (["-dev", "-dev-listen-address=a:b:c"], "'a:b:c' is no address"),
+        (["-dev", "-dev-listen-address=a:b:c"], "'a:b:c' is not a valid address"),
         (["-dev", "surplus"], "Too many arguments (expected 0, got 1)"),
     ],
 )
@@ -507,8 +507,8 @@ TCP = 'listener "tcp" {\n address = "127.0.0.1:0"\n tls_disable = 1\n}\n'
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ('storage "consul" {}', 'server.hcl:5: storage "consul" is not installed; there are: inmem'),
-        ('storage "inmem" {}\nseal "pkcs12" {}', 'server.hcl:6: seal "pkcs12" is not installed; there are: '),
+        ('storage "consul" {}', 'server.hcl:5: storage "consul" is not installed; available types: inmem'),
+        ('storage "inmem" {}\nseal "pkcs12" {}', 'server.hcl:6: seal "pkcs12" is not installed; available types: '),
         ('storage "sqlite" {}', 'server.hcl:5: storage "sqlite" requires path'),
         ('storage "sqlite" { path = "server.hcl/x" }', "Error: "),
         ('storage "inmem" {}\nlog_file = "/proc/nowhere/x"', "log_file: /proc/nowhere/x cannot be written"),
@@ -564,7 +564,9 @@ def test_dev_persist_spares_the_store_of_a_server_that_is_just_starting(fail, tm
 
 def test_dev_persist_brings_its_own_store(fail, tmp_path):
     (tmp_path / "server.hcl").write_text('storage "inmem" {}')
-    assert "server.hcl:1: -dev-persist has its own store" in fail("-dev-persist=kept", "-config=server.hcl")
+    assert "server.hcl:1: -dev-persist cannot be combined with a storage block" in fail(
+        "-dev-persist=kept", "-config=server.hcl"
+    )
     assert not (tmp_path / "kept").exists()
 
 

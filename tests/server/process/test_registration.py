@@ -57,7 +57,7 @@ async def test_the_labels_follow_the_state_of_the_server(api, caplog):
 
     api.down = True
     await server.seal()
-    await until(lambda: "the API server answered 500: etcdserver: request timed out" in caplog.text)
+    await until(lambda: "the Kubernetes API server returned 500: etcdserver: request timed out" in caplog.text)
     await server.unseal()  # Unsealing does not wait for the API server.
     await server.seal()
     assert labels(api)["active"] == "true"
@@ -76,16 +76,16 @@ async def test_the_labels_follow_the_state_of_the_server(api, caplog):
 @pytest.mark.parametrize(
     ("change", "reason"),
     [
-        (lambda api, patch: patch.delenv("KUBERNETES_SERVICE_HOST"), "the server does not run in a pod"),
-        (lambda api, patch: (pod.SERVICE_ACCOUNT_DIRECTORY / "token").unlink(), "has no token and CA certificate"),
-        (lambda api, patch: api.pods.clear(), "the API server answered 404"),
+        (lambda api, patch: patch.delenv("KUBERNETES_SERVICE_HOST"), "the server is not running in a pod"),
+        (lambda api, patch: (pod.SERVICE_ACCOUNT_DIRECTORY / "token").unlink(), "token or CA certificate is missing"),
+        (lambda api, patch: api.pods.clear(), "the Kubernetes API server returned 404"),
         (
             lambda api, patch: (pod.SERVICE_ACCOUNT_DIRECTORY / "token").write_text("x"),
-            "the API server answered 401: Unauthorized",
+            "the Kubernetes API server returned 401: Unauthorized",
         ),
         (
             lambda api, patch: patch.setenv("KUBERNETES_SERVICE_PORT", REFUSING_ADDRESS.split(":")[1]),
-            "server cannot be reached",
+            "failed to connect to the Kubernetes API server",
         ),
     ],
 )
@@ -112,4 +112,4 @@ async def test_an_api_server_timeout_is_logged(api, caplog, monkeypatch, limit):
     await registered._update()
     monkeypatch.setattr(registration, limit, 0)
     await registered.retire()
-    assert "no answer in time" in caplog.text
+    assert "request timed out" in caplog.text
