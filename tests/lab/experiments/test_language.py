@@ -83,7 +83,7 @@ def test_flags_override_cluster_wide_settings():
         ("expect wait < many", "not a duration"),
         ("expect elections < 1s", "must be compared with a number"),
         ("expect it to work", "expect wait < 2s"),
-        ("nodes = 10", "1 to 9 nodes"),
+        ("nodes = 10", "nodes must be from 1 to 9"),
         ("nodes = leader n2", "invalid node name"),
         ("nodes = n1 n1", "same name"),
         ("heartbeat = 1us", "at least 10ms"),
