@@ -95,7 +95,7 @@ def test_device_flow(dev_server, mount, chromium, tmp_path):
     with running_login(dev_server, mount, tmp_path, role="tv", callbackmode="device") as (instructions, auth_results):
         url = re.search(r"http://\S+", instructions)[0]
         chromium.open(url)
-        chromium.forget()  # Start a new session at the provider.
+        chromium.delete_cookies()  # Start a new session at the provider.
         chromium.open(url)
         chromium.wait_for_text(re.search(r"type (\S+)", instructions)[1])
         chromium.click("Continue")

@@ -22,7 +22,7 @@ def download_content(page: Browser, label: str) -> bytes:
 def test_certificate_is_issued_in_three_steps_on_a_phone(page, accessible, page_server):
     with page.as_phone():
         page.run("location.hash = '#/certificates'")
-        page.fill("Domain of your network", "home.lan")
+        page.fill("Network domain", "home.lan")
         accessible()
         page.press("Enter")
         page.wait_for_text("Create a role")
@@ -36,8 +36,8 @@ def test_certificate_is_issued_in_three_steps_on_a_phone(page, accessible, page_
         page.wait_for_text("The certificate for nas.home.lan is ready.")
         accessible()
         assert page.run("return document.documentElement.scrollWidth <= innerWidth")
-    certificate = x509.load_pem_x509_certificate(download_content(page, "Download the certificate"))
-    key = load_pem_private_key(download_content(page, "Download the key"), None)
+    certificate = x509.load_pem_x509_certificate(download_content(page, "Download certificate"))
+    key = load_pem_private_key(download_content(page, "Download private key"), None)
     ca = x509.load_pem_x509_certificate(page.run("return await (await fetch('/v1/pki/ca/pem')).text()").encode())
     certificate.verify_directly_issued_by(ca)
     assert certificate.public_key() == key.public_key()
@@ -47,12 +47,12 @@ def test_certificate_is_issued_in_three_steps_on_a_phone(page, accessible, page_
     assert (certificate.not_valid_after_utc - certificate.not_valid_before_utc).days == 90
     constraints = ca.extensions.get_extension_for_class(x509.NameConstraints).value
     assert x509.DNSName("home.lan") in (constraints.permitted_subtrees or ())
-    page.click("Download the key")
+    page.click("Download private key")
     page.click("Done")
     page.click("Revoke")
-    page.wait_for_text("Revoke the certificate of nas.home.lan?")
+    page.wait_for_text("Revoke the certificate for nas.home.lan?")
     page.click("Revoke")
-    page.wait_for_text("The certificate of nas.home.lan is revoked.")
+    page.wait_for_text("Certificate for nas.home.lan revoked.")
     page.click("New certificate")
     page.fill("Host name", "tv.home.lan")
     page.press("Enter")
@@ -64,8 +64,8 @@ def test_certificate_is_issued_in_three_steps_on_a_phone(page, accessible, page_
     page.click("Close")
     until(lambda: page.run("return asked.length") == 3)
     # The key is not stored anywhere else.
-    assert load_pem_private_key(download_content(page, "Download the key"), None)
-    page.click("Download the key")
+    assert load_pem_private_key(download_content(page, "Download private key"), None)
+    page.click("Download private key")
     page.click("Close")
     until(lambda: page.run("return !document.querySelector('dialog')"))
     assert page.run("return asked.length") == 3
@@ -92,7 +92,7 @@ def test_roles_and_issuers_are_managed(page, accessible, page_server):
     )
     page.wait_for_text("web")
     accessible()
-    page.click("Change web")
+    page.click("Edit web")
     page.fill("Domains", "*.b.lan")
     accessible()
     page.click("Save")
@@ -100,8 +100,8 @@ def test_roles_and_issuers_are_managed(page, accessible, page_server):
     read = "return (await (await fetch('/v1/second/roles/web', { headers: arguments[0] })).json()).data"
     role = page.run(read, root)
     assert (role["allowed_domains"], role["allow_subdomains"], role["max_ttl"]) == (["b.lan"], False, 36 * 3600)
-    page.click("Turn ACME on")
-    page.click("Turn ACME off")  # This button appears only when ACME is enabled.
+    page.click("Enable ACME")
+    page.click("Disable ACME")  # This button appears only when ACME is enabled.
     page.click("Close")
     order = "return (await (await fetch('/v1/second/acme/directory')).json()).newOrder"
     assert page.run(order) == f"{page_server.address}/v1/second/acme/new-order"
@@ -109,6 +109,20 @@ def test_roles_and_issuers_are_managed(page, accessible, page_server):
     assert (settings["allowed_roles"], settings["default_directory_policy"]) == (["web"], "role:web")
     page.click("New issuer")
     page.fill("Name", "New CA")
-    page.click("Create the authority")
-    page.click("Let it sign")
-    page.wait_for_text("New CA signs new certificates from now on.")
+    page.click("Create CA")
+    page.click("Set as default")
+    page.wait_for_text("New CA is now the default issuer.")
+
+
+def test_host_name_example_uses_the_domain_of_the_role(page, client):
+    client.sys.enable_secrets_engine("pki", path="attic")
+    client.write("attic/root/generate/internal", common_name="Attic CA", key_type="ec")
+    try:
+        page.click("Certificates")
+        page.fill("Domains", "*.attic.lan, cellar.lan")
+        page.click("Create role")
+        page.wait_for_text("Host name")
+        field = "[...document.querySelectorAll('label')].find((label) => label.textContent === 'Host name').control"
+        assert page.run(f"return {field}.placeholder") == "nas.attic.lan"
+    finally:
+        client.sys.disable_secrets_engine("attic")  # The other tests use the same server.

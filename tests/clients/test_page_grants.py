@@ -41,13 +41,13 @@ def test_generated_policies_are_converted_and_a_reduction_is_shown(chromium, acc
     until(lambda: "v2-family-reader" not in chromium.text)
     assert grants() == {"v2/family/": "reader"}
 
-    chromium.click("Let them see more")
-    chromium.choose("only write", within="They may")
-    chromium.choose("v2", within="In")
-    chromium.fill("Only the folder or secret", "family/*")
+    chromium.click("Add grant")
+    chromium.choose("write-only", within="Access level")
+    chromium.choose("v2", within="Mount")
+    chromium.fill("Folder or secret", "family/*")
     chromium.wait_for_text("This reduces the access of group lodgers to v2/family/*/ from reader to writer.")
     accessible()
     assert grants() == {"v2/family/": "reader"}
-    chromium.click("Allow it")
-    chromium.wait_for_text("May only write this folder")
+    chromium.click("Grant access")
+    chromium.wait_for_text("Has write-only access to this folder")
     assert grants() == {"v2/family/": "reader", "v2/family/*/": "writer"}

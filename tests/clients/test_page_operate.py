@@ -16,23 +16,23 @@ pytestmark = [pytest.mark.slow, pytest.mark.same_process("node")]
 
 def test_daily_snapshots_are_scheduled(page, accessible, tmp_path):
     page.click("Snapshots")
-    page.wait_for_text("No snapshots are taken yet")
+    page.wait_for_text("No snapshots are scheduled")
     accessible()
     page.click("New schedule")
-    page.fill("Folder", str(tmp_path / "snapshots"))
+    page.fill("Directory", str(tmp_path / "snapshots"))
     accessible()
     page.press("Enter")
-    page.wait_for_text("tested")
+    page.wait_for_text("verified")
     accessible()
     (first,) = (tmp_path / "snapshots").glob("*.snap")
-    page.click("Take one now")
+    page.click("Take snapshot now")
     until(lambda: len(list((tmp_path / "snapshots").glob("*.snap"))) > 1, problem=lambda: f"only {first}")
 
 
 def test_a_snapshot_is_downloaded_and_restored(page, accessible, tmp_path):
     page.set_download_directory(tmp_path)
     page.click("Snapshots")
-    page.click("Take one and download it")
+    page.click("Download a snapshot")
     until(lambda: list(tmp_path.glob("*.snap")), problem=lambda: f"{list(tmp_path.iterdir())}")
     (file,) = tmp_path.glob("*.snap")
     with tarfile.open(file) as archive:
@@ -53,13 +53,13 @@ def test_a_snapshot_is_downloaded_and_restored(page, accessible, tmp_path):
 
 def test_the_audit_log_shows_who_has_read_a_secret(page, accessible, tmp_path):
     page.click("Audit log")
-    page.wait_for_text("Nothing is recorded")
+    page.wait_for_text("Audit logging is off")
     accessible()
     page.click("New audit device")
     page.fill("File", str(tmp_path / "audit.log"))
     accessible()
     page.press("Enter")
-    page.wait_for_text("The log shows nothing like this.")
+    page.wait_for_text("No matching requests.")
     page.run("""
         const headers = { "X-Vault-Token": "root" };
         const body = JSON.stringify({ data: { password: "hunter2" } });
@@ -67,18 +67,18 @@ def test_the_audit_log_shows_who_has_read_a_secret(page, accessible, tmp_path):
         await fetch("/v1/secret/data/audited", { headers });
         await fetch("/v1/secret/data/audited", { headers: { "X-Vault-Token": "wrong" } });
     """)
-    page.choose("What was refused")
-    page.wait_for_text("Nobody known")
-    page.choose("Who has read secrets")
+    page.choose("Denied requests")
+    page.wait_for_text("Unknown caller")
+    page.choose("Secret reads")
     page.wait_for_text("secret/data/audited")
     accessible()
     page.fill("Path", "secret/none")
     page.press("Enter")
-    page.wait_for_text("The log shows nothing like this.")
+    page.wait_for_text("No matching requests.")
     page.click("Disable")
-    page.wait_for_text("What it has recorded stays")
+    page.wait_for_text("Existing log entries are kept.")
     page.click("Disable")
-    page.wait_for_text("Nothing is recorded")
+    page.wait_for_text("Audit logging is off")
 
 
 def test_start_page_shows_configuration_drift(page):
@@ -88,8 +88,8 @@ def test_start_page_shows_configuration_drift(page):
     """
     until(lambda: page.run(state) == "different")
     page.click("Secrets")
-    page.click("Start")
-    page.wait_for_text("Not as in these files: sys/policies/acl/guests")
+    page.click("Dashboard")
+    page.wait_for_text("Differs from the configuration files: sys/policies/acl/guests")
 
 
 def test_start_page_announces_pending_deletions(page):
@@ -105,8 +105,8 @@ def test_start_page_announces_pending_deletions(page):
     """
     until(lambda: page.run(state))
     page.click("Secrets")
-    page.click("Start")
-    page.wait_for_text("In no file, and kept: ")
+    page.click("Dashboard")
+    page.wait_for_text("Not in the configuration files, kept for now: ")
     page.wait_for_text("identity/group/name/old until ")
 
 
@@ -121,7 +121,7 @@ def test_an_engine_is_enabled_and_used(page, accessible):
     page.fill("URL", "otpauth://totp/site:ann?secret=JBSWY3DPEHPK3PXP&digits=8")
     accessible()
     page.click("Save")
-    page.wait_for_text("site is saved.")
+    page.wait_for_text("site saved.")
     accessible()
     page.click("Code")
     page.wait_for_text("Generate the current code.")
@@ -138,7 +138,7 @@ def test_the_server_is_sealed_in_an_emergency(page, accessible, page_data):
     page.wait_for_text("can start or cancel generate-root and rekey without a token")
     accessible()
     page.click("Seal the server")
-    page.wait_for_text("Nobody can use it then")
+    page.wait_for_text("The server will be unavailable until")
     page.click("Seal the server")
     page.wait_for_text("This server is sealed")
     page.fill("Key share", json.loads((page_data / "dev-keys.json").read_text())["unseal_key"])

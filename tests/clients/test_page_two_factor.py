@@ -30,7 +30,7 @@ def client(server):
 
 def scanned_code(page):
     """Return the current TOTP code for the key that the UI shows."""
-    page.wait_for_text("Scan this with")
+    page.wait_for_text("Scan this QR code with")
     url = page.run("return document.querySelector('a[href^=otpauth]').href")
     app = Totp(parse_qs(urlsplit(url).query)["secret"][0])
     return app.code(app.counter(time.time()))
@@ -51,17 +51,17 @@ def test_an_administrator_turns_it_on_loses_the_phone_and_turns_it_off(chromium,
 
     def enter_password():
         log_out(chromium, server)
-        chromium.fill("User name", "admin")
+        chromium.fill("Username", "admin")
         chromium.fill("Password", "p")
         chromium.click("Log in")
 
     enter_password()
     chromium.click("Turn on two-factor authentication")
     chromium.wait_for_text("2FA off")
-    chromium.click("Set up an app")
-    chromium.fill("Code that the app shows", scanned_code(chromium))
+    chromium.click("Set up authenticator")
+    chromium.fill("Code from the app", scanned_code(chromium))
     accessible()
-    chromium.click("Done")
+    chromium.click("Verify code")
     codes = saved_codes(chromium)
     chromium.wait_for_text("You have 10 unused recovery codes")
     accessible()
@@ -70,18 +70,18 @@ def test_an_administrator_turns_it_on_loses_the_phone_and_turns_it_off(chromium,
     chromium.click("Use a recovery code")
     chromium.fill("Recovery code for authenticator", codes[0])
     chromium.click("Log in")
-    chromium.click("People")
+    chromium.click("Users")
     chromium.wait_for_text("2FA on")
     accessible()
     chromium.run("location.hash = '#/account'")
-    chromium.click("Replace the app")
-    chromium.fill("Code that the app shows", scanned_code(chromium))
+    chromium.click("Replace authenticator")
+    chromium.fill("Code from the app", scanned_code(chromium))
     chromium.fill("Code from your current app, or a recovery code", codes[1])
-    chromium.click("Done")
+    chromium.click("Verify code")
     codes = saved_codes(chromium)
     chromium.click("Turn off")
     chromium.fill("Code from your current app, or a recovery code", codes[0])
-    chromium.click("Turn it off")
+    chromium.click("Turn off 2FA")
     chromium.wait_for_text("2FA off")
 
 
@@ -107,8 +107,8 @@ def test_oidc_leaves_it_to_the_provider_until_an_administrator_requires_it(chrom
         chromium.wait_for_text("your identity provider is responsible for the second factor")
 
         log_in(chromium, server)
-        chromium.click("People")
-        chromium.wait_for_text("Require it for oidc/")
+        chromium.click("Users")
+        chromium.wait_for_text("Require 2FA for oidc/")
         chromium.run(
             "[...document.querySelectorAll('label')].find((each) => /for oidc/.test(each.textContent)).click()"
         )

@@ -37,10 +37,10 @@ def server(chromium: Browser, accessible) -> Iterator[Server]:
         chromium.open(server.address)
         chromium.wait_for_text("Initialize this server")
         accessible()
-        chromium.fill("Number of shares", "1")
-        chromium.fill("Shares that are needed together", "1")
+        chromium.fill("Key shares", "1")
+        chromium.fill("Key threshold", "1")
         chromium.click("Initialize")
-        chromium.wait_for_text("Keep these keys")
+        chromium.wait_for_text("Save these keys")
         accessible()
         link = "return decodeURIComponent(document.querySelector('a[download]').href.split(',')[1])"
         keys = json.loads(chromium.run(link))
@@ -49,7 +49,7 @@ def server(chromium: Browser, accessible) -> Iterator[Server]:
         assert not chromium.run(leave)  # The browser asks for confirmation first.
         chromium.run("document.querySelector('input[type=checkbox]').click()")
         chromium.click("Continue")
-        chromium.wait_for_text("0 of 1 key shares were given")
+        chromium.wait_for_text("0 of 1 key shares entered")
         chromium.fill("Key share", keys["keys"][0])
         chromium.click("Unseal")
         chromium.wait_for_text("Log in")
@@ -89,21 +89,21 @@ def test_a_secret_is_found_compared_and_changed(chromium, accessible, server, cl
     chromium.click("Search the audit log")
     chromium.wait_for_text("127.0.0.1")
     chromium.click("Edit")
-    chromium.wait_for_text("Look at the changes")
+    chromium.wait_for_text("Review changes")
     assert chromium.run("return document.activeElement.id") == "detail"
     chromium.fill("Value", "<b>third</b>")
-    chromium.click("Look at the changes")
+    chromium.click("Review changes")
     chromium.wait_for_text("changed")
     accessible()
-    chromium.click("Write version 3")
+    chromium.click("Save as version 3")
     chromium.wait_for_text("Version 3")
     response = secrets.read_secret_version("shop/db", mount_point="kv", raise_on_deleted_version=False)
     assert response["data"]["data"] == {"password": "<b>third</b>", "port": 5432}
-    chromium.click("Add db to your favourites")
-    chromium.click("Start")
+    chromium.click("Add db to favourites")
+    chromium.click("Dashboard")
     chromium.wait_for_text("Favourites")
     accessible()
-    chromium.click("Remove db from your favourites")
+    chromium.click("Remove db from favourites")
     until(lambda: "Favourites" not in chromium.text)
 
 
@@ -207,11 +207,11 @@ def test_a_password_is_replaced_by_a_random_one(chromium, accessible, server, cl
     client.secrets.kv.v2.create_or_update_secret("site", {"password": "old"}, mount_point="rotated")
     open_secrets(chromium, server)
     chromium.run("location.hash = '#/secrets/rotated/site'")
-    chromium.click("New value for password")
-    chromium.wait_for_text("Use this")
+    chromium.click("Generate a new value for password")
+    chromium.wait_for_text("Use this value")
     accessible()
     suggested = chromium.run("return document.querySelector('dialog output').textContent")
-    chromium.click("Use this")
+    chromium.click("Use this value")
     chromium.click("Save")
     chromium.wait_for_text("Version 2")
     response = client.secrets.kv.v2.read_secret_version("site", mount_point="rotated", raise_on_deleted_version=False)
@@ -223,7 +223,7 @@ def test_a_secret_is_written_as_json(chromium, server, client):
     client.sys.enable_secrets_engine("kv", path="json", options={"version": "1"})
     open_secrets(chromium, server)
     chromium.click("json")
-    chromium.wait_for_text("Nothing is stored here yet")  # The previous view has a button with the same label.
+    chromium.wait_for_text("No secrets yet")  # The previous view has a button with the same label.
     chromium.click("New secret")
     chromium.fill("Name", "app")
     chromium.click("Next")
@@ -234,7 +234,7 @@ def test_a_secret_is_written_as_json(chromium, server, client):
     chromium.fill("JSON", '{"ports": [1, 2]}')
     assert "not valid" not in chromium.text
     chromium.click("Save")
-    chromium.wait_for_text("app is saved.")
+    chromium.wait_for_text("app saved.")
     until(lambda: chromium.run("return document.activeElement.id") == "detail")
     assert client.secrets.kv.v1.read_secret("app", mount_point="json")["data"] == {"ports": [1, 2]}
 
@@ -274,8 +274,8 @@ def test_what_is_typed_stays_hidden_and_is_not_lost(chromium, server, client):
         "Leave without saving your changes?",
         "#/secrets/typed/app",
     ]
-    chromium.click("Look at the changes")
-    chromium.click("Write")
+    chromium.click("Review changes")
+    chromium.click("Save changes")
     chromium.wait_for_text("Who has read this?")
     assert client.secrets.kv.v1.read_secret("app", mount_point="typed")["data"] == {"code": "1234"}
 
@@ -292,13 +292,13 @@ def test_unsaved_input_survives_session_expiry_and_concurrent_changes(chromium, 
     secrets.create_or_update_secret("app", {"user": "bob", "password": "old"}, **both)
     client.auth.token.revoke(token)
     chromium.click("Save")
-    chromium.wait_for_text("Your session has ended.")
+    chromium.wait_for_text("Your session has expired or was revoked.")
     chromium.choose("Token")
     chromium.fill("Token", server.token)
     chromium.click("Log in")
     chromium.click("Save")
-    chromium.wait_for_text("Somebody else has changed this secret meanwhile.")
-    chromium.click("Write version 3")
+    chromium.wait_for_text("Someone else changed this secret while you were editing it.")
+    chromium.click("Save as version 3")
     chromium.wait_for_text("Version 3")
     response = secrets.read_secret_version("app", raise_on_deleted_version=False, **both)
     assert response["data"]["data"] == {"user": "bob", "password": "mine"}
@@ -324,14 +324,14 @@ def test_deleted_secret_is_rewritten_without_metadata_permissions(chromium, serv
     chromium.click("Delete")
     chromium.wait_for_text("It can be restored.")
     chromium.click("Delete")
-    chromium.click("Write a new version")
+    chromium.click("Create new version")
     chromium.fill("Name", "pin")
     chromium.fill("Value", "1234")
     chromium.click("Save")
     chromium.click("Edit")
     client.auth.token.revoke(token)
     chromium.run("location.hash = '#/secrets/plain/other'")
-    chromium.wait_for_text("Your session has ended.")
+    chromium.wait_for_text("Your session has expired or was revoked.")
 
 
 def test_failed_request_can_be_retried(chromium, server, client):
@@ -342,11 +342,11 @@ def test_failed_request_can_be_retried(chromium, server, client):
     chromium.wait_for_text("app")
     chromium.run("window.fetch = async () => { throw new TypeError('Failed to fetch'); }")
     chromium.click("app")
-    chromium.wait_for_text("The server cannot be reached.")
+    chromium.wait_for_text("Cannot connect to the server.")
     chromium.click("Try again")
     chromium.wait_for_text("pin")
     chromium.run("location.hash = '#/secrets/kv/../reached/app'")  # A browser would normalize this to reached/app.
-    chromium.wait_for_text("No part of a name may be")
+    chromium.wait_for_text("A path cannot contain")
 
 
 def test_forbidden_actions_are_hidden(chromium, server, client):
@@ -360,7 +360,7 @@ def test_forbidden_actions_are_hidden(chromium, server, client):
     client.auth.userpass.create_or_update_user("ann", "pass word", policies=["reader"])
     log_out(chromium, server)
     chromium.choose("Family")
-    chromium.fill("User name", "ann")
+    chromium.fill("Username", "ann")
     chromium.fill("Password", "wrong")
     chromium.click("Log in")
     chromium.wait_for_text("Invalid username or password. If you have forgotten your password")
@@ -374,8 +374,8 @@ def test_forbidden_actions_are_hidden(chromium, server, client):
         assert hidden not in chromium.text
     assert "New secret" not in chromium.text
     chromium.click("safe")
-    chromium.wait_for_text("You may not read kv1/safe")
-    chromium.wait_for_text("The rule for kv1/safe decides. It is in the policy reader.")
+    chromium.wait_for_text("You do not have permission to read kv1/safe")
+    chromium.wait_for_text("The matching rule is kv1/safe in the policy reader.")
     chromium.click("Log out")
     chromium.wait_for_text("Log in")
 
@@ -407,17 +407,17 @@ def test_oidc_login_with_mfa(chromium, server, client, node):
         chromium.fill("Code for phone", app.code(app.counter(time.time())))
         chromium.click("Log in")
         chromium.click("oidc-ada")
-        chromium.wait_for_text("You are oidc-ada")
+        chromium.wait_for_text("You are logged in as oidc-ada")
         chromium.click("Share")
         chromium.fill("Secret", "typed before the session ends")
         client.auth.token.revoke(chromium.run("return localStorage.getItem('caveau-token')"))
-        chromium.click("Create the link")
-        chromium.wait_for_text("Your session has ended.")
+        chromium.click("Create link")
+        chromium.wait_for_text("Your session has expired or was revoked.")
         chromium.click("Log in")
-        chromium.wait_for_text("Log in at the provider")  # in another tab, so that the text stays
+        chromium.wait_for_text("Log in with your identity provider")  # in another tab, so that the text stays
         until(lambda: chromium.run("return document.activeElement.localName") == "main")
         chromium.press("Tab")
-        assert chromium.run("return document.activeElement.textContent") == "the provider"
+        assert chromium.run("return document.activeElement.textContent") == "your identity provider"
 
 
 def test_session_is_shared_by_all_tabs_and_oidc_clients(chromium, accessible, server, client):
@@ -452,7 +452,7 @@ def test_session_is_shared_by_all_tabs_and_oidc_clients(chromium, accessible, se
     accessible()
     chromium.choose("Other userpass method")
     chromium.fill("Mount path", "apps")
-    chromium.fill("User name", "ada")
+    chromium.fill("Username", "ada")
     chromium.fill("Password", "pass word")
     chromium.click("Log in")
     assert_redirected("wiki")
@@ -488,14 +488,14 @@ def test_every_page_can_be_used_with_a_screen_reader(chromium, accessible, serve
     group = client.secrets.identity.create_or_update_group("family")["data"]["id"]
     open_secrets(chromium, server)
     for route, text in (
-        ("encryption", "Encrypted text"),
-        ("certificates", "Authority and roles"),
-        ("share", "Create the link"),
+        ("encryption", "Ciphertext"),
+        ("certificates", "CA and roles"),
+        ("share", "Create link"),
         ("import", "Choose the exported file"),
         ("snapshots", "Snapshots"),
         ("audit", "Audit devices"),
         ("seal", "Seal the server"),
-        ("policies/default", "Everything is saved"),
+        ("policies/default", "All changes saved"),
         ("people", "family"),
         (f"group/{group}", "Policies"),
         ("tokens", "Accessor"),
@@ -516,7 +516,7 @@ def test_the_tester_names_the_rule_that_decides(chromium, accessible, server, cl
     chromium.fill("Token or accessor", token)
     chromium.fill("Path", "auth/token/lookup-self")
     chromium.click("Test")
-    chromium.wait_for_text("The rule for auth/token/lookup-self decides")
+    chromium.wait_for_text("The matching rule is auth/token/lookup-self in")
     accessible()
 
 
@@ -531,7 +531,7 @@ def test_denial_links_to_the_policy_rule(chromium, server, client):
     token = client.auth.token.create(policies=["ruler"])["auth"]["client_token"]
     open_secrets(chromium, replace(server, token=token))
     chromium.run("location.hash = '#/secrets/ruled/app'")
-    chromium.wait_for_text("You may not read ruled/app.")
+    chromium.wait_for_text("You do not have permission to read ruled/app.")
     chromium.click("ruler")
     chromium.wait_for_text("Rules")
     until(lambda: chromium.run("return getSelection().toString()") == "ruled/app")
@@ -543,29 +543,29 @@ def test_user_lifecycle(chromium, accessible, server, client):
     for name, user in (("kids/wifi", "guests"), ("bank", "ann")):
         client.secrets.kv.v2.create_or_update_secret(name, {"username": user}, mount_point="family")
     open_secrets(chromium, server)
-    chromium.click("People")
-    chromium.click("Add a person")
-    chromium.fill("User name", "Mia")
-    chromium.choose("read", within="They may")
-    chromium.choose("family", within="In")
-    chromium.fill("Only the folder or secret", "kid")
-    chromium.wait_for_text("There is no such folder yet.")
-    chromium.fill("Only the folder or secret", "kids")
+    chromium.click("Users")
+    chromium.click("Add user")
+    chromium.fill("Username", "Mia")
+    chromium.choose("read-only", within="Access level")
+    chromium.choose("family", within="Mount")
+    chromium.fill("Folder or secret", "kid")
+    chromium.wait_for_text("This folder does not exist yet.")
+    chromium.fill("Folder or secret", "kids")
     accessible()
     chromium.click("Add")
-    chromium.wait_for_text("Mia can log in now")
+    chromium.wait_for_text("User Mia added")
     invitation = chromium.run("return document.querySelector('input[readonly]').value")
     chromium.run("window.confirm = (question) => { window.asked = question; return false; }")
     chromium.press("Escape")
-    until(lambda: "not shown again" in (chromium.run("return window.asked") or ""))
+    until(lambda: "will not be shown again" in (chromium.run("return window.asked") or ""))
     chromium.click("Done")
     chromium.wait_for_text("Logs in as mia")
-    chromium.click("Add a person")
-    chromium.fill("User name", "mia")
+    chromium.click("Add user")
+    chromium.fill("Username", "mia")
     chromium.click("Add")
     chromium.wait_for_text("a user named mia already exists")
     until(lambda: chromium.run("return document.activeElement.textContent") == "Add")  # it was disabled meanwhile
-    chromium.fill("User name", "tom")
+    chromium.fill("Username", "tom")
     chromium.fill("Password", "from the administrator")
     chromium.click("Add")
     chromium.wait_for_text("Password: from the administrator")
@@ -587,30 +587,30 @@ def test_user_lifecycle(chromium, accessible, server, client):
         chromium.wait_for_text("guests")
         assert "Edit" not in chromium.text
         chromium.run("location.hash = '#/account'")
-        chromium.fill("Present password", "only Mia knows")
+        chromium.fill("Current password", "only Mia knows")
         chromium.fill("New password", "only Mia knew")
         accessible()
-        chromium.click("Change the password")
-        chromium.wait_for_text("Your password is changed.")
+        chromium.click("Change password")
+        chromium.wait_for_text("Password changed.")
         chromium.wait_for_text("Chrome on iPhone\nLogged in just now")
-        chromium.click("Set up an app")
-        chromium.wait_for_text("Scan this with the app")
+        chromium.click("Set up authenticator")
+        chromium.wait_for_text("Scan this QR code with an authenticator app")
         accessible()
         chromium.run("window.confirm = () => true")
         chromium.click("Close")
         unfinished = hvac.Client(url=server.address).auth.userpass.login("mia", "only Mia knew")
         assert unfinished["auth"]["client_token"]  # without a code
-        chromium.click("Set up an app")
-        chromium.wait_for_text("Scan this with the app")
+        chromium.click("Set up authenticator")
+        chromium.wait_for_text("Scan this QR code with an authenticator app")
         key = chromium.run("return document.querySelector('dialog a').href")
         app = Totp(parse_qs(urlsplit(key).query)["secret"][0])
-        chromium.fill("Code that the app shows", app.code(app.counter(time.time())))
-        chromium.click("Done")
-        chromium.wait_for_text("From now on, your logins ask for a code.")
+        chromium.fill("Code from the app", app.code(app.counter(time.time())))
+        chromium.click("Verify code")
+        chromium.wait_for_text("Two-factor authentication is on.")
         chromium.click("I have saved the codes")
         chromium.click("More")
         chromium.click("Log out")
-        chromium.fill("User name", "mia")
+        chromium.fill("Username", "mia")
         chromium.fill("Password", "only Mia knew")
         chromium.click("Log in")
         chromium.fill("Code for authenticator", app.code(app.counter(time.time()) + 1))  # each is valid once
@@ -624,15 +624,15 @@ def test_user_lifecycle(chromium, accessible, server, client):
     tom.auth.userpass.login("tom", "from the administrator")
 
     chromium.run("localStorage.removeItem('caveau-token'); location.reload()")
-    chromium.fill("User name", "tom")
+    chromium.fill("Username", "tom")
     chromium.fill("Password", "from the administrator")
     chromium.click("Log in")
-    chromium.wait_for_text("Choose your own password")
+    chromium.wait_for_text("Choose a new password")
     chromium.run("location.reload()")
-    chromium.fill("Present password", "from the administrator")
+    chromium.fill("Current password", "from the administrator")
     chromium.fill("New password", "only tom knows")
     accessible()
-    chromium.click("Change the password")
+    chromium.click("Change password")
     chromium.click("Secrets")
     with pytest.raises(hvac.exceptions.InvalidRequest):
         hvac.Client(url=server.address).auth.userpass.login("tom", "from the administrator")
@@ -640,21 +640,21 @@ def test_user_lifecycle(chromium, accessible, server, client):
 
     open_secrets(chromium, server)
     chromium.run("location.hash = '#/secrets/family/kids/'")
-    chromium.click("Who may use this folder?")
-    chromium.choose("Mia", within="Who")
-    chromium.choose("read and change", within="May")
+    chromium.click("Manage access to this folder")
+    chromium.choose("Mia", within="User or group")
+    chromium.choose("read-write", within="Access level")
     accessible()
-    chromium.click("Allow it")
-    chromium.wait_for_text("Mia may use family/kids/ now.")
+    chromium.click("Grant access")
+    chromium.wait_for_text("Mia now has access to family/kids/.")
     mia.secrets.kv.v2.create_or_update_secret("kids/wifi", {"username": "all"}, mount_point="family")
-    chromium.click("People")
+    chromium.click("Users")
     chromium.click("Mia")
-    chromium.wait_for_text("May read and change this folder")
-    chromium.click("End the access to family/kids/")
-    chromium.wait_for_text("No secrets, unless other policies below allow it.")
+    chromium.wait_for_text("Has read-write access to this folder")
+    chromium.click("Remove access to family/kids/")
+    chromium.wait_for_text("No grants. Policies may still give access to secrets.")
     with pytest.raises(hvac.exceptions.Forbidden):
         mia.secrets.kv.v2.read_secret_version("kids/wifi", mount_point="family", raise_on_deleted_version=False)
-    chromium.click("People")
+    chromium.click("Users")
     chromium.click("tom")
     chromium.wait_for_text("Logged in just now")
     accessible()
@@ -663,18 +663,18 @@ def test_user_lifecycle(chromium, accessible, server, client):
             tom.auth.userpass.login("tom", "forgotten")
     with pytest.raises(hvac.exceptions.Forbidden):
         tom.auth.userpass.login("tom", "only tom knows")
-    chromium.click("New password")
+    chromium.click("Reset password")
     chromium.fill("Password", "the next one")
-    chromium.click("Replace the password")
+    chromium.click("Reset and log out")
     chromium.wait_for_text("Password: the next one")
     tom.auth.userpass.login("tom", "the next one")
     chromium.run("window.confirm = () => true")
     chromium.click("Done")
     chromium.click("Delete")
-    chromium.wait_for_text("Nobody can log in as tom any more")
+    chromium.wait_for_text("tom will no longer be able to log in")
     client.write_data("sys/grants/entity/name/tom", data={"grants": {"family/bank": "reader"}})
     chromium.click("Delete")
-    chromium.wait_for_text("tom is deleted.")
+    chromium.wait_for_text("tom deleted.")
     chromium.wait_for_text("Rotate these secrets, which they could read")
     chromium.wait_for_text("family/bank")
     accessible()
@@ -683,10 +683,10 @@ def test_user_lifecycle(chromium, accessible, server, client):
         tom.auth.token.lookup_self()
     with pytest.raises(hvac.exceptions.InvalidRequest):
         tom.auth.userpass.login("tom", "the next one")
-    chromium.click("Add a person")
-    chromium.fill("User name", "tom")
+    chromium.click("Add user")
+    chromium.fill("Username", "tom")
     chromium.click("Add")
-    chromium.wait_for_text("tom can log in now")
+    chromium.wait_for_text("User tom added")
     for user_client in (mia, tom):
         user_client.adapter.close()
 
@@ -698,7 +698,7 @@ def test_an_invitation_of_an_earlier_release_shows_the_real_account(chromium, se
     token = client.sys.wrap(content)["wrap_info"]["token"]
     log_out(chromium, server)
     chromium.run("location.hash = arguments[0]", f"#/invited/ann/{token}/0")
-    chromium.click("Open the invitation")
+    chromium.click("Open invitation")
     chromium.wait_for_text("Choose a password that only you know.")
     assert chromium.run("return document.querySelector('input[readonly]').value") == "mallory"
     chromium.fill("Password", "the second password")
@@ -710,9 +710,9 @@ def test_an_invitation_of_an_earlier_release_shows_the_real_account(chromium, se
 
 
 def test_policy_tester_suggests_the_kv_v2_data_path(chromium, server, client):
-    client.sys.enable_secrets_engine("kv", path="tested", options={"version": "2"})
-    client.sys.create_or_update_policy("tested", 'path "tested/data/app" { capabilities = ["read"] }')
-    token = client.auth.token.create(policies=["tested"])["auth"]["client_token"]
+    client.sys.enable_secrets_engine("kv", path="verified", options={"version": "2"})
+    client.sys.create_or_update_policy("verified", 'path "tested/data/app" { capabilities = ["read"] }')
+    token = client.auth.token.create(policies=["verified"])["auth"]["client_token"]
     open_secrets(chromium, server)
     chromium.click("Policies")
     chromium.fill("Token or accessor", token)
@@ -720,7 +720,7 @@ def test_policy_tester_suggests_the_kv_v2_data_path(chromium, server, client):
     chromium.click("Test")
     chromium.wait_for_text("need the path tested/data/app")
     chromium.click("Test that path")
-    chromium.wait_for_text("The rule for tested/data/app decides")
+    chromium.wait_for_text("The matching rule is tested/data/app in")
 
 
 def test_creating_an_existing_name_opens_the_existing_object(chromium, server, client):
@@ -731,13 +731,13 @@ def test_creating_an_existing_name_opens_the_existing_object(chromium, server, c
     chromium.click("New policy")
     chromium.fill("Name", "Admin")
     chromium.click("Next")
-    chromium.wait_for_text("Everything is saved.")
+    chromium.wait_for_text("All changes saved.")
     assert chromium.run("return document.querySelector('textarea').value") == 'path "a" { capabilities = ["read"] }'
-    chromium.click("People")
+    chromium.click("Users")
     chromium.click("New entity")
     chromium.fill("Name", "backup")
     chromium.click("Create")
-    chromium.wait_for_text("They apply to all logins of this entity")
+    chromium.wait_for_text("These policies apply to every login of this entity")
     labelled = "[...document.querySelectorAll('label')].find((each) => each.textContent === 'Policies')"
     assert chromium.run(f"return {labelled}.control.value") == "admin"
 
@@ -766,26 +766,26 @@ def test_policy_edit_keeps_expiration_and_concurrent_changes(chromium, accessibl
     open_secrets(chromium, server)
     chromium.click("Policies")
     chromium.click("guest")
-    chromium.click("Look at everybody")
+    chromium.click("Show policy holders")
     chromium.wait_for_text("visitor")
     chromium.click("Add a rule")
     chromium.fill("Path", "sys/raft/+/x/*")
-    chromium.wait_for_text("May read everything below sys/raft/+/x/.")
+    chromium.wait_for_text("Can read everything under sys/raft/+/x/.")
     until(lambda: chromium.run("return document.querySelector('option[value=\"sys/policies/acl/*\"]') !== null"))
     accessible()
     chromium.press("Enter")
-    chromium.wait_for_text("May read a.")
+    chromium.wait_for_text("Can read a.")
     added = 'path "a" { capabilities = ["read"] }\n\npath "sys/raft/+/x/*" {\n  capabilities = ["read"]\n}\n'
     assert chromium.run("return document.querySelector('textarea').value") == added
     chromium.fill("Rules", 'path "b" { capabilities = ["read"] }')
     chromium.click("Save")
-    chromium.wait_for_text("Everything is saved.")
+    chromium.wait_for_text("All changes saved.")
     saved = client.read(path)["data"]
     assert (saved["policy"], saved["expiration"]) == ('path "b" { capabilities = ["read"] }', end)
     client.write_data(path, data={"policy": 'path "c" { capabilities = ["read"] }', "ttl": "1h"})
     chromium.fill("Rules", 'path "d" { capabilities = ["read"] }')
     chromium.click("Save")
-    chromium.wait_for_text("Somebody else has changed this policy meanwhile.")
+    chromium.wait_for_text("Someone else changed this policy while you were editing it.")
     assert client.read(path)["data"]["policy"] == 'path "c" { capabilities = ["read"] }'
 
 
@@ -848,7 +848,7 @@ def test_ldap_user_who_lost_their_phone_gets_a_new_totp_key(chromium, accessible
     chromium.click("Lost phone")
     accessible()
     chromium.click("Remove and log out")
-    chromium.wait_for_text("Logins of bob always need a code")
+    chromium.wait_for_text("MFA is required for bob")
     accessible()
     chromium.click("Show key")
     key = chromium.run("return document.querySelector('dialog code').textContent")
@@ -866,7 +866,7 @@ def test_ldap_user_who_lost_their_phone_gets_a_new_totp_key(chromium, accessible
     chromium.click("Done")
     chromium.click("Lost phone")
     chromium.click("Remove and log out")
-    chromium.wait_for_text("bob is logged out, and their authenticator is removed.")
+    chromium.wait_for_text("bob has been logged out, and their authenticator has been removed.")
     assert people.auth.ldap.login("bob", "bobs", mount_point="house")["auth"]["client_token"]
     people.adapter.close()
     client.delete("identity/mfa/login-enforcement/house")

@@ -37,20 +37,20 @@ export class ApiError extends Error {
   ) {
     super(
       errors.map(formatServerError).join("; ") ||
-        (status === 404 ? "Nothing was found here." : `The server answered with status ${status}.`),
+        (status === 404 ? "Not found." : `The server returned status ${status}.`),
     );
   }
 }
 
 const formatServerError = (error: string): string =>
   error === "Vault is sealed"
-    ? "The server is sealed. Try again when somebody has opened it."
+    ? "The server is sealed. Try again after it has been unsealed."
     : flattenMultiError(error);
 
 /** A control group must approve the request first. `accessor` is that of the request's wrapping token. */
 export class ApprovalRequiredError extends Error {
   constructor(readonly accessor: string) {
-    super("Somebody else has to approve this first.");
+    super("This request requires approval.");
   }
 }
 
@@ -82,7 +82,7 @@ function parseJson(text: string, exact: boolean): { value: Data; hasLossyNumbers
 /** Parse JSON that will be sent to the server. Throws if this browser would round a number in it. */
 export function parseJsonLossless(text: string): unknown {
   const { value, hasLossyNumbers } = parseJson(text, true);
-  if (hasLossyNumbers && !rawJSON) throw new Error("Your browser would round a number in it.");
+  if (hasLossyNumbers && !rawJSON) throw new Error("The data contains a number that your browser would round.");
   return value;
 }
 
@@ -112,7 +112,7 @@ const isIdempotent = (method: string, path: string): boolean => method === "GET"
 
 /** Send a request, retrying idempotent ones once after a network error. Throws ApiError unless the status is 2xx. */
 async function send(method: string, path: string, body?: Data | Blob, options: RequestOptions = {}): Promise<Response> {
-  if (hasDotSegments(path)) throw new Error("No part of a name may be “.” or “..”.");
+  if (hasDotSegments(path)) throw new Error("A path cannot contain “.” or “..” as a segment.");
   const headers: Record<string, string> = { "X-Vault-Request": "true" };
   const token = options.token ?? session.token;
   const namespace = options.namespace ?? session.namespace;
@@ -135,7 +135,7 @@ async function send(method: string, path: string, body?: Data | Blob, options: R
       return attempt();
     })
     .catch(() => {
-      throw toApiError(0, ["The server cannot be reached. Look at your connection, and try again."]);
+      throw toApiError(0, ["Cannot connect to the server. Check your connection and try again."]);
     });
   if (response.ok) return response;
   const text = await response.text();

@@ -30,6 +30,6 @@ export async function explainDenial({ path, operation }: ApiError): Promise<AclD
 export async function endSessionIfTokenInvalid(): Promise<void> {
   // Every valid token may read this path.
   await get<Data>("sys/internal/ui/mounts").catch((error) => {
-    if (hasStatus(error, 403)) session.end("Your session has ended. Log in again.");
+    if (hasStatus(error, 403)) session.end("Your session has expired or was revoked. Log in again.");
   });
 }

@@ -24,8 +24,8 @@ export const formatTimeAgo = (time: string): string =>
 
 /** Return a sentence that says who can restore a deleted item and for how long. */
 export function describeRetention(retentionSeconds = 0, mayRestore = false): string {
-  if (!retentionSeconds) return "Nobody can restore it.";
-  return `${mayRestore ? "You" : "Whoever manages this server"} can restore it for ${formatDuration(retentionSeconds)}.`;
+  if (!retentionSeconds) return "This cannot be undone.";
+  return `${mayRestore ? "You" : "An administrator"} can restore it within ${formatDuration(retentionSeconds)}.`;
 }
 
 /** Format a timestamp in local time, or a plain date without time zone conversion. Returns "" if it is invalid. */

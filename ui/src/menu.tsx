@@ -62,12 +62,12 @@ export function Menu({ page }: { page: string }): JSX.Element {
   return (
     <>
       <a class="skip unseen" href="#content" onClick={skipToContent}>
-        Skip the menu
+        Skip to content
       </a>
       <header class={open ? "places open" : "places"} id="places">
         <Brand />
         <NamespacePicker />
-        <nav aria-label="Pages">
+        <nav aria-label="Navigation">
           {MENU_GROUPS.map((group) => {
             const groupViews = menuViews.filter((view) => view.group === group);
             return groupViews.length ? (
@@ -84,7 +84,7 @@ export function Menu({ page }: { page: string }): JSX.Element {
         </nav>
         <AccountMenu current={current === ACCOUNT_ROUTE} />
       </header>
-      <nav class="bar" aria-label="Main pages">
+      <nav class="bar" aria-label="Main navigation">
         {menuViews.slice(0, MOBILE_BAR_ITEMS).map(renderLink)}
         <button type="button" aria-expanded={open} aria-controls="places" onClick={() => setOpen(!open)}>
           <MenuIcon />
@@ -104,13 +104,13 @@ function AccountMenu({ current }: { current: boolean }): JSX.Element {
     setDark(isDark());
   };
   return (
-    <nav class="account" aria-label="You">
+    <nav class="account" aria-label="Account menu">
       <a href={routeHref(ACCOUNT_ROUTE)} aria-current={current ? "page" : undefined}>
         <strong>{currentUser.value?.name ?? ""}</strong>
         <small class="quiet">{session.namespace ? `Account in ${session.namespace}` : "Account"}</small>
       </a>
       <Button
-        label={dark ? "Light colours" : "Dark colours"}
+        label={dark ? "Switch to light theme" : "Switch to dark theme"}
         icon={dark ? Sun : Moon}
         kind="bare"
         iconOnly

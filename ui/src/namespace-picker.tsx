@@ -42,7 +42,7 @@ export function OtherNamespaceButtons(): JSX.Element {
       {others.map((namespace) => (
         <Button
           key={namespace}
-          label={`Look in ${namespaceLabel(namespace)}`}
+          label={`Switch to ${namespaceLabel(namespace)}`}
           icon={ArrowRight}
           onClick={() => switchNamespace(namespace)}
         />

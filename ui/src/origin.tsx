@@ -32,7 +32,8 @@ export const usePublicOrigin = (): string => useQuery(fetchPublicOrigin, []).val
 export function LoopbackWarning({ origin }: { origin: string }): JSX.Element | null {
   return isLoopbackUrl(origin) ? (
     <p class="quiet">
-      This address only works on this computer. For other devices, first open this page at the address that they use.
+      This address works only on this computer. To get a link for other devices, open the UI at an address that they can
+      reach.
     </p>
   ) : null;
 }

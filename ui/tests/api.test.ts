@@ -11,14 +11,14 @@ function stubFlakyFetch(): ReturnType<typeof vi.fn> {
   return fetch;
 }
 
-test("a lost request is sent again if it only reads", async () => {
+test("retries a read after a network error", async () => {
   const fetch = stubFlakyFetch();
   await expect(get("secret/data/app")).resolves.toEqual({});
   expect(fetch).toHaveBeenCalledTimes(2);
 });
 
-test("a lost request that could change something is not sent again", async () => {
+test("does not retry a write after a network error", async () => {
   const fetch = stubFlakyFetch();
-  await expect(post("secret/data/app", {})).rejects.toThrow("The server cannot be reached.");
+  await expect(post("secret/data/app", {})).rejects.toThrow("Cannot connect to the server.");
   expect(fetch).toHaveBeenCalledTimes(1);
 });

@@ -7,6 +7,6 @@ test.each([
   ["team/", "team/", "team", ""],
   ["team/", "team/staging", "team", "staging/"],
   ["team/", "teams", "team", ""],
-])("the rules of a token of %j begin for %j in %j with %j", (tokenNamespace, currentNamespace, namespace, prefix) => {
+])("token namespace %j, current namespace %j and target %j give the rule prefix %j", (tokenNamespace, currentNamespace, namespace, prefix) => {
   expect(tokenScope(tokenNamespace, currentNamespace)).toEqual({ namespace, prefix });
 });

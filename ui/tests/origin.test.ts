@@ -7,6 +7,6 @@ test.each([
   ["https://127.0.0.1:8200", "https://[::1]:8200", "https://127.0.0.1:8200"],
   ["https://[::1]:8200", undefined, "https://[::1]:8200"],
   ["http://localhost:8200", "unix:///run/caveau", "http://localhost:8200"],
-])("a link from %s for a server at %s begins with %s", (pageOrigin, apiAddr, origin) => {
+])("links created at %s with api_addr %s start with %s", (pageOrigin, apiAddr, origin) => {
   expect(publicOrigin(pageOrigin, apiAddr)).toBe(origin);
 });

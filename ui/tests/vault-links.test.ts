@@ -15,6 +15,6 @@ test.each([
   ["policies/acl", "#/policies"],
   ["unknown", "#/start"],
   ["secrets/secret/show/100%", "#/start"],
-])("Vault's %s", (path, hash) => expect(routeFromVaultUrl(`/ui/vault/${path}`)).toBe(hash));
+])("maps the Vault UI path %s to a route", (path, hash) => expect(routeFromVaultUrl(`/ui/vault/${path}`)).toBe(hash));
 
-test("other addresses stay", () => expect(routeFromVaultUrl("/ui/")).toBeNull());
+test("does not map other URLs", () => expect(routeFromVaultUrl("/ui/")).toBeNull());

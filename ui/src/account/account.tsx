@@ -25,8 +25,8 @@ export function AccountPage(): JSX.Element {
           ) : isExternal ? (
             <Card title="Password">
               <p>
-                You change it where your login comes from, such as the directory of your company
-                {session.namespace ? ", or in another namespace of this server" : ""}.
+                Your password is managed by the system that you log in with, such as your company's directory
+                {session.namespace ? " or another namespace on this server" : ""}. Change it there.
               </p>
             </Card>
           ) : null

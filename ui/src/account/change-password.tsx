@@ -32,7 +32,7 @@ export function ChangePasswordCard({ login, onChanged }: Props): JSX.Element {
     });
     setCurrentPassword("");
     setNewPassword("");
-    showToast("Your password is changed.");
+    showToast("Password changed.");
     onChanged();
   };
   return (
@@ -40,7 +40,7 @@ export function ChangePasswordCard({ login, onChanged }: Props): JSX.Element {
       <QueryResult query={may}>
         {(may) =>
           may(path, "update") ? (
-            <Form action={changePassword} submitLabel="Change the password">
+            <Form action={changePassword} submitLabel="Change password">
               <input
                 type="text"
                 class="unseen"
@@ -51,7 +51,7 @@ export function ChangePasswordCard({ login, onChanged }: Props): JSX.Element {
                 value={login.name}
               />
               <Field
-                label="Present password"
+                label="Current password"
                 type="password"
                 autocomplete="current-password"
                 required
@@ -63,8 +63,8 @@ export function ChangePasswordCard({ login, onChanged }: Props): JSX.Element {
             </Form>
           ) : (
             <p>
-              You may not change your password yet. Whoever manages this server can allow it: with the button{" "}
-              <strong>New password</strong>, on your page under <strong>People</strong>.
+              You do not have permission to change your password. An administrator can enable this by selecting{" "}
+              <strong>Reset password</strong> on your page under <strong>Users</strong>.
             </p>
           )
         }

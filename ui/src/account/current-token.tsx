@@ -16,21 +16,21 @@ export function CurrentTokenCard(): JSX.Element {
     query.reload();
   };
   return (
-    <Card title="Your login">
+    <Card title="Current session">
       <QueryResult query={query}>
         {(token) => (
           <>
             <p>
-              You are <strong>{token.display_name}</strong>, with the{" "}
+              You are logged in as <strong>{token.display_name}</strong> with the{" "}
               {formatPolicies(token).includes(",") ? "policies" : "policy"} {formatPolicies(token)}.{" "}
               {!session.hasPastedToken ? (
-                "Your login ends when you log out, or half a day after you last used this page."
+                "Your session lasts until you log out, or until you have not used the UI for 12 hours."
               ) : token.expire_time ? (
                 <>
-                  Your token ends <RelativeTime time={token.expire_time} />.
+                  Your token expires <RelativeTime time={token.expire_time} />.
                 </>
               ) : (
-                "Your token has no end."
+                "Your token does not expire."
               )}
             </p>
             {token.renewable && session.hasPastedToken ? <Form submitLabel="Renew" secondary action={renew} /> : null}

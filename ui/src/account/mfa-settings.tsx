@@ -28,7 +28,7 @@ export function MfaSettingsCard(): JSX.Element | null {
       <p>{describeMfaStatus(status)}</p>
       {status.available ? (
         <div class="buttons">
-          <DialogButton label={status.enabled ? "Replace the app" : "Set up an app"} icon={Smartphone}>
+          <DialogButton label={status.enabled ? "Replace authenticator" : "Set up authenticator"} icon={Smartphone}>
             {(close) => <SetUpAuthenticator replaces={status.enabled} onChanged={reload} onClose={close} />}
           </DialogButton>
           {status.enabled ? (
@@ -57,7 +57,7 @@ function describeMfaStatus({
   if (!enabled)
     return "Require a code from an authenticator app at every login, so that your password alone is not enough.";
   const codes = remaining === 1 ? "1 unused recovery code" : `${remaining || "no"} unused recovery codes`;
-  return `Your logins need a code from your authenticator app. You have ${codes}.`;
+  return `Logging in requires a code from your authenticator app. You have ${codes}.`;
 }
 
 interface DialogProps {
@@ -75,7 +75,7 @@ function SetUpAuthenticator({ replaces, onChanged, onClose }: DialogProps & { re
   const [codes, setCodes] = useState<string[] | null>(null);
   if (codes) return <RecoveryCodes codes={codes} onDone={async () => onClose()} />;
   const handleEnabled = ({ recovery_codes: created }: NewCodes): void => {
-    showToast("From now on, your logins ask for a code.");
+    showToast("Two-factor authentication is on.");
     setCodes(created);
     onChanged();
   };
@@ -91,20 +91,23 @@ function ConfirmKey(props: { totpKey: TotpKey; replaces: boolean; onEnabled: (co
   const { totpKey, replaces, onEnabled } = props;
   const [code, setCode] = useState("");
   const [currentCode, setCurrentCode] = useState("");
-  useUnsavedChangesWarning(true, "Close this without entering a code? Then nothing changes for your logins.");
+  useUnsavedChangesWarning(
+    true,
+    "Close without entering a code? Your two-factor authentication settings will not change.",
+  );
   const enable = async (): Promise<void> =>
     onEnabled(
       await post<NewCodes>(`${MFA_SELF_PATH}/enable`, { key: totpSecretOf(totpKey), code, current_code: currentCode }),
     );
   return (
-    <Form action={enable} submitLabel="Done">
+    <Form action={enable} submitLabel="Verify code">
       <p>
-        Scan this with the app, such as Aegis or Google Authenticator, or <a href={totpKey.url}>open it there</a> on
-        this phone.
+        Scan this QR code with an authenticator app, such as Aegis or Google Authenticator. If the app is on this
+        device, <a href={totpKey.url}>open the key in the app</a>.
       </p>
       <TotpKeyDisplay totpKey={totpKey} />
       <Field
-        label="Code that the app shows"
+        label="Code from the app"
         required
         autocomplete="one-time-code"
         inputMode="numeric"
@@ -143,8 +146,8 @@ function DisableMfaForm({ onChanged, onClose }: DialogProps): JSX.Element {
     onChanged();
   };
   return (
-    <Form action={disable} submitLabel="Turn it off" danger onCancel={onClose}>
-      <p>Afterwards, anyone who knows your password can log in as you.</p>
+    <Form action={disable} submitLabel="Turn off 2FA" danger onCancel={onClose}>
+      <p>Anyone who knows your password will be able to log in as you.</p>
       <CurrentCodeField value={currentCode} onValueChange={setCurrentCode} />
     </Form>
   );

@@ -5,7 +5,7 @@ import { useUnsavedChangesWarning } from "../router";
 
 /** Shows new recovery codes, which the server returns only once. */
 export function RecoveryCodes({ codes, onDone }: { codes: string[]; onDone: () => Promise<void> }): JSX.Element {
-  useUnsavedChangesWarning(true, "Close this? The recovery codes are not shown again.");
+  useUnsavedChangesWarning(true, "Close this dialog? The recovery codes will not be shown again.");
   const text = `${codes.join("\n")}\n`;
   const download = { label: "Download", action: async () => saveTextAsFile(text, "caveau-recovery-codes.txt") };
   return (

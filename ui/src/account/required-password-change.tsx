@@ -26,8 +26,8 @@ export function RequiredPasswordChange(): JSX.Element {
   return (
     <main class="narrow" id="content" tabIndex={-1}>
       <Brand />
-      <PageTitle text="Choose your own password" />
-      <p>Somebody else knows the one with which you have logged in.</p>
+      <PageTitle text="Choose a new password" />
+      <p>You logged in with a temporary password. Choose a new one to continue.</p>
       <QueryResult query={query}>
         {(account) =>
           account ? <ChangePasswordCard {...account} onChanged={() => session.passwordChanged()} /> : null

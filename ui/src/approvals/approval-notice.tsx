@@ -19,8 +19,8 @@ export function ApprovalNotice({ accessor }: { accessor: string }): JSX.Element 
   return (
     <div class="card" role="alert">
       <p>
-        <strong>Somebody else has to approve this first.</strong> Send them this link. Once they have, try again, or
-        open the link yourself.
+        <strong>This request requires approval.</strong> Send this link to an approver. After they approve the request,
+        try again or open the link yourself.
       </p>
       <Field
         label="Link"
@@ -30,7 +30,7 @@ export function ApprovalNotice({ accessor }: { accessor: string }): JSX.Element 
         onFocus={(event) => event.currentTarget.select()}
       />
       <LoopbackWarning origin={origin} />
-      <Button label="Copy the link" icon={Copy} onClick={() => void copyToClipboard(url, "the link")} />
+      <Button label="Copy link" icon={Copy} onClick={() => void copyToClipboard(url, "the link")} />
     </div>
   );
 }

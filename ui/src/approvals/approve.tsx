@@ -35,7 +35,7 @@ async function fetchRequest(accessor: string): Promise<ControlGroupRequest> {
     return await post<ControlGroupRequest>(REQUEST_PATH, { accessor });
   } catch (error) {
     if (!hasStatus(error, 400, 404)) throw error;
-    throw new Error("This request does not wait any more: it was carried out, or nobody has approved it in time.");
+    throw new Error("This request is no longer pending. It was either completed or not approved in time.");
   }
 }
 
@@ -48,53 +48,53 @@ export function ApprovalPage({ path: accessor }: { path: string }): JSX.Element 
   const approve = async (): Promise<void> => {
     const { warnings } = await apiRequest("POST", AUTHORIZE_PATH, { accessor });
     if (warnings.length) throw new Error(warnings.join(" "));
-    showToast("You have approved this.");
+    showToast("Request approved.");
     query.reload();
   };
   const execute = async (): Promise<void> => {
     await executeApprovedRequest(accessor);
-    showToast("This is done now.");
+    showToast("Request completed.");
     navigate("start");
   };
   return (
     <>
-      <PageTitle text="Approve a request" description="The server only carries it out if others agree." />
+      <PageTitle text="Approve a request" description="The server runs this request only after it has been approved." />
       <QueryResult query={query}>
         {({ request, may }) => {
           const name = request.request_display_name || request.request_entity.name;
           return (
-            <Card title={`${name} asks for this`}>
+            <Card title={`Request from ${name}`}>
               <DescriptionList
                 items={[
-                  ["What", request.request_operation],
+                  ["Operation", request.request_operation],
                   ["Path", <code>{request.request_path}</code>],
                   [
-                    "With",
+                    "Data",
                     request.request_data ? (
-                      <MaskedValue value={JSON.stringify(request.request_data, null, 2)} label="what they write" />
+                      <MaskedValue value={JSON.stringify(request.request_data, null, 2)} label="request data" />
                     ) : null,
                   ],
                   [
                     "Approved by",
                     request.authorizations
-                      .map(({ entity_name: approver }) => (isGeneratedEntityName(approver) ? "somebody" : approver))
-                      .join(", ") || "nobody yet",
+                      .map(({ entity_name: approver }) => (isGeneratedEntityName(approver) ? "unnamed user" : approver))
+                      .join(", ") || "No approvals yet",
                   ],
                 ]}
               />
               {request.approved && isPendingApproval(accessor) ? (
                 READ_OPERATIONS.includes(request.request_operation) ? (
-                  <p>That is enough: open again what you wanted to see.</p>
+                  <p>The request has all required approvals. You can now open the item that you requested.</p>
                 ) : (
-                  <Form submitLabel="Carry it out" action={execute} />
+                  <Form submitLabel="Complete request" action={execute} />
                 )
               ) : request.approved ? (
-                <p>That is enough: tell {name} to try again.</p>
+                <p>The request has all required approvals. Tell {name} to try again.</p>
               ) : may(AUTHORIZE_PATH, "update") ? (
                 <Form submitLabel="Approve" action={approve} />
               ) : (
                 <p>
-                  You may not approve requests. Whoever manages this server can allow it, with the capability update on{" "}
+                  You do not have permission to approve requests. Ask an administrator for the update capability on{" "}
                   <code>{AUTHORIZE_PATH}</code>.
                 </p>
               )}

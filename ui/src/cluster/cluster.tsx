@@ -42,7 +42,7 @@ export function ClusterPage(): JSX.Element {
               )}
             </>
           ) : (
-            <p>This server is not a cluster. It stores its data with {status.storage_type}.</p>
+            <p>This server is not part of a cluster. It uses {status.storage_type} storage.</p>
           )
         }
       </QueryResult>
@@ -54,10 +54,10 @@ export function ClusterPage(): JSX.Element {
 export function LeaderLink({ address }: { address: string }): JSX.Element {
   return (
     <p>
-      The leader measures how long commits take.{" "}
+      Commit latency is measured on the leader.{" "}
       {/^https?:\/\//.test(address) ? (
         <a href={`${address}/ui/#/cluster`} rel="noreferrer">
-          Open its page
+          Open the leader's UI
         </a>
       ) : null}
     </p>

@@ -6,7 +6,8 @@ const formatMs = (seconds: number): string => `${(seconds * 1000).toFixed(second
 
 /** Renders a stacked bar chart of recent commit latencies, clipped at the 95th percentile. */
 export function CommitLatencyChart({ commits }: { commits: CommitTrace[] }): JSX.Element {
-  if (!commits.length) return <p class="quiet">There are no commits yet, or you may not see them.</p>;
+  if (!commits.length)
+    return <p class="quiet">There are no commits yet, or you do not have permission to view them.</p>;
   const breakdowns = commits.map(breakDownLatency);
   const mean = (part: LatencyPart): number =>
     breakdowns.reduce((sum, sample) => sum + sample[part], 0) / breakdowns.length;
@@ -18,9 +19,9 @@ export function CommitLatencyChart({ commits }: { commits: CommitTrace[] }): JSX
   const clippedCount = totals.filter((sample) => sample > p95).length;
   return (
     <section>
-      <h2>The last {commits.length} commits</h2>
+      <h2>Latency of the last {commits.length} commits</h2>
       <p>
-        A commit took {formatMs(total)} on average, of which {formatMs(slowest.time)} were for {slowest.name}.
+        The average commit took {formatMs(total)}. The slowest part was {slowest.name}, at {formatMs(slowest.time)}.
       </p>
       <ul class="legend">
         {means.map(({ part, name, time }) => (
@@ -46,7 +47,7 @@ export function CommitLatencyChart({ commits }: { commits: CommitTrace[] }): JSX
         preserveAspectRatio="none"
         class="chart"
         role="img"
-        aria-label={`The time of each commit. Most took less than ${formatMs(p95)}.`}
+        aria-label={`Latency of each commit. 95% took less than ${formatMs(p95)}.`}
       >
         {breakdowns.map((times, index) => {
           let top = 100;

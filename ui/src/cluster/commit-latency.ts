@@ -16,8 +16,8 @@ export interface CommitTrace {
 export const LATENCY_PARTS = [
   ["disk", "the leader's disk"],
   ["network", "the network"],
-  ["others", "the disks of other nodes"],
-  ["program", "the program"],
+  ["others", "the followers' disks"],
+  ["program", "processing"],
 ] as const;
 
 export type LatencyPart = (typeof LATENCY_PARTS)[number][0];

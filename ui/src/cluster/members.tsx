@@ -18,13 +18,13 @@ export function MembersTable({ members }: { members: Member[] }): JSX.Element {
     index < highestIndex ? `${index}, ${highestIndex - index} behind` : `${index}`;
   return (
     <Table
-      headers={["Node", "Address", "Role", "Health", "Log position", "Last contact"]}
-      emptyText="The leader does not answer, or you may not see its nodes."
+      headers={["Node", "Address", "Role", "Health", "Log index", "Last contact"]}
+      emptyText="The leader is not responding, or you do not have permission to view the nodes."
       rows={members.map((member) => [
         member.id,
         member.address,
         member.status === "leader" ? <strong>leader</strong> : member.status,
-        <span class={member.healthy ? "good" : "bad"}>{member.healthy ? "healthy" : "not healthy"}</span>,
+        <span class={member.healthy ? "good" : "bad"}>{member.healthy ? "healthy" : "unhealthy"}</span>,
         formatLogPosition(member),
         member.status === "leader" ? "" : `${member.last_contact} ago`,
       ])}

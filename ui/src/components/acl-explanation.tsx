@@ -24,8 +24,7 @@ export function AclExplanation({ decision }: { decision: AclDecision }): JSX.Ele
       {decision.rule && policyNames.length ? (
         <>
           {" "}
-          The rule for <code>{decision.rule}</code> decides. It is in the{" "}
-          {policyNames.length > 1 ? "policies" : "policy"}{" "}
+          The matching rule is <code>{decision.rule}</code> in the {policyNames.length > 1 ? "policies" : "policy"}{" "}
           {policyNames.map((name, index) => (
             <span key={name}>
               {index ? ", " : ""}
@@ -43,7 +42,7 @@ export function AclExplanation({ decision }: { decision: AclDecision }): JSX.Ele
       ) : null}
       {grants.length ? ` Grants that apply: ${grants.join("; ")}.` : null}
       {!decision.allowed && may && !may("sys/policies/acl", "list")
-        ? " Whoever manages this server can change that."
+        ? " Ask an administrator if you need access."
         : null}
     </>
   );

@@ -42,7 +42,7 @@ export async function copyToClipboard(text: string | Promise<string>, label: str
     await writeClipboard(text);
   } catch {
     await text;
-    return showToast("Your browser did not allow this. Show the value, and copy it yourself.");
+    return showToast("Your browser blocked clipboard access. Show the value and copy it manually.");
   }
   showToast(
     `Copied ${typeof label === "string" ? label : label()}. The clipboard is cleared after ${CLEAR_AFTER_SECONDS} seconds.`,

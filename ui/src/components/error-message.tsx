@@ -18,7 +18,8 @@ export function ErrorMessage({ error }: { error?: Error | null }): JSX.Element |
     <div class="problem" role="alert">
       {decision && error instanceof ApiError ? (
         <>
-          You may not {error.operation} <code>{error.path}</code>. <AclExplanation decision={decision} />
+          You do not have permission to {error.operation} <code>{error.path}</code>.{" "}
+          <AclExplanation decision={decision} />
         </>
       ) : (
         error.message

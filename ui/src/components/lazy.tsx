@@ -9,7 +9,7 @@ export function lazy<P = {}>(load: () => Promise<FunctionComponent<P>>): Functio
     const query = useQuery(async () => {
       const Component = await load().catch(() => {
         // Also happens after a server upgrade, which changes the chunk names.
-        throw new ApiError(0, ["This part of the page cannot be loaded."], "read", "", {});
+        throw new ApiError(0, ["This part of the UI could not be loaded."], "read", "", {});
       });
       return { Component };
     }, []);

@@ -23,7 +23,7 @@ export function NewPasswordField(props: Props): JSX.Element {
         minLength={8}
         hint="At least 8 characters."
       />
-      <Checkbox label="Show it" checked={visible} onChange={setVisible} />
+      <Checkbox label="Show password" checked={visible} onChange={setVisible} />
     </>
   );
 }

@@ -20,7 +20,7 @@ export const showToast = (text: string, undo?: ToastMessage["undo"]): void =>
 
 /** Show a failed action's error as a toast. After a 403, also reload all queries. */
 export function showErrorToast(error: Error): void {
-  showToast(hasStatus(error, 403) ? "You may not do this any more." : error.message);
+  showToast(hasStatus(error, 403) ? "You no longer have permission to do this." : error.message);
   reloadIfForbidden(error);
 }
 

@@ -17,7 +17,7 @@ export function DashboardPage(): JSX.Element {
   const mountsKey = kvs.value?.map(({ path }) => path).join(); // remounts the children when a mount becomes accessible
   return (
     <>
-      <PageTitle text="Start">
+      <PageTitle text="Dashboard">
         {kvs.value ? <AddSecretButton key={mountsKey} kvs={kvs.value} primary /> : null}
       </PageTitle>
       <QueryResult query={kvs}>

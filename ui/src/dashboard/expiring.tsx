@@ -50,7 +50,7 @@ async function expiringToken(): Promise<ExpiringItem[]> {
     ? [
         {
           name: "Your token",
-          kind: "You have to log in again then",
+          kind: "You will need to log in again",
           expiresAt: token.expire_time,
           href: routeHref("account"),
         },
@@ -79,7 +79,7 @@ export function ExpiringCard(): JSX.Element {
       .slice(0, MAX_ITEMS);
   }, []);
   return (
-    <Card title="What ends soon">
+    <Card title="Expiring soon">
       <QueryResult query={query}>
         {(items) =>
           items.length ? (
@@ -103,7 +103,7 @@ export function ExpiringCard(): JSX.Element {
               ))}
             </ul>
           ) : (
-            <p class="quiet">No certificate or secret has to be renewed soon.</p>
+            <p class="quiet">No certificates or secrets expire soon.</p>
           )
         }
       </QueryResult>

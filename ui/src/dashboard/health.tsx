@@ -35,9 +35,9 @@ async function checkServer(): Promise<HealthCheck> {
   return {
     icon: Server,
     name: `Caveau ${status.caveau_version ?? ""}`,
-    subtitle: servers.length > 1 ? `${healthyCount} of ${servers.length} nodes are healthy` : "Unsealed, and answers",
+    subtitle: servers.length > 1 ? `${healthyCount} of ${servers.length} nodes are healthy` : "Unsealed and responding",
     href: nodes ? routeHref("cluster") : undefined,
-    state: allHealthy ? "healthy" : "look",
+    state: allHealthy ? "healthy" : "degraded",
     kind: allHealthy ? "good" : "bad",
   };
 }
@@ -47,7 +47,7 @@ async function checkSnapshots(): Promise<HealthCheck | null> {
   const names = await nullOnClientError(listKeys(`${AUTO_SNAPSHOT_PATH}/config`));
   if (!names) return null;
   const check = { icon: Archive, name: "Snapshots", href: routeHref("snapshots") };
-  if (!names.length) return { ...check, subtitle: "None are taken automatically", state: "off", kind: "soon" };
+  if (!names.length) return { ...check, subtitle: "No automatic snapshots are scheduled", state: "off", kind: "soon" };
   const statuses = await Promise.all(
     names.map((name) =>
       get<{ last_good_snapshot: string; last_snapshot_error: string }>(
@@ -65,7 +65,7 @@ async function checkSnapshots(): Promise<HealthCheck | null> {
   return {
     ...check,
     subtitle:
-      ageSeconds < 3650 * DAY_SECONDS ? `The last one was taken ${formatTimeAgo(latest)}` : "None has been taken yet",
+      ageSeconds < 3650 * DAY_SECONDS ? `Last snapshot taken ${formatTimeAgo(latest)}` : "No snapshots taken yet",
     state: failed ? "failed" : "on",
     kind: failed ? "bad" : "good",
   };
@@ -80,7 +80,7 @@ async function checkAudit(): Promise<HealthCheck | null> {
     icon: ScrollText,
     name: "Audit log",
     href: routeHref("audit"),
-    subtitle: enabled ? "Records every request" : "Nobody can see who has read a secret",
+    subtitle: enabled ? "All requests are logged" : "Access to secrets is not logged",
     state: enabled ? "on" : "off",
     kind: enabled ? "good" : "soon",
   };
@@ -113,7 +113,9 @@ function describeDrift({ changes, deletions }: AppliedDirectory): string {
       )
     : changes.map((resource) => resource.name);
   const names = labels.slice(0, MAX_NAMES).join(", ") + (labels.length > MAX_NAMES ? ", ..." : "");
-  return deletions.length ? `In no file, and kept: ${names}` : `Not as in these files: ${names}`;
+  return deletions.length
+    ? `Not in the configuration files, kept for now: ${names}`
+    : `Differs from the configuration files: ${names}`;
 }
 
 const BADGE_BY_STATE = { waiting: "soon", same: "good", different: "soon", failing: "bad" } as const;
@@ -125,8 +127,8 @@ async function checkDeclarativeConfig(): Promise<HealthCheck[]> {
     icon: FileCheck,
     name: directory.path,
     subtitle: {
-      waiting: "The server has not read these files yet",
-      same: "The server is as these files describe it",
+      waiting: "The configuration files have not been read yet",
+      same: "The server matches the configuration files",
       different: describeDrift(directory),
       failing: directory.problems.join("; "),
     }[directory.state],
@@ -147,7 +149,7 @@ export function HealthCard(): JSX.Element {
     [],
   );
   return (
-    <Card title="This server">
+    <Card title="Server health">
       <QueryResult query={query}>
         {(checks) => (
           <ul class="list">

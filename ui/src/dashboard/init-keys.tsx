@@ -21,10 +21,10 @@ export function InitKeys({ keys, onDone }: { keys: InitResponse; onDone: () => v
   return (
     <main class="narrow">
       <Brand />
-      <PageTitle text="Keep these keys" />
+      <PageTitle text="Save these keys" />
       <p>
-        They are shown only now. <strong>Without them, nobody can recover what is stored.</strong> Keep them apart from
-        the server.
+        These keys are shown only once. <strong>Without them, your data cannot be recovered.</strong> Store them
+        separately from the server.
       </p>
       <ol>
         {shares.map((share, index) => (
@@ -40,11 +40,11 @@ export function InitKeys({ keys, onDone }: { keys: InitResponse; onDone: () => v
         <DownloadLink
           name="caveau-keys.json"
           text={JSON.stringify(keys, null, 2)}
-          label="Download the keys"
+          label="Download keys"
           onClick={() => setSaved(true)}
         />
       </p>
-      <Checkbox label="I have kept the keys" checked={saved} onChange={setSaved} />
+      <Checkbox label="I have saved the keys" checked={saved} onChange={setSaved} />
       <button class="main" disabled={!saved} onClick={onDone}>
         Continue
       </button>

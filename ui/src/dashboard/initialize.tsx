@@ -25,28 +25,20 @@ export function InitializePage({ status, onDone }: { status: SealStatus; onDone:
       <PageTitle text="Initialize this server" />
       <p>
         {kind === "secret"
-          ? "The server creates a key that opens it, and splits it into shares. After each start, some of the shares open it again."
-          : "This server opens itself. Its recovery key allows the most sensitive operations, and is split into shares."}
+          ? "The server generates an unseal key and splits it into key shares. After every restart, you enter key shares to unseal the server."
+          : "This server uses auto-unseal. It generates a recovery key, which authorizes the most sensitive operations, and splits it into key shares."}
       </p>
       <Form action={initialize} submitLabel="Initialize">
+        <Field label="Key shares" type="number" min={1} max={255} required value={shares} onValueChange={setShares} />
         <Field
-          label="Number of shares"
-          type="number"
-          min={1}
-          max={255}
-          required
-          value={shares}
-          onValueChange={setShares}
-        />
-        <Field
-          label="Shares that are needed together"
+          label="Key threshold"
           type="number"
           min={1}
           max={shares}
           required
           value={threshold}
           onValueChange={setThreshold}
-          hint="For a server of your own, 1 and 1 are enough."
+          hint="The number of key shares required to reconstruct the key. For a personal server, one share and a threshold of 1 are enough."
         />
       </Form>
     </main>

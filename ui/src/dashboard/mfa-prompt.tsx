@@ -15,7 +15,7 @@ export function MfaPromptCard(): JSX.Element | null {
     return Boolean(status?.available && !status.enabled);
   }, []).value;
   return offered ? (
-    <Card title="Protect your login" icon={Smartphone}>
+    <Card title="Protect your account" icon={Smartphone}>
       <p>You administer this server, so anyone who learns your password can read every secret.</p>
       <a class="button" href="#/account">
         Turn on two-factor authentication

@@ -65,7 +65,7 @@ export function RecentSecretsCard({ kvs }: { kvs: KvMount[] }): JSX.Element {
       : { recent: paths.flat().slice(0, MAX_ITEMS).map(withoutTimestamp), isNew: false };
   }, []);
   return (
-    <Card title={query.value?.isNew === false ? "Secrets" : "What is new"}>
+    <Card title={query.value?.isNew === false ? "Secrets" : "Recently changed"}>
       <QueryResult query={query}>
         {({ recent }) =>
           recent.length ? (

@@ -27,18 +27,18 @@ export function UnsealPage({ status, reload }: { status: SealStatus; reload: () 
       <Brand />
       <PageTitle text="This server is sealed" />
       <p>
-        Nothing is lost, but nobody can use it until it is opened. If you do not have its keys, tell whoever manages it.
-        This page goes on by itself as soon as the server is open.
+        Your data is safe, but the server cannot be used until it is unsealed. If you do not have a key share, contact
+        an administrator. This page continues automatically once the server is unsealed.
       </p>
       {status.recovery_seal ? (
         <p>
-          It normally opens itself when it starts. If somebody has sealed it, type the{" "}
-          <strong>{status.t > 1 ? "recovery keys" : "recovery key"}</strong>, or restart it. Otherwise, its log says
-          what is missing.
+          This server normally unseals automatically at startup. If it was sealed manually, enter the{" "}
+          <strong>{status.t > 1 ? "recovery keys" : "recovery key"}</strong> or restart the server. Otherwise, check the
+          server log for the cause.
         </p>
       ) : null}
       <p id="progress" role="status">
-        {status.progress} of {status.t} {status.recovery_seal ? "recovery keys" : "key shares"} were given.
+        {status.progress} of {status.t} {status.recovery_seal ? "recovery keys" : "key shares"} entered.
       </p>
       <progress value={status.progress} max={status.t} aria-labelledby="progress" />
       <Form action={unseal} submitLabel="Unseal">

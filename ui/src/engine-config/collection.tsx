@@ -83,7 +83,7 @@ export function CollectionSection({ mount, collection }: { mount: string; collec
                       </DialogButton>
                     ))}
                     {value.mayWrite ? (
-                      <DialogButton label={`Change ${name}`} icon={Pencil} iconOnly kind="bare">
+                      <DialogButton label={`Edit ${name}`} icon={Pencil} iconOnly kind="bare">
                         {(close) => (
                           <ConfigEditor
                             config={collection}
@@ -99,7 +99,7 @@ export function CollectionSection({ mount, collection }: { mount: string; collec
                       <ConfirmButton
                         label={`Delete ${name}`}
                         icon={Trash2}
-                        question={`Delete ${name}? Nobody can restore it.`}
+                        question={`Delete ${name}? This cannot be undone.`}
                         action={() => remove(encodePath(itemPath(name))).then(query.reload)}
                       />
                     ) : null}
@@ -108,7 +108,7 @@ export function CollectionSection({ mount, collection }: { mount: string; collec
               </ul>
             </>
           ) : (
-            <p class="quiet">There is none yet.</p>
+            <p class="quiet">None yet.</p>
           )
         }
       </QueryResult>
@@ -139,7 +139,7 @@ export function ConfigEditor({ config, pathFor, name, onClose, onSaved }: Config
     const result = await apiRequest("POST", encodePath(pathFor(name ?? newName.trim())), data);
     onSaved?.();
     if (Object.keys(result.data).length) return setResponse(result);
-    showToast(`${name || newName.trim() || config.label} is saved.`);
+    showToast(`${name || newName.trim() || config.label} saved.`);
     onClose();
   };
   if (response) return <ResponseData response={response} onClose={onClose} />;

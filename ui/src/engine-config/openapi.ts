@@ -77,7 +77,7 @@ const COLLECTION_BY_ACTION: Record<string, RegExp> = {
 const DATABASE_SETTINGS: Settings = {
   connection_url: {
     type: "string",
-    description: "Such as postgresql://{{username}}:{{password}}@db.example.com:5432/postgres.",
+    description: "For example, postgresql://{{username}}:{{password}}@db.example.com:5432/postgres.",
   },
   username: { type: "string", description: "The root user." },
   password: { type: "string", "x-vault-displayAttrs": { sensitive: true } },

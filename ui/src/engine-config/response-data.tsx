@@ -18,13 +18,13 @@ export function ResponseData({
   response: ApiResponse;
   onClose: () => void;
 }): JSX.Element {
-  useUnsavedChangesWarning(true, "Close this? It may not be shown again.");
+  useUnsavedChangesWarning(true, "Close this dialog? These values may not be shown again.");
   useEffect(() => {
     if (leaseSeconds) extendSessionForLease(leaseSeconds);
   }, [leaseSeconds]);
   return (
     <div role="status">
-      {leaseSeconds ? <p>This is valid for {formatDuration(leaseSeconds)}.</p> : null}
+      {leaseSeconds ? <p>Valid for {formatDuration(leaseSeconds)}.</p> : null}
       <DescriptionList
         items={Object.entries(data).map(([key, value]) => [
           key,

@@ -99,7 +99,7 @@ export function SettingsForm({
         label={label}
         value={value}
         onValueChange={change}
-        hint={[setting.description, isList ? "One a line." : ""].filter(Boolean).join(" ")}
+        hint={[setting.description, isList ? "One per line." : ""].filter(Boolean).join(" ")}
         multiline={isList || setting.type === "object" || MULTILINE_SETTING.test(name)}
         size={Math.min(value.split("\n").length + 1, 12)}
         class={secret ? "covered" : ""}

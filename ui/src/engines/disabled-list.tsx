@@ -30,9 +30,9 @@ export function DisabledMountList(): JSX.Element | null {
               {(close) => <RestoreMountForm mount={mount} onClose={close} />}
             </DialogButton>
             <ConfirmButton
-              label={`Delete ${mount.path} for good`}
+              label={`Permanently delete ${mount.path}`}
               icon={Trash2}
-              question={`Delete everything in ${mount.path} for good? Nobody can restore it then.`}
+              question={`Permanently delete all data in ${mount.path}? This cannot be undone.`}
               action={() => remove(`sys/deletions/${mount.id}`).then(query.reload)}
             />
           </ListItem>

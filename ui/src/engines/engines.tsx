@@ -8,8 +8,8 @@ export function EnginesPage(): JSX.Element {
   return (
     <>
       <PageTitle
-        text="Engines and logins"
-        description="What this server stores or creates, and how people and programs log in."
+        text="Secrets engines and auth methods"
+        description="Secrets engines store or generate secrets. Auth methods let users and applications log in."
       />
       <MountTable kind="secret" />
       <MountTable kind="auth" />

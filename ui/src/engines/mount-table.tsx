@@ -15,7 +15,7 @@ const BUILT_IN_TYPES = /^(ns_)?(system|identity|cubbyhole|token)$/;
 
 const TEXT_BY_KIND = {
   secret: { title: "Secrets engines", add: "Enable a secrets engine" },
-  auth: { title: "Login methods", add: "Enable a login method" },
+  auth: { title: "Auth methods", add: "Enable an auth method" },
 };
 
 /** Lists the secrets engines or the auth methods, with a button to enable another. */
@@ -51,7 +51,7 @@ export function MountTable({ kind }: { kind: MountKind }): JSX.Element {
               ))}
             </ul>
           ) : (
-            <p class="quiet">There is none yet.</p>
+            <p class="quiet">None yet.</p>
           )
         }
       </QueryResult>

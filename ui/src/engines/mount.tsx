@@ -32,7 +32,8 @@ export function MountPage({ path }: { path: string }): JSX.Element {
   const sysPath = sysMountPath(kind, mountPath);
   const query = useQuery(async () => {
     const mount = await nullOnClientError(fetchMountForPath(kind === "auth" ? `auth/${mountPath}` : mountPath));
-    if (mount?.path !== mountPath) throw new Error("There is no such mount, or you may not use it.");
+    if (mount?.path !== mountPath)
+      throw new Error("This mount does not exist, or you do not have permission to use it.");
     const may = await fetchCapabilities(sysPath, `${sysPath}/tune`);
     const sudo = kind === "auth" ? ["sudo"] : [];
     return {
@@ -47,14 +48,14 @@ export function MountPage({ path }: { path: string }): JSX.Element {
     await remove(encodePath(sysPath));
     const [latest] = query.value?.mayRestore ? await listDisabledMounts() : [];
     showToast(
-      `${mountPath} is disabled.`,
+      `${mountPath} disabled.`,
       latest?.kind === kind && latest.path === mountPath ? () => restoreMount(latest) : undefined,
     );
     navigate("engines");
   };
   return (
     <>
-      <Breadcrumbs links={[["#/engines", "Engines and logins"]]} />
+      <Breadcrumbs links={[["#/engines", "Secrets engines and auth methods"]]} />
       <PageTitle text={mountPath} />
       <QueryResult query={query}>
         {({ mount, tuneConfig, mayTune, mayDisable, mayRestore }) => {
@@ -62,10 +63,10 @@ export function MountPage({ path }: { path: string }): JSX.Element {
           return (
             <>
               <p>
-                {kind === "auth" ? "Login method" : "Secrets engine"} of the type {mount.type}.{" "}
+                {kind === "auth" ? "Auth method" : "Secrets engine"} of type {mount.type}.{" "}
                 {dedicatedRoute ? (
                   <a href={dedicatedRoute === "secrets" ? routeHref("secrets", mountPath) : routeHref(dedicatedRoute)}>
-                    Show what is in it
+                    View contents
                   </a>
                 ) : null}
               </p>
@@ -81,7 +82,7 @@ export function MountPage({ path }: { path: string }): JSX.Element {
                 <ConfirmButton
                   label="Disable"
                   action={disable}
-                  question={`Disable ${mountPath}, with everything in it? Its ${kind === "auth" ? "tokens" : "leases"} are revoked. ${describeRetention(mount.keep_deleted_for, mayRestore)}`}
+                  question={`Disable ${mountPath} and remove all its data? Its ${kind === "auth" ? "tokens" : "leases"} will be revoked. ${describeRetention(mount.keep_deleted_for, mayRestore)}`}
                 />
               ) : null}
             </>

@@ -48,10 +48,14 @@ export function EnableMountForm({ kind, onClose }: { kind: MountKind; onClose: (
       <Field label="Path" placeholder={type} value={path} onValueChange={setPath} />
       <Field label="Description" value={description} onValueChange={setDescription} />
       {type === "kv" ? (
-        <Checkbox label="Keep earlier versions of secrets" checked={versioned} onChange={setVersioned} />
+        <Checkbox
+          label="Keep previous versions of secrets (KV version 2)"
+          checked={versioned}
+          onChange={setVersioned}
+        />
       ) : null}
       {mayBeListed ? (
-        <Checkbox label="Offer this method on the login page" checked={listed} onChange={setListed} />
+        <Checkbox label="Show this method on the login page" checked={listed} onChange={setListed} />
       ) : null}
     </Form>
   );

@@ -36,20 +36,20 @@ export function TuneForm({ path, config, kind }: { path: string; config: TuneCon
       <SaveForm action={save}>
         <Field label="Description" value={description} onValueChange={setDescription} />
         <Field
-          label={`Usual lifetime of ${leaseNoun}`}
+          label={`Default TTL of ${leaseNoun}`}
           placeholder={formatDuration(config.default_lease_ttl)}
           value={defaultTtl}
           onValueChange={setDefaultTtl}
-          hint="Such as 30m, 8h or 7d."
+          hint="For example, 30m, 8h or 7d."
         />
         <Field
-          label={`Longest lifetime of ${leaseNoun}`}
+          label={`Maximum TTL of ${leaseNoun}`}
           placeholder={formatDuration(config.max_lease_ttl)}
           value={maxTtl}
           onValueChange={setMaxTtl}
         />
         {kind === "auth" ? (
-          <Checkbox label="Offer this method on the login page" checked={listed} onChange={setListed} />
+          <Checkbox label="Show this method on the login page" checked={listed} onChange={setListed} />
         ) : null}
       </SaveForm>
     </section>

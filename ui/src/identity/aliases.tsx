@@ -42,12 +42,12 @@ export function AliasesCard({ entity, onChanged, onSessionsRevoked }: AliasesPro
   ).value;
   return (
     <Card
-      title="Logs in as"
+      title="Aliases"
       actions={
         <>
           {aliases.length ? <LostPhoneButton entity={entity} onSessionsRevoked={onSessionsRevoked} /> : null}
           {authMounts.length && may?.(ALIAS_PATH, "update") ? (
-            <DialogButton label="Add a login" icon={Plus}>
+            <DialogButton label="Add alias" icon={Plus}>
               {(close) => <NewAliasForm entity={entity} methods={authMounts} onChanged={onChanged} onClose={close} />}
             </DialogButton>
           ) : null}
@@ -65,7 +65,7 @@ export function AliasesCard({ entity, onChanged, onSessionsRevoked }: AliasesPro
                 <ConfirmButton
                   label="Remove"
                   icon={Trash2}
-                  question={`Remove ${describeAlias(alias)} from ${entityDisplayName(entity)}? Who logs in with it does not have these rights any more.`}
+                  question={`Remove the alias ${describeAlias(alias)} from ${entityDisplayName(entity)}? Logins with this alias will lose the entity's permissions.`}
                   action={() => remove(`${ALIAS_PATH}/id/${alias.id}`).then(onChanged)}
                 />
               ) : null}
@@ -73,7 +73,7 @@ export function AliasesCard({ entity, onChanged, onSessionsRevoked }: AliasesPro
           ))}
         </ul>
       ) : (
-        <p class="quiet">No login leads to this entity.</p>
+        <p class="quiet">This entity has no aliases. An alias links an account in an auth method to the entity.</p>
       )}
     </Card>
   );
@@ -97,12 +97,12 @@ function NewAliasForm({ entity, methods, onChanged, onClose }: Props): JSX.Eleme
   return (
     <Form action={add} submitLabel="Add" onCancel={onClose}>
       <Select
-        label="Login method"
+        label="Auth method"
         value={accessor}
         options={methods.map((mount) => [mount.accessor, mount.path])}
         onValueChange={setAccessor}
       />
-      <Field label="Name there" required autofocus value={name} onValueChange={setName} />
+      <Field label="Name in the auth method" required autofocus value={name} onValueChange={setName} />
     </Form>
   );
 }

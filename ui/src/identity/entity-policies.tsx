@@ -27,22 +27,22 @@ export function EntityPoliciesCard({ path, entity, mayChange }: Props): JSX.Elem
     });
   };
   return (
-    <Card title="Rights">
+    <Card title="Permissions">
       {mayChange ? (
         <SaveForm action={save}>
           <PolicyField
             value={policies ?? savedPolicies.join(", ")}
             onValueChange={setPolicies}
-            hint="They apply to all logins of this entity, in addition to those of the login."
+            hint="These policies apply to every login of this entity, in addition to the policies from the auth method."
           />
           <Checkbox
-            label="Disabled: nobody can use its tokens or log in as it"
+            label="Disable this entity (blocks its logins and tokens)"
             checked={disabled ?? entity.disabled}
             onChange={setDisabled}
           />
         </SaveForm>
       ) : (
-        <p>Policies: {savedPolicies.join(", ") || "none of its own"}</p>
+        <p>Policies: {savedPolicies.join(", ") || "none"}</p>
       )}
     </Card>
   );

@@ -34,7 +34,7 @@ export function EntityPage({ path: id }: { path: string }): JSX.Element {
   }, []);
   return (
     <>
-      <Breadcrumbs links={[["#/people", "People and programs"]]} />
+      <Breadcrumbs links={[["#/people", "Users and applications"]]} />
       <QueryResult query={query}>
         {({ entity, groups, may }) => (
           <>
@@ -43,7 +43,7 @@ export function EntityPage({ path: id }: { path: string }): JSX.Element {
               description={
                 groups.length ? (
                   <>
-                    In {groups.length > 1 ? "the groups" : "the group"}{" "}
+                    Member of {groups.length > 1 ? "the groups" : "the group"}{" "}
                     {groups.map(([groupId, name], index) => (
                       <span key={groupId}>
                         {index ? ", " : ""}
@@ -52,7 +52,7 @@ export function EntityPage({ path: id }: { path: string }): JSX.Element {
                     ))}
                   </>
                 ) : (
-                  "In no group"
+                  "Not a member of any group"
                 )
               }
             >

@@ -36,7 +36,7 @@ export function GrantAccessButton(props: Props): JSX.Element | null {
   const may = useQuery(() => fetchCapabilities(...REQUIRED_PATHS), []).value;
   return may && REQUIRED_PATHS.every((path) => may(path, "update")) ? (
     <DialogButton
-      label={`Who may use ${isSecretPath(props.path) ? "this secret" : "this folder"}?`}
+      label={`Manage access to ${isSecretPath(props.path) ? "this secret" : "this folder"}`}
       icon={Users}
       iconOnly
       kind={isSecretPath(props.path) ? undefined : "bare"}
@@ -92,27 +92,27 @@ function GrantAccessForm({ kv, path, onClose }: Props & { onClose: () => void })
         const nameOf = (holder: string): string | undefined => holders.find(([candidate]) => candidate === holder)?.[1];
         const allow = async (): Promise<void> => {
           const warnings = await setGrant(holderPath, kv.path + path, level);
-          showToast([`${nameOf(holderPath)} may use ${kv.path}${path} now.`, ...warnings].join(" "));
+          showToast([`${nameOf(holderPath)} now has access to ${kv.path}${path}.`, ...warnings].join(" "));
           onClose();
         };
         return (
           <>
-            {readers ? <p>Now, {readers.join(", ") || "only administrators"} can read it.</p> : null}
+            {readers ? <p>Currently, {readers.join(", ") || "only administrators"} can read it.</p> : null}
             {grants.length ? (
               <ul>
                 {grants.map((grant) => (
                   <li key={grant.id + grant.path}>
-                    {nameOf(`identity/${grant.kind}/id/${grant.id}`) ?? grant.name} may {describeLevel(grant.level)}{" "}
-                    <code>{grant.path}</code>
+                    {nameOf(`identity/${grant.kind}/id/${grant.id}`) ?? grant.name} has {describeLevel(grant.level)}{" "}
+                    access to <code>{grant.path}</code>
                   </li>
                 ))}
               </ul>
             ) : null}
             {holders.length ? (
-              <Form action={allow} submitLabel="Allow it" onCancel={onClose}>
-                <Select label="Who" value={holderPath} options={holders} onValueChange={setSelectedHolder} />
+              <Form action={allow} submitLabel="Grant access" onCancel={onClose}>
+                <Select label="User or group" value={holderPath} options={holders} onValueChange={setSelectedHolder} />
                 <Select
-                  label="May"
+                  label="Access level"
                   value={level}
                   options={GRANT_LEVELS}
                   onValueChange={(text) => setLevel(text as GrantLevel)}
@@ -125,7 +125,7 @@ function GrantAccessForm({ kv, path, onClose }: Props & { onClose: () => void })
               </Form>
             ) : (
               <p>
-                There is nobody else yet. <a href="#/people">Add a person</a>
+                There are no other users yet. <a href="#/people">Add user</a>
               </p>
             )}
           </>

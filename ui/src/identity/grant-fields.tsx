@@ -39,16 +39,16 @@ export function GrantFields({ kvs, value, onChange, optional }: Props): JSX.Elem
   return (
     <>
       <Select
-        label="They may"
+        label="Access level"
         value={value.level}
-        options={optional ? [["", "see nothing yet"], ...GRANT_LEVELS] : GRANT_LEVELS}
+        options={optional ? [["", "no access"], ...GRANT_LEVELS] : GRANT_LEVELS}
         onValueChange={(level) => onChange({ ...value, level: level as GrantLevel })}
       />
       {value.level ? (
         <>
           <p class="quiet">{LEVEL_HINTS[value.level]}</p>
           <Select
-            label="In"
+            label="Mount"
             value={value.mount || (kvs[0]?.path ?? "")}
             options={kvs.map(({ path }) => [path, path.slice(0, -1)])}
             onValueChange={(mount) => onChange({ ...value, mount })}
@@ -83,17 +83,17 @@ function PathField({ kv, value, onValueChange }: PathProps): JSX.Element {
     return names && { above: parent, paths: names.map((name) => parent + name) };
   }, [kv?.path, parent]).value;
   const hint = (): string => {
-    if (!input) return "Such as family, or family/wifi. Without one, it is for all secrets there.";
+    if (!input) return "For example, family or family/wifi. Leave empty to grant access to the whole mount.";
     if (listing?.above !== parent) return "";
-    if (listing.paths.includes(input) && !input.endsWith("/")) return "It is only for this secret.";
+    if (listing.paths.includes(input) && !input.endsWith("/")) return "The grant applies only to this secret.";
     return listing.paths.includes(input.replace(/\/*$/, "/"))
-      ? "It is for everything in this folder."
-      : "There is no such folder yet. It is for what somebody stores there.";
+      ? "The grant applies to everything in this folder."
+      : "This folder does not exist yet. The grant will apply to secrets that are stored there later.";
   };
   return (
     <>
       <Field
-        label="Only the folder or secret"
+        label="Folder or secret"
         placeholder="everything"
         value={value}
         onValueChange={onValueChange}

@@ -4,17 +4,17 @@ import { apiRequest, get, listKeys, nullOnClientError, post } from "../api";
 import type { KvMount } from "../secrets/kv";
 
 export const GRANT_LEVELS = [
-  ["reader", "read"],
-  ["editor", "read and change"],
-  ["writer", "only write"],
+  ["reader", "read-only"],
+  ["editor", "read-write"],
+  ["writer", "write-only"],
 ] as const;
 
 export type GrantLevel = (typeof GRANT_LEVELS)[number][0];
 
 export const LEVEL_HINTS: Record<GrantLevel, string> = {
-  reader: "They can read all versions, and change nothing.",
-  editor: "They can also add, rename and permanently delete secrets.",
-  writer: "They can add and overwrite secrets, but neither read nor list them.",
+  reader: "Can read all versions, but cannot make changes.",
+  editor: "Can read, add, edit, rename and permanently delete secrets.",
+  writer: "Can add and overwrite secrets, but cannot read or list them.",
 };
 
 /** Levels by literal path, which starts with the mount. The path of a folder ends in a slash. */

@@ -59,9 +59,9 @@ export function GrantsCard({ path, policies, onChanged }: Props): JSX.Element | 
   };
   return (
     <Card
-      title="What they may see"
+      title="Access to secrets"
       actions={
-        <DialogButton label="Let them see more" icon={Plus}>
+        <DialogButton label="Add grant" icon={Plus}>
           {(close) => <AddGrantForm path={path} kvs={kvs} onDone={handleDone} onClose={close} />}
         </DialogButton>
       }
@@ -96,7 +96,7 @@ export function GrantsCard({ path, policies, onChanged }: Props): JSX.Element | 
           ))}
         </ul>
       ) : (
-        <p class="quiet">No secrets, unless other policies below allow it.</p>
+        <p class="quiet">No grants. Policies may still give access to secrets.</p>
       )}
       {generated.some(([, { flags }]) => !flags.length) ? (
         <ConvertPoliciesButton path={path} onDone={handleDone} />
@@ -118,18 +118,22 @@ interface GrantRowProps {
 
 /** Renders a grant or a generated policy, with a button that removes it. */
 function GrantRow({ kvs, path, level, policy, flagged, onRemove, children }: GrantRowProps): JSX.Element {
-  const scope = isSecretPath(path) ? "this secret" : kvs.some((kv) => kv.path === path) ? "everything" : "this folder";
-  const summary = `May ${describeLevel(level)} ${scope}${policy ? `, through the policy ${policy}` : ""}`;
+  const scope = isSecretPath(path)
+    ? "this secret"
+    : kvs.some((kv) => kv.path === path)
+      ? "the whole mount"
+      : "this folder";
+  const summary = `Has ${describeLevel(level)} access to ${scope}${policy ? ` through the policy ${policy}` : ""}`;
   return (
     <ListItem
       icon={isSecretPath(path) ? KeyRound : Folder}
       name={path.replace(/\/$/, "")}
-      subtitle={flagged ? `Review the policy ${policy}: it may allow more than this path` : summary}
+      subtitle={flagged ? `Review the policy ${policy}: it may give access to more than this path` : summary}
       href={policy && routeHref("policies", policy)}
     >
       {children}
       <Button
-        label={`End the access to ${path}`}
+        label={`Remove access to ${path}`}
         icon={X}
         iconOnly
         kind="bare"
@@ -161,7 +165,7 @@ function AddGrantForm({
     onDone(warnings);
   };
   return (
-    <Form action={save} submitLabel="Allow it" onCancel={onClose}>
+    <Form action={save} submitLabel="Grant access" onCancel={onClose}>
       <GrantFields kvs={kvs} value={draft} onChange={setDraft} />
       <GrantWarnings dryRun={() => send(true)} inputs={[draft]} />
     </Form>
@@ -179,7 +183,10 @@ function ConvertPoliciesButton({ path, onDone }: ChangeProps): JSX.Element {
     <DialogButton label="Convert policies to grants">
       {(close) => (
         <Form action={() => convert(close)} submitLabel="Convert" onCancel={close}>
-          <p>An earlier release stored this access as policies. Unlike those, grants follow a folder that is moved.</p>
+          <p>
+            An earlier release stored this access as policies. Convert them to grants so that access follows a folder
+            when it is moved.
+          </p>
           <GrantWarnings dryRun={() => convertPolicies(path, true)} inputs={[path]} />
         </Form>
       )}

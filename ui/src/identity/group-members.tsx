@@ -44,12 +44,12 @@ export function GroupMembersCard({ path, group, entities, mayChange }: Props): J
     );
   }
   return (
-    <Card title="Rights and members">
+    <Card title="Permissions and members">
       <SaveForm action={save}>
         <PolicyField
           value={policies ?? savedPolicies.join(", ")}
           onValueChange={setPolicies}
-          hint="They apply to all entities in the group."
+          hint="These policies apply to all members of the group."
         />
         {internal ? (
           <fieldset>

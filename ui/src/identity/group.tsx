@@ -37,7 +37,7 @@ export function GroupPage({ path: id }: { path: string }): JSX.Element {
   };
   return (
     <>
-      <Breadcrumbs links={[["#/people", "People and programs"]]} />
+      <Breadcrumbs links={[["#/people", "Users and applications"]]} />
       <QueryResult query={query}>
         {({ group, entities, may }) => (
           <>
@@ -45,8 +45,8 @@ export function GroupPage({ path: id }: { path: string }): JSX.Element {
               text={group.name}
               description={
                 group.type === "external"
-                  ? "The login provider decides who is in this group."
-                  : "All members have its policies."
+                  ? "The identity provider manages the members of this group."
+                  : "All members inherit the group's policies."
               }
             />
             {may(path, "update") ? (

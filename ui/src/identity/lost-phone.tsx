@@ -37,26 +37,27 @@ function LostPhoneForm({ entity, onSessionsRevoked, onClose }: Props & { onClose
     const { new_keys: created } = await post<{ new_keys: TotpKey[] }>(entityOperationPath(entity.id, "lost-phone"));
     onSessionsRevoked();
     if (created.length) return setKeys(created);
-    showToast(`${name} is logged out, and their authenticator is removed.`);
+    showToast(`${name} has been logged out, and their authenticator has been removed.`);
     onClose();
   };
   if (keys.length) return <ReplacementKeys name={name} keys={keys} onClose={onClose} />;
   return (
     <Form action={reset} submitLabel="Remove and log out" onCancel={onClose}>
       <p>
-        This removes the authenticator of {name}, and logs them out on all devices. If their password is saved on the
-        phone, also give them a new password.
+        This removes the authenticator of {name} and logs them out on all devices. If their password is saved on the
+        phone, reset the password too.
       </p>
     </Form>
   );
 }
 
 function ReplacementKeys({ name, keys, onClose }: { name: string; keys: TotpKey[]; onClose: () => void }): JSX.Element {
-  useUnsavedChangesWarning(true, "Close this? The key is not shown again.");
+  useUnsavedChangesWarning(true, "Close this dialog? The key will not be shown again.");
   return (
     <>
       <p>
-        The old authenticator is removed. Logins of {name} always need a code: let {name} scan this with another app.
+        The old authenticator has been removed. MFA is required for {name}, so ask them to scan this QR code with a new
+        authenticator app.
       </p>
       {keys.map((key) => (
         <TotpKeyDisplay key={key.url} totpKey={key} />

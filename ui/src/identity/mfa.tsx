@@ -56,13 +56,14 @@ export function RequireMfaCard({ onChanged }: { onChanged: () => void }): JSX.El
   return (
     <Card title="Two-factor authentication">
       <p>
-        By default, users decide for themselves, and OIDC logins leave the second factor to the provider. If you require
-        it, users without an authenticator set one up at their next login, and scripts can no longer log in there.
+        By default, 2FA is optional, and OIDC logins rely on the identity provider's MFA. If you require 2FA for an auth
+        method, users without an authenticator set one up at their next login, and scripts can no longer log in with
+        that method.
       </p>
       {mounts.map(({ path, accessor, required }) => (
         <Checkbox
           key={accessor}
-          label={`Require it for ${path}`}
+          label={`Require 2FA for ${path}`}
           checked={required}
           onChange={(checked) => void setRequired(accessor, checked)}
         />

@@ -45,7 +45,7 @@ export function NewCredentialsDisplay({
   const { username: name, invitation } = user;
   const link = invitation && { token: invitation.token, expiresAt: Date.parse(invitation.expire_time) / 1000 };
   const origin = usePublicOrigin();
-  useUnsavedChangesWarning(true, `Close this? The ${link ? "link" : "password"} is not shown again.`);
+  useUnsavedChangesWarning(true, `Close this dialog? The ${link ? "link" : "password"} will not be shown again.`);
   const doneButton = <Button label="Done" onClick={onClose} />;
   if (link) {
     return (
@@ -53,7 +53,7 @@ export function NewCredentialsDisplay({
         <OneTimeLinkDetails
           link={link}
           operations={invitationOperations(user)}
-          effectText={`chooses the password of ${name}`}
+          effectText={`can set the password for ${name}`}
         >
           {doneButton}
         </OneTimeLinkDetails>
@@ -63,15 +63,15 @@ export function NewCredentialsDisplay({
   }
   const { namespace } = session;
   const url = `${origin}/ui/${namespace && `?${new URLSearchParams({ namespace })}`}`;
-  const text = `Address: ${url}\nUser name: ${name}\nPassword: ${password}`;
+  const text = `Address: ${url}\nUsername: ${name}\nPassword: ${password}`;
   return (
     <>
-      <p>Give them this. When they log in here, they have to choose another password.</p>
+      <p>Send these credentials to the user. They must choose a new password when they first log in to the UI.</p>
       <pre>{text}</pre>
       <LoopbackWarning origin={origin} />
       <TrustCaNotice />
       <div class="buttons">
-        <Button label="Copy" icon={Copy} kind="main" onClick={() => void copyToClipboard(text, "the login")} />
+        <Button label="Copy" icon={Copy} kind="main" onClick={() => void copyToClipboard(text, "the credentials")} />
         {doneButton}
       </div>
     </>

@@ -43,29 +43,29 @@ export function NewUserDialog({ onClose, onAdded }: { onClose: () => void; onAdd
   };
   if (credentials) {
     return (
-      <Dialog title={`${name} can log in now`} onClose={onClose}>
+      <Dialog title={`User ${name} added`} onClose={onClose}>
         <NewCredentialsDisplay {...credentials} onClose={onClose} />
       </Dialog>
     );
   }
   return (
-    <Dialog title="Add a person" onClose={onClose}>
+    <Dialog title="Add user" onClose={onClose}>
       <QueryResult query={query}>
         {({ kvs, groups: allGroups }) => (
           <Form action={add} submitLabel="Add" onCancel={onClose}>
             <Field
-              label="User name"
+              label="Username"
               required
               autofocus
               pattern="[\w.@\-]+"
               value={name}
               onValueChange={setName}
-              hint="Letters, digits, dots and hyphens."
+              hint="Use letters, digits, dots and hyphens."
             />
             <InitialPasswordField value={password} onValueChange={setPassword} />
             {kvs.length ? (
               <fieldset>
-                <legend>What they may see</legend>
+                <legend>Access to secrets</legend>
                 {drafts.map((draft, index) => (
                   <GrantFields
                     key={index}
@@ -78,7 +78,11 @@ export function NewUserDialog({ onClose, onAdded }: { onClose: () => void; onAdd
                   />
                 ))}
                 {drafts.at(-1)?.level ? (
-                  <Button label="One more place" icon={Plus} onClick={() => setDrafts([...drafts, ADDITIONAL_GRANT])} />
+                  <Button
+                    label="Add another grant"
+                    icon={Plus}
+                    onClick={() => setDrafts([...drafts, ADDITIONAL_GRANT])}
+                  />
                 ) : null}
               </fieldset>
             ) : null}

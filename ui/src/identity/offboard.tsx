@@ -50,7 +50,7 @@ export function OffboardButton({ entity }: { entity: Entity }): JSX.Element {
     const sections = reportSections(data, warnings);
     setConfirming(false);
     if (sections.length) return setReport(sections);
-    showToast(`${name} is deleted.`);
+    showToast(`${name} deleted.`);
     leave();
   };
   const text = (report ?? []).map(([heading, lines]) => [`${heading}:`, ...lines].join("\n")).join("\n\n");
@@ -60,20 +60,20 @@ export function OffboardButton({ entity }: { entity: Entity }): JSX.Element {
       {confirming ? (
         <Dialog title="Delete" onClose={() => setConfirming(false)}>
           <p>
-            Delete {name}? They are logged out everywhere, the temporary credentials that they have requested are
-            revoked, and their webhooks are disabled. You then get a list of the secrets that they could read.
+            Delete {name}? This revokes their sessions and dynamic credentials, and disables their webhooks. You will
+            then see a list of the secrets that they could read.
           </p>
           <p>
             {external.length
-              ? `${external.map(describeAlias).join(" and ")} can still log in, as somebody new. To prevent that, remove the account where it is managed, or disable this entity instead.`
-              : `Nobody can log in as ${name} any more.`}
+              ? `${external.map(describeAlias).join(" and ")} can still log in and would get a new entity. To prevent this, remove the account from the external system, or disable this entity instead.`
+              : `${name} will no longer be able to log in.`}
           </p>
           <Form submitLabel="Delete" danger action={offboard} onCancel={() => setConfirming(false)} />
         </Dialog>
       ) : null}
       {report ? (
-        <Dialog title={`${name} is deleted.`} onClose={leave}>
-          <p>This report is not shown again.</p>
+        <Dialog title={`${name} deleted.`} onClose={leave}>
+          <p>This report will not be shown again.</p>
           {report.map(([heading, lines]) => (
             <section key={heading}>
               <h3>{heading}</h3>

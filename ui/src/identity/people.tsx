@@ -47,11 +47,11 @@ export function PeoplePage(): JSX.Element {
   const close = (): void => setAdding("");
   const may = query.value?.may;
   const addButton = may && CREATE_USER_REQUIRED_PATHS.every((path) => may(path, "update")) && (
-    <Button label="Add a person" icon={UserPlus} kind="main" onClick={() => setAdding("person")} />
+    <Button label="Add user" icon={UserPlus} kind="main" onClick={() => setAdding("person")} />
   );
   return (
     <>
-      <PageTitle text="People and programs" description="Who can log in, and what they may see.">
+      <PageTitle text="Users and applications" description="Manage who can log in and what they can access.">
         {may?.("identity/entity", "update") ? (
           <Button label="New entity" icon={Plus} onClick={() => setAdding("entity")} />
         ) : null}
@@ -61,7 +61,7 @@ export function PeoplePage(): JSX.Element {
         {({ entities, groups, may, twoFactor }) => (
           <>
             {entities.keys.length ? (
-              <VirtualList label="People and programs" items={entities.keys}>
+              <VirtualList label="Users and applications" items={entities.keys}>
                 {(id, attributes) => {
                   const entity = entities.key_info?.[id];
                   const logins = entity?.aliases?.map(describeAlias).join(", ");
@@ -69,7 +69,7 @@ export function PeoplePage(): JSX.Element {
                     <ListItem
                       {...attributes}
                       name={entity ? entityDisplayName(entity) : id}
-                      subtitle={logins ? `Logs in as ${logins}` : "Has no login"}
+                      subtitle={logins ? `Logs in as ${logins}` : "No aliases"}
                       href={routeHref("entity", id)}
                     >
                       {logins ? <MfaBadge status={twoFactor[id]} /> : null}
@@ -79,7 +79,11 @@ export function PeoplePage(): JSX.Element {
                 }}
               </VirtualList>
             ) : (
-              <EmptyState icon={Users} title="Nobody has logged in yet" text="Everybody who logs in appears here.">
+              <EmptyState
+                icon={Users}
+                title="No users yet"
+                text="Users and applications appear here after their first login."
+              >
                 {addButton}
               </EmptyState>
             )}
@@ -107,7 +111,7 @@ export function PeoplePage(): JSX.Element {
                   })}
                 </ul>
               ) : (
-                <p class="quiet">There is no group. With one, several people get the same rights.</p>
+                <p class="quiet">No groups yet. Use a group to give several users the same permissions.</p>
               )}
             </section>
             <RequireMfaCard onChanged={query.reload} />

@@ -21,7 +21,7 @@ export function InitialPasswordField({
       label="Password"
       value={value}
       onValueChange={onValueChange}
-      hint="Leave it empty to get a link with which they choose one that nobody else knows. If you type one, they have to change it when they first log in here."
+      hint="Leave empty to get an invitation link that lets the user choose their own password. If you enter a password, the user must change it when they first log in to the UI."
     />
   );
 }
@@ -35,7 +35,7 @@ interface Props {
 /** Renders a button that resets a user's password and revokes their sessions. */
 export function ResetPasswordButton(props: Props): JSX.Element {
   return (
-    <DialogButton label="New password" icon={KeyRound}>
+    <DialogButton label="Reset password" icon={KeyRound}>
       {(close) => <ResetPasswordForm {...props} onClose={close} />}
     </DialogButton>
   );
@@ -55,8 +55,8 @@ function ResetPasswordForm({
   };
   if (credentials) return <NewCredentialsDisplay {...credentials} onClose={onClose} />;
   return (
-    <Form action={reset} submitLabel="Replace the password" onCancel={onClose}>
-      <p>The old password stops working immediately, and they are logged out on all devices.</p>
+    <Form action={reset} submitLabel="Reset and log out" onCancel={onClose}>
+      <p>The old password stops working immediately, and the user is logged out on all devices.</p>
       <InitialPasswordField value={password} onValueChange={setPassword} />
     </Form>
   );

@@ -41,11 +41,11 @@ export function SessionsCard({ path, reloadCount }: Props): JSX.Element | null {
   const otherCount = sessions.filter(({ current }) => !current).length;
   return (
     <Card
-      title="Devices"
+      title="Sessions"
       actions={
         otherCount > 1 ? (
           <Button
-            label={otherCount < sessions.length ? "Log out everywhere else" : "Log out everywhere"}
+            label={otherCount < sessions.length ? "Log out other sessions" : "Log out all sessions"}
             icon={LogOut}
             onClick={() => revoke({ all: true })}
           />
@@ -62,20 +62,20 @@ export function SessionsCard({ path, reloadCount }: Props): JSX.Element | null {
                   <ListItem
                     key={accessor}
                     icon={MonitorSmartphone}
-                    name={browser || "Another device"}
+                    name={browser || "Unknown device"}
                     subtitle={`Logged in ${formatTimeAgo(issue_time)}, ${expire_time ? `expires in ${formatDuration(secondsUntil(expire_time))}` : "does not expire"}`}
                   >
                     {current ? (
-                      <Badge kind="good">here</Badge>
+                      <Badge kind="good">this device</Badge>
                     ) : (
-                      <Button label="Log out there" onClick={() => revoke({ accessor })} />
+                      <Button label="Revoke session" onClick={() => revoke({ accessor })} />
                     )}
                   </ListItem>
                 ))}
               </ul>
             </>
           ) : (
-            <p class="quiet">Not logged in anywhere.</p>
+            <p class="quiet">No active sessions.</p>
           )
         }
       </QueryResult>

@@ -17,7 +17,7 @@ export function TotpKeyDisplay({ totpKey }: { totpKey: TotpKey }): JSX.Element {
     <>
       {totpKey.barcode ? <PngImage png={totpKey.barcode} label="QR code of the key" /> : null}
       <p>
-        The key, to type it: <MaskedValue value={totpSecretOf(totpKey)} label="key" />
+        Or enter this key manually: <MaskedValue value={totpSecretOf(totpKey)} label="key" />
       </p>
     </>
   );

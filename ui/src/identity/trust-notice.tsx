@@ -23,8 +23,8 @@ export function TrustCaNotice(): JSX.Element | null {
   const url = trustPageUrl(origin, mount);
   return (
     <p>
-      The first time, their browser warns that it does not know this server. Let them go on to <a href={url}>{url}</a>{" "}
-      first, which shows how their device learns to trust it.
+      The user's browser will show a certificate warning until their device trusts this server's CA. Ask them to open{" "}
+      <a href={url}>{url}</a> first, continue past the warning and follow the instructions.
     </p>
   );
 }

@@ -39,7 +39,7 @@ export function UserpassUsers({ mount }: { mount: string }): JSX.Element {
       <div class="page-head">
         <h2>Users</h2>
         {users.value?.mayWrite ? (
-          <DialogButton label="Add a user" icon={UserPlus}>
+          <DialogButton label="Add user" icon={UserPlus}>
             {(close) => <UserForm mount={mount} onClose={close} onSaved={users.reload} />}
           </DialogButton>
         ) : null}
@@ -54,10 +54,10 @@ export function UserpassUsers({ mount }: { mount: string }): JSX.Element {
                 <ListItem
                   key={name}
                   name={name}
-                  subtitle={policies.length ? `Policies ${policies.join(", ")}` : "No policies"}
+                  subtitle={policies.length ? `Policies: ${policies.join(", ")}` : "No policies"}
                 >
                   {mayWrite ? (
-                    <DialogButton label={`Change ${name}`} icon={Pencil} iconOnly kind="bare">
+                    <DialogButton label={`Edit ${name}`} icon={Pencil} iconOnly kind="bare">
                       {(close) => (
                         <UserForm
                           mount={mount}
@@ -108,7 +108,7 @@ function UserForm({
   const [policies, setPolicies] = useState(savedPolicies.join(", "));
   const save = async (): Promise<void> => {
     if (!existingName && (await nullOnClientError(get(userApiPath(mount, name.trim()))))) {
-      throw new Error(`There is already a user called ${name.trim()}.`);
+      throw new Error(`A user named ${name.trim()} already exists.`);
     }
     await post(userApiPath(mount, name.trim()), {
       ...(password ? { password } : {}),
@@ -121,12 +121,12 @@ function UserForm({
     <Form action={save} submitLabel="Save" onCancel={onClose}>
       {existingName ? null : (
         <Field
-          label="User name"
+          label="Username"
           required
           autofocus
           value={name}
           onValueChange={setName}
-          hint="Letters, digits, dots and hyphens."
+          hint="Use letters, digits, dots and hyphens."
         />
       )}
       <Field
@@ -134,7 +134,7 @@ function UserForm({
         type="password"
         autocomplete="new-password"
         required={!existingName}
-        hint={existingName ? "Without one, the user keeps the old one." : undefined}
+        hint={existingName ? "Leave empty to keep the current password." : undefined}
         value={password}
         onValueChange={setPassword}
       />

@@ -6,7 +6,7 @@ import { PeoplePage } from "./people";
 
 export const peopleView: View = {
   name: "people",
-  title: "People",
+  title: "Users",
   icon: Users,
   group: "Access",
   page: PeoplePage,

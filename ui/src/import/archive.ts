@@ -17,14 +17,17 @@ const PARSERS: [RegExp, (text: string) => ParsedExport][] = [
 const UNSUPPORTED_ARCHIVES: [RegExp, string][] = [
   [
     /^(Proton Pass\/)?data\.pgp$/,
-    "This export of Proton Pass is encrypted. There, choose the file format JSON or CSV.",
+    "This Proton Pass export is encrypted. Export again from Proton Pass in JSON or CSV format.",
   ],
-  [/^(xl\/workbook\.xml|content\.xml)$/, "This is a spreadsheet. Save it as a CSV file in UTF-8, and import that."],
+  [
+    /^(xl\/workbook\.xml|content\.xml)$/,
+    "This file is a spreadsheet. Save it as a UTF-8 CSV file and import that file.",
+  ],
   [
     /(^|\/)credentials\.csv$/,
-    "This is an export of Dashlane. Unpack it, and import the tables in it one after the other, first credentials.csv.",
+    "This is a Dashlane archive. Extract it and import the CSV files one at a time, starting with credentials.csv.",
   ],
-  [/\.(csv|json|xml)$/, "Unpack this archive, and import the files in it one after the other."],
+  [/\.(csv|json|xml)$/, "Extract this archive and import its files one at a time."],
 ];
 
 /** Return the original file name if `path` is a 1Password or Bitwarden attachment. */
@@ -49,7 +52,7 @@ export function parseArchive(bytes: Uint8Array): ParsedExport {
   const parser = PARSERS.find(([pattern]) => pattern.test(name))?.[1];
   if (!parser || !data) {
     const advice = UNSUPPORTED_ARCHIVES.find(([pattern]) => names.some((entryName) => pattern.test(entryName)))?.[1];
-    throw new ImportError(advice ?? "This archive is no export of 1Password, Proton Pass or Bitwarden.");
+    throw new ImportError(advice ?? "This archive is not a 1Password, Proton Pass or Bitwarden export.");
   }
   const parsed = parser(strFromU8(data));
   const attachments = names.map(attachmentName).filter((entryName) => entryName !== undefined);

@@ -10,20 +10,20 @@ import type { CsvTable } from "./table";
 
 /** How to export from each password manager. */
 const EXPORT_INSTRUCTIONS: [string, string][] = [
-  ["Bitwarden", "Tools, Export vault, file format .json. Not the encrypted one."],
+  ["Bitwarden", "Tools, Export vault, file format .json (not encrypted)."],
   ["KeePass", "File, Export, KeePass XML (2.x)."],
   ["KeePassXC", "Database, Export, XML file or CSV file."],
-  ["1Password", "File, Export, and 1PUX."],
+  ["1Password", "File, Export, 1PUX."],
   ["Enpass", "File, Export, As JSON."],
   ["Keeper", "Settings, Export, JSON or CSV."],
-  ["Proton Pass", "Settings, Export, JSON or CSV. Not the encrypted one."],
-  ["LastPass", "Advanced options, Export. It gives a CSV file."],
-  ["Dashlane", "Settings, Export data, CSV. Unpack the archive first."],
+  ["Proton Pass", "Settings, Export, JSON or CSV (not encrypted)."],
+  ["LastPass", "Advanced options, Export. This creates a CSV file."],
+  ["Dashlane", "Settings, Export data, CSV. Extract the archive first."],
   ["NordPass", "Settings, Export items."],
   ["RoboForm", "Options, Data & Sync, Export, CSV file."],
   ["Chrome, Edge", "Settings, Passwords, Export passwords."],
-  ["Firefox", "Passwords, the menu with three dots, Export passwords."],
-  ["Others", "Any CSV file. You can say what its columns contain."],
+  ["Firefox", "Passwords, three-dot menu, Export passwords."],
+  ["Others", "Any CSV file. You can map its columns to fields."],
 ];
 
 /** Renders the file picker, and parses the selected export in the browser. */
@@ -41,7 +41,10 @@ export function ChooseFile({ onParsed }: { onParsed: (parsed: ParsedExport | Csv
   };
   return (
     <Card title="Choose the exported file">
-      <p>It stays in your browser, which writes only the secrets to the server. You see them before that.</p>
+      <p>
+        The file is read in your browser, and only the secrets are sent to the server. You can review them before you
+        import.
+      </p>
       <div class="field">
         <label for={id}>File</label>
         <input

@@ -19,16 +19,16 @@ import { columnHeaders, type CsvTable } from "./table";
 const COLUMN_KIND_OPTIONS = [
   [NAME_COLUMN, "Name"],
   [FOLDER_COLUMN, "Folder"],
-  [USERNAME_FIELD, "User name"],
+  [USERNAME_FIELD, "Username"],
   [PASSWORD_FIELD, "Password"],
-  [URL_FIELD, "Address"],
-  [TOTP_FIELD, "Secret of one-time codes"],
+  [URL_FIELD, "URL"],
+  [TOTP_FIELD, "TOTP key"],
   [NOTES_FIELD, "Notes"],
-  [CUSTOM_FIELD_COLUMN, "A field of its own"],
-  [FIELD_LIST_COLUMN, "Several fields (Bitwarden, NordPass)"],
-  [FIELD_NAME_COLUMN, "The name of a field in the next column"],
-  [TRAILING_FIELDS_COLUMN, "Fields in all columns from here (RoboForm)"],
-  [IGNORED_COLUMN, "Leave it out"],
+  [CUSTOM_FIELD_COLUMN, "Custom field"],
+  [FIELD_LIST_COLUMN, "Multiple fields (Bitwarden, NordPass)"],
+  [FIELD_NAME_COLUMN, "Name of the field in the next column"],
+  [TRAILING_FIELDS_COLUMN, "Fields in this and all following columns (RoboForm)"],
+  [IGNORED_COLUMN, "Do not import"],
 ] as const;
 
 /** The number of rows that are previewed and can be selected as the header. */
@@ -60,10 +60,10 @@ export function ColumnMapper({
   const choices = (
     <>
       <Select
-        label="Names of the columns"
+        label="Header row"
         value={String(table.headerIndex)}
         options={[
-          ["-1", "There are none"],
+          ["-1", "No header row"],
           ...previewRows.map(({ line }, index) => [String(index), `Line ${line}`] as const),
         ]}
         onValueChange={(columnIndex) => onHeaderRowChange(Number(columnIndex))}
@@ -85,13 +85,13 @@ export function ColumnMapper({
     <Card title="Columns">
       {table.encodingGuessed ? (
         <p>
-          This file is not in UTF-8. Letters such as é are read as Windows saves them in western Europe. If the names
-          below are wrong, so are the passwords: save the file in UTF-8.
+          This file is not UTF-8, so it was read as Windows-1252 (Western European). If letters such as é look wrong
+          below, the passwords will be wrong too. In that case, save the file as UTF-8 and try again.
         </p>
       ) : null}
       {escaped === null ? null : (
         <Checkbox
-          label="LastPass has written &amp;amp; for &amp;, &amp;lt; for < and &amp;gt; for >. Put that right."
+          label="Convert &amp;amp;, &amp;lt; and &amp;gt; in this LastPass export back to &amp;, < and >"
           checked={escaped}
           onChange={onEscapedChange}
         />
@@ -99,13 +99,13 @@ export function ColumnMapper({
       {headerRow && kinds.includes(PASSWORD_FIELD) ? (
         <>
           <p>
-            Line {headerRow.line} names the columns: {names.join(", ")}.
+            Line {headerRow.line} is the header row: {names.join(", ")}.
           </p>
-          <Collapsible label="Change what the columns contain">{choices}</Collapsible>
+          <Collapsible label="Change column mapping">{choices}</Collapsible>
         </>
       ) : (
         <>
-          <p>Check what each column contains. The file begins like this:</p>
+          <p>Check the column mapping. These are the first lines of the file:</p>
           <Rows
             headers={["Line", ...names]}
             rows={previewRows.map(({ line, cells }) => [line, ...names.map((_, index) => cells[index] ?? "")])}

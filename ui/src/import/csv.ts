@@ -57,8 +57,8 @@ export function* parseCsvRows(
     const unquoted = consume(UNQUOTED_CELL[separator])?.[0] ?? "";
     if (/^ *"/.test(unquoted)) {
       throw new ImportError(
-        `The quotation marks in line ${line} are not as tables have them. Export the file again, or correct this line: ` +
-          'a cell that begins with " ends with one, and has two of them for each one within it.',
+        `The quotation marks in line ${line} are not valid CSV. Export the file again, or correct the line: ` +
+          'a quoted cell must start and end with ", and each " inside it must be doubled.',
       );
     }
     return unquoted;

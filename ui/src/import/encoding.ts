@@ -32,7 +32,7 @@ export function decodeText(bytes: Uint8Array): DecodedText {
     const lenient = new TextDecoder(encoding, { ignoreBOM: true }).decode(bytes);
     if (encoding !== "utf-8" || /[^\0-\x7f\ufffd]/.test(lenient)) {
       throw new ImportError(
-        "Some letters in this file are damaged, which may be in passwords. Export it again, in UTF-8.",
+        "This file contains invalid characters, which could corrupt passwords. Export it again as UTF-8.",
       );
     }
     return { text: new TextDecoder("windows-1252").decode(bytes), encodingGuessed: true };

@@ -16,10 +16,7 @@ export function ImportPage(): JSX.Element {
   return (
     <>
       <Breadcrumbs links={[["#/secrets", "Secrets"]]} />
-      <PageTitle
-        text="Import"
-        description="Bring your passwords from another password manager, a browser or a table."
-      />
+      <PageTitle text="Import" description="Import passwords from a password manager, a browser or a CSV file." />
       {!parsed ? (
         <ChooseFile onParsed={setParsed} />
       ) : "rows" in parsed ? (

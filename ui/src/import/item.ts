@@ -19,7 +19,7 @@ export interface SkippedItem {
 
 /** Reasons for skipping an entry or a part of one. */
 export const REASON_DELETED = "Deleted before the export";
-export const REASON_ATTACHMENT = "Attached files";
+export const REASON_ATTACHMENT = "Attachments";
 export const REASON_PASSKEY = "Passkeys";
 
 export interface ParsedExport {

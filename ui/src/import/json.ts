@@ -10,7 +10,7 @@ export function parseJsonExport(text: string): ParsedExport {
   if ("vaults" in file) return parseProtonPass(file as ProtonPassExport);
   if ("records" in file) return parseKeeper(file as KeeperExport);
   if ("AUTHENTIFIANT" in file) {
-    throw new ImportError("This is a JSON file of Dashlane. There, choose Settings, Export data, and CSV.");
+    throw new ImportError("Dashlane JSON exports are not supported. In Dashlane, choose Settings, Export data, CSV.");
   }
   if ("items" in file && Array.isArray(file.items)) {
     const isBitwarden = file.items.every((item: object) => "name" in item);
@@ -19,6 +19,6 @@ export function parseJsonExport(text: string): ParsedExport {
   }
   if ("encrypted" in file) return parseBitwarden(file as BitwardenExport);
   throw new ImportError(
-    "This JSON file is no export of Bitwarden, Enpass, Keeper or Proton Pass. Export a CSV file instead.",
+    "This JSON file is not a Bitwarden, Enpass, Keeper or Proton Pass export. Export a CSV file instead.",
   );
 }

@@ -89,11 +89,13 @@ export function parseKeePassXml(xml: string): ParsedExport {
   const rootGroup =
     root?.nodeName === "KeePassFile" ? childElements(childElements(root, "Root")[0], "Group")[0] : undefined;
   if (root?.nodeName === "pwlist") {
-    throw new ImportError("This is the XML of KeePass 1.x. There, choose File, Export, CSV File.");
+    throw new ImportError("KeePass 1.x XML exports are not supported. In KeePass, choose File, Export, CSV File.");
   }
   // For malformed XML, browsers return a partial document with a parsererror element.
   if (!rootGroup || file.getElementsByTagName("parsererror").length) {
-    throw new ImportError("This is no complete export of KeePass. There, choose File, Export, KeePass XML (2.x).");
+    throw new ImportError(
+      "This file is not a complete KeePass export. In KeePass, choose File, Export, KeePass XML (2.x).",
+    );
   }
   const recycleBinUuid = childText(childElements(root, "Meta")[0], "RecycleBinUUID");
   const result: ParsedExport = { product: "KeePass", items: [], skipped: [], skippedParts: [] };

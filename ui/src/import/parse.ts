@@ -14,17 +14,20 @@ const startsWithBytes = (bytes: Uint8Array, ...magic: number[]): boolean =>
 const UNSUPPORTED_FORMATS: [RegExp, string][] = [
   [
     /^-----BEGIN PGP MESSAGE/,
-    "This file is encrypted. If Proton Pass wrote it, choose the file format JSON or CSV there.",
+    "This file is encrypted. If it comes from Proton Pass, export again in JSON or CSV format.",
   ],
   [
     /^\*{3}[0-9a-f-]{36}\*{3}$/m,
-    "This is an old export of 1Password (1PIF). There, choose File, Export, and 1PUX or CSV.",
+    "The old 1Password format (1PIF) is not supported. In 1Password, choose File, Export, and then 1PUX or CSV.",
   ],
   [
     /^(Website name|Application): .*$[^]*^Login: /m,
-    "This is a text of Kaspersky Password Manager. Export a CSV file there.",
+    "Kaspersky Password Manager text exports are not supported. Export a CSV file instead.",
   ],
-  [/^SQLite format 3/, "This is a database, and no export. Open it in its program, and export a CSV file there."],
+  [
+    /^SQLite format 3/,
+    "This file is a database, not an export. Open it in your password manager and export a CSV file.",
+  ],
 ];
 
 /** Choose a parser by magic bytes or leading text. Throws ImportError with advice for known unsupported formats. */
@@ -37,7 +40,7 @@ function detectAndParse(bytes: Uint8Array): ParsedExport | CsvTable {
     );
   }
   if (startsWithBytes(bytes, 0xd0, 0xcf, 0x11, 0xe0)) {
-    throw new ImportError("This is a spreadsheet. Save it as a CSV file in UTF-8, and import that.");
+    throw new ImportError("This file is a spreadsheet. Save it as a UTF-8 CSV file and import that file.");
   }
   const { text, encodingGuessed } = decodeText(bytes);
   const trimmed = text.trimStart();

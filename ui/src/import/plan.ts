@@ -31,7 +31,7 @@ export function planImport(items: ImportItem[], folder: string): { secrets: Plan
     const segments = [...folder.split("/"), ...folders].map(toPathSegment).filter(Boolean);
     const basePath = [...segments, toPathSegment(name) || "unnamed"].join("/");
     if (!Object.keys(values).length) {
-      skipped.push({ name: basePath, reason: "Without any content" });
+      skipped.push({ name: basePath, reason: "Empty entries" });
       continue;
     }
     const content = JSON.stringify(values);
@@ -39,7 +39,7 @@ export function planImport(items: ImportItem[], folder: string): { secrets: Plan
     for (let suffix = 2; planned.has(path) && JSON.stringify(planned.get(path)) !== content; suffix++) {
       path = `${basePath} (${suffix})`;
     }
-    if (planned.has(path)) skipped.push({ name: path, reason: "The same as another entry" });
+    if (planned.has(path)) skipped.push({ name: path, reason: "Duplicate entries" });
     planned.set(path, values);
   }
   return { secrets: [...planned].map(([path, values]) => ({ path, values })), skipped };

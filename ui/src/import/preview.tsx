@@ -51,8 +51,8 @@ export function ImportPreview({ source, onRestart }: Props): JSX.Element {
           return (
             <EmptyState
               icon={FileKey}
-              title="There is no place where you may write secrets"
-              text="They need an engine of the type kv, and a policy that lets you write there."
+              title="You do not have permission to write secrets"
+              text="Importing requires a KV secrets engine and a policy that lets you write to it."
             >
               <a class="button main" href="#/secrets">
                 Secrets
@@ -74,9 +74,9 @@ export function ImportPreview({ source, onRestart }: Props): JSX.Element {
         const startImport = async (): Promise<void> =>
           setOutcome(await importSecrets(destination.kv, secrets, setDoneCount));
         return (
-          <Card title={`${pluralize(secrets.length, "secret")} will be written`}>
+          <Card title={`${pluralize(secrets.length, "secret")} will be imported`}>
             <p>
-              {source.product ? `This export of ${source.product}` : "This table"} has {entries}.
+              {source.product ? `This ${source.product} export` : "This CSV file"} has {entries}.
             </p>
             {allSkipped.length ? (
               <Collapsible label={`Not imported: ${allSkipped.length}`}>
@@ -84,7 +84,7 @@ export function ImportPreview({ source, onRestart }: Props): JSX.Element {
               </Collapsible>
             ) : null}
             <Form
-              submitLabel={`Write ${pluralize(secrets.length, "secret")}`}
+              submitLabel={`Import ${pluralize(secrets.length, "secret")}`}
               action={startImport}
               hideSubmit={!secrets.length}
               onCancel={onRestart}
@@ -92,7 +92,7 @@ export function ImportPreview({ source, onRestart }: Props): JSX.Element {
               <div class="sides">
                 {options.length > 1 ? (
                   <Select
-                    label="Where"
+                    label="Mount"
                     value={selectedIndex}
                     options={options.map((location, index) => [String(index), formatLocation(location)])}
                     onValueChange={setSelectedIndex}
@@ -102,10 +102,10 @@ export function ImportPreview({ source, onRestart }: Props): JSX.Element {
                   label="Folder"
                   value={folder}
                   onValueChange={setFolder}
-                  hint="The folders of your file come below it. What is there already stays as it is."
+                  hint="Folders from your file are created inside this folder. Existing secrets are not changed."
                 />
               </div>
-              {doneCount ? <progress value={doneCount} max={secrets.length} aria-label="Written" /> : null}
+              {doneCount ? <progress value={doneCount} max={secrets.length} aria-label="Import progress" /> : null}
             </Form>
             <VirtualList label="Secrets" items={secrets}>
               {({ path, values }, attributes) => (

@@ -69,7 +69,7 @@ function entryValues({ aliasEmail, data: { metadata, extraFields, content } }: E
 /** Convert a Proton Pass export to items, with a folder for each vault. Throws ImportError if it is encrypted. */
 export function parseProtonPass({ encrypted, vaults }: ProtonPassExport): ParsedExport {
   if (encrypted) {
-    throw new ImportError("This export of Proton Pass is encrypted. There, choose the file format JSON or CSV.");
+    throw new ImportError("This Proton Pass export is encrypted. Export again from Proton Pass in JSON or CSV format.");
   }
   const result: ParsedExport = { product: "Proton Pass", items: [], skipped: [], skippedParts: [] };
   for (const vault of Object.values(vaults)) {

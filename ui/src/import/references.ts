@@ -7,7 +7,7 @@ const FIELD_BY_CODE: Record<string, string> = { T: "Title", U: "UserName", P: "P
 /** References can be nested or circular. */
 const MAX_REFERENCE_DEPTH = 3;
 
-export const REASON_UNRESOLVED_REFERENCE = "The password refers to an entry that is not found";
+export const REASON_UNRESOLVED_REFERENCE = "The password refers to an entry that was not found";
 
 export const containsReference = (text: string | undefined): boolean => ANY_REFERENCE.test(text ?? "");
 

@@ -27,32 +27,32 @@ export function ImportResult({
   onRestart,
 }: Props): JSX.Element {
   return (
-    <Card title={written.length === 1 ? "1 secret is written" : `${written.length} secrets are written`}>
+    <Card title={written.length === 1 ? "1 secret imported" : `${written.length} secrets imported`}>
       <p>The file has {entryCountText}.</p>
       <p>
         <strong>
-          Delete the exported file {failed.length || skipped.length ? "once you need nothing else of it" : "now"}
+          Delete the exported file {failed.length || skipped.length ? "once you no longer need it" : "now"}
         </strong>
-        , because anybody can read the passwords in it.
+        , because it contains your passwords in plain text.
       </p>
       {failed.length ? (
         <>
-          <h3>Not written: {failed.length}</h3>
+          <h3>Failed: {failed.length}</h3>
           <ErrorMessage error={failed[0]?.[1] ?? null} />
           <PathList paths={failed.map(([path]) => path)} mount={mount} />
-          <p>You can import the file again afterwards: only what is missing will be written.</p>
+          <p>You can import the same file again. Only the missing secrets will be written.</p>
         </>
       ) : null}
       {alreadyExisted.length ? (
         <>
-          <h3>Left as they were, because they exist: {alreadyExisted.length}</h3>
+          <h3>Skipped because they already exist: {alreadyExisted.length}</h3>
           <PathList paths={alreadyExisted} mount={mount} />
         </>
       ) : null}
       <SkippedList skipped={skipped} />
       <div class="buttons">
         <a class="button main" href={routeHref("secrets", mount)}>
-          Show the secrets
+          View secrets
         </a>
         <Button label="Import another file" onClick={onRestart} />
       </div>

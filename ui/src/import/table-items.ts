@@ -105,9 +105,9 @@ export function tableToItems(table: CsvTable, kinds: string[]): { items: ImportI
   // A wrong cell count means that an unquoted separator or line break split a value, possibly the password.
   const rowProblem = (cells: string[]): string =>
     !allowsExtraCells && cells.slice(headers.length).some(Boolean)
-      ? "The line has more cells than the heading"
+      ? "The line has more cells than the header row"
       : cells.length <= kinds.indexOf(PASSWORD_FIELD)
-        ? "The line ends before the password"
+        ? "The line ends before the password column"
         : "";
 
   const addRow = ({ line, cells: rawCells }: CsvRow): void => {

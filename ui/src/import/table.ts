@@ -90,8 +90,8 @@ function parseKeePassCsv(text: string, dialect: CsvDialect): CsvRow[] {
     return [...parseCsvRows(text, dialect)];
   }
   throw new ImportError(
-    "Another program has saved this export of KeePass again, which has changed the passwords that contain a backslash " +
-      "or a quotation mark. Export it again, and import that file.",
+    "This KeePass export was saved again by another application, which changed passwords that contain a backslash " +
+      "or a quotation mark. Export it again and import the file without editing it.",
   );
 }
 
@@ -110,7 +110,7 @@ export function parseTable(text: string): CsvTable {
   const headerIndex = isEnpass(rows) ? -1 : findHeaderIndex(rows);
   if (rows.length < headerIndex + 2 || !rows.some(({ cells }) => cells.length > 1)) {
     throw new ImportError(
-      "This file has no table with entries. It needs a line for each, with commas between the cells.",
+      "This file contains no CSV entries. It needs one line per entry, with commas between the cells.",
     );
   }
   const isLastPass = rows[headerIndex]?.cells.some((cell) => headerMatches(cell, "grouping"));

@@ -20,7 +20,7 @@ export function AuthorizePage({ request }: { request: AuthorizationRequest }): J
     <main class="narrow">
       <Brand />
       <PageTitle text={`Log in to ${request.application || "an application"}`} />
-      {error ? <ErrorMessage error={error} /> : <p role="status">You are logged in. The application opens now…</p>}
+      {error ? <ErrorMessage error={error} /> : <p role="status">You are logged in. Redirecting to the application…</p>}
       {error instanceof ReauthenticationRequiredError ? (
         <div class="buttons">
           <Button label="Log out and continue" kind="main" onClick={() => void logOut(error.message)} />

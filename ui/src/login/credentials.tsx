@@ -34,11 +34,11 @@ interface Props {
  */
 function withLoginAdvice(error: Error, type: string): Error {
   const advice = hasStatus(error, 400)
-    ? "If you have forgotten your password, whoever manages this server can help."
-    : "After several wrong passwords, a login is locked for a while, usually 15 minutes.";
+    ? "If you have forgotten your password, ask an administrator to reset it."
+    : "After several failed attempts, an account is locked temporarily, usually for 15 minutes.";
   const capitalized = error.message.replace(/^./, (first) => first.toUpperCase());
   const message =
-    type === "userpass" ? capitalized : `Are the user name and the password right? The server says: ${error.message}`;
+    type === "userpass" ? capitalized : `Check your username and password. The server returned: ${error.message}`;
   return hasStatus(error, 400, 403) ? new Error(`${message}. ${advice}`) : error;
 }
 
@@ -68,7 +68,7 @@ export function CredentialsForm({
       await apiRequest("GET", "sys/internal/ui/mounts", undefined, { token: secret.trim(), namespace }).catch(
         (error) => {
           throw hasStatus(error, 403)
-            ? new Error("This token is not valid. If it belongs to a namespace, write that below.")
+            ? new Error("This token is not valid. If it belongs to a namespace, enter the namespace below.")
             : error;
         },
       );
@@ -89,7 +89,7 @@ export function CredentialsForm({
   return (
     <Form action={logIn} submitLabel="Log in">
       <Select
-        label="Method"
+        label="Auth method"
         value={methodKey(method)}
         options={methods.map((method) => [methodKey(method), method.title])}
         onValueChange={setSelectedKey}
@@ -99,13 +99,13 @@ export function CredentialsForm({
       {OIDC_METHOD_TYPES.includes(type) ? <Field label="Role" name="username" placeholder="default" /> : null}
       {PASSWORD_METHOD_TYPES.includes(type) ? (
         <>
-          <Field label="User name" name="username" autocomplete="username" required autofocus />
+          <Field label="Username" name="username" autocomplete="username" required autofocus />
           <Field label="Password" name="password" type="password" autocomplete="current-password" required />
         </>
       ) : null}
       <Collapsible label="Namespace" open={namespaceExpanded}>
         <Field
-          label="Path of the namespace"
+          label="Namespace path"
           placeholder="root"
           value={namespace}
           onValueChange={setNamespace}

@@ -33,13 +33,13 @@ export function ExternalLoginPrompt({ login, onDone, onCancel }: Props): JSX.Ele
   return (
     <>
       <p>
-        Log in at{" "}
+        Log in with{" "}
         <a href={login.authUrl} target="_blank" rel="noreferrer">
-          the provider
+          your identity provider
         </a>
         {login.userCode ? (
           <>
-            . If it asks for a code, type <code>{login.userCode}</code>
+            . If it asks for a code, enter <code>{login.userCode}</code>
           </>
         ) : null}
         .

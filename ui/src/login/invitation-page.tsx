@@ -103,7 +103,7 @@ export function LegacyInvitationPage({ path }: { path: string }): JSX.Element {
             linkState === "unopened" ? (
               <>
                 <PageTitle text="Welcome" />
-                <Form action={unwrap} submitLabel="Open the invitation">
+                <Form action={unwrap} submitLabel="Open invitation">
                   <p>This link works only once. Open it when you are ready to choose a password.</p>
                 </Form>
               </>
@@ -168,9 +168,9 @@ function ChoosePassword({ name, namespace, onSubmit }: ChoosePasswordProps): JSX
   return (
     <>
       <PageTitle text="Welcome" />
-      <p>If this is your user name, continue. Choose a password that only you know.</p>
+      <p>Check that this is your username. Choose a password that only you know.</p>
       <Form action={() => onSubmit(password)} submitLabel="Log in">
-        <Field label="User name" autocomplete="username" readOnly value={name} onValueChange={() => {}} />
+        <Field label="Username" autocomplete="username" readOnly value={name} onValueChange={() => {}} />
         {namespace ? <Field label="Namespace" readOnly value={namespace} onValueChange={() => {}} /> : null}
         <NewPasswordField label="Password" autofocus value={password} onValueChange={setPassword} />
       </Form>
@@ -192,8 +192,8 @@ function InvalidInvitation(): JSX.Element {
     <>
       <PageTitle text="This link no longer works" />
       <p>
-        It was used or withdrawn, or has expired. If you have not used it, ask the sender for a new one immediately:
-        somebody else may have chosen your password.
+        This invitation was already used, was revoked or has expired. If you did not use it, ask the sender for a new
+        one immediately, because someone else may have set your password.
       </p>
       <p>
         <a href="#/">Log in</a>

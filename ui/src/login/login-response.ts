@@ -44,7 +44,7 @@ export function handleLoginResponse(
       mustChangePassword,
     };
   }
-  if (!token) throw new Error("The server did not give a token.");
+  if (!token) throw new Error("The server did not return a token.");
   session.begin(token, namespace, { mustChangePassword });
   return null;
 }

@@ -14,12 +14,12 @@ const factorLabel = (factor: MfaFactor): string => factor.name || factor.type;
 
 /** Replace a 400 or 403 from MFA validation with an error that tells the user what to do. */
 function toMfaError(error: Error, usesPasscode: boolean): Error {
-  if (hasStatus(error, 400)) return new Error("This login has taken too long. Cancel it, and begin again.");
+  if (hasStatus(error, 400)) return new Error("This login attempt has timed out. Cancel it and start again.");
   if (!hasStatus(error, 403)) return error;
   return new Error(
     usesPasscode
-      ? "This code was not accepted. Try the next one, in half a minute. Is the clock of your phone right? If you have " +
-          "lost the phone, use a recovery code, or ask an administrator to remove your authenticator."
+      ? "This code was not accepted. Wait 30 seconds for the next code, and check that your phone's clock is correct. If you have " +
+          "lost your phone, use a recovery code or ask an administrator to remove your authenticator."
       : "The login was not confirmed. Try again.",
   );
 }
@@ -87,8 +87,8 @@ export function MfaForm({ pendingMfa, onCancel, onDone }: Props): JSX.Element {
             key ? (
               <>
                 <p>
-                  This login requires two-factor authentication. Scan this with an authenticator app, or{" "}
-                  <a href={key.url}>open it there</a> on this phone.
+                  This login requires two-factor authentication. Scan this QR code with an authenticator app. If the app
+                  is on this device, <a href={key.url}>open the key in the app</a>.
                 </p>
                 <TotpKeyDisplay totpKey={key} />
               </>
@@ -102,7 +102,7 @@ export function MfaForm({ pendingMfa, onCancel, onDone }: Props): JSX.Element {
           <div key={index}>
             {alternatives.length > 1 ? (
               <Select
-                label="Second factor"
+                label="MFA method"
                 value={factor?.id ?? ""}
                 options={alternatives.map((factor) => [factor.id, factorLabel(factor)])}
                 onValueChange={(id) =>
@@ -121,7 +121,7 @@ export function MfaForm({ pendingMfa, onCancel, onDone }: Props): JSX.Element {
                 onValueChange={(code) => setCodes({ ...codes, [factor.id]: code })}
               />
             ) : (
-              <p>After you click on “Log in”, confirm the login on your {factor?.type} device.</p>
+              <p>Select “Log in”, and then confirm the login on your {factor?.type} device.</p>
             )}
           </div>
         );

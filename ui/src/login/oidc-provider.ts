@@ -68,14 +68,14 @@ export async function authorize({ path, parameters, namespace }: AuthorizationRe
   );
   const { error = "", error_description: description = error } = response;
   if (error === "max_age_violation")
-    throw new ReauthenticationRequiredError("The application wants you to log in again.");
+    throw new ReauthenticationRequiredError("The application requires you to log in again.");
   const lookup = await apiRequest<{ entity_id: string }>("GET", "auth/token/lookup-self").catch(() => null);
   if (error === "access_denied" && lookup?.data.entity_id === "") {
-    throw new ReauthenticationRequiredError("The application has to know who you are. Log in with your name.");
+    throw new ReauthenticationRequiredError("The application needs your identity. Log in with a user account.");
   }
   const redirectUrl = tryParseUrl(parameters.redirect_uri);
   if (NON_REDIRECTABLE_ERRORS.includes(error) || !redirectUrl || UNSAFE_PROTOCOLS.includes(redirectUrl.protocol)) {
-    throw new Error(`The application has sent you here with a wrong request: ${description || "no address"}.`);
+    throw new Error(`The application sent an invalid authorization request: ${description || "no redirect URI"}.`);
   }
   for (const [name, value] of Object.entries(response)) if (value) redirectUrl.searchParams.set(name, String(value));
   return redirectUrl.href;

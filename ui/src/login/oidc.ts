@@ -50,7 +50,7 @@ export async function startOidcLogin(mount: string, role: string, namespace: str
     namespace,
     token: "",
   });
-  if (!isHttpUrl(data.auth_url)) throw new Error(`The role must have ${callbackUrl} among its allowed_redirect_uris.`);
+  if (!isHttpUrl(data.auth_url)) throw new Error(`Add ${callbackUrl} to the role's allowed_redirect_uris.`);
   if (data.state) {
     return {
       ...pending,
@@ -77,9 +77,10 @@ export async function finishOidcLogin(): Promise<PendingMfaLogin | null> {
   const pending = JSON.parse(localStorage.getItem(PENDING_LOGIN_KEY) ?? "null") as PendingOidcLogin | null;
   localStorage.removeItem(PENDING_LOGIN_KEY);
   history.replaceState(null, "", pending?.place ?? "/ui/");
-  if (!pending) throw new Error("This login was begun in another browser, or is over. Begin again here.");
+  if (!pending)
+    throw new Error("This login was started in another browser or has expired. Start again in this browser.");
   const providerError = params.get("error_description") ?? params.get("error");
-  if (providerError) throw new Error(`The provider refused the login: ${providerError}`);
+  if (providerError) throw new Error(`The identity provider rejected the login: ${providerError}`);
   const query = new URLSearchParams({
     state: params.get("state") ?? "",
     code: params.get("code") ?? "",

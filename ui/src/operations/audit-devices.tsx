@@ -44,7 +44,7 @@ export function AuditDevicesCard({ devices, mayChange, onChanged, addButton }: P
               <ConfirmButton
                 label="Disable"
                 icon={Trash2}
-                question={`Disable ${path}? What it has recorded stays where it is.`}
+                question={`Disable ${path}? Existing log entries are kept.`}
                 action={() => disable(path)}
               />
             ) : null}

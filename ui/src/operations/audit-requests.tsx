@@ -14,9 +14,9 @@ import { formatTimeAgo } from "../format";
 import { AUDIT_REQUESTS_PATH } from "./paths";
 
 const FILTERS = [
-  ["reads", "Who has read secrets"],
-  ["logins", "Who has logged in"],
-  ["refusals", "What was refused"],
+  ["reads", "Secret reads"],
+  ["logins", "Logins"],
+  ["refusals", "Denied requests"],
   ["all", "All requests"],
 ] as const;
 
@@ -44,7 +44,7 @@ export function AuditRequestsCard(): JSX.Element {
     return (await get<{ requests: AuditEntry[] }>(`${AUDIT_REQUESTS_PATH}?${query}`)).requests;
   }, [kind, path, limit]);
   return (
-    <Card title="Last requests">
+    <Card title="Recent requests">
       <div class="sides">
         <Select label="Show" value={kind} options={FILTERS} onValueChange={setKind} />
         <Field
@@ -53,7 +53,7 @@ export function AuditRequestsCard(): JSX.Element {
           placeholder="secret/shop/"
           onValueChange={() => {}}
           onChange={(event) => setPath(event.currentTarget.value)}
-          hint="Press Enter to search. With a slash at the end, it means all that is below."
+          hint="Press Enter to search. End the path with a slash to include everything under it."
         />
       </div>
       <QueryResult query={query}>
@@ -66,9 +66,9 @@ export function AuditRequestsCard(): JSX.Element {
                     key={index}
                     icon={OPERATION_ICONS[entry.operation] ?? Pencil}
                     name={entry.path}
-                    subtitle={`${entry.identity || "Nobody known"}, ${entry.operation}, ${formatTimeAgo(entry.time)}, from ${entry.address}`}
+                    subtitle={`${entry.identity || "Unknown caller"}, ${entry.operation}, ${formatTimeAgo(entry.time)}, from ${entry.address}`}
                   >
-                    {entry.refused ? <Badge kind="bad">refused</Badge> : null}
+                    {entry.refused ? <Badge kind="bad">denied</Badge> : null}
                   </ListItem>
                 ))}
               </ul>
@@ -79,7 +79,7 @@ export function AuditRequestsCard(): JSX.Element {
               ) : null}
             </>
           ) : (
-            <p class="quiet">The log shows nothing like this.</p>
+            <p class="quiet">No matching requests.</p>
           )
         }
       </QueryResult>

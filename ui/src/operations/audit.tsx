@@ -39,15 +39,18 @@ export function AuditPage(): JSX.Element {
   );
   return (
     <>
-      <PageTitle text="Audit log" description="Who has asked for what, and when. It never contains secrets." />
+      <PageTitle
+        text="Audit log"
+        description="See who made each request, and when. The audit log never contains secrets in plain text."
+      />
       <QueryResult query={query}>
         {({ devices, mayChange, maySearch, mayList }) => {
           const searchable = devices.some(([, { type }]) => type === "file");
           return mayList && !devices.length ? (
             <EmptyState
               icon={Eye}
-              title="Nothing is recorded"
-              text="Turn the audit log on to see later who has read or changed a secret."
+              title="Audit logging is off"
+              text="Enable an audit device to record who reads or changes secrets."
             >
               {mayChange ? renderAddButton("main") : null}
             </EmptyState>

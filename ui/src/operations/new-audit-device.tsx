@@ -12,32 +12,32 @@ const DEVICE_TYPES: Record<
   { title: string; option: string; label: string; defaultValue: string; hint: string }
 > = {
   file: {
-    title: "a file of the server",
+    title: "File on the server",
     option: "file_path",
     label: "File",
     defaultValue: "/var/log/caveau/audit.log",
-    hint: "Only a file can be searched on this page.",
+    hint: "Only file audit devices can be searched in the UI.",
   },
   syslog: {
     title: "syslog",
     option: "tag",
-    label: "Program name",
+    label: "Tag",
     defaultValue: "caveau",
-    hint: "It is in front of each entry.",
+    hint: "The program name that syslog adds to each entry.",
   },
   socket: {
-    title: "a socket",
+    title: "Socket",
     option: "address",
     label: "Address",
     defaultValue: "",
     hint: "Host and port, such as logs.home.lan:5170.",
   },
   http: {
-    title: "a log server (HTTP)",
+    title: "Log server (HTTP)",
     option: "uri",
     label: "Address",
     defaultValue: "",
-    hint: "Such as https://logs.home.lan/in.",
+    hint: "For example, https://logs.home.lan/in.",
   },
 };
 const ROTATE_AFTER_BYTES = 100 * 2 ** 20;
@@ -64,7 +64,7 @@ export function NewAuditDeviceForm({
   return (
     <Form action={create} submitLabel="Create" onCancel={onClose}>
       <Select
-        label="Record to"
+        label="Destination"
         value={type}
         options={Object.entries(DEVICE_TYPES).map(([deviceType, { title }]) => [deviceType, title])}
         onValueChange={setType}

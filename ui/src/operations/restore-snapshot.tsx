@@ -31,12 +31,13 @@ function RestoreSnapshotForm({ onClose }: { onClose: () => void }): JSX.Element 
   const id = useId();
   const handleFile = async (file: File | undefined): Promise<void> =>
     setSnapshot(file ? { file, time: await readSnapshotTime(file) } : null);
-  const stateDescription = snapshot?.time ? `that of ${formatDateTime(snapshot.time)}` : "that of the snapshot";
+  const stateDescription = snapshot?.time ? `the snapshot from ${formatDateTime(snapshot.time)}` : "the snapshot";
   if (restored) {
     return (
       <>
         <p role="status">
-          The state of the server is {stateDescription} again. You may have to log in, with the password of then.
+          The server has been restored to {stateDescription}. You may have to log in again, using the password you had
+          when the snapshot was taken.
         </p>
         <div class="buttons">
           <Button label="Continue" kind="main" onClick={() => location.reload()} />
@@ -62,13 +63,20 @@ function RestoreSnapshotForm({ onClose }: { onClose: () => void }): JSX.Element 
       {snapshot ? (
         <p>
           <strong>
-            What anybody has written since{" "}
-            {snapshot.time ? `${formatDateTime(snapshot.time)} (${formatTimeAgo(snapshot.time)})` : "then"} will be lost
+            All changes since{" "}
+            {snapshot.time
+              ? `${formatDateTime(snapshot.time)} (${formatTimeAgo(snapshot.time)})`
+              : "the snapshot was taken"}{" "}
+            will be lost
           </strong>
-          : secrets, people, passwords and rights. If you may need them again, take a snapshot first.
+          , including changes to secrets, users, passwords and permissions. If you might need them, take a snapshot
+          first.
         </p>
       ) : (
-        <p>This replaces everything on this server, for everybody. First you see how old the snapshot is.</p>
+        <p>
+          Restoring replaces all data on this server, for all users. You will see the age of the snapshot before you
+          confirm.
+        </p>
       )}
     </Form>
   );

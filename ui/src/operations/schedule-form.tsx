@@ -13,15 +13,15 @@ const INTERVALS = [
 ] as const;
 
 const STORAGE_TYPES = [
-  ["local", "a folder of the server"],
-  ["aws-s3", "a bucket (S3)"],
+  ["local", "Directory on the server"],
+  ["aws-s3", "S3 bucket"],
 ] as const;
 
 /** The API name, label and hint of each S3 setting. Those with a hint are optional. */
 const S3_FIELDS: [string, string, string?][] = [
   ["aws_s3_bucket", "Bucket"],
   ["aws_s3_region", "Region"],
-  ["aws_s3_endpoint", "Server", "Host and port, if it is not AWS."],
+  ["aws_s3_endpoint", "Endpoint", "Host and port. Leave empty for AWS."],
   ["aws_access_key_id", "Access key"],
   ["aws_secret_access_key", "Secret key"],
 ];
@@ -43,24 +43,24 @@ export function ScheduleForm({ onSaved, onClose }: { onSaved: () => void; onClos
   return (
     <Form action={save} submitLabel="Create" onCancel={onClose}>
       <Field label="Name" required value={name} onValueChange={setName} />
-      <Select label="How often" value={interval} options={INTERVALS} onValueChange={setInterval} />
+      <Select label="Frequency" value={interval} options={INTERVALS} onValueChange={setInterval} />
       <Field
-        label="How many to keep"
+        label="Snapshots to keep"
         type="number"
         min={1}
         required
         value={retain}
         onValueChange={setRetain}
-        hint="The oldest is deleted when there are more."
+        hint="When this number is exceeded, the oldest snapshot is deleted."
       />
-      <Select label="Where" value={storageType} options={STORAGE_TYPES} onValueChange={setStorageType} />
+      <Select label="Destination" value={storageType} options={STORAGE_TYPES} onValueChange={setStorageType} />
       {storageType === "local" ? (
         <Field
-          label="Folder"
+          label="Directory"
           required
           value={directory}
           onValueChange={setDirectory}
-          hint="Copy it to another machine regularly, because a broken disk takes the snapshots with it."
+          hint="Copy this directory to another machine regularly. Otherwise, a disk failure destroys the snapshots too."
         />
       ) : (
         S3_FIELDS.map(([key, label, hint]) => (

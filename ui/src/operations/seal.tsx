@@ -26,7 +26,7 @@ export function SealPage(): JSX.Element {
     <>
       <PageTitle
         text="Seal"
-        description="A sealed server answers nobody. Its data is unreadable, even for whoever has the disk."
+        description="A sealed server does not serve requests. Its data stays encrypted, even for someone with access to the disk."
       />
       <UnauthenticatedOperationsWarning />
       <QueryResult query={query}>
@@ -34,24 +34,24 @@ export function SealPage(): JSX.Element {
           const isShamir = !status.recovery_seal;
           const keyKind = isShamir ? "unseal key" : "recovery key";
           const requiredKeys = status.t === 1 ? `the ${keyKind}` : `${status.t} of the ${status.n} ${keyKind}s`;
-          const unsealCondition = `somebody types ${requiredKeys}${isShamir ? "" : ", or restarts it"}`;
+          const unsealCondition = `someone enters ${requiredKeys}${isShamir ? "" : " or restarts the server"}`;
           return (
             <Card title="This server is unsealed" icon={Lock}>
               <DescriptionList
                 items={[
-                  ["Unsealed with", isShamir ? requiredKeys : `a key that the server has (${status.type})`],
+                  ["Unsealed with", isShamir ? requiredKeys : `auto-unseal (${status.type})`],
                   ["Version", status.caveau_version],
                   ["Storage", status.storage_type],
                 ]}
               />
               <p>
-                Seal it at once if you think that somebody has broken in. All programs that need secrets stop working
-                until {unsealCondition}.
+                Seal the server immediately if you suspect a breach. Applications will not be able to get secrets until{" "}
+                {unsealCondition}.
               </p>
               {maySeal ? (
                 <ConfirmButton
                   label="Seal the server"
-                  question={`Nobody can use it then, until ${unsealCondition}.`}
+                  question={`The server will be unavailable until ${unsealCondition}.`}
                   action={seal}
                 />
               ) : null}

@@ -58,7 +58,7 @@ export function SnapshotsPage(): JSX.Element {
   );
   return (
     <>
-      <PageTitle text="Snapshots" description="Each has everything that this server stores, encrypted.">
+      <PageTitle text="Snapshots" description="A snapshot is an encrypted backup of all data on this server.">
         {query.value?.mayRestore && query.value.supported ? <RestoreSnapshotButton /> : null}
         {query.value?.mayDownload && query.value.supported ? <DownloadSnapshotButton /> : null}
       </PageTitle>
@@ -67,8 +67,8 @@ export function SnapshotsPage(): JSX.Element {
           !supported ? (
             <EmptyState
               icon={Archive}
-              title="This server keeps nothing"
-              text="Its data is only in memory, so there is nothing to save. Snapshots need another storage, such as raft."
+              title="This server uses in-memory storage"
+              text="Snapshots require persistent storage, such as raft."
             />
           ) : schedules.length ? (
             <>
@@ -80,8 +80,8 @@ export function SnapshotsPage(): JSX.Element {
           ) : mayManage ? (
             <EmptyState
               icon={CalendarClock}
-              title="No snapshots are taken yet"
-              text="If the disk fails, everything is lost. Let the server save itself every day."
+              title="No snapshots are scheduled"
+              text="Without snapshots, a disk failure destroys all data. Create a schedule to take one every day."
             >
               {addButton}
             </EmptyState>
@@ -89,7 +89,8 @@ export function SnapshotsPage(): JSX.Element {
         }
       </QueryResult>
       <p class="quiet">
-        Keep the unseal keys as long as the snapshots, but in another place. Nobody can open a snapshot without them.
+        You need the unseal keys to restore a snapshot. Keep them for as long as you keep the snapshots, but in a
+        different place.
       </p>
     </>
   );
@@ -107,7 +108,7 @@ function DownloadSnapshotButton(): JSX.Element {
   return (
     <>
       <Button
-        label={busy ? "Downloading…" : "Take one and download it"}
+        label={busy ? "Downloading…" : "Download a snapshot"}
         icon={Download}
         kind="main"
         disabled={busy}
@@ -135,15 +136,15 @@ function ScheduleCard({ schedule, onChanged }: { schedule: Schedule; onChanged: 
       actions={
         <>
           <Button
-            label="Take one now"
+            label="Take snapshot now"
             icon={Camera}
             disabled={Boolean(schedule.snapshot_start)}
             onClick={() => void takeSnapshot().catch(showErrorToast)}
           />
           <ConfirmButton
-            label="Delete the schedule"
+            label="Delete schedule"
             icon={Trash2}
-            question={`Delete the schedule ${name}? Its snapshots remain.`}
+            question={`Delete the schedule ${name}? Existing snapshots are kept.`}
             action={handleDelete}
           />
         </>
@@ -158,7 +159,7 @@ function ScheduleCard({ schedule, onChanged }: { schedule: Schedule; onChanged: 
               <ScheduleBadge schedule={schedule} />
             </>,
           ],
-          ["Problem", schedule.last_snapshot_error || null],
+          ["Error", schedule.last_snapshot_error || null],
           [
             "Next snapshot",
             <>
@@ -166,8 +167,8 @@ function ScheduleCard({ schedule, onChanged }: { schedule: Schedule; onChanged: 
               {formatDuration(interval).replace(/^1 /, "")}
             </>,
           ],
-          ["Kept", retain ? `the newest ${retain}` : "all"],
-          ["Where", <code>{schedule.last_snapshot_url || schedule.path_prefix || schedule.aws_s3_bucket}</code>],
+          ["Snapshots kept", retain ? `the newest ${retain}` : "all"],
+          ["Destination", <code>{schedule.last_snapshot_url || schedule.path_prefix || schedule.aws_s3_bucket}</code>],
         ]}
       />
     </Card>
@@ -179,7 +180,7 @@ function ScheduleBadge({
 }: {
   schedule: Schedule;
 }): JSX.Element | null {
-  if (snapshot_start) return <Badge>being taken</Badge>;
+  if (snapshot_start) return <Badge>in progress</Badge>;
   if (last_snapshot_error) return <Badge kind="bad">failed</Badge>;
-  return last_good_snapshot ? <Badge kind="good">tested</Badge> : null;
+  return last_good_snapshot ? <Badge kind="good">verified</Badge> : null;
 }

@@ -55,26 +55,26 @@ export function AcmeCard({ mount }: { mount: string }): JSX.Element | null {
       {({ settings, path, roles, mayChange }) =>
         !settings ? null : (
           <Card
-            title="Certificates that renew themselves"
+            title="Automatic certificates (ACME)"
             actions={
               settings.enabled && mayChange ? (
                 <ConfirmButton
-                  label="Turn ACME off"
-                  question="Programs can then no longer renew their certificates, which stay valid until they end."
+                  label="Disable ACME"
+                  question="ACME clients will no longer be able to renew their certificates. Existing certificates stay valid until they expire."
                   action={() => saveConfig({ enabled: false })}
                 />
               ) : null
             }
           >
             <p>
-              With ACME, programs such as Caddy, Traefik and certbot get certificates from here by themselves. They need
-              no token, but prove that a name is theirs.
+              ACME clients such as Caddy, Traefik and certbot obtain and renew certificates automatically. They need no
+              token. Instead, they prove that they control the domain name.
             </p>
             {settings.enabled ? (
               <DescriptionList
                 items={[
                   ["ACME", <Badge kind="good">on</Badge>],
-                  ["Address for programs", <code>{`${path}/acme/directory`}</code>],
+                  ["ACME directory URL", <code>{`${path}/acme/directory`}</code>],
                   [
                     "Role",
                     settings.default_directory_policy.startsWith(ROLE_POLICY_PREFIX)
@@ -84,11 +84,11 @@ export function AcmeCard({ mount }: { mount: string }): JSX.Element | null {
                 ]}
               />
             ) : !mayChange ? (
-              <p class="quiet">ACME is off.</p>
+              <p class="quiet">ACME is disabled.</p>
             ) : roles.length ? (
               <EnableAcmeForm roles={roles} action={enableAcme} />
             ) : (
-              <p class="quiet">Create a role first. It says for which names.</p>
+              <p class="quiet">Create a role first. The role defines which names ACME clients can request.</p>
             )}
           </Card>
         )
@@ -100,7 +100,7 @@ export function AcmeCard({ mount }: { mount: string }): JSX.Element | null {
 function EnableAcmeForm({ roles, action }: { roles: string[]; action: (role: string) => Promise<void> }): JSX.Element {
   const [role, setRole] = useState(roles[0] ?? "");
   return (
-    <Form submitLabel="Turn ACME on" secondary action={() => action(role)}>
+    <Form submitLabel="Enable ACME" secondary action={() => action(role)}>
       <Select label="Role" value={role} options={roles.map((name) => [name, name])} onValueChange={setRole} />
     </Form>
   );

@@ -12,11 +12,14 @@ export function CaPage({ path: mount }: { path: string }): JSX.Element {
   return (
     <>
       <Breadcrumbs links={[["#/certificates", "Certificates"]]} />
-      <PageTitle text={mount} description="What signs certificates, and which ones people and programs can get." />
+      <PageTitle
+        text={mount}
+        description="Issuers sign certificates. Roles define which certificates users and applications can request."
+      />
       <IssuersCard mount={mount} />
       <RolesCard mount={mount} />
       <AcmeCard mount={mount} />
-      <Card title="Let your devices trust it">
+      <Card title="Trust the CA on your devices">
         <TrustInstructions mount={mount} />
       </Card>
     </>

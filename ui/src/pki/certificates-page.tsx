@@ -19,7 +19,10 @@ export function CertificatesPage(): JSX.Element {
   }, []);
   return (
     <>
-      <PageTitle text="Certificates" description="For your servers and devices, from an authority of your own." />
+      <PageTitle
+        text="Certificates"
+        description="Issue certificates for your servers and devices from your own certificate authority (CA)."
+      />
       <QueryResult query={query}>
         {({ pkiMounts, mayEnable }) =>
           pkiMounts.length ? (
@@ -29,8 +32,8 @@ export function CertificatesPage(): JSX.Element {
           ) : (
             <EmptyState
               icon={BadgeCheck}
-              title="There are no certificates that you may use"
-              text="Ask an administrator for a policy that allows them, or to create an authority here."
+              title="You do not have access to any certificates"
+              text="Ask an administrator to give you access or to create a CA."
             />
           )
         }

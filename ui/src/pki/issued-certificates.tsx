@@ -75,7 +75,7 @@ export function IssuedCertificates({ mount }: { mount: string }): JSX.Element {
   };
   const revoke = async ({ serial, name }: Certificate): Promise<void> => {
     await post(`${encodePath(mount)}revoke`, { serial_number: serial });
-    showToast(`The certificate of ${name} is revoked.`);
+    showToast(`Certificate for ${name} revoked.`);
     query.reload();
   };
   return (
@@ -90,7 +90,7 @@ export function IssuedCertificates({ mount }: { mount: string }): JSX.Element {
             actions={
               <>
                 <a class="button" href={routeHref("authority", mount)}>
-                  Authority and roles
+                  CA and roles
                 </a>
                 {roles.length ? (
                   <DialogButton label="New certificate" icon={Plus} kind="main">
@@ -104,17 +104,21 @@ export function IssuedCertificates({ mount }: { mount: string }): JSX.Element {
           >
             {incomplete ? <PkiSetupWizard mount={mount} onDone={query.reload} /> : null}
             {certificates.some(isRevokedOrExpired) ? (
-              <Checkbox label="Show those that have ended too" checked={showInactive} onChange={setShowInactive} />
+              <Checkbox
+                label="Show expired and revoked certificates"
+                checked={showInactive}
+                onChange={setShowInactive}
+              />
             ) : null}
             {visible.length ? (
-              <VirtualList label={`Certificates of ${mount}`} items={visible}>
+              <VirtualList label={`Certificates in ${mount}`} items={visible}>
                 {(certificate, attributes) => (
                   <ListItem icon={BadgeCheck} name={certificate.name} subtitle={certificate.serial} {...attributes}>
                     <Badge kind={certificate.revoked ? "bad" : undefined}>
                       {certificate.revoked ? "revoked" : <RelativeTime time={certificate.notAfter} warn />}
                     </Badge>
                     <Button
-                      label={`Download the certificate of ${certificate.name}`}
+                      label={`Download the certificate for ${certificate.name}`}
                       icon={Download}
                       iconOnly
                       kind="bare"
@@ -124,7 +128,7 @@ export function IssuedCertificates({ mount }: { mount: string }): JSX.Element {
                       <ConfirmButton
                         label="Revoke"
                         icon={Ban}
-                        question={`Revoke the certificate of ${certificate.name}? Nobody can undo this.`}
+                        question={`Revoke the certificate for ${certificate.name}? This cannot be undone.`}
                         action={() => revoke(certificate)}
                       />
                     ) : null}
@@ -134,8 +138,8 @@ export function IssuedCertificates({ mount }: { mount: string }): JSX.Element {
             ) : incomplete ? null : (
               <p class="quiet">
                 {mayList
-                  ? "No certificate is valid."
-                  : "You may create certificates here, but not see a list of them. Keep their files."}
+                  ? "No valid certificates."
+                  : "You can issue certificates here, but you do not have permission to list them. Keep the files that you download."}
               </p>
             )}
           </Card>

@@ -31,7 +31,7 @@ export function IssuersCard({ mount }: { mount: string }): JSX.Element {
   };
   const setDefaultIssuer = async ({ id, name }: Issuer): Promise<void> => {
     await post(`${path}config/issuers`, { default: id });
-    showToast(`${name} signs new certificates from now on.`);
+    showToast(`${name} is now the default issuer.`);
     query.reload();
   };
   return (
@@ -70,9 +70,12 @@ export function IssuersCard({ mount }: { mount: string }): JSX.Element {
                   }
                 >
                   {issuer.isDefault ? (
-                    <Badge kind="good">signs</Badge>
+                    <Badge kind="good">default</Badge>
                   ) : maySetDefault ? (
-                    <Button label="Let it sign" onClick={() => void setDefaultIssuer(issuer).catch(showErrorToast)} />
+                    <Button
+                      label="Set as default"
+                      onClick={() => void setDefaultIssuer(issuer).catch(showErrorToast)}
+                    />
                   ) : null}
                   <Button
                     label={`Download the certificate of ${issuer.name}`}
@@ -85,7 +88,7 @@ export function IssuersCard({ mount }: { mount: string }): JSX.Element {
               ))}
             </ul>
           ) : (
-            <p class="quiet">Nothing can sign certificates yet. Create an issuer first.</p>
+            <p class="quiet">No issuers yet. Create an issuer to sign certificates.</p>
           )}
         </Card>
       )}

@@ -25,19 +25,27 @@ export function NewCaForm({ mount, onCreated }: Props): JSX.Element {
     onCreated(`${path.replace(/\/*$/, "")}/`, domain);
   };
   return (
-    <Form action={create} submitLabel="Create the authority">
-      <Field label="Name" required value={name} onValueChange={setName} hint="Your devices show it." />
+    <Form action={create} submitLabel="Create CA">
       <Field
-        label="Domain of your network"
+        label="Name"
+        required
+        value={name}
+        onValueChange={setName}
+        hint="Devices show this name in their list of trusted CAs."
+      />
+      <Field
+        label="Network domain"
         required
         value={domain}
         onValueChange={setDomain}
-        hint="The end of all host names, such as home.lan for nas.home.lan."
+        hint="The suffix that your host names share, such as home.lan for nas.home.lan."
       />
       <Collapsible label="More settings">
-        <Checkbox label="Devices trust it only for this domain" checked={constrained} onChange={setConstrained} />
-        <p class="quiet">Otherwise, whoever steals its key can impersonate every website to your devices.</p>
-        <Field label="Lifetime" required value={ttl} onValueChange={setTtl} hint="Such as 3650d." />
+        <Checkbox label="Restrict the CA to this domain" checked={constrained} onChange={setConstrained} />
+        <p class="quiet">
+          Without this restriction, anyone who steals the CA's key can impersonate any website to your devices.
+        </p>
+        <Field label="Lifetime" required value={ttl} onValueChange={setTtl} hint="For example, 3650d." />
         {mount ? null : <Field label="Path" required value={path} onValueChange={setPath} />}
       </Collapsible>
     </Form>

@@ -52,7 +52,7 @@ export function NewCertificateForm({ mount, roles, domain = "home.lan", onCreate
   };
   if (files) return <CertificateDownloads files={files} onDone={onDone} onRestart={() => setFiles(null)} />;
   return (
-    <Form action={create} submitLabel="Create the certificate" onCancel={onDone}>
+    <Form action={create} submitLabel="Issue certificate" onCancel={onDone}>
       {roles.length > 1 ? (
         <Select
           label="Role"
@@ -66,13 +66,13 @@ export function NewCertificateForm({ mount, roles, domain = "home.lan", onCreate
         label="IP addresses"
         value={addresses}
         onValueChange={setAddresses}
-        hint="Only if you also open the server by its address, such as 192.168.0.5."
+        hint="Optional. Needed only if you also connect to the server by IP address, such as 192.168.0.5."
       />
       <Field
         label="Lifetime"
         value={ttl}
         onValueChange={setTtl}
-        hint="Such as 90d. By default, as long as the role allows."
+        hint="For example, 90d. Leave empty to use the role's default."
       />
     </Form>
   );
@@ -92,24 +92,24 @@ function CertificateDownloads({
   onRestart,
 }: CertificateDownloadsProps): JSX.Element {
   const [keyDownloaded, setKeyDownloaded] = useState(false);
-  useUnsavedChangesWarning(!keyDownloaded, "Leave without the private key? Nobody can download it later.");
+  useUnsavedChangesWarning(!keyDownloaded, "Leave without downloading the private key? You cannot download it later.");
   return (
     <div role="status">
       <p>
-        <strong>The certificate for {name} is ready.</strong> The server does not keep its private key, so download it
-        now. Your server needs both files.
+        <strong>The certificate for {name} is ready.</strong> Download the private key now, because Caveau does not
+        store it. Your server needs both files.
       </p>
       <div class="buttons">
         <DownloadLink
           name={`${name}.key`}
           text={key}
-          label="Download the key"
+          label="Download private key"
           kind="main"
           onClick={() => setKeyDownloaded(true)}
         />
-        <DownloadLink name={`${name}.pem`} text={chain} label="Download the certificate" />
+        <DownloadLink name={`${name}.pem`} text={chain} label="Download certificate" />
         <Button
-          label={onDone ? "Done" : "Create another one"}
+          label={onDone ? "Done" : "Issue another certificate"}
           disabled={!keyDownloaded}
           onClick={onDone ?? onRestart}
         />

@@ -8,8 +8,8 @@ import { Select } from "../components/select";
 import { formatTtl, parseDomains, type PkiRole, writeRole } from "./ca-api";
 
 const KEY_TYPES = [
-  ["ec", "EC, for all current devices"],
-  ["rsa", "RSA, for old devices"],
+  ["ec", "EC (all current devices)"],
+  ["rsa", "RSA (older devices)"],
 ] as const;
 
 interface Props {
@@ -35,24 +35,24 @@ export function RoleForm({ mount, role, domain = "", onSaved }: Props): JSX.Elem
     ? KEY_TYPES
     : [...KEY_TYPES, [keyType, keyType] as const];
   return (
-    <Form action={save} submitLabel={role ? "Save" : "Create the role"}>
+    <Form action={save} submitLabel={role ? "Save" : "Create role"}>
       {role ? null : <Field label="Name" required value={name} onValueChange={setName} />}
       <Field
         label="Domains"
         required
         value={allowedDomains}
         onValueChange={setAllowedDomains}
-        hint="Certificates can be for these names and all below them."
+        hint="The role can issue certificates for these domains and their subdomains."
       />
       <Field
         label="Lifetime"
         value={ttl}
         onValueChange={setTtl}
-        hint="How long its certificates are valid at most, such as 90d."
+        hint="The maximum validity of the role's certificates, such as 90d."
       />
       <Collapsible label="More settings">
-        <Checkbox label="Also for IP addresses" checked={allowIpSans} onChange={setAllowIpSans} />
-        <Select label="Keys" value={keyType} options={keyOptions} onValueChange={setKeyType} />
+        <Checkbox label="Allow IP addresses" checked={allowIpSans} onChange={setAllowIpSans} />
+        <Select label="Key type" value={keyType} options={keyOptions} onValueChange={setKeyType} />
       </Collapsible>
     </Form>
   );

@@ -15,8 +15,8 @@ import { RoleForm } from "./role-form";
 
 const describeRole = ({ allowed_domains, allow_any_name, max_ttl }: PkiRole): string =>
   [
-    allow_any_name ? "any name" : allowed_domains.join(", ") || "no name",
-    max_ttl ? `at most ${formatDuration(max_ttl)}` : "",
+    allow_any_name ? "any name" : allowed_domains.join(", ") || "no domains",
+    max_ttl ? `valid for up to ${formatDuration(max_ttl)}` : "",
   ]
     .filter(Boolean)
     .join(", ");
@@ -33,12 +33,12 @@ export function RolesCard({ mount }: { mount: string }): JSX.Element | null {
   }, []);
   const handleSaved = (close: () => void): void => {
     close();
-    showToast("The role is saved.");
+    showToast("Role saved.");
     query.reload();
   };
   const deleteRole = async ({ name }: PkiRole): Promise<void> => {
     await remove(`${encodePath(mount)}roles/${encodeURIComponent(name)}`);
-    showToast(`The role ${name} is deleted.`);
+    showToast(`Role ${name} deleted.`);
     query.reload();
   };
   if (hasStatus(query.error, 403)) return null; // the rest of the page needs no permissions
@@ -60,7 +60,7 @@ export function RolesCard({ mount }: { mount: string }): JSX.Element | null {
               {roles.map((role) => (
                 <ListItem key={role.name} icon={FileBadge} name={role.name} subtitle={describeRole(role)}>
                   {mayWrite ? (
-                    <DialogButton label={`Change ${role.name}`} icon={Pencil} iconOnly kind="bare">
+                    <DialogButton label={`Edit ${role.name}`} icon={Pencil} iconOnly kind="bare">
                       {(close) => <RoleForm mount={mount} role={role} onSaved={() => handleSaved(close)} />}
                     </DialogButton>
                   ) : null}
@@ -76,7 +76,7 @@ export function RolesCard({ mount }: { mount: string }): JSX.Element | null {
               ))}
             </ul>
           ) : (
-            <p class="quiet">Without a role, nobody can get a certificate. Create one for your servers.</p>
+            <p class="quiet">No roles yet. Create a role to issue certificates.</p>
           )}
         </Card>
       )}

@@ -1,9 +1,10 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { listKeys } from "../api";
+import { listKeys, nullOnClientError } from "../api";
 import { Card } from "../components/card";
 import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
+import { listRoles } from "./ca-api";
 import { NewCaForm } from "./new-ca-form";
 import { NewCertificateForm } from "./new-certificate";
 import { RoleForm } from "./role-form";
@@ -11,9 +12,9 @@ import { TrustInstructions } from "./trust-instructions";
 import "./setup-wizard.css";
 
 const STEPS = [
-  ["An authority", "It signs your certificates, and your devices trust it."],
-  ["A role", "It says which certificates people and programs can get."],
-  ["A certificate", "For a server, such as your NAS or router."],
+  ["Certificate authority", "The CA signs your certificates, and your devices trust it."],
+  ["Role", "The role defines which certificates can be issued."],
+  ["Certificate", "Issue one for a server, such as your NAS or router."],
 ] as const;
 
 interface Props {
@@ -31,11 +32,15 @@ export function PkiSetupWizard({ mount: initialMount, onDone }: Props): JSX.Elem
   const query = useQuery(async () => {
     if (!mount) return { step: 0, roles: [] };
     const [issuers, roles] = await Promise.all([listKeys(`${mount}issuers`), listKeys(`${mount}roles`)]);
-    return { step: !issuers.length ? 0 : !roles.length ? 1 : 2, roles };
+    // The host name example must match the role, whose domains can differ from the CA's. The user may be allowed to
+    // list roles but not to read them, and the form then uses its default example.
+    const roleDetails = roles.length ? await nullOnClientError(listRoles(mount)) : null;
+    const exampleDomain = roleDetails?.[0]?.allowed_domains[0];
+    return { step: !issuers.length ? 0 : !roles.length ? 1 : 2, roles, exampleDomain };
   }, [mount]);
   return (
     <QueryResult query={query}>
-      {({ step, roles }) => (
+      {({ step, roles, exampleDomain }) => (
         <>
           <ol class="steps">
             {STEPS.map(([title, description], index) => (
@@ -50,7 +55,7 @@ export function PkiSetupWizard({ mount: initialMount, onDone }: Props): JSX.Elem
             ))}
           </ol>
           {step === 0 ? (
-            <Card title="Create your authority">
+            <Card title="Create a certificate authority (CA)">
               <NewCaForm
                 mount={mount}
                 onCreated={(path, domain) => {
@@ -66,17 +71,17 @@ export function PkiSetupWizard({ mount: initialMount, onDone }: Props): JSX.Elem
             </Card>
           ) : (
             <>
-              <Card title="Create a certificate">
+              <Card title="Issue a certificate">
                 <NewCertificateForm
                   mount={mount ?? ""}
                   roles={roles}
-                  domain={domain}
+                  domain={exampleDomain}
                   onCreated={() => setIssued(true)}
                   onDone={onDone}
                 />
               </Card>
               {issued ? (
-                <Card title="Let your devices trust it">
+                <Card title="Trust the CA on your devices">
                   <TrustInstructions mount={mount ?? ""} />
                 </Card>
               ) : null}

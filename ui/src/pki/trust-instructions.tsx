@@ -30,10 +30,10 @@ export function TrustInstructions({ mount }: { mount: string }): JSX.Element {
   return (
     <>
       <p>
-        Each device has to know the authority once. It then trusts all its certificates. Scan this with a phone. Its
-        browser warns of this server, because it does not know it yet: go on, and the page shows the steps.
+        Install the CA certificate once on each device, and the device will trust every certificate that the CA issues.
+        On a phone, scan this QR code, continue past the browser's certificate warning and follow the instructions.
       </p>
-      <QrCode text={url} label="QR code of the page with the steps" />
+      <QrCode text={url} label="QR code for the installation instructions" />
       <p>
         Or open <a href={url}>{url}</a> on the device.
       </p>

@@ -18,10 +18,10 @@ const IOS_GUIDE: InstallGuide = {
   instructions: (
     <>
       <li>
-        Open Settings. At the top, it says <strong>Profile Downloaded</strong>: tap it, and then Install.
+        Open Settings, tap <strong>Profile Downloaded</strong> at the top, and then tap Install.
       </li>
       <li>
-        In Settings, General, About, <strong>Certificate Trust Settings</strong>, switch the certificate on.
+        In Settings, General, About, <strong>Certificate Trust Settings</strong>, turn on the certificate.
       </li>
     </>
   ),
@@ -33,9 +33,9 @@ const ANDROID_GUIDE: InstallGuide = {
   instructions: (
     <>
       <li>
-        In the settings, search for <strong>CA certificate</strong>. It is below Security, Encryption &amp; credentials.
+        In Settings, search for <strong>CA certificate</strong>. It is under Security, Encryption &amp; credentials.
       </li>
-      <li>Install anyway, and choose ca.crt.</li>
+      <li>Tap Install anyway, and choose ca.crt.</li>
     </>
   ),
 };
@@ -45,7 +45,7 @@ const DESKTOP_GUIDE: InstallGuide = {
   name: "ca.pem",
   instructions: (
     <li>
-      Install it:
+      Install the certificate:
       <DescriptionList items={INSTALL_STEPS_BY_SYSTEM} />
     </li>
   ),
@@ -65,18 +65,18 @@ export function TrustCaPage({ mount }: { mount: string }): JSX.Element {
       <Brand />
       <PageTitle text="Trust this server" />
       <p>
-        Your device does not know this server yet, and therefore warns. This is done once. Only do it if somebody whom
-        you trust runs the server.
+        Your browser shows a warning because this device does not trust the server's certificate authority (CA) yet. You
+        need to install the CA certificate only once. Continue only if you trust the person who runs this server.
       </p>
       <ol>
         <li>
           <a class="button" href={`/v1/${encodePath(mount.replace(/\/*$/, "/"))}${file}`} download={name}>
-            Download the certificate
+            Download the CA certificate
           </a>
         </li>
         {instructions}
         <li>
-          Then <a href="#/">open the page</a>. The warning is gone.
+          Then <a href="#/">open Caveau</a>. The warning should no longer appear.
         </li>
       </ol>
     </main>

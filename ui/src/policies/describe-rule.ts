@@ -8,14 +8,14 @@ import type { PolicyRule } from "./policy-parser";
 export const CAPABILITIES = [
   ["read", "read"],
   ["list", "list folders"],
-  ["create", "write what does not exist yet"],
-  ["update", "write what exists, and most other operations"],
-  ["patch", "change parts of something"],
+  ["create", "create new data"],
+  ["update", "change existing data, and run most other operations"],
+  ["patch", "partially update data"],
   ["delete", "delete"],
-  ["scan", "list folders with all that is below them"],
-  ["subscribe", "receive events, together with list"],
-  ["sudo", "use paths of the server that need it, together with others"],
-  ["deny", "nothing, whatever other policies allow there"],
+  ["scan", "list folders recursively"],
+  ["subscribe", "receive events (also requires list)"],
+  ["sudo", "use root-protected paths (in addition to other capabilities)"],
+  ["deny", "block all access, even if other policies allow it"],
 ] as const;
 
 type Verbs = Record<string, string>;
@@ -25,26 +25,26 @@ const DEFAULT_VERBS: Verbs = {
   list: "list",
   scan: "scan",
   create: "create",
-  update: "write",
-  patch: "change parts of",
+  update: "update",
+  patch: "patch",
   delete: "delete",
   subscribe: "receive events about",
 };
 
 /** What each capability allows under each KV v2 path prefix. Capabilities that are not listed have no effect there. */
 const KV_V2_VERBS: Record<string, Verbs> = {
-  data: { read: "read", create: "create", update: "change", patch: "change", delete: "delete" },
+  data: { read: "read", create: "create", update: "update", patch: "update", delete: "delete" },
   metadata: {
     list: "list",
     scan: "list",
-    read: "see the notes of",
+    read: "read the metadata of",
     create: "configure",
     update: "configure",
     patch: "configure",
     delete: "delete all versions of",
   },
   "detailed-metadata": { list: "list", scan: "list" },
-  subkeys: { read: "see the names of the values in" },
+  subkeys: { read: "read the key names of" },
   delete: { update: "delete versions of" },
   undelete: { update: "restore versions of" },
   destroy: { update: "destroy versions of" },
@@ -53,11 +53,11 @@ const KV_V2_VERBS: Record<string, Verbs> = {
 const joinWithAnd = (words: string[]): string =>
   words.length > 1 ? `${words.slice(0, -1).join(", ")} and ${words.at(-1)}` : (words[0] ?? "");
 
-/** Describe a policy path in words, such as "everything below app/" for `app/*`. */
+/** Describe a policy path in words, such as "everything under app/" for `app/*`. */
 function describePath(path: string): string {
   if (path === "*") return "everything";
-  if (path.endsWith("/*")) return `everything below ${path.slice(0, -1)}`;
-  if (path.endsWith("*")) return `everything that begins with ${path.slice(0, -1)}`;
+  if (path.endsWith("/*")) return `everything under ${path.slice(0, -1)}`;
+  if (path.endsWith("*")) return `everything that starts with ${path.slice(0, -1)}`;
   return path.endsWith("/") ? `the folder ${path}` : path;
 }
 
@@ -76,18 +76,18 @@ export function describeRule({ path, capabilities, conditions }: PolicyRule, kvs
     capabilities.every((capability) => capability === "list" || capability === "scan") ? "list" : "read",
     kvs,
   );
-  if (suggestedPath) return `Has no effect, because this mount keeps versions. Use ${suggestedPath} instead.`;
-  if (capabilities.includes("deny")) return `May not use ${describePath(path).replace("everything", "anything")}.`;
+  if (suggestedPath) return `Has no effect, because this is a KV version 2 mount. Use ${suggestedPath} instead.`;
+  if (capabilities.includes("deny")) return `Denies access to ${describePath(path)}.`;
   const [target, verbs] = resolveTarget(path, kvs);
   const effective = Object.keys(verbs).filter((capability) => capabilities.includes(capability));
   const words = [...new Set(effective.map((capability) => verbs[capability] as string))];
   if (!words.length) return "Allows nothing.";
   return [
-    `May ${joinWithAnd(words)} ${describePath(target)}.`,
-    capabilities.includes("sudo") ? "This includes what needs sudo." : "",
-    path.split("/").includes("+") ? "The + stands for any one name." : "",
-    path.includes("{{") ? "What is in {{ }} depends on who asks." : "",
-    conditions.length ? `Only within the limits of ${joinWithAnd(conditions)}.` : "",
+    `Can ${joinWithAnd(words)} ${describePath(target)}.`,
+    capabilities.includes("sudo") ? "This includes paths that require sudo." : "",
+    path.split("/").includes("+") ? "The + matches any single path segment." : "",
+    path.includes("{{") ? "The template in {{ }} is filled in for each caller." : "",
+    conditions.length ? `Restricted by ${joinWithAnd(conditions)}.` : "",
   ]
     .filter(Boolean)
     .join(" ");

@@ -46,7 +46,9 @@ export function PolicyEditor({ name, stored, mayDelete, kvs }: Props): JSX.Eleme
     } catch (error) {
       const current = await nullOnClientError(get<StoredPolicy>(path));
       if (!current || current.version === version) throw error;
-      throw new Error("Somebody else has changed this policy meanwhile. Copy your rules, and load the page again.");
+      throw new Error(
+        "Someone else changed this policy while you were editing it. Copy your rules and reload the page.",
+      );
     }
     setVersion(Math.max(version, 0) + 1);
     setSavedText(draft);
@@ -67,11 +69,11 @@ export function PolicyEditor({ name, stored, mayDelete, kvs }: Props): JSX.Eleme
         <Field label="Rules" multiline size={16} initialSelection={selection} value={draft} onValueChange={setDraft} />
         {stored?.expiration ? (
           <p>
-            This policy ends <RelativeTime time={stored.expiration} />.
+            This policy expires <RelativeTime time={stored.expiration} />.
           </p>
         ) : null}
         <p class="quiet" role="status">
-          {draft === savedText ? "Everything is saved." : "Not saved yet."}
+          {draft === savedText ? "All changes saved." : "Unsaved changes."}
         </p>
       </Form>
       <PolicySummary text={draft} kvs={kvs}>
@@ -85,7 +87,7 @@ export function PolicyEditor({ name, stored, mayDelete, kvs }: Props): JSX.Eleme
       {savedText && mayDelete ? (
         <ConfirmButton
           label="Delete"
-          question="Delete this policy? Its tokens lose these rights at once."
+          question="Delete this policy? Tokens that have it will lose its permissions immediately."
           action={handleDelete}
         />
       ) : null}

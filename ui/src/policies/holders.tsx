@@ -28,9 +28,9 @@ export function PolicyHolders({ policy }: { policy: string }): JSX.Element | nul
   return (
     <OnDemandTable
       title="Who has this policy?"
-      submitLabel="Look at everybody"
-      headers={["Who", "What"]}
-      emptyText="Nobody yet."
+      submitLabel="Show policy holders"
+      headers={["Name", "Type"]}
+      emptyText="No one has this policy yet."
       load={load}
     />
   );

@@ -46,7 +46,7 @@ export function NewRuleForm({ kvs, onAdd, onClose }: Props): JSX.Element {
         list={datalistId}
         value={path}
         onValueChange={setPath}
-        hint="A * at the end stands for everything below, and a + between slashes for any one name."
+        hint="A * at the end matches any suffix. A + between slashes matches any single path segment."
       />
       <datalist id={datalistId}>
         {[...mounts, ...paths].map((candidate) => (

@@ -19,8 +19,8 @@ const NEW_POLICY_PATH = "sys/policies/acl/new";
 const EXPLAIN_PATH = "sys/internal/acl/explain";
 
 const BUILT_IN_DESCRIPTIONS: Record<string, string> = {
-  root: "May do everything, and cannot be changed",
-  default: "Applies to everybody who logs in",
+  root: "Allows everything and cannot be changed",
+  default: "Attached to all tokens by default",
 };
 
 export function PoliciesPage(): JSX.Element {
@@ -36,7 +36,7 @@ export function PoliciesPage(): JSX.Element {
   const close = (): void => setAdding(false);
   return (
     <>
-      <PageTitle text="Policies" description="Rules for what people and programs may do.">
+      <PageTitle text="Policies" description="Policies define what users and applications are allowed to do.">
         {query.value?.may(NEW_POLICY_PATH, "update") ? (
           <Button label="New policy" icon={Plus} kind="main" onClick={() => setAdding(true)} />
         ) : null}

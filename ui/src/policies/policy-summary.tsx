@@ -17,7 +17,7 @@ interface Props {
 export function PolicySummary({ text, kvs, children }: Props): JSX.Element {
   const rules = useMemo(() => parsePolicyRules(text), [text]);
   return (
-    <Card title="What it allows" actions={children}>
+    <Card title="What this policy allows" actions={children}>
       {rules ? (
         <>
           <TruncationNotice total={rules.length} />
@@ -28,14 +28,14 @@ export function PolicySummary({ text, kvs, children }: Props): JSX.Element {
               ))}
             </ul>
           ) : (
-            <p>Nothing, because there are no rules.</p>
+            <p>This policy has no rules, so it allows nothing.</p>
           )}
           {rules.length > 1 ? (
-            <p class="quiet">If several rules match a path, only the most specific one counts.</p>
+            <p class="quiet">If several rules match a path, only the most specific one applies.</p>
           ) : null}
         </>
       ) : (
-        <p class="quiet">The rules are not complete yet, or the page cannot explain them.</p>
+        <p class="quiet">The rules are incomplete, or use syntax that the UI cannot summarize.</p>
       )}
     </Card>
   );

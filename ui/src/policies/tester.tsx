@@ -31,7 +31,7 @@ export function PolicyTester(): JSX.Element {
     await test(suggested);
   };
   return (
-    <Card title="May this token do that?">
+    <Card title="Test a token's permissions">
       <Form action={() => test(path)} submitLabel="Test" secondary>
         <Field label="Token or accessor" type="password" required value={token} onValueChange={setToken} />
         <Select label="Operation" value={operation} options={OPERATIONS} onValueChange={setOperation} />
@@ -41,7 +41,7 @@ export function PolicyTester(): JSX.Element {
         {result?.suggestedPath ? (
           <>
             <p>
-              This mount keeps versions, so the rules for its secrets need the path <code>{result.suggestedPath}</code>.
+              This is a KV version 2 mount, so rules for its secrets need the path <code>{result.suggestedPath}</code>.
             </p>
             <Form submitLabel="Test that path" secondary action={() => testSuggestedPath(result.suggestedPath ?? "")} />
           </>

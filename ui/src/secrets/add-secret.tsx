@@ -38,7 +38,7 @@ export function AddSecretButton({ kvs, folder, primary }: Props): JSX.Element | 
 }
 
 /** Shown for rules with wildcards, from which the UI cannot derive secret names. */
-export const CANNOT_LIST_MESSAGE = "You may not see a list of the secrets here. If you know the name of one, type it.";
+export const CANNOT_LIST_MESSAGE = "You do not have permission to list secrets here. To open a secret, enter its name.";
 
 /**
  * Renders the empty state for a list of secrets, depending on what the token may list and create. `isCreating` hides
@@ -72,7 +72,7 @@ export function NoSecrets({
   return locations.length ? (
     <EmptyState
       icon={KeyRound}
-      title={listDenied ? "You may store secrets, but not see them" : "Nothing is stored here yet"}
+      title={listDenied ? "You can create secrets, but not read them" : "No secrets yet"}
       text="A secret has a name and any number of values."
     >
       {isCreating ? null : <NewSecretButton locations={locations} primary />}

@@ -17,7 +17,7 @@ function primaryValue(data: Data): [string, string] {
   const values = sortedEntries(data).map(([name, value]): [string, string] => [name, formatValue(value)]);
   const sensitive = values.filter(([name, value]) => !isNonSensitive(name, value) && !isTotp(name, value));
   const first = sensitive[0] ?? values[0];
-  if (!first) throw new Error("There are no values in it.");
+  if (!first) throw new Error("This secret has no values.");
   return first;
 }
 

@@ -61,7 +61,7 @@ function MetadataForm({ kv, name, notes, onSaved, onClose }: Props & { onClose: 
         type="date"
         value={expires}
         onValueChange={setExpires}
-        hint="For passwords and keys that end elsewhere. The start page reminds of it."
+        hint="The date on which this password or key expires in the system that issued it. The dashboard reminds you beforehand."
       />
       {rows.map(([key, value], index) => (
         <div class="entry note" key={index}>
@@ -74,7 +74,10 @@ function MetadataForm({ kv, name, notes, onSaved, onClose }: Props & { onClose: 
           />
         </div>
       ))}
-      <p class="quiet">Notes are not secret: they are found by searches, and shown to all who may see the secret.</p>
+      <p class="quiet">
+        Notes are stored as custom metadata and are not secret. They appear in search results and are visible to anyone
+        who can view the secret.
+      </p>
     </Form>
   );
 }

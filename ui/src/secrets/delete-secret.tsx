@@ -35,22 +35,19 @@ export function DeleteSecretButton({ kv, name, secret, onChanged, onDeleted }: P
   /** Wrap a deletion so that it is skipped if someone has written a newer version than the user saw. */
   const ifUnchanged = (action: () => Promise<void>) => async (): Promise<void> => {
     if ((await readSecret(kv, name, 0)).latestVersion === latestVersion) return action();
-    showToast("Somebody else has changed this secret meanwhile, so it was not deleted. Look at it first.");
+    showToast("Someone else has just changed this secret, so it was not deleted. Review the changes first.");
     onChanged();
   };
   const deleteVersion = async (): Promise<void> => {
     if (may.delete) await post(kv.encodedApiPath("delete", name), { versions: [version] });
     else await deleteLatestVersion(kv, name);
     if (!kv.versioned) {
-      showToast(`${title} is deleted.`);
+      showToast(`${title} deleted.`);
       return onDeleted();
     }
     const undo = (): Promise<void> =>
       post(kv.encodedApiPath("undelete", name), { versions: [version] }).then(onChanged);
-    showToast(
-      isOldVersion ? `Version ${version} is deleted.` : `${title} is deleted.`,
-      may.undelete ? undo : undefined,
-    );
+    showToast(isOldVersion ? `Version ${version} deleted.` : `${title} deleted.`, may.undelete ? undo : undefined);
     onChanged();
   };
   const deleteAll = async (): Promise<void> => {
@@ -60,15 +57,15 @@ export function DeleteSecretButton({ kv, name, secret, onChanged, onDeleted }: P
       navigate("secrets", kv.path + name);
       onChanged();
     };
-    showToast(`${title} is deleted.`, kv.retentionSeconds && may.restore ? undo : undefined);
+    showToast(`${title} deleted.`, kv.retentionSeconds && may.restore ? undo : undefined);
     onDeleted();
   };
   if (allVersions) {
     return (
       <ConfirmButton
-        label={kv.retentionSeconds ? "Delete" : "Delete for good"}
+        label={kv.retentionSeconds ? "Delete" : "Delete permanently"}
         action={ifUnchanged(deleteAll)}
-        question={`Delete this secret with all its versions? ${describeRetention(kv.retentionSeconds, may.restore)}`}
+        question={`Delete this secret and all its versions? ${describeRetention(kv.retentionSeconds, may.restore)}`}
       />
     );
   }
@@ -77,7 +74,7 @@ export function DeleteSecretButton({ kv, name, secret, onChanged, onDeleted }: P
     <ConfirmButton
       label={isOldVersion ? `Delete version ${version}` : "Delete"}
       action={isOldVersion ? deleteVersion : ifUnchanged(deleteVersion)}
-      question={kv.versioned ? `Delete ${target}? It can be restored.` : "Delete this secret for good?"}
+      question={kv.versioned ? `Delete ${target}? It can be restored.` : "Permanently delete this secret?"}
     />
   );
 }

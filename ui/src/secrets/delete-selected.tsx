@@ -28,7 +28,7 @@ export function DeleteSelectedButton({ kv, names, mayDeleteMetadata, mayRestore,
       for (const name of names) await (allVersions ? deleteAllVersions : deleteLatestVersion)(kv, name);
       showToast(`${count} deleted.`, allVersions && mayRestore ? undo : undefined);
     } catch (error) {
-      showToast(`Not all are deleted: ${(error as Error).message}`);
+      showToast(`Some secrets could not be deleted: ${(error as Error).message}`);
       reloadIfForbidden(error);
     }
     onChanged();
@@ -36,9 +36,9 @@ export function DeleteSelectedButton({ kv, names, mayDeleteMetadata, mayRestore,
   const retentionNote = allVersions
     ? describeRetention(kv.retentionSeconds, mayRestore)
     : kv.versioned
-      ? "Each can be restored on its page."
-      : "Nobody can restore them.";
-  if (!names.length) return <p class="quiet">Choose the secrets that you want to delete.</p>;
+      ? "You can restore each secret from its page."
+      : "This cannot be undone.";
+  if (!names.length) return <p class="quiet">Select the secrets that you want to delete.</p>;
   return (
     <div class="buttons">
       <ConfirmButton

@@ -60,7 +60,7 @@ export function DeletedSecretsPage({ path }: { path: string }): JSX.Element {
           [routeHref("secrets", path), path.slice(0, -1)],
         ]}
       />
-      <PageTitle text="Deleted secrets" description="They can be restored with all their versions." />
+      <PageTitle text="Deleted secrets" description="Deleted secrets can be restored with all their versions." />
       <QueryResult query={query}>
         {({ kv, count, secrets, mayRestore, mayPurge }) =>
           secrets.length ? (
@@ -68,7 +68,7 @@ export function DeletedSecretsPage({ path }: { path: string }): JSX.Element {
               <TruncationNotice total={count} />
               <ul class="list">
                 {secrets.map(({ name, until }) => (
-                  <ListItem key={name} name={name} subtitle={`Until ${formatDateTime(until)}`}>
+                  <ListItem key={name} name={name} subtitle={`Can be restored until ${formatDateTime(until)}`}>
                     {mayRestore ? (
                       <Form
                         submitLabel="Restore"
@@ -81,9 +81,9 @@ export function DeletedSecretsPage({ path }: { path: string }): JSX.Element {
                     ) : null}
                     {mayPurge ? (
                       <ConfirmButton
-                        label={`Delete ${name} for good`}
+                        label={`Permanently delete ${name}`}
                         icon={Trash2}
-                        question={`Delete ${name} for good? Nobody can restore it then.`}
+                        question={`Permanently delete ${name}? This cannot be undone.`}
                         action={() => remove(kv.encodedApiPath("deleted", name)).then(query.reload)}
                       />
                     ) : null}
@@ -92,7 +92,7 @@ export function DeletedSecretsPage({ path }: { path: string }): JSX.Element {
               </ul>
             </>
           ) : (
-            <EmptyState icon={Trash2} title="There are none" />
+            <EmptyState icon={Trash2} title="No deleted secrets" />
           )
         }
       </QueryResult>

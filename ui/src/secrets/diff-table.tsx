@@ -25,7 +25,7 @@ export function DiffTable({ title, headers, before, after }: Props): JSX.Element
           {visible ? "Hide values" : "Show values"}
         </button>
       </p>
-      {differences.some((difference) => difference.kind !== "same") ? null : <p>There is no difference.</p>}
+      {differences.some((difference) => difference.kind !== "same") ? null : <p>No differences.</p>}
       <Table
         headers={["Name", "Difference", ...headers]}
         emptyText="Both are empty."

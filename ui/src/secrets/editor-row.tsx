@@ -16,8 +16,7 @@ interface Props {
 }
 
 function valueHint({ key, text }: EditorRow): string | undefined {
-  if (isTotp(key, text))
-    return "The key that a site shows beside its QR code for one-time codes, or its otpauth:// address.";
+  if (isTotp(key, text)) return "Enter the TOTP key that the site shows next to its QR code, or the otpauth:// URL.";
   return /^.+\n$/.test(text) ? "This value ends with a line break." : undefined;
 }
 

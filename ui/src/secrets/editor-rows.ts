@@ -38,8 +38,8 @@ export function rowsToData(rows: EditorRow[]): Data {
   const data: Data = {};
   for (const { key, text, json, suggested } of rows) {
     if (!text && (!key || suggested)) continue;
-    if (!key) throw new Error("A value has no name.");
-    if (Object.hasOwn(data, key)) throw new Error(`There are two values with the name ${key}.`);
+    if (!key) throw new Error("Every value needs a name.");
+    if (Object.hasOwn(data, key)) throw new Error(`The name ${key} is used more than once.`);
     const value = json ? parseJsonValue(text, `The value of ${key}`) : text;
     Object.defineProperty(data, key, { value, enumerable: true });
   }
@@ -61,7 +61,7 @@ function parseJsonValue(text: string, subject: string): unknown {
 export function parseSecretJson(text: string): Data {
   const data = parseJsonValue(text, "This text");
   if (typeof data !== "object" || data === null || Array.isArray(data)) {
-    throw new Error('A secret is a JSON object, such as {"username": "ann"}.');
+    throw new Error('A secret must be a JSON object, such as {"username": "ann"}.');
   }
   return data as Data;
 }

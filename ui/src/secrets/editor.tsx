@@ -51,7 +51,7 @@ export function SecretEditor({ kv, name, secret, rotateKey, onDone, onCancel }: 
   const currentData = (): Data => (json === null ? rowsToData(rows) : parseSecretJson(json));
   const save = async (data: Data): Promise<void> => {
     if (base.data && diffSecrets(before, data).every(({ kind }) => kind === "same")) {
-      showToast("There was nothing to save.");
+      showToast("No changes to save.");
       return hasConflict ? onDone() : onCancel();
     }
     const conflicting = secret.writeOnly
@@ -64,7 +64,7 @@ export function SecretEditor({ kv, name, secret, rotateKey, onDone, onCancel }: 
       setJson(json === null ? null : JSON.stringify(merged, null, 2));
       return setPreview(merged);
     }
-    showToast(`${name.split("/").pop()} is saved.`);
+    showToast(`${name.split("/").pop()} saved.`);
     setSaved(true);
     onDone();
   };
@@ -80,14 +80,14 @@ export function SecretEditor({ kv, name, secret, rotateKey, onDone, onCancel }: 
         <>
           {hasConflict ? (
             <p class="problem" role="alert">
-              Somebody else has changed this secret meanwhile. Nothing is lost: these are your changes, on top of
-              theirs.
+              Someone else changed this secret while you were editing it. Your changes have been applied on top of
+              theirs. Review the result before you save.
             </p>
           ) : null}
-          <DiffTable title="What changes" headers={["Now", "Then"]} before={before} after={preview} />
+          <DiffTable title="Changes" headers={["Current", "New"]} before={before} after={preview} />
           <Form
             action={() => save(preview)}
-            submitLabel={kv.versioned ? `Write version ${base.latestVersion + 1}` : "Write"}
+            submitLabel={kv.versioned ? `Save as version ${base.latestVersion + 1}` : "Save changes"}
             onCancel={() => setPreview(null)}
             cancelLabel="Back"
           />
@@ -102,7 +102,7 @@ export function SecretEditor({ kv, name, secret, rotateKey, onDone, onCancel }: 
             ...(base.data
               ? [
                   {
-                    label: "Look at the changes",
+                    label: "Review changes",
                     icon: GitCompareArrows,
                     action: async () => setPreview(currentData()),
                   },
@@ -133,15 +133,13 @@ export function SecretEditor({ kv, name, secret, rotateKey, onDone, onCancel }: 
             <Field label="JSON" multiline size={14} value={json} onValueChange={setJson} />
           )}
           {secret.writeOnly && !secret.may.create ? (
-            <p class="quiet">This replaces all values that the secret has now.</p>
+            <p class="quiet">Saving replaces all current values of this secret.</p>
           ) : secret.writeOnly && secret.may.replace ? (
-            <Checkbox
-              label="Replace the secret that has this name, if there is one"
-              checked={replace}
-              onChange={setReplace}
-            />
+            <Checkbox label="Overwrite the secret if it already exists" checked={replace} onChange={setReplace} />
           ) : secret.writeOnly ? (
-            <p class="quiet">You may not replace a secret. If there is one with this name, take another name.</p>
+            <p class="quiet">
+              You do not have permission to overwrite secrets. If this name is already in use, choose a different one.
+            </p>
           ) : null}
           {secret.data && json === null ? (
             <Button

@@ -24,7 +24,7 @@ export function FavouriteButton({ path, bare, onChanged }: Props): JSX.Element |
   };
   return (
     <Button
-      label={isFavourite ? `Remove ${name} from your favourites` : `Add ${name} to your favourites`}
+      label={isFavourite ? `Remove ${name} from favourites` : `Add ${name} to favourites`}
       icon={Star}
       iconOnly
       kind={bare ? "bare" : undefined}

@@ -94,7 +94,7 @@ export function FolderPane({ kv, folder, current, reloadCount, onChanged }: Prop
         ) : null}
         {names?.some(isSecretName) && may?.remove ? (
           <Button
-            label={selected ? "Stop choosing" : "Choose several"}
+            label={selected ? "Cancel selection" : "Select multiple"}
             icon={selected ? X : ListChecks}
             iconOnly
             kind="bare"
@@ -136,7 +136,7 @@ export function FolderPane({ kv, folder, current, reloadCount, onChanged }: Prop
                 }
               />
               {listError ? (
-                <Collapsible label="Open another one by its name">
+                <Collapsible label="Open a secret by name">
                   <SecretNameForm locations={[{ kv, folder }]} submitLabel="Open" />
                 </Collapsible>
               ) : null}
@@ -145,9 +145,9 @@ export function FolderPane({ kv, folder, current, reloadCount, onChanged }: Prop
             <>
               <p>
                 {may.read
-                  ? "You may open the secrets here, but not see a list of them. Type the name of one."
+                  ? "You can read secrets here, but not list them. Enter the name of a secret to open it."
                   : may.create
-                    ? "You may store secrets here, but not see them. Type the name of a new one."
+                    ? "You can create secrets here, but not read them. Enter a name for the new secret."
                     : CANNOT_LIST_MESSAGE}
               </p>
               <SecretNameForm locations={[{ kv, folder }]} submitLabel="Open" />
@@ -213,7 +213,7 @@ function FolderEntries({ kv, folder, names, current, selected, onSelect }: Folde
             {isFolder ? null : selected ? (
               <input
                 type="checkbox"
-                aria-label={`Choose ${name}`}
+                aria-label={`Select ${name}`}
                 checked={selected.includes(name)}
                 onChange={(event) => onSelect(name, event.currentTarget.checked)}
               />

@@ -20,7 +20,7 @@ export function MissingSecret({ kv, name, secret: { version, restorableUntil, ma
       <EmptyState
         icon={KeyRound}
         title="This secret was deleted"
-        text={`Until ${formatDateTime(restorableUntil)}, it can be restored with all its versions.`}
+        text={`It can be restored with all its versions until ${formatDateTime(restorableUntil)}.`}
       >
         {may.restore ? (
           <Form submitLabel="Restore" action={() => restoreDeletedSecret(kv, name).then(onRestored)} />
@@ -33,7 +33,7 @@ export function MissingSecret({ kv, name, secret: { version, restorableUntil, ma
       <EmptyState
         icon={KeyRound}
         title="This secret does not exist"
-        text="Somebody may have deleted it, or given it another name. Search for it, or ask who has told you about it."
+        text="It may have been deleted or renamed. Search for it, or ask the person who sent you the link."
       />
     );
   }
@@ -41,9 +41,7 @@ export function MissingSecret({ kv, name, secret: { version, restorableUntil, ma
     <EmptyState
       icon={KeyRound}
       title={`Version ${version} was deleted`}
-      text={
-        may.undelete ? undefined : "If you need it, ask whoever manages this server: it may be possible to restore it."
-      }
+      text={may.undelete ? undefined : "An administrator may be able to restore it."}
     />
   );
 }

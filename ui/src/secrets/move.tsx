@@ -97,10 +97,10 @@ function MoveForm({ path, suggested, mayMove, onChanged, onClose }: MoveFormProp
         autofocus
         value={input}
         onValueChange={setInput}
-        hint="It begins with the name of a mount. All versions and notes come along."
+        hint="Start the path with the name of a mount. All versions and notes are included."
       />
       {mayMove ? null : (
-        <p class="quiet">You may not move or rename it: for that, you would need the right to delete it.</p>
+        <p class="quiet">You cannot move or rename this item, because you do not have permission to delete it.</p>
       )}
     </Form>
   );

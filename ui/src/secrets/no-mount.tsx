@@ -25,8 +25,8 @@ export function NoAccess(): JSX.Element {
   return (
     <EmptyState
       icon={KeyRound}
-      title="There is nothing here that you may see"
-      text="If you miss something, ask whoever manages this server. They can let you see it, on your page under People. Then it appears here."
+      title="You do not have access to any secrets"
+      text="Ask an administrator for access. They can grant it on your page under Users, and the secrets will then appear here."
     >
       <OtherNamespaceButtons />
     </EmptyState>
@@ -48,10 +48,10 @@ export function NoKvMount(): JSX.Element | null {
   return (
     <EmptyState
       icon={KeyRound}
-      title="There is no place for secrets yet"
-      text="They are kept in an engine of the type kv, with their earlier versions."
+      title="No KV secrets engine is enabled"
+      text="A KV secrets engine stores your secrets and their previous versions."
     >
-      <Form submitLabel="Create one" action={create} />
+      <Form submitLabel="Enable KV secrets engine" action={create} />
       <OtherNamespaceButtons />
     </EmptyState>
   );

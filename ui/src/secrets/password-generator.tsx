@@ -24,11 +24,11 @@ export function PasswordGeneratorDialog({ name, onAccept, onClose }: Props): JSX
     setText(generatePassword(next));
   };
   return (
-    <Dialog title={name ? `New value for ${name}` : "New value"} onClose={onClose}>
-      <Form submitLabel="Use this" action={async () => onAccept(text)} onCancel={onClose}>
+    <Dialog title={name ? `Generate a new value for ${name}` : "New value"} onClose={onClose}>
+      <Form submitLabel="Use this value" action={async () => onAccept(text)} onCancel={onClose}>
         <div class="suggestion">
           <output>{text}</output>
-          <Button label="Another one" icon={RefreshCw} iconOnly kind="bare" onClick={() => regenerate({})} />
+          <Button label="Regenerate" icon={RefreshCw} iconOnly kind="bare" onClick={() => regenerate({})} />
         </div>
         <Field
           label={`Length: ${options.length}`}
@@ -38,7 +38,7 @@ export function PasswordGeneratorDialog({ name, onAccept, onClose }: Props): JSX
           value={options.length}
           onValueChange={(length) => regenerate({ length: Number(length) })}
         />
-        <Checkbox label="With symbols" checked={options.symbols} onChange={(symbols) => regenerate({ symbols })} />
+        <Checkbox label="Include symbols" checked={options.symbols} onChange={(symbols) => regenerate({ symbols })} />
       </Form>
     </Dialog>
   );

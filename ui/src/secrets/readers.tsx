@@ -30,9 +30,9 @@ export function SecretReaders({ path }: { path: string }): JSX.Element | null {
       {may?.(WHO_CAN_PATH, "read", "sudo") ? (
         <OnDemandTable
           title="Who can read this?"
-          submitLabel="Look at the policies"
-          headers={["Who", "What", "Policies and grants"]}
-          emptyText="Nobody but root tokens."
+          submitLabel="Check policies"
+          headers={["Name", "Type", "Policies and grants"]}
+          emptyText="Only root tokens can read this secret."
           load={async () =>
             (await fetchForSecret<{ holders: Holder[] }>(WHO_CAN_PATH)).holders.map((holder) => [
               holder.kind === "token" ? <code>{holder.name}</code> : holder.name,
@@ -46,8 +46,8 @@ export function SecretReaders({ path }: { path: string }): JSX.Element | null {
         <OnDemandTable
           title="Who has read this?"
           submitLabel="Search the audit log"
-          headers={["Who", "Last read", "From"]}
-          emptyText="The audit log shows nobody."
+          headers={["User", "Last read", "Client address"]}
+          emptyText="The audit log contains no reads of this secret."
           load={async () =>
             (await fetchForSecret<{ readers: Reader[] }>(READERS_PATH)).readers.map((reader) => [
               reader.identity,

@@ -145,11 +145,11 @@ function SearchResults({
   return (
     <>
       <p class="quiet count" role="status">
-        {hits.length < MAX_SEARCH_RESULTS ? count : `The first ${count}`}
-        {error || (byName.isComplete && byData.isComplete) ? "" : ", looking for more…"}
+        {hits.length < MAX_SEARCH_RESULTS ? count : `First ${count}`}
+        {error || (byName.isComplete && byData.isComplete) ? "" : ", searching for more…"}
       </p>
       <ErrorMessage error={error} />
-      <VirtualList label="Secrets that were found" items={hits}>
+      <VirtualList label="Search results" items={hits}>
         {({ path, notes, data }, attributes) => {
           const name = path.split("/").pop() ?? "";
           const matchingFields = Object.entries({ ...notes, ...data })

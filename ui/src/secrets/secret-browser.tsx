@@ -22,7 +22,7 @@ export function SecretBrowser({ path }: { path: string }): JSX.Element {
   const mount = useQuery(async () => {
     const resolved = await nullOnClientError(fetchMountForPath(folderPath));
     if (!resolved) await endSessionIfTokenInvalid();
-    if (!resolved) throw new Error("There is no such mount, or you may not use it.");
+    if (!resolved) throw new Error("This mount does not exist, or you do not have permission to use it.");
     return { kv: toKvMount(resolved), folderPath };
   }, [folderPath]);
   const isStale = mount.value && mount.value.folderPath !== folderPath; // the mount of the new path is still loading
@@ -50,8 +50,8 @@ export function SecretBrowser({ path }: { path: string }): JSX.Element {
               ) : (
                 <EmptyState
                   icon={KeyRound}
-                  title="Choose a secret"
-                  text="Its values and earlier versions appear here."
+                  title="Select a secret"
+                  text="Its values and previous versions will appear here."
                 />
               )}
             </div>

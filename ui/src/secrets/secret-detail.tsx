@@ -29,7 +29,7 @@ interface Props {
 
 function describeVersion({ versions, version, latestVersion }: StoredSecret): string {
   const time = versions[version]?.created_time;
-  const newerNote = version < latestVersion ? `, the newest is ${latestVersion}` : "";
+  const newerNote = version < latestVersion ? ` (the latest is ${latestVersion})` : "";
   return time ? `Version ${version}, ${formatTimeAgo(time)}${newerNote}` : "";
 }
 
@@ -75,13 +75,13 @@ export function SecretDetail({ kv, name, onChanged }: Props): JSX.Element {
                   description={
                     secret.writeOnly
                       ? secret.may.create
-                        ? "You may write this secret, but not read it: once it is saved, you do not see it again."
-                        : "You may replace this secret if there is one with this name, but not read it."
+                        ? "You can write this secret, but not read it. After you save it, you will not be able to view it."
+                        : "You can overwrite this secret if it exists, but you cannot read it."
                       : !secret.latestVersion
-                        ? "There is no secret with this name yet: you can create it here."
+                        ? "This secret does not exist yet. You can create it here."
                         : mayMove
                           ? undefined
-                          : "You may change its values, but not its name."
+                          : "You can edit the values of this secret, but you cannot rename it."
                   }
                 />
                 <SecretEditor
@@ -105,7 +105,7 @@ export function SecretDetail({ kv, name, onChanged }: Props): JSX.Element {
                     class="button icon-only"
                     href={routeHref("share", kv.path + name)}
                     aria-label={`Share ${title}`}
-                    title="Share with a link that works once"
+                    title={`Share ${title}`}
                   >
                     <Share2 />
                   </a>
@@ -124,7 +124,7 @@ export function SecretDetail({ kv, name, onChanged }: Props): JSX.Element {
                 ) : null}
                 {mayEdit ? (
                   <Button
-                    label={secret.data ? "Edit" : secret.latestVersion ? "Write a new version" : "Write a new one"}
+                    label={secret.data ? "Edit" : secret.latestVersion ? "Create new version" : "Create new secret"}
                     icon={Pencil}
                     kind="main"
                     onClick={() => setEditing("")}
@@ -143,7 +143,9 @@ export function SecretDetail({ kv, name, onChanged }: Props): JSX.Element {
                 <MissingSecret kv={kv} name={name} secret={secret} onRestored={refresh} />
               )}
               {secret.hasLossyNumbers ? (
-                <p class="quiet">This secret contains a number that browsers round. Edit it on the command line.</p>
+                <p class="quiet">
+                  This secret contains a number that your browser would round. Use the CLI to edit it.
+                </p>
               ) : null}
               <VersionHistory kv={kv} name={name} secret={secret} onSelectVersion={setVersion} onChanged={refresh} />
               {secret.latestVersion ? <SecretReaders path={kv.apiPath("data", name)} /> : null}

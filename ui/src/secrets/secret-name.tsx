@@ -26,7 +26,7 @@ export function SecretNameForm({ locations, submitLabel, onClose }: Props): JSX.
     <Form action={open} submitLabel={submitLabel} onCancel={onClose}>
       {locations.length > 1 ? (
         <Select
-          label="Where"
+          label="Location"
           value={selectedIndex}
           options={locations.map((location, index) => [String(index), formatLocation(location)])}
           onValueChange={setSelectedIndex}
@@ -38,7 +38,7 @@ export function SecretNameForm({ locations, submitLabel, onClose }: Props): JSX.
         autofocus={Boolean(onClose)}
         value={name}
         onValueChange={setName}
-        hint="With folders if you like, such as shop/database."
+        hint="The name can include folders, such as shop/database."
       />
     </Form>
   );

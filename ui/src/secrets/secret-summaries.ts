@@ -29,7 +29,7 @@ const isLatestDeleted = ({ current_version: newest = 0, versions }: SecretMetada
 function summarize({ current_version: version, updated_time: time, custom_metadata: notes }: SecretMetadata): string {
   const secondsLeft = secondsUntil(notes?.[EXPIRES_KEY] ?? "");
   if (secondsLeft < EXPIRY_WARNING_SECONDS)
-    return secondsLeft > 0 ? `Expires in ${formatDuration(secondsLeft)}` : "Has expired";
+    return secondsLeft > 0 ? `Expires in ${formatDuration(secondsLeft)}` : "Expired";
   return version && time ? `Changed ${formatTimeAgo(time)}, version ${version}` : "";
 }
 

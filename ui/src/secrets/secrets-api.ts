@@ -176,7 +176,9 @@ export async function writeSecretWithoutReading(
   if (!may.create) {
     await post(kv.encodedApiPath("data", name), kv.versioned ? { data } : data).catch((error) => {
       throw hasStatus(error, 403)
-        ? new Error(`You may only replace secrets that exist, and there is none called ${title}. Is the name right?`)
+        ? new Error(
+            `There is no secret named ${title}, and you only have permission to overwrite existing secrets. Check the name.`,
+          )
         : error;
     });
     return null;
@@ -184,7 +186,9 @@ export async function writeSecretWithoutReading(
   if (!kv.versioned) {
     // KV v1 has no check-and-set, and an overwritten secret cannot be restored.
     if (!replace && may.replace)
-      throw new Error(`There may be a secret called ${title} already. Allow to replace it, or take another name.`);
+      throw new Error(
+        `A secret named ${title} may already exist. Select the option to overwrite it, or choose a different name.`,
+      );
     await post(kv.encodedApiPath("data", name), data);
     return null;
   }
@@ -193,7 +197,9 @@ export async function writeSecretWithoutReading(
     return null;
   } catch (error) {
     if (!hasStatus(error, 400) || !/did not match/.test((error as Error).message)) throw error;
-    throw new Error(`There is a secret called ${title} already. Allow to replace it, or take another name.`);
+    throw new Error(
+      `A secret named ${title} already exists. Select the option to overwrite it, or choose a different name.`,
+    );
   }
 }
 

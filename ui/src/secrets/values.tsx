@@ -38,13 +38,20 @@ export function SecretValues({ data, notes, command, onRotate }: Props): JSX.Ele
         alwaysVisible={alwaysVisible}
       >
         {alwaysVisible && isHttpUrl(value) ? (
-          <a class="button bare icon-only" href={value} target="_blank" rel="noreferrer" aria-label={`Open ${name}`}>
+          <a
+            class="button bare icon-only"
+            href={value}
+            target="_blank"
+            rel="noreferrer"
+            aria-label={`Open ${name}`}
+            title={`Open ${name}`}
+          >
             <ExternalLink />
           </a>
         ) : null}
         {onRotate && !alwaysVisible ? (
           <Button
-            label={`New value for ${name}`}
+            label={`Generate a new value for ${name}`}
             icon={RefreshCw}
             iconOnly
             kind="bare"
@@ -77,7 +84,7 @@ export function SecretValues({ data, notes, command, onRotate }: Props): JSX.Ele
           ))}
         </dl>
       )}
-      {values.length ? null : <p class="quiet">There are no values in it.</p>}
+      {values.length ? null : <p class="quiet">This secret has no values.</p>}
       <footer class="buttons">
         {showJson ? (
           <Button label="Copy JSON" icon={Copy} kind="bare" onClick={() => void copyToClipboard(text, "the JSON")} />

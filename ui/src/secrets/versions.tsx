@@ -68,7 +68,7 @@ export function VersionHistory({ kv, name, secret, onSelectVersion, onChanged }:
               <ConfirmButton
                 label={`Destroy version ${number}`}
                 icon={Trash2}
-                question={`Destroy version ${number}? Nobody can restore it.`}
+                question={`Destroy version ${number}? This cannot be undone.`}
                 action={versionAction("destroy", number)}
               />
             ) : null}

@@ -32,15 +32,15 @@ export function ShareLinkForm({ getContent, onCreated, children }: Props): JSX.E
   };
   if (link) {
     return (
-      <OneTimeLinkDetails link={link} effectText="sees the secret">
+      <OneTimeLinkDetails link={link} effectText="can view the secret">
         <Button label="Share something else" onClick={() => setLink(null)} />
       </OneTimeLinkDetails>
     );
   }
   return (
-    <Form submitLabel="Create the link" action={create}>
+    <Form submitLabel="Create link" action={create}>
       {children}
-      <Select label="The link ends after" value={lifetime} options={LIFETIMES} onValueChange={setLifetime} />
+      <Select label="Link expires after" value={lifetime} options={LIFETIMES} onValueChange={setLifetime} />
     </Form>
   );
 }

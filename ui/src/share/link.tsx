@@ -57,14 +57,14 @@ export function OneTimeLinkDetails({
   const state = stateQuery.value ?? "unopened";
   const [stateLabel, kind] = STATE_BADGES[state];
   const revoke = async (): Promise<void> => {
-    showToast((await operations.revoke(link)) ? "The link does not work any more." : "The link was opened before.");
+    showToast((await operations.revoke(link)) ? "Link revoked." : "The link had already been opened.");
     stateQuery.reload();
   };
   return (
     <>
       <p>
-        Send this link to one person. <strong>It works once</strong>, until{" "}
-        {formatDateTime(new Date(link.expiresAt * 1000))}. Whoever opens it first {effectText}.
+        Send this link to one person. <strong>It works only once</strong> and expires on{" "}
+        {formatDateTime(new Date(link.expiresAt * 1000))}. The first person to open it {effectText}.
       </p>
       <Field
         label="Link"
@@ -75,7 +75,7 @@ export function OneTimeLinkDetails({
       />
       <LoopbackWarning origin={origin} />
       <div class="buttons">
-        <Button label="Copy the link" icon={Copy} kind="main" onClick={() => void copyToClipboard(url, "the link")} />
+        <Button label="Copy link" icon={Copy} kind="main" onClick={() => void copyToClipboard(url, "the link")} />
         {navigator.share ? (
           <Button
             label="Send"
@@ -84,15 +84,15 @@ export function OneTimeLinkDetails({
           />
         ) : null}
       </div>
-      <Collapsible label="Show it as a QR code">
+      <Collapsible label="Show QR code">
         <QrCode text={url} label="QR code of the link" />
       </Collapsible>
       <p role="status">
-        This link is <Badge kind={kind}>{stateLabel}</Badge>
+        Link status: <Badge kind={kind}>{stateLabel}</Badge>
       </p>
       <div class="buttons">
         {state === "unopened" ? (
-          <Button label="Withdraw the link" kind="danger" onClick={() => void revoke().catch(showErrorToast)} />
+          <Button label="Revoke link" kind="danger" onClick={() => void revoke().catch(showErrorToast)} />
         ) : null}
         {children}
       </div>

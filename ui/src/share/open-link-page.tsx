@@ -34,24 +34,23 @@ export function OpenLinkPage({ path }: { path: string }): JSX.Element {
           {(linkState) =>
             linkState === "unopened" ? (
               <>
-                <PageTitle text="Somebody shares a secret with you" />
-                <p>You can open it only once. Have a place ready where you can keep it.</p>
-                <Form submitLabel="Open it" action={reveal} />
+                <PageTitle text="Someone has shared a secret with you" />
+                <p>You can view this secret only once. Be ready to save it somewhere safe.</p>
+                <Form submitLabel="View secret" action={reveal} />
               </>
             ) : linkState === "opened" ? (
               <>
-                <PageTitle text="This link was opened already" />
+                <PageTitle text="This link has already been used" />
                 <p>
-                  Each link works once. <strong>If it was not you, tell the sender at once</strong>: somebody else has
-                  seen the secret, so it has to be changed.
+                  Each link works only once. <strong>If you did not open it, tell the sender immediately.</strong>{" "}
+                  Someone else may have seen the secret, so it should be changed.
                 </p>
               </>
             ) : (
               <>
                 <PageTitle text="This link has expired" />
                 <p>
-                  It ended at {formatDateTime(new Date(link.expiresAt * 1000))}. Nobody can open it any more. Ask the
-                  sender for a new one.
+                  The link expired on {formatDateTime(new Date(link.expiresAt * 1000))}. Ask the sender for a new one.
                 </p>
               </>
             )
@@ -63,11 +62,11 @@ export function OpenLinkPage({ path }: { path: string }): JSX.Element {
 }
 
 function RevealedSecret({ values }: { values: Data }): JSX.Element {
-  useUnsavedChangesWarning(true, "Have you kept the secret? It is gone when you leave."); // phones reload pages readily
+  useUnsavedChangesWarning(true, "Have you saved the secret? You cannot view it again after you leave."); // phones reload pages readily
   return (
     <>
       <PageTitle text="Your secret" />
-      <p>Keep it now: it is gone when you leave this page.</p>
+      <p>Save the secret now. You cannot view it again after you leave this page.</p>
       <DescriptionList
         items={sortedEntries(values).map(([name, value]) => [
           name,

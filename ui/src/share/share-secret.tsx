@@ -25,14 +25,17 @@ export function ShareSecretPage({ path }: { path: string }): JSX.Element {
   return (
     <>
       <Breadcrumbs links={[[routeHref("secrets", path), path]]} />
-      <PageTitle text={`Share ${name}`} description="Somebody without an account can see it once." />
+      <PageTitle
+        text={`Share ${name}`}
+        description="The recipient can view the secret once and does not need an account."
+      />
       <QueryResult query={query}>
         {(data) => (
-          <Card title="A link that works once">
+          <Card title="One-time link">
             <ShareLinkForm
               getContent={() => {
                 const included = Object.entries(data).filter(([key]) => !excludedKeys.includes(key));
-                if (!included.length) throw new Error("Choose at least one value.");
+                if (!included.length) throw new Error("Select at least one value.");
                 return Object.fromEntries(included);
               }}
             >

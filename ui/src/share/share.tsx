@@ -10,7 +10,7 @@ export function ShareTextPage(): JSX.Element {
   const [text, setText] = useState("");
   return (
     <>
-      <PageTitle text="Share" description="Send a password or a note with a link that works only once." />
+      <PageTitle text="Share" description="Send a password or a note with a one-time link." />
       <Card title="What do you want to share?">
         <ShareLinkForm getContent={() => ({ secret: text })} onCreated={() => setText("")}>
           <Field label="Secret" multiline required value={text} onValueChange={setText} />

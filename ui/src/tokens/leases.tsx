@@ -40,10 +40,10 @@ export function LeaseRow({
             <small class="quiet">
               {lease.expire_time ? (
                 <>
-                  ends <RelativeTime time={lease.expire_time} />
+                  expires <RelativeTime time={lease.expire_time} />
                 </>
               ) : (
-                "no end"
+                "never expires"
               )}
             </small>
             {lease.renewable && may(RENEW_PATH, "update") ? (
@@ -52,7 +52,7 @@ export function LeaseRow({
             {may(REVOKE_PATH, "update") ? (
               <ConfirmButton
                 label="Revoke"
-                question="Revoke this lease? What belongs to it stops working."
+                question="Revoke this lease? Its credentials will stop working."
                 action={() => post(REVOKE_PATH, { lease_id: id }).then(onChanged)}
               />
             ) : null}
@@ -83,7 +83,9 @@ export function LeaseBrowser(): JSX.Element {
             <button onClick={() => setFolder(parent)}>Back</button> <code>{folder}</code>
           </>
         ) : (
-          <span class="quiet">What programs have got for a limited time, such as database passwords.</span>
+          <span class="quiet">
+            Leases track dynamic secrets, such as database credentials, that are valid for a limited time.
+          </span>
         )}
       </p>
       <TruncationNotice total={query.value?.names.length ?? 0} />

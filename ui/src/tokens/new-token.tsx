@@ -19,7 +19,7 @@ const CREATE_ORPHAN_PATH = "auth/token/create-orphan";
 /** Renders a button that creates a token for an application, as an orphan if permitted. */
 export function NewTokenButton({ onCreated }: { onCreated: () => void }): JSX.Element {
   return (
-    <DialogButton label="New token" heading="New token for a program" icon={Plus} kind="main">
+    <DialogButton label="New token" heading="New token for an application" icon={Plus} kind="main">
       {(close) => <NewTokenForm onClose={close} onCreated={onCreated} />}
     </DialogButton>
   );
@@ -31,7 +31,7 @@ function NewTokenForm({ onClose, onCreated }: { onClose: () => void; onCreated: 
   const [policies, setPolicies] = useState("");
   const [ttl, setTtl] = useState("");
   const [token, setToken] = useState("");
-  useUnsavedChangesWarning(Boolean(token), "Close this? The token is not shown again.");
+  useUnsavedChangesWarning(Boolean(token), "Close this dialog? The token will not be shown again.");
   const canCreateOrphan = useQuery(
     async () => (await fetchCapabilities(CREATE_ORPHAN_PATH))(CREATE_ORPHAN_PATH, "update"),
     [],
@@ -48,7 +48,7 @@ function NewTokenForm({ onClose, onCreated }: { onClose: () => void; onCreated: 
   if (token) {
     return (
       <div role="status">
-        <p>Copy the token now. It is not shown again.</p>
+        <p>Copy the token now. It will not be shown again.</p>
         <div class="suggestion">
           <MaskedValue value={token} label="token" />
         </div>
@@ -67,7 +67,7 @@ function NewTokenForm({ onClose, onCreated }: { onClose: () => void; onCreated: 
         placeholder="32 days"
         value={ttl}
         onValueChange={setTtl}
-        hint={`Such as 8h or 90d. The program can renew its token.${canCreateOrphan === false ? " It ends when you log out." : ""}`}
+        hint={`For example, 8h or 90d. The application can renew the token.${canCreateOrphan === false ? " The token is revoked when you log out." : ""}`}
       />
     </Form>
   );

@@ -43,14 +43,14 @@ export function TokenList({ reloadCount }: { reloadCount: number }): JSX.Element
                   key={token.accessor}
                   icon={Ticket}
                   name={token.display_name}
-                  subtitle={`Policies ${formatPolicies(token)}. Accessor ${token.accessor}`}
+                  subtitle={`Policies: ${formatPolicies(token)}. Accessor: ${token.accessor}`}
                 >
-                  <Badge>{token.expire_time ? <RelativeTime time={token.expire_time} /> : "no end"}</Badge>
+                  <Badge>{token.expire_time ? <RelativeTime time={token.expire_time} /> : "never expires"}</Badge>
                   {mayRevoke ? (
                     <ConfirmButton
                       label="Revoke"
                       icon={Trash2}
-                      question={`Revoke the token of ${token.display_name}, and all that it has created?`}
+                      question={`Revoke the token of ${token.display_name}, including its child tokens and leases?`}
                       action={() => revoke(token.accessor)}
                     />
                   ) : null}

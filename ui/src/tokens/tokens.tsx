@@ -17,7 +17,10 @@ export function TokensPage(): JSX.Element {
   const may = useQuery(() => fetchCapabilities(CREATE_PATH, ACCESSORS_PATH, LEASES_PATH), []);
   return (
     <>
-      <PageTitle text="Tokens and leases" description="With a token, a program can use this server for a limited time.">
+      <PageTitle
+        text="Tokens and leases"
+        description="A token gives a user or an application access to this server for a limited time."
+      >
         {may.value?.(CREATE_PATH, "update") ? (
           <NewTokenButton onCreated={() => setReloadCount(reloadCount + 1)} />
         ) : null}

@@ -9,6 +9,6 @@ export function fromBase64(text: string): string {
   try {
     return new TextDecoder("utf-8", { fatal: true }).decode(bytes);
   } catch {
-    throw new Error("What was encrypted is not text. Decrypt it on the command line.");
+    throw new Error("The decrypted data is not text. Use the CLI to decrypt it.");
   }
 }

@@ -28,10 +28,10 @@ export function EncryptDecryptForms({ path, mayEncrypt, mayDecrypt }: Props): JS
   return (
     <div class="sides">
       <Form submitLabel="Encrypt" action={encrypt} hideSubmit={!mayEncrypt}>
-        <Field label="Text" multiline size={6} value={plaintext} onValueChange={setPlaintext} />
+        <Field label="Plaintext" multiline size={6} value={plaintext} onValueChange={setPlaintext} />
       </Form>
       <Form submitLabel="Decrypt" action={decrypt} hideSubmit={!mayDecrypt}>
-        <Field label="Encrypted text" multiline size={6} value={ciphertext} onValueChange={setCiphertext} />
+        <Field label="Ciphertext" multiline size={6} value={ciphertext} onValueChange={setCiphertext} />
       </Form>
     </div>
   );

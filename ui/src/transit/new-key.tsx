@@ -37,9 +37,9 @@ export function NewKeyButton({ mount, onCreated }: { mount: string; onCreated: (
             autofocus
             value={name}
             onValueChange={setName}
-            hint="Letters, digits, dots and hyphens."
+            hint="Use letters, digits, dots and hyphens."
           />
-          <Select label="For" value={type} options={KEY_TYPES} onValueChange={setType} />
+          <Select label="Key type" value={type} options={KEY_TYPES} onValueChange={setType} />
         </Form>
       )}
     </DialogButton>

@@ -44,7 +44,7 @@ export function SignVerifyForms({ path, kind, mayCreate, mayVerify }: Props): JS
       <Form submitLabel="Verify" action={verify} hideSubmit={!mayVerify}>
         <Field label={label} multiline size={6} value={proof} onValueChange={setProof} />
         <p role="status">
-          {valid === null ? "" : valid ? <strong class="good">Valid</strong> : <strong class="bad">Not valid</strong>}
+          {valid === null ? "" : valid ? <strong class="good">Valid</strong> : <strong class="bad">Invalid</strong>}
         </p>
       </Form>
     </div>

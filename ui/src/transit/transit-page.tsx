@@ -26,7 +26,10 @@ export function TransitPage(): JSX.Element {
   }, []);
   return (
     <>
-      <PageTitle text="Encryption" description="Keys that never leave this server. Try out what they do.">
+      <PageTitle
+        text="Encryption"
+        description="Encrypt, decrypt and sign data with transit keys, which stay on the server."
+      >
         {query.value?.paths.map((path) => (
           <NewKeyButton key={path} mount={path} onCreated={query.reload} />
         ))}
@@ -47,7 +50,7 @@ export function TransitPage(): JSX.Element {
                   <TransitKeyCard key={mount + name} mount={mount} name={name} />
                 </>
               ) : (
-                <EmptyState icon={LockKeyhole} title="There are no keys that you may see" />
+                <EmptyState icon={LockKeyhole} title="No transit keys are available to you" />
               )}
             </>
           );

@@ -36,7 +36,7 @@ beforeEach(() => {
   );
 });
 
-test("roles and sets are found with what can be done with them", async () => {
+test("discovers roles and sets with their actions", async () => {
   const { configs, actions, collections } = await fetchEngineSchema("ldap/");
   expect(configs.map(({ label }) => label)).toEqual(["Connection"]);
   expect(actions.map(({ label }) => label)).toEqual(["Rotate root"]);

@@ -7,7 +7,7 @@ afterEach(() => vi.unstubAllGlobals());
 
 const home = new KvMount("home/", true);
 
-test("a path is what people type, and means a secret if there is one", async () => {
+test("resolves typed input to a secret if one exists, and otherwise to a folder", async () => {
   vi.stubGlobal("fetch", async (path: string) => {
     const keys = path.startsWith("/v1/home/metadata/family/?") ? ["wifi", "bank", "bank/"] : [];
     return new Response(JSON.stringify({ request_id: "", data: { keys } }));

@@ -13,7 +13,7 @@ function fromTable(content: Uint8Array): ImportItem[] {
   return tableToItems(table, guessColumnKinds(table)).items;
 }
 
-test("Bitwarden's JSON keeps folders, fields, addresses and codes", () => {
+test("imports Bitwarden JSON with folders, fields, URLs and TOTP keys", () => {
   expect(parseAsExport(bytes(JSON.stringify(BITWARDEN))).items).toEqual([
     {
       folders: ["Home", "Network"],
@@ -36,7 +36,7 @@ test("Bitwarden's JSON keeps folders, fields, addresses and codes", () => {
   ]);
 });
 
-test("an organization's export has collections instead of folders", () => {
+test("imports an organization's collections as folders", () => {
   const [router] = BITWARDEN.items;
   const organization = {
     encrypted: false,
@@ -46,10 +46,10 @@ test("an organization's export has collections instead of folders", () => {
   expect(parseAsExport(bytes(JSON.stringify(organization))).items[0]?.folders).toEqual(["Office"]);
 });
 
-test("KeePass's XML is read without old versions and the recycle bin", () => {
+test("imports KeePass XML without the history and the recycle bin", () => {
   expect(parseAsExport(bytes(KEEPASS))).toEqual({
     product: "KeePass",
-    skippedParts: [{ name: "NAS: key.pem", reason: "Attached files" }],
+    skippedParts: [{ name: "NAS: key.pem", reason: "Attachments" }],
     skipped: [{ name: "Gone", reason: "Deleted before the export" }],
     items: [
       {
@@ -68,10 +68,10 @@ test("KeePass's XML is read without old versions and the recycle bin", () => {
   });
 });
 
-test("1Password's archive is read without old passwords", () => {
+test("imports a 1Password archive without the password history", () => {
   expect(parseAsExport(onePux())).toEqual({
     product: "1Password",
-    skippedParts: [{ name: "photo.png", reason: "Attached files" }],
+    skippedParts: [{ name: "photo.png", reason: "Attachments" }],
     skipped: [{ name: "Gone", reason: "Deleted before the export" }],
     items: [
       {
@@ -121,7 +121,7 @@ test.each([
     [""],
     { username: "ann", password: "secret", url: "https://Shop" },
   ],
-])("the table of %s is recognized", (_, text, folders, values) => {
+])("recognizes %s CSV", (_, text, folders, values) => {
   const [item] = fromTable(bytes(text));
   expect(item?.name.toLowerCase()).toBe("shop");
   expect(item?.folders).toEqual(folders);
@@ -137,7 +137,7 @@ test.each([
   ["in UTF-16 without a mark", utf16(GERMAN, true, false)],
   ["as Windows saves it", Uint8Array.from([...GERMAN].map((letter) => letter.charCodeAt(0)))],
   ["with Excel's line about the separator", bytes(`sep=;\r\n${GERMAN}`)],
-])("a table is read %s", (_, content) => {
+])("parses CSV %s", (_, content) => {
   expect(fromTable(content)).toEqual([
     { folders: [""], name: "Müller", values: { password: "geheim", notes: "eins\r\nzwei; drei" } },
   ]);
@@ -145,35 +145,35 @@ test.each([
 
 test.each([
   [
-    "an encrypted export of Bitwarden",
+    "an encrypted Bitwarden export",
     bytes('{"encrypted":true,"passwordProtected":true,"data":"2.x"}'),
     /without a password/,
   ],
   ["a KeePass database", Uint8Array.from([3, 0xd9, 0xa2, 0x9a, 0x67, 0xfb]), /KeePass XML/],
   ["another archive", Uint8Array.from([0x50, 0x4b, 3, 4, 0, 0, 0, 0]), /archive/],
-  ["half of a JSON file", bytes('{"items": ['), /damaged/],
+  ["truncated JSON", bytes('{"items": ['), /damaged/],
   ["another JSON file", bytes('{"a": 1}'), /Bitwarden/],
   ["another XML file", bytes("<html></html>"), /KeePass/],
-  ["half of KeePass's XML", bytes(KEEPASS.slice(0, -200)), /damaged|complete/],
+  ["truncated KeePass XML", bytes(KEEPASS.slice(0, -200)), /damaged|complete/],
   ["KeePass's XML with encrypted passwords", bytes(KEEPASS.replace("ProtectInMemory", "Protected")), /encrypted/],
   ["the XML of KeePass 1.x", bytes("<pwlist><pwentry></pwentry></pwlist>"), /CSV File/],
-  ["an encrypted export of Proton Pass", bytes("-----BEGIN PGP MESSAGE-----\n\nwx4"), /Proton Pass/],
-  ["an archive of Dashlane", zipSync({ "credentials.csv": bytes("a,b") }), /Dashlane/],
-  ["a JSON file of Dashlane", bytes('{"AUTHENTIFIANT": []}'), /Dashlane/],
+  ["an encrypted Proton Pass export", bytes("-----BEGIN PGP MESSAGE-----\n\nwx4"), /Proton Pass/],
+  ["a Dashlane archive", zipSync({ "credentials.csv": bytes("a,b") }), /Dashlane/],
+  ["a Dashlane JSON file", bytes('{"AUTHENTIFIANT": []}'), /Dashlane/],
   ["an Excel workbook", zipSync({ "xl/workbook.xml": bytes("<a/>") }), /spreadsheet/],
   [
-    "an old export of 1Password",
+    "an old 1Password export",
     bytes('{"uuid":"a","title":"Shop"}\n***5642bee8-a5ff-11dc-8314-0800200c9a66***\n'),
     /1PIF/,
   ],
   [
-    "a text of Kaspersky",
+    "a Kaspersky text export",
     bytes("Websites\n\nWebsite name: Shop\nLogin name: \nLogin: ann\nPassword: p\n"),
     /Kaspersky/,
   ],
   ["a file in two encodings", Uint8Array.from([...bytes("name,password\nMüller,"), 0xfc, 10]), /UTF-8/],
-  ["a text", bytes("hello"), /a line for each/],
-  ["an empty file", bytes(""), /a line for each/],
-])("%s is refused with the way to a better one", (_, content, message) => {
+  ["plain text", bytes("hello"), /one line per entry/],
+  ["an empty file", bytes(""), /one line per entry/],
+])("rejects %s with advice on what to export instead", (_, content, message) => {
   expect(() => parseExportFile(content)).toThrow(message);
 });

@@ -5,7 +5,7 @@ const item = (name: string, password: string, ...folders: string[]) => ({ folder
 const paths = (...items: ReturnType<typeof item>[]): string[] =>
   planImport(items, "old/").secrets.map(({ path }) => path);
 
-test("names become parts of paths", () => {
+test("converts names to path segments", () => {
   expect(paths(item("My Bank", "a", "Home", "", " Money "))).toEqual(["old/Home/Money/My Bank"]);
   expect(paths(item("a/b", "a"), item("..", "b"), item(" \n", "c"), item("100%*", "d"))).toEqual([
     "old/a-b",
@@ -15,19 +15,19 @@ test("names become parts of paths", () => {
   ]);
 });
 
-test("different items with the same name are numbered, and equal ones are written once", () => {
+test("numbers different items with the same name and skips duplicates", () => {
   const result = planImport([item("Mail", "a"), item("Mail", "b"), item("Mail", "b"), item("Mail", "c")], "");
   expect(result.secrets.map(({ path, values }) => [path, values.password])).toEqual([
     ["Mail", "a"],
     ["Mail (2)", "b"],
     ["Mail (3)", "c"],
   ]);
-  expect(result.skipped).toEqual([{ name: "Mail (2)", reason: "The same as another entry" }]);
+  expect(result.skipped).toEqual([{ name: "Mail (2)", reason: "Duplicate entries" }]);
 });
 
-test("an entry without content is named as left out", () => {
+test("reports an empty entry as skipped", () => {
   expect(planImport([{ folders: ["Home"], name: "Empty", values: {} }], "")).toEqual({
     secrets: [],
-    skipped: [{ name: "Home/Empty", reason: "Without any content" }],
+    skipped: [{ name: "Home/Empty", reason: "Empty entries" }],
   });
 });

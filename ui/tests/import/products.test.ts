@@ -15,7 +15,7 @@ function fromTable(content: Uint8Array) {
   return tableToItems(table, guessColumnKinds(table));
 }
 
-test("Enpass's JSON keeps folders, and leaves out what is in the trash", () => {
+test("imports Enpass JSON with folders and skips the trash", () => {
   const field = (type: string, label: string, value: string, deleted = 0) => ({ type, label, value, deleted });
   const shop = {
     title: "Shop",
@@ -55,11 +55,11 @@ test("Enpass's JSON keeps folders, and leaves out what is in the trash", () => {
       },
     ],
     skipped: [{ name: "Gone", reason: "Deleted before the export" }],
-    skippedParts: [{ name: "Shop: bill.pdf", reason: "Attached files" }],
+    skippedParts: [{ name: "Shop: bill.pdf", reason: "Attachments" }],
   });
 });
 
-test("Bitwarden's trash and passkeys are named", () => {
+test("reports Bitwarden trash and passkeys as skipped", () => {
   const login = { username: "ann", password: "pw", fido2Credentials: [{}] };
   const result = parseAsJson({
     items: [
@@ -72,14 +72,14 @@ test("Bitwarden's trash and passkeys are named", () => {
   expect(result.skippedParts).toEqual([{ name: "Shop", reason: "Passkeys" }]);
 });
 
-test("Bitwarden's archive with attached files is read", () => {
+test("imports a Bitwarden archive with attachments", () => {
   const data = bytes(JSON.stringify({ items: [{ name: "Shop", login: { password: "pw" } }] }));
   const result = parseExportFile(zipSync({ "data.json": data, "attachments/i1/bill.pdf": bytes("a") })) as ParsedExport;
   expect(result.items[0]?.values).toEqual({ password: "pw" });
-  expect(result.skippedParts).toEqual([{ name: "bill.pdf", reason: "Attached files" }]);
+  expect(result.skippedParts).toEqual([{ name: "bill.pdf", reason: "Attachments" }]);
 });
 
-test("Proton Pass's archive keeps vaults, cards and own fields", () => {
+test("imports a Proton Pass archive with vaults, cards and custom fields", () => {
   const entry = (name: string, content: object, state = 1) => ({
     state,
     data: {
@@ -121,7 +121,7 @@ test("Proton Pass's archive keeps vaults, cards and own fields", () => {
   expect(result.skipped).toEqual([{ name: "Gone", reason: "Deleted before the export" }]);
 });
 
-test("Keeper's JSON keeps folders and own fields", () => {
+test("imports Keeper JSON with folders and custom fields", () => {
   const custom_fields = { "TFC:Keeper": "otpauth://totp/x?secret=AA", "$text:Branch:1": "Main", PIN: "1" };
   const folders = [{ shared_folder: "Team", folder: "Web\\Shops" }];
   const record = {
@@ -149,7 +149,7 @@ test("Keeper's JSON keeps folders and own fields", () => {
   ]);
 });
 
-test("KeePassXC's table leaves out the recycle bin, in any language", () => {
+test("skips the recycle bin in KeePassXC CSV, in any language", () => {
   const head = '"Group","Title","Username","Password","URL","Notes","TOTP","Icon","Last Modified","Created"\n';
   const row = (group: string, title: string) =>
     `"${group}","${title}","ann","a\\b""c"",;","","","","0","2026","2026"\n`;
@@ -160,7 +160,7 @@ test("KeePassXC's table leaves out the recycle bin, in any language", () => {
   });
 });
 
-test("KeePass's references to the passwords of other entries are resolved, or named", () => {
+test("resolves KeePass password references, or reports them as skipped", () => {
   const entry = (uuid: string, title: string, password: string) =>
     `<Entry><UUID>${btoa(uuid)}</UUID><String><Key>Title</Key><Value>${title}</Value></String>` +
     `<String><Key>Password</Key><Value>${password}</Value></String></Entry>`;
@@ -176,13 +176,13 @@ test("KeePass's references to the passwords of other entries are resolved, or na
     ["Shop", "secret"],
     ["Twin", "secret"],
   ]);
-  const reason = "The password refers to an entry that is not found";
+  const reason = "The password refers to an entry that was not found";
   expect(result.skipped).toEqual([{ name: "Lost", reason }]);
   const table = `"Group","Title","Username","Password","URL","Notes"\n"Passwords","Twin","ann","${referenceTo(a)}","",""\n`;
   expect(fromTable(bytes(table))).toEqual({ items: [], skipped: [{ name: "Twin", reason }] });
 });
 
-test("Enpass's table has labels beside the values", () => {
+test("imports Enpass CSV, where each label precedes its value", () => {
   const text =
     '"Shop","Username","ann","*Password","a,""b","Website","https://shop","Website","https://shop/2","One-time code","AA"\n' +
     '"Router","*Password","secret","*PIN","1","in the hall",,,\n"Memo","only a note"\n';
@@ -193,7 +193,7 @@ test("Enpass's table has labels beside the values", () => {
   ]);
 });
 
-test("RoboForm's fields continue after the last heading", () => {
+test("imports RoboForm fields beyond the last header column", () => {
   const text =
     "\uFEFFName,Url,MatchUrl,Login,Pwd,Note,Folder,RfFieldsV2\n" +
     'Shop,https://shop,,$DefaultValue$,"p""w",,/Web,"PIN$,,,txt,1,2","Code$,,,pwd,x"\n';
@@ -204,7 +204,7 @@ test("RoboForm's fields continue after the last heading", () => {
   });
 });
 
-test("NordPass's lists become fields", () => {
+test("converts NordPass lists to fields", () => {
   const text =
     "name,url,additional_urls,username,password,note,cardholdername,cardnumber,cvc,pin,expirydate,zipcode,folder," +
     "full_name,phone_number,email,address1,address2,city,country,state,type,custom_fields\n" +
@@ -216,7 +216,7 @@ test("NordPass's lists become fields", () => {
   });
 });
 
-test("LastPass's way of writing & is put right, unless the user says no", () => {
+test("decodes HTML entities in LastPass exports unless the user opts out", () => {
   const text = "url,username,password,totp,extra,name,grouping,fav\nhttp://sn,,a&amp;b&lt;,,note,Memo,Web\\Shops,0\n";
   const table = parseExportFile(bytes(text)) as CsvTable;
   const values = (escaped: boolean) => tableToItems({ ...table, escaped }, guessColumnKinds(table)).items[0]?.values;
@@ -276,7 +276,7 @@ const VARIANTS: [string, (header: string) => Uint8Array][] = [
   ["with Excel's line about the separator", (header) => bytes(`sep=;\r\n${toCsv(header, ";", "\r\n")}`)],
 ];
 
-test.each(Object.entries(HEADERS))("%s's table keeps every password, however it was saved", (_, header) => {
+test.each(Object.entries(HEADERS))("%s CSV preserves every password, however the file was saved", (_, header) => {
   for (const [variant, save] of VARIANTS) {
     const { items, skipped } = fromTable(save(header));
     expect(

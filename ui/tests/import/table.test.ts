@@ -13,7 +13,7 @@ function importCsv(text: string) {
 
 const passwords = (text: string) => importCsv(text).items.map(({ name, values }) => [name, values.password]);
 
-test("lines can end in different ways, also within a cell", () => {
+test("accepts different line endings, including inside cells", () => {
   const text =
     "name,url,username,password,note\r\nMail,https://a,ann,pw1,\n" +
     'Shop,https://b,ann,"p""w,2","one\r\ntwo\nthree"\rBank,https://c,ann,pw3,\r\n\n';
@@ -33,7 +33,7 @@ test.each([
   ["quotation marks", '"x\\"y\\""', 'x"y"'],
   ["both", '"\\\\\\",\\""', '\\","'],
   ["marks that LibreOffice has doubled", '"x""y\\z"', 'x"y\\z'],
-])("KeePass's CSV (1.x) keeps %s", (_, cell, password) => {
+])("KeePass 1.x CSV preserves %s", (_, cell, password) => {
   expect(passwords(`${KEEPASS}"Shop","ann",${cell},"https://shop","two\nlines"\r\n"Mail","ann","b","",""\r\n`)).toEqual(
     [
       ["Shop", password],
@@ -47,11 +47,11 @@ test.each([
   ["Account;Login Name;Password;Web Site;Comments\r\nShop;ann;a\\\\b;;\r\n"],
   ["Passwords,,,,\nLogin Name,Account,Password,Web Site,Comments\nann,Shop,a\\\\b,,\n"],
   [`${KEEPASS}"Shop","ann","x\\y\\""""","",""\r\n`],
-])("an export of KeePass that a spreadsheet has damaged is refused: %j", (text) => {
+])("rejects a KeePass export that a spreadsheet application corrupted: %j", (text) => {
   expect(() => parseExportFile(bytes(text))).toThrow(/again/);
 });
 
-test("a space after each separator is none of the password", () => {
+test("ignores a space that follows every separator", () => {
   expect(passwords('name, username, password\nA, ann, a b\nB, ann,  c\nC, ann, " d"\nD,ann,e\n')).toEqual([
     ["A", "a b"],
     ["B", " c"],
@@ -60,14 +60,14 @@ test("a space after each separator is none of the password", () => {
   ]);
 });
 
-test("other tables keep their backslashes", () => {
+test("preserves backslashes in other CSV files", () => {
   expect(passwords('name,username,password\nA,ann,"a\\\\b"\nB,ann,"c\\"\n')).toEqual([
     ["A", "a\\\\b"],
     ["B", "c\\"],
   ]);
 });
 
-test("Keeper's table has no heading, and own fields at the end", () => {
+test("imports Keeper CSV, which has no header row and ends with custom fields", () => {
   const text =
     "Home\\Web,Shop,ann,pw1,https://shop.example,,\n" +
     ",Mail,ann,pw2,mail.example,a note,Team#edit,API Key,5555,TFC:Keeper,otpauth://totp/x?secret=AA\n";
@@ -92,7 +92,7 @@ test("Keeper's table has no heading, and own fields at the end", () => {
   ]);
 });
 
-test("of another table without a heading, nothing is imported until the columns are assigned", () => {
+test("imports nothing from an unknown CSV without a header row until its columns are mapped", () => {
   const table = parseExportFile(bytes("Shop;ann;pw1\nMail;ann;pw2\n")) as CsvTable;
   expect(guessColumnKinds(table)).toEqual(["", "", ""]);
   expect(tableToItems(table, ["name", "username", "password"]).items.map(({ values }) => values.password)).toEqual([
@@ -101,26 +101,26 @@ test("of another table without a heading, nothing is imported until the columns 
   ]);
 });
 
-test("an entry that contains words of a heading is none", () => {
+test("does not mistake an entry that contains column names for the header row", () => {
   expect((parseExportFile(bytes("Login,ann@mail.example,password\nShop,ann,pw\n")) as CsvTable).headerIndex).toBe(-1);
   expect((parseExportFile(bytes("Shop,ann,pw\nname,username,password\n")) as CsvTable).headerIndex).toBe(-1);
 });
 
-test("a title and empty lines can be above the heading", () => {
+test("allows a title and empty lines above the header row", () => {
   expect(passwords("My passwords;;\n;;\n\nName;User;Password\n;;\nShop;ann;a,b\n")).toEqual([["Shop", "a,b"]]);
 });
 
-test("a line whose cells are not those of the heading is named, and not imported", () => {
+test("skips and reports a line that does not match the header row", () => {
   expect(importCsv("name,username,password,url\nShop,ann,a,b,https://shop\nMail,ann\nBank,ann,pw\n")).toMatchObject({
     items: [{ name: "Bank", values: { password: "pw" } }],
     skipped: [
-      { name: "Shop (line 2)", reason: "The line has more cells than the heading" },
-      { name: "Mail (line 3)", reason: "The line ends before the password" },
+      { name: "Shop (line 2)", reason: "The line has more cells than the header row" },
+      { name: "Mail (line 3)", reason: "The line ends before the password column" },
     ],
   });
 });
 
-test("a password keeps its spaces, and a quotation mark within it", () => {
+test("preserves spaces and quotation marks in passwords", () => {
   expect(passwords('name,username,password\nA,ann, a b \nB,ann,a"b"\nC,ann,"  "\n')).toEqual([
     ["A", " a b "],
     ["B", 'a"b"'],
@@ -128,7 +128,7 @@ test("a password keeps its spaces, and a quotation mark within it", () => {
   ]);
 });
 
-test("quotation marks that can mean several things are refused with their line", () => {
+test("rejects ambiguous quotation marks and reports the line", () => {
   expect(() => parseExportFile(bytes('name,username,password\nA,ann,pw\nB,ann,"a"b"\n'))).toThrow(/line 3/);
   expect(() => parseExportFile(bytes('name,username,password\nA,ann,"pw\nB,ann,b\n'))).toThrow(/line 2/);
 });

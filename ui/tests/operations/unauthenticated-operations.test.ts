@@ -9,6 +9,6 @@ test.each([
   [[], [defaultListener], []],
   [["rekey"], [defaultListener, withoutRekey], ["rekey"]],
   [null, [withoutRekey], ["generate-root"]],
-])("the operations that need no token with %j", (enabled, listeners, expected) => {
+])("lists the unauthenticated operations for %j", (enabled, listeners, expected) => {
   expect(unauthenticatedOperations({ enable_unauthenticated_access: enabled, listeners })).toEqual(expected);
 });

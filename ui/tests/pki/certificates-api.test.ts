@@ -12,7 +12,7 @@ const certificate = (name: string, notBefore: number, notAfter: number, revoked 
   revoked,
 });
 
-test("certificates that renew themselves are no concern, unless this has failed", () => {
+test("reports automatically renewed certificates only if renewal has failed", () => {
   const certificates = [
     certificate("renews-later", -40, 50),
     certificate("renewed", -80, 10),

@@ -8,7 +8,7 @@ const kvV1 = new KvMount("old/", false);
 const describePolicy = (text: string): string[] | undefined =>
   parsePolicyRules(text)?.map((rule) => describeRule(rule, [kvV2, kvV1]));
 
-test("each rule has a sentence", () => {
+test("describes each rule in a sentence", () => {
   const text = `
     # path "old/commented" { capabilities = ["read"] }
     path "old/family/*" { capabilities = ["list", "read"] } // }
@@ -23,17 +23,17 @@ test("each rule has a sentence", () => {
     path "old/safe/*" { capabilities = ["read", "deny"] }
     path "*" { capabilities = [] }`;
   expect(describePolicy(text)).toEqual([
-    "May read and list everything below old/family/.",
-    "May create and write old/app. Only within the limits of allowed_parameters and max_wrapping_ttl.",
-    "May read and list old/+/app. The + stands for any one name.",
-    "May delete everything that begins with old/{{identity.entity.name}}. What is in {{ }} depends on who asks.",
-    "May read everything below sys/. This includes what needs sudo.",
-    "May not use anything below old/safe/.",
+    "Can read and list everything under old/family/.",
+    "Can create and update old/app. Restricted by allowed_parameters and max_wrapping_ttl.",
+    "Can read and list old/+/app. The + matches any single path segment.",
+    "Can delete everything that starts with old/{{identity.entity.name}}. The template in {{ }} is filled in for each caller.",
+    "Can read everything under sys/. This includes paths that require sudo.",
+    "Denies access to everything under old/safe/.",
     "Allows nothing.",
   ]);
 });
 
-test("rules for mounts with versions say what happens to the secrets", () => {
+test("describes KV v2 rules by their effect on secrets", () => {
   const text = `
     path "home/data/family/*" { capabilities = ["read", "list"] }
     path "home/metadata/family/*" { capabilities = ["read", "list"] }
@@ -43,24 +43,24 @@ test("rules for mounts with versions say what happens to the secrets", () => {
       list_scan_response_keys_filter_path = "{{ .path }}{{ .key }}"
     }`;
   expect(describePolicy(text)).toEqual([
-    "May read everything below home/family/.",
-    "May list and see the notes of everything below home/family/.",
-    "May list everything below home/family/.",
-    "May list the folder home/. Only within the limits of list_scan_response_keys_filter_path.",
+    "Can read everything under home/family/.",
+    "Can list and read the metadata of everything under home/family/.",
+    "Can list everything under home/family/.",
+    "Can list the folder home/. Restricted by list_scan_response_keys_filter_path.",
   ]);
   expect(describePolicy('path "home/family/*" { capabilities = ["read"] }')).toEqual([
-    "Has no effect, because this mount keeps versions. Use home/data/family/* instead.",
+    "Has no effect, because this is a KV version 2 mount. Use home/data/family/* instead.",
   ]);
-  expect(describePolicy('path "home/*" { capabilities = ["read"] }')).toEqual(["May read everything below home/."]);
+  expect(describePolicy('path "home/*" { capabilities = ["read"] }')).toEqual(["Can read everything under home/."]);
 });
 
-test("policies in JSON are read too", () => {
+test("parses JSON policies", () => {
   expect(
     describePolicy('{"path": {"old/a": {"capabilities": ["read"]}, "old/b": {"capabilities": ["list"]}}}'),
-  ).toEqual(["May read old/a.", "May list old/b."]);
+  ).toEqual(["Can read old/a.", "Can list old/b."]);
 });
 
 test.each(['path "a" {', 'path "a" { capabilities = ["read" }', "path <<END\na\nEND", 'rule "a" {}', "{} {}"])(
-  "nothing is said about what is incomplete or unknown: %s",
+  "returns null for incomplete or unknown syntax: %s",
   (text) => expect(parsePolicyRules(text)).toBeNull(),
 );

@@ -14,7 +14,7 @@ const rule = (path: string, ...capabilities: string[]): AclRule => ({
 
 const paths = (rules: AclRule[], mount = kv): string[] => pathsFromRules(rules, mount).map(({ path }) => path);
 
-test("rules for folders and secrets lead there, and those of other mounts do not", () => {
+test("derives accessible paths from the rules of this mount only", () => {
   const rules = [
     rule("secret/data/family/wifi", "read"),
     rule("secret/metadata/family/tv/*", "list"),
@@ -26,22 +26,22 @@ test("rules for folders and secrets lead there, and those of other mounts do not
   expect(paths(rules, kvV1)).toEqual(["garden/"]);
 });
 
-test("a rule for more than the mount leads to all of it", () => {
+test("a rule broader than the mount makes the whole mount accessible", () => {
   expect(paths([rule("*", "read")])).toEqual([""]);
   expect(paths([rule("secret/*", "read")])).toEqual([""]);
   expect(paths([rule("secret", "read")])).toEqual([]);
 });
 
-test("a rule that denies leads nowhere", () => {
+test("a deny rule makes no path accessible", () => {
   expect(paths([rule("secret/data/private/*", "deny")])).toEqual([]);
 });
 
-test("secrets are created where their data may be, and not where only their notes may be", () => {
+test("creating secrets requires access to the data path, not just the metadata path", () => {
   const rulePaths = pathsFromRules([rule("secret/metadata/a/*", "create"), rule("secret/data/b/*", "create")], kv);
   expect(rulePaths.map(({ mayCreate }) => mayCreate)).toEqual([false, true]);
 });
 
-test("a folder shows one step of each way below it", () => {
+test("a folder lists the next segment of each accessible path under it", () => {
   const targets = ["family/wifi", "family/tv/netflix", "family/tv/", "kids/"];
   expect(childNames("", targets)).toEqual(["family/", "kids/"]);
   expect(childNames("family/", targets)).toEqual(["wifi", "tv/"]);

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { mergeChanges } from "../../src/secrets/diff";
 
-test("after a conflict, both sides' changes are there, and the user's own win", () => {
+test("merges concurrent changes, preferring the user's own", () => {
   const before = { user: "ann", password: "one", port: 1, old: "x" };
   const mine = { user: "ann", password: "mine", port: 1, added: "a" };
   const theirs = { user: "bob", password: "theirs", port: 2, old: "x", note: "n" };

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { canReuseResults, exactMatchesFirst, MAX_SEARCH_RESULTS } from "../../src/secrets/search-api";
 
-test("only what an earlier answer may lack is asked for", () => {
+test("searches again only if the previous results may be incomplete", () => {
   const hits = [{ path: "kv/shop/mail", notes: {} }];
   expect(canReuseResults(hits, ["ma"], ["shop", "mail"])).toBe(true);
   expect(canReuseResults(hits, ["shop", "ma"], ["mail"])).toBe(false);
@@ -10,7 +10,7 @@ test("only what an earlier answer may lack is asked for", () => {
   expect(canReuseResults(truncated, ["ma"], ["mail"])).toBe(false);
 });
 
-test("secrets found by their names may also have a longer word in their user names", () => {
+test("a secret that matched by name can match a longer query by username", () => {
   const hits = [
     { path: "kv/anna", notes: {} },
     { path: "kv/mail", notes: {}, data: { username: "ann@example.net" } },
@@ -19,7 +19,7 @@ test("secrets found by their names may also have a longer word in their user nam
   expect(canReuseResults(hits, ["ann"], ["ann@"], true)).toBe(false);
 });
 
-test("the secret that is called what somebody has typed comes first", () => {
+test("ranks an exact name match first", () => {
   const hits = ["kv/family/wifi-guests", "kv/tv", "kv/WiFi"].map((path) => ({ path, notes: {} }));
   expect(exactMatchesFirst(hits, "wifi").map(({ path }) => path)).toEqual([
     "kv/WiFi",
