@@ -66,7 +66,7 @@ function RevealedSecret({ values }: { values: Data }): JSX.Element {
   return (
     <>
       <PageTitle text="Your secret" />
-      <p>Save the secret now. You cannot view it again after you leave this page.</p>
+      <p>Save the secret now. It will no longer be available after you leave this page.</p>
       <DescriptionList
         items={sortedEntries(values).map(([name, value]) => [
           name,
