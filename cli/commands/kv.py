@@ -249,7 +249,7 @@ KV = Group(
             "copy", copy,
             "Copies a secret or a folder with all versions and metadata, within a mount or to another "
             "one. Read\n"
-            "permission on the secret is not required.\n\n"
+            "permission on the secret is required.\n\n"
             "    $ caveau kv copy secret/web secret/web-test",
             summary="Copy a secret or a folder", usage="[options] SOURCE DESTINATION", arity=Arity(2, 2),
             flags=(MOUNT,), formats=True,
@@ -288,7 +288,7 @@ KV = Group(
         Command(
             "move", move,
             "Moves or renames a secret or a folder with all versions and metadata, within a mount or to "
-            "another\none. Read permission on the secret is not required.\n\n"
+            "another\none. Read permission on the secret is required.\n\n"
             "    $ caveau kv move secret/web secret/shop/web",
             summary="Move or rename a secret or a folder", usage="[options] SOURCE DESTINATION", arity=Arity(2, 2),
             flags=(MOUNT,), formats=True,
