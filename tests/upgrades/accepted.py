@@ -1,7 +1,7 @@
 """The only ways in which the current commit may be incompatible with a previous release.
 
 A change belongs here only if it closes a security hole or corrects a wrong result. That Vault behaves differently is
-not a reason. If operators have to act, add a row to docs/upgrading.md too.
+not a reason. If operators have to act, describe that in docs/upgrading.md too.
 """
 
 from __future__ import annotations
